@@ -27,6 +27,7 @@ pub mod json_log;
 pub mod link;
 pub mod manifest;
 pub mod message_log;
+pub mod observers;
 mod previous;
 pub mod run_dir;
 pub mod run_id;

@@ -355,6 +355,8 @@ pub const TOLERATED_FAILURES: Field<Option<u32>> = Field::new("tolerated_failure
 pub const CHECKPOINTS: Field<u32> = Field::new("checkpoints");
 /// Present if `status` replies are not atomic: they select fault targets, but are not checked.
 pub const HINTS_ONLY: Field<bool> = Field::new("status_is_a_hint");
+/// Present if observers wrote the traces; `observers.json` describes them.
+pub const OBSERVED: Field<bool> = Field::new("observed");
 /// The result of the final comparison of replicas.
 pub const REPLICAS: Field<Json> = Field::new("replicas");
 /// Optional operation types that the system does not support.

@@ -35,6 +35,8 @@ const CREATE_ATTEMPTS_MAX: u32 = 64;
 pub struct RunDir {
     path: PathBuf,
     id: String,
+    /// The Raft group whose traces [`RunDir::node_trace`] names.
+    group: Option<usize>,
 }
 
 impl RunDir {
@@ -69,7 +71,7 @@ impl RunDir {
             attempts += 1;
             match fs::create_dir(&path) {
                 Ok(()) => {
-                    let run = RunDir { path, id: id.to_string() };
+                    let run = RunDir { path, id: id.to_string(), group: None };
                     let nodes = run.nodes_dir();
                     fs::create_dir(&nodes).map_err(Error::io("create the directory", &nodes))?;
                     return Ok(run);
@@ -93,7 +95,7 @@ impl RunDir {
             return Err(not_a_run("it is a file".to_string()));
         }
         let id = real.file_name().map(|name| name.to_string_lossy().into_owned());
-        let run = RunDir { id: id.unwrap_or_default(), path: real };
+        let run = RunDir { id: id.unwrap_or_default(), path: real, group: None };
         if !run.manifest().is_file() {
             let hint = if run.path.join("latest").exists() {
                 format!("; did you mean {}?", crate::shown(&path.join("latest")))
@@ -226,7 +228,28 @@ impl RunDir {
 
     /// Where an incarnation of a node writes its trace.
     pub fn node_trace(&self, node: &NodeId, incarnation: u32) -> PathBuf {
-        self.node_dir(node).join(format!("trace.{incarnation}.jsonl"))
+        self.trace_dir(node).join(format!("trace.{incarnation}.jsonl"))
+    }
+
+    /// The directory of a node's traces.
+    pub fn trace_dir(&self, node: &NodeId) -> PathBuf {
+        let dir = self.node_dir(node);
+        self.group.map_or(dir.clone(), |group| dir.join(format!("groups/{group}")))
+    }
+
+    /// The same run, with the traces of one Raft group, by its index in `observers.json`.
+    pub fn of_group(&self, group: usize) -> RunDir {
+        RunDir { group: Some(group), ..self.clone() }
+    }
+
+    /// `observers.json`.
+    pub fn observers(&self) -> PathBuf {
+        self.path.join("observers.json")
+    }
+
+    /// The standard error of the decoder.
+    pub fn decoder_log(&self) -> PathBuf {
+        self.path.join("decoder.log")
     }
 }
 

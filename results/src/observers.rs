@@ -1,0 +1,102 @@
+//! `observers.json`: what a run's observers supplied, and how they failed.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::json_file::{self, HasFormat};
+use crate::manifest::{Manifest, OBSERVED};
+use crate::{Error, RunDir, write_atomically};
+
+/// The version of the file's format.
+pub const FORMAT: u32 = 1;
+
+/// When an observer sees an event, relative to the fsync of the state that it reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Durability {
+    /// Possibly before: a crash can undo the event.
+    Early,
+    /// After.
+    Durable,
+}
+
+/// How often a log pattern matched.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PatternMatches {
+    /// The event that it emits.
+    pub event: String,
+    /// Its regular expressions.
+    pub pattern: String,
+    /// Its constant fields.
+    pub fields: serde_json::Map<String, serde_json::Value>,
+    /// Whether some pattern of this event must match.
+    pub required: bool,
+    /// Matching lines, on all nodes.
+    pub matches: u64,
+}
+
+/// The state of a run's observers. It is written at the start, for each new group, and at the end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Observed {
+    /// See [`FORMAT`].
+    pub format: u32,
+    /// The observers saw the run to its end.
+    pub complete: bool,
+    /// Each node's events are in the order of its syscalls. Otherwise sources may interleave in any order.
+    pub ordered: bool,
+    /// The events to judge. With `start`, the traces are complete; without it, partial.
+    pub supplies: BTreeMap<String, Durability>,
+    /// What the decoder cannot see, by check.
+    pub not_covered: BTreeMap<String, String>,
+    /// The names of Raft groups. The index is the argument of [`RunDir::of_group`].
+    pub groups: Vec<String>,
+    /// The log patterns in use.
+    pub patterns: Vec<PatternMatches>,
+    /// Why observation stopped. The traces are then prefixes, all cut at the same record.
+    pub failure: Option<String>,
+}
+
+impl HasFormat for Observed {
+    fn format(&self) -> u32 {
+        self.format
+    }
+}
+
+impl Observed {
+    /// Reads the file; `None` if the run had no observers.
+    ///
+    /// # Errors
+    /// The file of an observed run is missing, malformed or of a newer format.
+    pub fn read(run: &RunDir, manifest: &Manifest) -> Result<Option<Observed>, Error> {
+        let read = || json_file::read(&run.observers(), "observers", FORMAT);
+        manifest.has(OBSERVED).then(read).transpose()
+    }
+
+    /// Replaces the file atomically.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn write(&self, run: &RunDir) -> Result<(), Error> {
+        let text = serde_json::json!(Observed { format: FORMAT, ..self.clone() });
+        write_atomically(&run.observers(), format!("{text:#}\n").as_bytes())
+    }
+
+    /// Why the traces may lack events that happened; `None` if they do not.
+    pub fn gap(&self) -> Option<String> {
+        let matched =
+            |event: &str| self.patterns.iter().any(|it| it.event == event && it.matches > 0);
+        let unmatched = self.patterns.iter().find(|it| it.required && !matched(&it.event));
+        match (&self.failure, self.complete, unmatched) {
+            (Some(failure), ..) => Some(failure.clone()),
+            (_, false, _) => Some("the run ended before its observers finished".to_owned()),
+            (.., Some(PatternMatches { event, pattern, .. })) => {
+                Some(format!("no log line matched the pattern of `{event}`: {pattern}"))
+            }
+            _ => None,
+        }
+    }
+}
