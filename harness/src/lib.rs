@@ -18,6 +18,7 @@ pub mod host;
 mod judge;
 mod nemesis;
 pub mod net;
+mod observe;
 pub mod programs;
 pub mod run;
 pub mod search;

@@ -42,6 +42,8 @@ pub struct Launcher {
     pub options: Values,
     /// Whether nodes trace.
     pub trace: bool,
+    /// The observers that write the traces instead.
+    pub observe: Option<crate::observe::Settings>,
     /// Whether the clocks of nodes can be set in real time.
     pub sets_clocks: bool,
 }

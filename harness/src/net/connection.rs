@@ -166,10 +166,12 @@ async fn both_flows<S: Side>(
     near: &mut S,
     far: &mut TcpStream,
 ) -> Option<BrokenSide> {
+    let tapped =
+        shared.tap.get().and_then(|tap| tap.open(&forth.link, far.peer_addr().ok()?.port()));
     let (near_reader, near_writer) = near.halves();
     let (far_reader, far_writer) = far.split();
-    let forward = Flow::new(shared, forth).run(near_reader, far_writer);
-    let backward = Flow::new(shared, back).run(far_reader, near_writer);
+    let forward = Flow::new(shared, forth, tapped).run(near_reader, far_writer);
+    let backward = Flow::new(shared, back, tapped).run(far_reader, near_writer);
     tokio::pin!(forward, backward);
     let (mut forward_ended, mut backward_ended) = (false, false);
     while !(forward_ended && backward_ended) {

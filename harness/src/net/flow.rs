@@ -49,6 +49,16 @@ pub(super) struct Flow {
     stalled_since: Option<(u64, FaultId)>,
     /// The sender's incarnation when the connection was made, until it has sent something.
     silent: Option<u32>,
+    /// The connection's id at the tap.
+    tapped: Option<u64>,
+}
+
+impl Drop for Flow {
+    fn drop(&mut self) {
+        if let (Some(conn), Some(tap)) = (self.tapped, self.shared.tap.get()) {
+            tap.close(conn, &self.link.link);
+        }
+    }
 }
 
 /// A message, or a piece of an opaque stream, that waits.
@@ -113,7 +123,7 @@ impl Pending {
 
 impl Flow {
     /// A flow on `link`, at the beginning of its stream.
-    pub(super) fn new(shared: &Arc<Shared>, link: &Arc<LinkState>) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, link: &Arc<LinkState>, tapped: Option<u64>) -> Self {
         let sink = shared.sink.clone().filter(|_| link.framing != Framing::Opaque);
         Flow {
             shared: Arc::clone(shared),
@@ -124,6 +134,7 @@ impl Flow {
             out: Vec::new(),
             records: Vec::new(),
             stalled_since: None,
+            tapped,
             silent: Some(shared.speakers.present(&link.link.from)),
         }
     }
@@ -230,7 +241,8 @@ impl Flow {
             if !self.table.borrow().rules(self.link.index).is_empty() {
                 return Ok(len);
             }
-            self.link.messages.fetch_add(1, Relaxed);
+            let number = self.link.messages.fetch_add(1, Relaxed);
+            self.copy_to_tap(&buffer[..len], number, Fate::PASS);
             let written = destination.write_all(&buffer[..len]).await;
             written.map_err(FlowEnd::DestinationBroke)?;
             carriers::passed_on();
@@ -238,6 +250,23 @@ impl Flow {
                 // Much comes at once.
                 buffer.resize(2 * len, 0);
             }
+        }
+    }
+
+    fn copy_to_tap(&mut self, data: &[u8], number: u64, fate: Fate) {
+        let Some(conn) = self.tapped else { return };
+        let now_ns = (self.shared.clock)();
+        let mut record = self.record(data, number, now_ns);
+        (record.fate, record.fault, record.delivered_ns) = match fate {
+            Fate::Drop { fault } => (MessageFate::Dropped, Some(fault), None),
+            Fate::Hold { fault } => (MessageFate::Held, Some(fault), None),
+            Fate::Deliver { delay: Some((due_ns, fault)), .. } => {
+                (MessageFate::Delayed, Some(fault), Some(due_ns))
+            }
+            Fate::Deliver { .. } => (MessageFate::Passed, None, Some(now_ns)),
+        };
+        if let Some(tap) = self.shared.tap.get() {
+            tap.send(conn, data, record);
         }
     }
 
@@ -271,6 +300,7 @@ impl Flow {
     fn take(&mut self, frame: &[u8], now_ns: u64, table: &Published) {
         let number = self.link.messages.fetch_add(1, Relaxed);
         let fate = table.rules(self.link.index).decide(number, now_ns);
+        self.copy_to_tap(frame, number, fate);
         let mut record = self.record(frame, number, now_ns);
         let (due, overtaken, duplicated_by, replay, held_by) = match fate {
             Fate::Drop { fault } => {

@@ -38,6 +38,7 @@ pub mod rule;
 mod shared;
 mod speakers;
 mod table;
+mod tap;
 
 pub use address::{AddressError, Addresses, NodeAddresses, Subnet};
 pub use client_link::{
@@ -51,3 +52,4 @@ pub use route::Way;
 pub use router::{Arrival, Decision, Endpoint, Latency, Router, RouterConfig};
 pub use shared::FramingBreach;
 pub use table::{LinkTable, TableError};
+pub use tap::Tap;

@@ -25,6 +25,7 @@ use super::route::{Route, Way};
 use super::rule::CompiledRules;
 use super::shared::{FramingBreach, LinkState, OpenConnections, Published, Shared};
 use super::table::{LinkTable, TableError};
+use super::tap::Tap;
 use crate::system::{Ports, Protocol};
 
 /// What a network is made of.
@@ -155,6 +156,7 @@ impl Network {
             counters: CounterBook::default(),
             breaches: Mutex::new(Vec::new()),
             speakers: Default::default(),
+            tap: Default::default(),
             carriers: Carriers::start().map_err(NetError::Carriers)?,
         });
         let (alive, all_gone) = mpsc::channel(1);
@@ -191,6 +193,11 @@ impl Network {
             network.worlds = worlds.nodes;
         }
         Ok(network)
+    }
+
+    /// Taps the connections that are made from now on. Only the first call has an effect.
+    pub fn tap(&self, tap: Arc<dyn Tap>) {
+        self.shared.tap.get_or_init(|| tap);
     }
 
     /// Stands in for every node in the networks of all others, and in that of the clients.

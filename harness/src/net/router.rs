@@ -101,6 +101,24 @@ pub struct Decision {
     pub arrives_ns: Option<u64>,
 }
 
+impl Decision {
+    /// The log record of a message with this fate, without its kind and size.
+    pub fn record(&self, time_ns: u64, src: NodeId, dest: NodeId) -> super::record::MessageRecord {
+        let Decision { number, fate, fault, arrives_ns: delivered_ns, .. } = *self;
+        super::record::MessageRecord {
+            time_ns,
+            delivered_ns,
+            src,
+            dest,
+            number,
+            bytes: 0,
+            kind: None,
+            fate,
+            fault,
+        }
+    }
+}
+
 /// Decides about every message of a run.
 #[derive(Debug)]
 pub struct Router<M> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use protocol::NodeId;
 use protocol::framing::Framing;
@@ -15,6 +15,7 @@ use super::limits;
 use super::record::MessageRecord;
 use super::rule::CompiledRules;
 use super::speakers::Speakers;
+use super::tap::Tap;
 
 /// A link and what its flows have in common.
 #[derive(Debug)]
@@ -60,6 +61,7 @@ pub(super) struct Shared {
     pub(super) breaches: Mutex<Vec<FramingBreach>>,
     pub(super) speakers: Speakers,
     pub(super) carriers: Carriers,
+    pub(super) tap: OnceLock<Arc<dyn Tap>>,
 }
 
 impl Shared {

@@ -3,7 +3,10 @@
 //! Threads of their own read what it prints and write to it, so that one that does not read or goes on
 //! printing holds up nothing.
 
+use std::fmt::Display;
+use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel, sync_channel};
 use std::time::{Duration, Instant};
@@ -26,7 +29,7 @@ const ANSWER_BYTES_MAX: u64 = 16 << 20;
 pub struct Conversation {
     child: Child,
     /// To the thread that writes.
-    input: Option<Sender<String>>,
+    input: Option<Sender<Vec<u8>>>,
     answers: Receiver<String>,
     stderr: Option<Printed>,
 }
@@ -37,17 +40,24 @@ impl Conversation {
     /// # Errors
     /// It cannot be started.
     pub fn start(argv: &[String]) -> Result<Conversation, String> {
-        let mut command = Command::new(&argv[0]);
-        command
-            .args(&argv[1..])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        end_with_us(&mut command);
-        let child = tracer::spawn(&mut command);
+        Conversation::spawn(argv, Command::new(&argv[0]).stderr(Stdio::piped()))
+    }
+
+    /// Starts a program that outlives Ctrl-C, with its standard error in a file.
+    ///
+    /// # Errors
+    /// It cannot be started.
+    pub fn start_logged(argv: &[String], log: File) -> Result<Conversation, String> {
+        Conversation::spawn(argv, Command::new(&argv[0]).stderr(log).process_group(0))
+    }
+
+    fn spawn(argv: &[String], command: &mut Command) -> Result<Conversation, String> {
+        command.args(&argv[1..]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        end_with_us(command);
+        let child = tracer::spawn(command);
         let mut child = child.map_err(|error| format!("cannot start {}: {error}", argv[0]))?;
         let (stdin, output) = (child.stdin.take(), child.stdout.take());
-        let stderr = Some(Printed::collect(child.stderr.take()));
+        let stderr = child.stderr.take().map(|stderr| Printed::collect(Some(stderr)));
         let (lines, answers) = sync_channel(LINES_MAX);
         std::thread::spawn(move || {
             let Some(output) = output else { return };
@@ -65,12 +75,12 @@ impl Conversation {
                 }
             }
         });
-        let (input, told) = channel::<String>();
+        let (input, told) = channel::<Vec<u8>>();
         std::thread::spawn(move || {
             let Some(mut stdin) = stdin else { return };
             // Ends with the conversation, or with the program.
             while let Ok(line) = told.recv() {
-                if stdin.write_all(line.as_bytes()).is_err() {
+                if stdin.write_all(&line).is_err() {
                     return;
                 }
             }
@@ -83,8 +93,15 @@ impl Conversation {
     /// # Errors
     /// The program has ended.
     pub fn tell(&mut self, what: &Json) -> Result<(), String> {
-        let told = self.input.as_ref().map(|input| input.send(format!("{what}\n")));
-        match told {
+        self.write(format!("{what}\n").into_bytes())
+    }
+
+    /// Queues whole lines for the program.
+    ///
+    /// # Errors
+    /// The program has ended.
+    pub fn write(&mut self, lines: Vec<u8>) -> Result<(), String> {
+        match self.input.as_ref().map(|input| input.send(lines)) {
             Some(Ok(())) => Ok(()),
             _ => Err(self.why_ended()),
         }
@@ -105,27 +122,45 @@ impl Conversation {
             Err(TryRecvError::Empty) => {}
         }
         self.tell(question)?;
-        let line = match self.answers.recv_timeout(ANSWER) {
-            Ok(line) if is_too_long(&line) => return Err(too_long()),
-            Ok(line) => line,
-            Err(RecvTimeoutError::Timeout) => {
-                return Err(format!("it did not answer {question} within {} s", ANSWER.as_secs()));
-            }
-            Err(RecvTimeoutError::Disconnected) => return Err(self.why_ended()),
-        };
+        let line = self.read(question, ANSWER)?;
         serde_json::from_str(&line).map_err(|error| {
             format!("it answered {question} with invalid JSON ({error}): {:.200}", line.trim_end())
         })
     }
 
+    /// Waits for the line that answers `question`.
+    ///
+    /// # Errors
+    /// The program has ended, times out, or prints an overlong line.
+    pub fn read(&mut self, question: &dyn Display, timeout: Duration) -> Result<String, String> {
+        match self.answers.recv_timeout(timeout) {
+            Ok(line) if is_too_long(&line) => Err(too_long()),
+            Ok(line) => Ok(line),
+            Err(RecvTimeoutError::Timeout) => {
+                Err(format!("it did not answer {question} within {} s", timeout.as_secs_f64()))
+            }
+            Err(RecvTimeoutError::Disconnected) => Err(self.why_ended()),
+        }
+    }
+
+    /// Ends the conversation. Returns whether the program printed a line that answers nothing.
+    pub fn has_surplus_output(mut self) -> bool {
+        self.input = None;
+        self.answers.recv_timeout(ENDING).is_ok()
+    }
+
     fn why_ended(&mut self) -> String {
         self.input = None;
-        let printed = self.stderr.take().map(Printed::take).unwrap_or_default();
-        let printed = String::from_utf8_lossy(&printed);
-        let last = printed.lines().last().unwrap_or("it printed nothing on standard error");
+        let last = self.stderr.take().map(Printed::take).map_or_else(String::new, |printed| {
+            let printed = String::from_utf8_lossy(&printed);
+            format!(
+                ": {}",
+                printed.lines().last().unwrap_or("it printed nothing on standard error")
+            )
+        });
         match self.child.try_wait() {
-            Ok(Some(status)) => format!("it ended ({status}): {last}"),
-            _ => format!("it closed its input or output: {last}"),
+            Ok(Some(status)) => format!("it ended ({status}){last}"),
+            _ => format!("it closed its input or output{last}"),
         }
     }
 }
@@ -146,7 +181,7 @@ impl Drop for Conversation {
         let until = Instant::now() + ENDING;
         while self.answers.recv_timeout(until.saturating_duration_since(Instant::now())).is_ok() {}
         // With what it started, which may go on without an input.
-        if !matches!(self.child.try_wait(), Ok(Some(_))) {
+        if matches!(self.child.try_wait(), Ok(None)) {
             kill_tree(self.child.id().cast_signed());
         }
         let _ = self.child.wait();

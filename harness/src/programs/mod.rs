@@ -15,6 +15,7 @@ use std::path::Path;
 use serde::Deserialize;
 
 pub use checker::{Answer, ask};
+pub(crate) use conversation::Conversation;
 pub use generator::{Generator, interned};
 
 /// What the model of a history is called that a program judges.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use protocol::NodeId;
 use results::manifest::{
-    ALARMS, BACKEND, Formats, HINTS_ONLY, Manifest, RUN_FORMAT, RunOutcome, TOLERATED_FAILURES,
-    TimeMarks, UNSUPPORTED_TRIGGERS, Versions, WorkloadModel, file_digest,
+    ALARMS, BACKEND, Formats, HINTS_ONLY, Manifest, OBSERVED, RUN_FORMAT, RunOutcome,
+    TOLERATED_FAILURES, TimeMarks, UNSUPPORTED_TRIGGERS, Versions, WorkloadModel, file_digest,
 };
 use results::{Resolved, RunDir};
 use tokio::sync::mpsc;
@@ -28,6 +28,7 @@ use crate::host::machine;
 use crate::judge::note_parts;
 use crate::nemesis::schedule::Pace;
 use crate::net::Subnet;
+use crate::observe;
 use crate::system::{self, Backend};
 
 /// Size and time of files; `None` for one that cannot be read.
@@ -79,7 +80,8 @@ impl Prepared {
             begins_ns: u64::from(scenario.date.days()) * DAY_NS + tracer::EPOCH_NS % DAY_NS,
             bugs: scenario.bug.clone(),
             options: self.options(seed),
-            trace: scenario.trace,
+            trace: scenario.trace && !self.system.is_observed(),
+            observe: self.observe(seed).map_err(|e| fail(&e))?,
             sets_clocks: self.sets_clocks(),
         };
         let transport = match backend {
@@ -145,6 +147,26 @@ impl Prepared {
             })
             .map_err(|e| format!("cannot record how the run ended: {}", storage::explain(&e)))?;
         Ok(ending)
+    }
+
+    fn observe(&self, seed: u64) -> Result<Option<observe::Settings>, system::SystemError> {
+        if !self.scenario.trace || !self.system.is_observed() {
+            return Ok(None);
+        }
+        let (mut observers, mut ports) = (self.system.observer.clone(), BTreeMap::new());
+        if let Some(decoder) = &mut observers.decoder {
+            decoder.command = self.places.fill_all(&decoder.command)?;
+            let port = |name: &String| Some((self.system.ports.number(name)?, name.clone()));
+            ports.extend(decoder.ports.iter().filter_map(port));
+        }
+        Ok(Some(observe::Settings {
+            observers,
+            ports,
+            version: self.system.version.clone(),
+            options: self.options(seed),
+            is_traced: self.backend().is_traced(),
+            power_loss: self.offers("forgetful-disk"),
+        }))
     }
 
     fn workload(&self, seed: u64, nodes: &[NodeId]) -> Result<Behaviours, String> {
@@ -242,6 +264,9 @@ impl Prepared {
         manifest.set(KEYS, self.system.keys());
         if is_foreign && self.system.model.family != "raft" {
             manifest.set(HINTS_ONLY, true);
+        }
+        if traces && self.system.is_observed() {
+            manifest.set(OBSERVED, true);
         }
         if !self.system.alarms.is_empty() {
             manifest.set(ALARMS, self.system.alarms.clone());

@@ -194,7 +194,8 @@ fn trigger_need(
         return (!sees_clients).then_some(Need::OwnClients.name());
     }
     let matches_clients = sees_clients && kind.is_none() && src.and(dest).is_none();
-    (!matches_clients && system.stream_framing() == Framing::Opaque)
+    let is_decoded = scenario.trace && system.decodes();
+    (!matches_clients && !is_decoded && system.stream_framing() == Framing::Opaque)
         .then_some("a `peer_framing`, and no ports other than `client` and `peer`")
 }
 

@@ -88,6 +88,9 @@ impl Prepared {
         let workloads = Workloads::new(&scenario, &system)?;
         let operations = faults::operations(&scenario, workloads.has_own())?;
         system::build(&system, &places, watch).map_err(|e| usage(&e))?;
+        if scenario.trace {
+            system::build_decoder(&system, &places, watch).map_err(|e| usage(&e))?;
+        }
         let description = system.description(&places).map_err(|e| usage(&e))?;
         let described_timeouts = description.as_ref().and_then(|description| description.timing);
         let describe = description.map(|description| description.describe);

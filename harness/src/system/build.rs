@@ -25,6 +25,19 @@ pub fn build(system: &System, places: &Places, watch: Watch) -> Result<(), Syste
     run(system, &argv, None, watch)
 }
 
+/// Runs the `build` command of the system's decoder, if it has one.
+///
+/// # Errors
+/// As for [`build`]; also an unknown placeholder in the decoder's command.
+pub fn build_decoder(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
+    let Some(decoder) = &system.observer.decoder else { return Ok(()) };
+    places.fill_all(&decoder.command)?;
+    match decoder.build.is_empty() {
+        true => Ok(()),
+        false => run(system, &places.fill_all(&decoder.build)?, None, watch),
+    }
+}
+
 /// Runs the command in a folder.
 fn run(
     system: &System,

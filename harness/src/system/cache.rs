@@ -42,6 +42,7 @@ pub(super) fn write_files(system: &str) -> Result<Option<PathBuf>, SystemError> 
         for (name, text) in files {
             let path = folder.join(name);
             if std::fs::read(&path).ok().as_deref() != Some(text.as_bytes()) {
+                std::fs::create_dir_all(path.parent().unwrap_or(folder))?;
                 results::write_atomically(&path, text.as_bytes()).map_err(std::io::Error::other)?;
             }
         }

@@ -11,6 +11,7 @@ mod client;
 mod error;
 mod http;
 pub mod model;
+pub mod observer;
 pub mod options;
 mod placeholder;
 mod ports;
@@ -36,7 +37,7 @@ use workloads::Keys;
 use crate::host::command::run_within;
 
 pub use backend::Backend;
-pub use build::build;
+pub use build::{build, build_decoder};
 pub use client::{Action, Client};
 pub use error::SystemError;
 pub use http::{Exchange, Http};
@@ -152,6 +153,9 @@ pub struct System {
     /// Lists of all nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub join: BTreeMap<String, Join>,
+    /// What derives trace events from unmodified nodes.
+    #[serde(default, skip_serializing_if = "observer::Observers::is_empty")]
+    pub observer: observer::Observers,
     /// What clients may rely on.
     #[serde(default)]
     pub promises: Promises,
@@ -324,6 +328,7 @@ impl System {
             builds: String::new(),
             files: BTreeMap::new(),
             join: BTreeMap::new(),
+            observer: observer::Observers::default(),
             promises: Promises::default(),
             model: SystemModel {
                 family: "none".to_owned(),
@@ -353,6 +358,8 @@ impl System {
                  [\"./my-node\", \"--config\", \"{{config}}\"]"
             )));
         }
+        let observers = system.observer.validate(&system.ports);
+        observers.map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         let wrong = match &system.client {
             Some(_) if system.ports.is_empty() => {
                 Some("`client` needs `ports`, the ports that nodes listen on")
@@ -423,7 +430,23 @@ impl System {
     /// Whether nodes write traces when asked to. A system that declares nothing is assumed to.
     pub fn writes_traces(&self, describe: Option<&Describe>) -> bool {
         let is_undeclared = describe.is_none() && self.features.is_none() && self.client.is_none();
-        is_undeclared || self.offers(describe, "trace")
+        is_undeclared || self.offers(describe, "trace") || self.is_observed()
+    }
+
+    /// Whether observers write the traces, instead of the nodes.
+    pub fn is_observed(&self) -> bool {
+        !self.observer.is_empty()
+    }
+
+    /// Whether an observer may emit this trace event.
+    pub fn observes(&self, event: &str) -> bool {
+        self.observer.decoder.is_some()
+            || self.observer.log.iter().any(|pattern| pattern.event == event || event == "start")
+    }
+
+    /// Whether a decoder splits TCP streams into messages.
+    pub fn decodes(&self) -> bool {
+        self.observer.decoder.as_ref().is_some_and(|decoder| !decoder.ports.is_empty())
     }
 
     /// Whether nodes offer an optional part of the node contract, by what the system file and the

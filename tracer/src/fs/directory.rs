@@ -6,9 +6,9 @@
 use std::ffi::OsString;
 use std::fs::{File, Permissions};
 use std::io::{self, Seek as _};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::unistd::Pid;
 use rustix::fs::{
@@ -52,6 +52,11 @@ impl DirEntry {
         let parent = path.parent().unwrap_or(path);
         let dir = open_dir_in(root, parent)?;
         Ok(DirEntry { dir, name })
+    }
+
+    /// Its current path, as the tracee sees it.
+    pub(crate) fn path(&self) -> io::Result<PathBuf> {
+        Ok(std::fs::read_link(format!("/proc/self/fd/{}", self.dir.as_raw_fd()))?.join(&self.name))
     }
 
     fn stat(&self) -> io::Result<Option<Stat>> {

@@ -3,3 +3,4 @@
 pub(crate) mod directory;
 pub(crate) mod disk;
 pub(crate) mod procfs;
+pub(crate) mod watch;

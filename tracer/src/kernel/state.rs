@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::unistd::Pid;
 
@@ -12,6 +12,7 @@ use crate::clock::host::{ClockKind, HostClock};
 use crate::clock::shared_page::SharedPage;
 use crate::error::TraceError;
 use crate::fs::disk::Disk;
+use crate::fs::watch::{FileEvent, FileOp, Watch};
 use crate::kernel::journal::Digest;
 use crate::network::tcp::Network;
 use crate::patching::patcher::Patcher;
@@ -42,6 +43,7 @@ pub(crate) struct Kernel {
     pub(crate) digest: Digest,
     pub(crate) watchdog: Watchdog,
     pub(crate) outputs: Vec<Output>,
+    pub(crate) watch: Option<Watch>,
     /// Stops that waitpid reported while another thread was awaited.
     pub(super) pending_stops: BTreeMap<Pid, Stop>,
     page: SharedPage,
@@ -64,6 +66,7 @@ impl Kernel {
             digest: Digest::new(),
             watchdog: Watchdog::new()?,
             outputs: Vec::new(),
+            watch: None,
             pending_stops: BTreeMap::new(),
             page,
             patched_calls: 0,
@@ -87,6 +90,14 @@ impl Kernel {
     pub(crate) fn disk_of(&mut self, at: usize) -> Option<&mut Disk> {
         let program = self.process(at).program;
         self.programs[program].disk()
+    }
+
+    /// Reports a file event, after all packets that were sent before it.
+    pub(crate) fn report_file(&mut self, at: usize, path: PathBuf, op: FileOp) {
+        let Some(watch) = &mut self.watch else { return };
+        self.outputs.extend(self.network.drain().into_iter().map(Output::Packet));
+        let (position, host) = (self.outputs.len(), self.scheduler[at].host);
+        watch.events.push(FileEvent { position, host, path, op });
     }
 
     pub(crate) fn random_of(&mut self, at: usize) -> &mut Random {

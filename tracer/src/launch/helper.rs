@@ -36,7 +36,7 @@ use crate::tracee::{CloneKind, Stop, Until};
 /// The hidden subcommand of the helper.
 const SUBCOMMAND: &str = "__traced";
 
-/// The helper argument that enables power-loss simulation.
+/// The helper argument that intercepts directory operations.
 const FORGETS: &str = "forgets";
 
 /// Placeholder for an absent argument. A test binary would treat an empty one as a filter that
@@ -61,6 +61,7 @@ pub(crate) fn launch(
     address: IpAddr,
     hosts_file: &Path,
     program: Program,
+    traces_paths: bool,
 ) -> Result<Launched, TraceError> {
     let name = program.command.first().cloned().unwrap_or_default();
     let failed = |why: String| TraceError::Start { program: name.clone(), why };
@@ -72,7 +73,7 @@ pub(crate) fn launch(
     let mut helper = Command::new("/proc/self/exe");
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
     helper.arg(open_files::raise().to_string());
-    helper.arg(if program.forgets { FORGETS } else { ABSENT });
+    helper.arg(if traces_paths { FORGETS } else { ABSENT });
     let address = program.datagrams.then(|| address.to_string());
     helper.arg(address.unwrap_or_else(|| ABSENT.to_owned()));
     helper.arg(hostname).arg(hosts_file).arg(&program.directory);

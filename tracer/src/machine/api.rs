@@ -10,13 +10,14 @@ use crate::clock::host::HostClock;
 use crate::error::TraceError;
 use crate::fs::directory::{open_dir_in, root_of};
 use crate::fs::disk::Disk;
+use crate::fs::watch::{FileEvent, FileFilter, Watch};
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
 use crate::launch::helper::launch;
 use crate::launch::open_files;
 use crate::launch::spawn::block_spawns;
 use crate::machine::slice::run_thread;
-use crate::network::packet::{Packet, PacketKind};
+use crate::network::packet::{ConnectionId, Packet, PacketKind, Side};
 use crate::network::udp::Datagram;
 use crate::process::instance::Instance;
 use crate::process::program::{Host, Output, ProcessId, Program};
@@ -71,7 +72,8 @@ impl Machine {
         };
         let forgets = program.forgets;
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
-        let launched = launch(hostname, *address, &self.hosts_file, program)?;
+        let traces_paths = forgets || self.kernel.watch.is_some();
+        let launched = launch(hostname, *address, &self.hosts_file, program, traces_paths)?;
         let disk = forgets.then(|| disk_with(launched.program, &folders)).transpose()?;
         let id = self.kernel.programs.len();
         // Seeded by host and process count, independently of other hosts.
@@ -99,6 +101,27 @@ impl Machine {
     pub fn kill(&mut self, program: ProcessId) -> Result<(), TraceError> {
         let _guard = block_spawns();
         self.kernel.kill_program(program)
+    }
+
+    /// Reports operations on the files below `dir` that `filter` selects, and all renames there.
+    /// Call this before starting the programs to watch.
+    pub fn watch_files(&mut self, dir: PathBuf, filter: FileFilter) {
+        self.kernel.watch = Some(Watch::new(dir, filter));
+    }
+
+    /// The file events of the latest [`Machine::run`]. They must be taken before the next.
+    pub fn take_file_events(&mut self) -> Vec<FileEvent> {
+        self.kernel.watch.as_mut().map(|it| std::mem::take(&mut it.events)).unwrap_or_default()
+    }
+
+    /// The destination port of a connection's SYN; `None` once the connection is closed.
+    pub fn dialled_port(&self, connection: ConnectionId) -> Option<u16> {
+        Some(self.kernel.network.address(connection, Side::Listener)?.port())
+    }
+
+    /// Whether this end of a connection can still produce data.
+    pub fn may_send(&self, connection: ConnectionId, side: Side) -> bool {
+        self.kernel.network.may_send(connection, side)
     }
 
     /// Virtual time.
@@ -213,7 +236,12 @@ impl Machine {
             if has_run {
                 self.read_stdout();
             }
-            if !self.kernel.outputs.is_empty() || self.kernel.scheduler.now() >= until {
+            let has_file_events =
+                self.kernel.watch.as_ref().is_some_and(|it| !it.events.is_empty());
+            if has_file_events
+                || !self.kernel.outputs.is_empty()
+                || self.kernel.scheduler.now() >= until
+            {
                 return Ok(std::mem::take(&mut self.kernel.outputs));
             }
             if self.kernel.scheduler.wake_by_descriptors() {
@@ -279,7 +307,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{Side, launch::spawn::lock_for_spawn};
+    use crate::launch::spawn::lock_for_spawn;
 
     #[test]
     fn a_machine_closes_nothing_while_a_process_is_started() {

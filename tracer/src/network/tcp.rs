@@ -198,6 +198,11 @@ impl Network {
         self.connections.get(&id).is_some_and(|connection| connection.is_open)
     }
 
+    pub(crate) fn may_send(&self, id: ConnectionId, side: Side) -> bool {
+        let end = self.connections.get(&id).map(|connection| &connection.ends[side as usize]);
+        end.is_some_and(|end| end.stream.is_some() && !end.fin_sent)
+    }
+
     fn reply(&mut self, connection: ConnectionId, to: Side, kind: PacketKind) {
         let Some(ends) = self.connections.get(&connection).map(|connection| &connection.ends)
         else {

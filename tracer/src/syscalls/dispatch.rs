@@ -6,6 +6,7 @@ use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::arch::syscall_table::{PATH_CHANGES, changes_fds};
 use crate::error::TraceError;
 use crate::fs::disk::Disk;
+use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::patching::patcher::is_patchable;
@@ -90,6 +91,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         call if PATH_CHANGES.contains(&call) => return change_path(kernel, at, r),
         libc::SYS_sync | libc::SYS_syncfs => {
             kernel.disk_of(at).into_iter().for_each(Disk::sync_all);
+            kernel.report_file(at, std::path::PathBuf::new(), FileOp::SyncAll);
             Action::Passthrough
         }
         libc::SYS_statfs | libc::SYS_fstatfs => return sys_statfs(kernel, at, r),

@@ -15,6 +15,7 @@ use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::fs::disk::Disk;
 use crate::fs::procfs;
+use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::network::socket::{is_nonblocking, socket_cookie};
 use crate::scheduler::thread::{Condition, Sink};
@@ -23,6 +24,7 @@ use crate::syscalls::action::Action;
 use crate::syscalls::poll::ERR_OR_HUP;
 use crate::syscalls::time::relative_deadline;
 use crate::syscalls::udp::send_datagrams;
+use crate::syscalls::watch::{self, Pending};
 use crate::tracee;
 
 /// Device numbers of `/dev/random` and `/dev/urandom`.
@@ -233,9 +235,23 @@ pub(super) fn change_file(
         note_change(id, r, &descriptor, disk)
             .map_err(|error| TraceError::own("save overwritten data", &error))?;
     }
-    Ok(match r.number() {
+    let action = match r.number() {
         libc::SYS_fallocate => allocate(r, &descriptor),
         _ => Action::Passthrough,
+    };
+    let path = watch::watched_path(kernel, &descriptor);
+    let watched = path.and_then(|path| Some((path, pending_change(id, r, descriptor)?)));
+    watch::complete(kernel, at, r, action, watched)
+}
+
+fn pending_change(thread: Pid, r: &Registers, file: OwnedFd) -> Option<Pending> {
+    Some(match r.number() {
+        libc::SYS_fsync | libc::SYS_fdatasync => Pending::Other(FileOp::Sync),
+        libc::SYS_ftruncate | libc::SYS_fallocate => Pending::Resize(file),
+        _ => {
+            let (offset, _) = written(thread, r, &file)?;
+            Pending::Write { offset, is_synchronous: is_synchronous(r, &file), file }
+        }
     })
 }
 
@@ -303,10 +319,14 @@ fn is_synchronous(r: &Registers, descriptor: &OwnedFd) -> bool {
 fn written(thread: Pid, r: &Registers, descriptor: &OwnedFd) -> Option<(u64, u64)> {
     let flags = fcntl(descriptor.as_fd(), FcntlArg::F_GETFL).ok()?;
     let bytes = length(thread, r)?;
-    let is_placed = !matches!(r.number(), libc::SYS_write | libc::SYS_writev);
+    let is_placed =
+        !matches!(r.number(), libc::SYS_write | libc::SYS_writev) && r.arg(3) != u64::MAX;
+    // On Linux, pwrite(2) appends too.
+    let appends = flags & libc::O_APPEND != 0
+        || (r.number() == libc::SYS_pwritev2 && r.arg(5) as i32 & libc::RWF_APPEND != 0);
     let from = match is_placed {
+        _ if appends => fstat(descriptor).ok()?.st_size.cast_unsigned(),
         true => r.arg(3),
-        false if flags & libc::O_APPEND != 0 => fstat(descriptor).ok()?.st_size.cast_unsigned(),
         false => lseek(descriptor, 0, Whence::SeekCur).ok()?.cast_unsigned(),
     };
     Some((from, bytes))

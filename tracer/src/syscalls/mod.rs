@@ -11,3 +11,4 @@ mod system;
 mod tcp;
 pub(crate) mod time;
 mod udp;
+mod watch;

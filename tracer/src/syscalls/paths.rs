@@ -3,6 +3,7 @@
 use std::fs::read_link;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::path::PathBuf;
 
 use nix::libc;
 use nix::sys::stat::fstat;
@@ -11,8 +12,10 @@ use nix::unistd::ftruncate;
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::fs::directory::{Change, DirEntry, root_of};
+use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
+use crate::syscalls::watch::{self, Pending};
 use crate::tracee;
 
 /// The effect of a pending syscall.
@@ -30,6 +33,34 @@ pub(super) fn change_path(
     at: usize,
     r: Registers,
 ) -> Result<Action, TraceError> {
+    let watched = watched_change(kernel, at, &r).map(|(path, op)| (path, Pending::Other(op)));
+    let action = change_entry(kernel, at, r)?;
+    watch::complete(kernel, at, &r, action, watched)
+}
+
+/// The effect of a pending syscall on watched files.
+fn watched_change(kernel: &mut Kernel, at: usize, r: &Registers) -> Option<(PathBuf, FileOp)> {
+    let watch = kernel.watch.as_ref()?;
+    let path = |dir, path| resolve_entry(kernel, at, dir, path).and_then(|it| it.path()).ok();
+    let rename = |from: PathBuf, to: PathBuf| {
+        Some((watch.relative(&from)?, watch.relative(&to).map_or(FileOp::Unlink, FileOp::Rename)))
+    };
+    let truncates = |flags: u64| flags as i32 & libc::O_TRUNC != 0;
+    let [a, b, c, d] = [0, 1, 2, 3].map(|index| r.arg(index));
+    let (path, op) = match r.number() {
+        libc::SYS_creat => (path(AT_FDCWD, a)?, FileOp::Truncate(0)),
+        libc::SYS_open if truncates(b) => (path(AT_FDCWD, a)?, FileOp::Truncate(0)),
+        libc::SYS_openat if truncates(c) => (path(a, b)?, FileOp::Truncate(0)),
+        libc::SYS_unlink => (path(AT_FDCWD, a)?, FileOp::Unlink),
+        libc::SYS_unlinkat => (path(a, b)?, FileOp::Unlink),
+        libc::SYS_rename => return rename(path(AT_FDCWD, a)?, path(AT_FDCWD, b)?),
+        libc::SYS_renameat | libc::SYS_renameat2 => return rename(path(a, b)?, path(c, d)?),
+        _ => return None,
+    };
+    Some((kernel.watch.as_mut()?.select(&path)?, op))
+}
+
+fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
     if kernel.disk_of(at).is_none() {
         return Ok(if kernel.crash_if_due(at)? { Action::Exited } else { Action::Passthrough });
     }

@@ -77,6 +77,9 @@ impl RealTime {
         let Exited { node, incarnation, status, by_us, .. } = exited;
         tracing::info!(%node, incarnation, %status, by_us, "node ended");
         self.running.remove(&node);
+        if let Some(observing) = &self.observing {
+            observing.feed.exited(&node);
+        }
         if let Transport::Tcp(connections) = &self.transport {
             connections.network.has_ended(&node);
         }

@@ -3,6 +3,7 @@
 pub(super) mod client_task;
 mod guarded;
 pub(super) mod node_pipes;
+mod observing;
 mod own_networks;
 mod piped_node;
 mod poller;
@@ -38,6 +39,7 @@ use crate::host::standstill::Measuring;
 use crate::net::{Delivery, Latency, NetworkConfig, Place, RouterConfig, Subnet, Worlds};
 use client_task::{Command, client_name};
 use node_pipes::NodeOutput;
+use observing::{Observing, Outlets};
 use switchboard::Switchboard;
 use transport::{Connections, Transport};
 use trigger_watch::Wanted;
@@ -81,6 +83,7 @@ pub struct RealTime {
     records: Records,
     guardian: Guardian,
     transport: Transport,
+    observing: Option<Observing>,
     /// The armed triggers.
     wanted: Wanted,
     events: mpsc::Sender<Event>,
@@ -207,10 +210,21 @@ impl RealTime {
         };
         let wanted = Wanted::default();
         let has_triggers = plan.has_triggers();
-        for node in plan.nodes.iter().filter(|_| has_triggers) {
+        for node in plan.nodes.iter().filter(|_| has_triggers && launcher.observe.is_none()) {
             let run_dir = launcher.run_dir.clone();
             trigger_watch::watch_traces(run_dir, node.clone(), &wanted, events.clone(), began);
         }
+        // The switchboard reports its messages itself.
+        let messages = match has_triggers && !matches!(transport, RealTransport::Stdio(_)) {
+            true => trigger_watch::watch_messages(messages, &wanted, events.clone(), began)
+                .map_err(DriveError::Scratch)?,
+            false => messages,
+        };
+        let observing = launcher.observe.as_ref().map(|settings| {
+            let (wanted, events, messages) = (wanted.clone(), events.clone(), messages.clone());
+            Observing::start(settings, &launcher, Outlets { wanted, events, messages }, began)
+        });
+        let observing = observing.transpose()?;
         let place = match &transport {
             RealTransport::OwnNetworks => {
                 let worlds = own_networks::open(&guardian, &launcher, &plan.nodes).await?;
@@ -230,11 +244,6 @@ impl RealTime {
                     }
                     _ => None,
                 };
-                let messages = match has_triggers {
-                    true => trigger_watch::watch_messages(messages, &wanted, events.clone(), began)
-                        .map_err(DriveError::Scratch)?,
-                    false => messages,
-                };
                 let config = NetworkConfig {
                     nodes: plan.nodes.clone(),
                     clients: names,
@@ -245,6 +254,9 @@ impl RealTime {
                 };
                 let connections =
                     Connections::begin(config, check, began, messages, program, &events, clients)?;
+                if let Some(observing) = &observing {
+                    connections.network.tap(observing.feed.clone());
+                }
                 Transport::Tcp(connections)
             }
             RealTransport::Stdio(peers) => {
@@ -265,6 +277,7 @@ impl RealTime {
             records,
             guardian,
             transport,
+            observing,
             wanted,
             events,
             threads: Handle::current(),
@@ -376,6 +389,9 @@ impl RealTime {
 
     fn start(&mut self, node: NodeId, incarnation: u32) {
         self.records.recorder.begin_incarnation(&node, incarnation);
+        if let Some(observing) = &self.observing {
+            observing.feed.started(&node, incarnation);
+        }
         let prepared = match &mut self.transport {
             Transport::Tcp(connections) => {
                 connections.begin_incarnation(&node, incarnation);
@@ -529,7 +545,7 @@ impl RealTime {
             }
             self.records.recorder.breach(now, breach.link.from, what);
         }
-        let RealTime { transport, records, .. } = self;
+        let RealTime { transport, mut records, observing, .. } = self;
         match transport {
             Transport::Tcp(connections) => {
                 if let Some(network) = Arc::into_inner(connections.network) {
@@ -538,6 +554,11 @@ impl RealTime {
             }
             // Closes the message log's channel.
             Transport::Stdio(switchboard) => drop(switchboard),
+        }
+        match observing.map(Observing::finish) {
+            Some(Ok(traces)) => records.recorder.add_traces(traces),
+            Some(Err(why)) => records.fail(why),
+            None => {}
         }
         Ok(records.finish(Some(ending)))
     }

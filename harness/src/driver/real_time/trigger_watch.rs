@@ -33,6 +33,16 @@ pub struct Wanted {
 }
 
 impl Wanted {
+    pub fn has_traces(&self) -> bool {
+        self.traces.load(Ordering::Relaxed)
+    }
+
+    /// How long a source of events may sleep.
+    pub fn poll_interval(&self) -> Duration {
+        let is_armed = self.has_traces() || self.messages.load(Ordering::Relaxed);
+        if is_armed { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }
+    }
+
     /// Publishes the coordinator's current state.
     pub fn update(&self, armed: Armed) {
         self.traces.store(armed.traces, Ordering::Relaxed);

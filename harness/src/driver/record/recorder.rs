@@ -42,7 +42,7 @@ pub struct Recorder {
     manifest_is_old: bool,
     checkpoints: CheckpointWriter,
     /// Traces that may have grown since the last checkpoint; `true`: their incarnation has ended.
-    traces: BTreeMap<(NodeId, u32), bool>,
+    traces: BTreeMap<PathBuf, bool>,
     logs: BTreeMap<NodeId, NodeLog>,
     /// Nothing more is recorded but the outcome.
     has_failed: bool,
@@ -240,9 +240,14 @@ impl Recorder {
 
     /// An incarnation of a node begins, which may write a trace.
     pub fn begin_incarnation(&mut self, node: &NodeId, incarnation: u32) {
-        self.traces.insert((node.clone(), incarnation), false);
+        self.traces.insert(self.run_dir.node_trace(node, incarnation), false);
         let log = std::fs::metadata(self.run_dir.node_log(node));
         self.logs.entry(node.clone()).or_default().start = log.map_or(0, |log| log.len());
+    }
+
+    /// Includes finished traces in the next checkpoint.
+    pub fn add_traces(&mut self, paths: Vec<PathBuf>) {
+        self.traces.extend(paths.into_iter().map(|path| (path, true)));
     }
 
     /// The end of the log of the node's latest incarnation.
@@ -252,7 +257,7 @@ impl Recorder {
 
     /// An incarnation of a node ended, or the run did.
     pub fn incarnation(&mut self, node: &NodeId, incarnation: u32, sent: bool, killed: bool) {
-        if let Some(has_ended) = self.traces.get_mut(&(node.clone(), incarnation)) {
+        if let Some(has_ended) = self.traces.get_mut(&self.run_dir.node_trace(node, incarnation)) {
             *has_ended = true;
         }
         let list = self.manifest.incarnations.entry(node.clone()).or_default();
@@ -342,8 +347,7 @@ impl Recorder {
         };
         let own = [run.history(), run.faults(), run.statuses()];
         let mut lengths = own.into_iter().map(length).collect::<Result<Vec<_>, Error>>()?;
-        for (node, incarnation) in self.traces.keys() {
-            let path = run.node_trace(node, *incarnation);
+        for path in self.traces.keys().cloned() {
             let name = name_within(run, &path);
             // One that is not there has no events yet.
             let (name, bytes) = length(path.clone()).unwrap_or((name, 0));

@@ -118,6 +118,15 @@ pub(super) trait Driver {
         }
     }
 
+    /// Passes the observer's new events to armed triggers.
+    fn report_observed(&mut self) {
+        let events = self.sim().observer().map(|observer| observer.take_events());
+        for (node, time, event) in events.unwrap_or_default() {
+            let late = self.sim().now.saturating_sub(time);
+            self.dispatch(Event::Traced { node, event, late });
+        }
+    }
+
     /// Passes an event to the coordinator and executes its actions, until no event is left.
     fn dispatch(&mut self, event: Event) {
         let now = self.sim().now;
@@ -139,7 +148,13 @@ pub(super) trait Driver {
             Action::Start { node, incarnation } => {
                 let (at, began) = (sim.index(&node)?, Instant::now());
                 sim.records.recorder.begin_incarnation(&node, incarnation);
+                if let Some(observer) = sim.observer() {
+                    observer.read_log(at, u64::MAX);
+                }
                 let started = self.start(at, incarnation);
+                if let Some(observer) = self.sim().observer() {
+                    observer.started(at, incarnation);
+                }
                 self.sim().stats.processes += began.elapsed();
                 return started
                     .unwrap_or_else(|why| Some(Event::StartFailed { node, incarnation, why }));

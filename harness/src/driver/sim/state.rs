@@ -22,6 +22,7 @@ use crate::driver::{DriveError, Launcher, Recorder, storage};
 use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
 use crate::net::{Decision, Delivery, FaultId, MessageRecord};
+use crate::observe::Observer;
 
 /// The process state in the evidence of a pause: the node is descheduled, without a signal.
 const VIRTUALLY_STOPPED: char = 'V';
@@ -116,6 +117,7 @@ pub(super) struct Sim<T> {
     pub stops: Vec<u64>,
     /// Turns after which this run was interrupted; `None` if that happened mid-turn.
     pub stopped: Option<Vec<u64>>,
+    observer: Option<Observer>,
     /// Flipped bits per node, oldest first.
     damages: BTreeMap<NodeId, Vec<Flipped>>,
     message_log: mpsc::Sender<MessageRecord>,
@@ -130,7 +132,9 @@ impl<T> Sim<T> {
         scratch_name: &str,
     ) -> Result<Self, DriveError> {
         let scratch = Scratch::new_unless(scratch_name, storage::is_nearly_full);
+        let Launcher { observe, run_dir, nodes, .. } = &setup.launcher;
         Ok(Sim {
+            observer: observe.as_ref().map(|it| Observer::start(it, run_dir, nodes)).transpose()?,
             coordinator: Coordinator::new(setup.plan),
             launcher: setup.launcher,
             records: Records::new(setup.recorder),
@@ -155,6 +159,11 @@ impl<T> Sim<T> {
 
     pub fn index(&self, node: &NodeId) -> Option<usize> {
         self.launcher.nodes.iter().position(|known| known == node)
+    }
+
+    /// The observer, ready for input of the current time.
+    pub fn observer(&mut self) -> Option<&mut Observer> {
+        Some(self.observer.as_mut()?.at(self.now, self.coordinator.armed().traces))
     }
 
     pub fn schedule(&mut self, at: Nanos, timer: T) {
@@ -192,6 +201,9 @@ impl<T> Sim<T> {
         by_us: bool,
         has_sent: bool,
     ) -> Event {
+        if let (Some(at), Some(observer)) = (self.index(&node), self.observer()) {
+            observer.exited(at, u64::MAX);
+        }
         let dirs = [self.launcher.run_dir.path(), self.scratch.path()];
         self.records.exited(node, incarnation, status, by_us, has_sent, &dirs)
     }
@@ -235,17 +247,9 @@ impl<T> Sim<T> {
         bytes: usize,
         decision: &Decision,
     ) {
-        self.message_batch.push(MessageRecord {
-            time_ns: self.now,
-            delivered_ns: decision.arrives_ns,
-            src: src.clone(),
-            dest: dest.clone(),
-            number: decision.number,
-            bytes,
-            kind: Some(Arc::clone(kind)).filter(|kind| !kind.is_empty()),
-            fate: decision.fate,
-            fault: decision.fault,
-        });
+        let kind = Some(Arc::clone(kind)).filter(|kind| !kind.is_empty());
+        let record = decision.record(self.now, src.clone(), dest.clone());
+        self.message_batch.push(MessageRecord { kind, bytes, ..record });
         if self.message_batch.len() >= limits::MESSAGE_BATCH {
             self.flush_messages();
         }
@@ -261,6 +265,10 @@ impl<T> Sim<T> {
 
     /// Flushes all records, and writes a checkpoint that is consistent with them.
     pub fn flush(&mut self) {
+        if let Some(observer) = &mut self.observer {
+            self.records.write(|_| observer.flush());
+            self.message_batch.extend(observer.take_messages());
+        }
         self.flush_messages();
         self.records.write(Recorder::flush);
     }
@@ -283,6 +291,12 @@ impl<T> Sim<T> {
             if let Err(error) = keep_data(&self.scratch.path().join(node.as_str()), &kept) {
                 tracing::warn!(%node, %error, "cannot save the node's data");
             }
+        }
+        if let Some(mut observer) = self.observer.take() {
+            self.records
+                .write(|recorder| observer.finish().map(|paths| recorder.add_traces(paths)));
+            self.message_batch.extend(observer.take_messages());
+            self.flush_messages();
         }
         drop(self.message_log);
         let digest = std::mem::take(&mut self.records.digest).finish();

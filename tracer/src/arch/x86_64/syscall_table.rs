@@ -22,7 +22,7 @@ traced! {
     SYS_sendmmsg
 }
 
-/// Directory operations that are intercepted only if power loss is simulated.
+/// Directory operations that are intercepted only if power loss is simulated or files are watched.
 pub(crate) const PATH_CHANGES: &[i64] = &[
     libc::SYS_open,
     libc::SYS_openat,

@@ -9,7 +9,7 @@ use results::script::Point;
 use tracer::Program;
 
 use super::client::Asked;
-use super::limits;
+use super::limits::{self, FOLDER};
 use super::machine::{Node, Timer, Traced, environment, open_log, uses_udp};
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{ClockSetting, Event, HaltPoint, client_name};
@@ -19,9 +19,6 @@ use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::state::Sim;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::net::{Effect, FaultCounters, FaultId, Link, LinkTable, TableError};
-
-/// Where a node sees its own folder.
-const FOLDER: &str = "/mnt";
 
 impl Driver for Traced {
     type Timer = Timer;
@@ -40,9 +37,12 @@ impl Driver for Traced {
 
     fn on_timer(&mut self, due: Timer) {
         match due {
-            Timer::Packet((packet, frames)) => {
-                self.report_messages(&frames, Point::Arriving);
-                self.machine.deliver(packet);
+            Timer::Packet(segment) => {
+                self.report_messages(&segment, Point::Arriving);
+                if segment.decoded.is_some() {
+                    self.observe_delivery(&segment.packet);
+                }
+                self.machine.deliver(segment.packet);
             }
             Timer::Datagram(datagram) => {
                 if let Err(error) = self.machine.deliver_datagram(&datagram) {
@@ -120,7 +120,11 @@ impl Driver for Traced {
         let descriptors =
             open().map_err(|error: std::io::Error| format!("cannot open its log: {error}"))?;
         let folder = std::path::Path::new(FOLDER);
-        let folders = vec![(run_dir.node_dir(id), folder.to_owned()), (data, folder.join("data"))];
+        let node_dir = run_dir.node_dir(id);
+        if let Some(observer) = self.sim.observer() {
+            observer.read_files(id, &data);
+        }
+        let folders = vec![(node_dir, folder.to_owned()), (data, folder.join("data"))];
         let program = start.program.to_string_lossy().into_owned();
         let program = Program {
             command: [program].into_iter().chain(start.args).collect(),

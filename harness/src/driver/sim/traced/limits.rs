@@ -19,3 +19,6 @@ pub const CLIENTS_MAX: usize = 100_000;
 
 /// While a trace trigger is armed, trace files are polled at least this often.
 pub const TRACE_POLL: Nanos = 1_000_000;
+
+/// Where a node sees its own folder.
+pub const FOLDER: &str = "/mnt";

@@ -7,7 +7,9 @@ use std::path::Path;
 use protocol::NodeId;
 use results::script::Point;
 use tokio::sync::mpsc;
-use tracer::{Datagram, Exit, Host, Machine, Output, Packet, PacketKind, Program, TraceError};
+use tracer::{
+    Datagram, Exit, Host, Machine, Output, Packet, PacketKind, Program, Side, TraceError,
+};
 
 use super::client::{Asked, ClientProgram};
 use super::limits;
@@ -29,6 +31,7 @@ use crate::driver::{Launcher, Watcher};
 use crate::host::guardian::ExitStatus;
 use crate::net::netns;
 use crate::net::{Arrival, Delivery, Endpoint, FaultId, Link, MessageRecord, Router, RouterConfig};
+use crate::observe::{Decoded, Direction};
 use crate::system::Protocol;
 
 /// A node's place in the machine.
@@ -44,9 +47,19 @@ pub(super) struct Node {
     senders: BTreeSet<u32>,
 }
 
+/// A packet, and the messages that end in it.
+#[derive(Clone)]
+pub(in crate::driver::sim) struct Segment {
+    pub(super) packet: Packet,
+    /// By `peer_framing`.
+    frames: Vec<Frame>,
+    /// By the decoder.
+    pub(super) decoded: Option<Decoded>,
+}
+
 /// The timers of this driver.
 pub(in crate::driver::sim) enum Timer {
-    Packet((Packet, Vec<Frame>)),
+    Packet(Segment),
     Datagram(Datagram),
     /// A health check is due.
     HealthPoll {
@@ -71,12 +84,15 @@ pub struct Traced {
     /// The client name under which the harness sends health checks.
     pub(super) harness: NodeId,
     tap: Tap,
+    /// The open directions that the decoder sees, by connection and receiving side.
+    pub(super) tapped: BTreeSet<(u64, Side)>,
+    pub(super) next_log_poll: Nanos,
     /// One per node while a trace trigger is armed, else empty.
     tails: Vec<Tail>,
     pub(super) machine: Machine,
     pub(super) client: ClientProgram,
     pub(super) nodes: Vec<Node>,
-    pub(super) router: Router<(Packet, Vec<Frame>)>,
+    pub(super) router: Router<Segment>,
     /// The same links, for datagrams.
     pub(super) datagrams: Router<Datagram>,
     /// Links that are cut, by the faults that cut them.
@@ -132,6 +148,9 @@ impl Traced {
             machine.keep_journal();
         }
         let client = start_client(&mut machine, launcher, launcher.nodes.len())?;
+        if let Some(settings) = &launcher.observe {
+            super::observe::watch_files(&mut machine, settings);
+        }
         let links = RouterConfig {
             nodes: names,
             clients: Vec::new(),
@@ -164,6 +183,8 @@ impl Traced {
             tap: Tap::new(&launcher.system, launcher.nodes.clone(), harness.clone()),
             harness,
             tails: Vec::new(),
+            tapped: BTreeSet::new(),
+            next_log_poll: 0,
             sim,
         })
     }
@@ -181,9 +202,12 @@ impl Traced {
         let outputs = self.machine.run(until)?;
         self.sim.now = self.machine.now().max(before);
         self.report_traces(before);
+        let mut decoded = self.observe(&outputs).into_iter();
+        self.report_observed();
         for output in outputs {
+            let decoded = decoded.next().flatten();
             match output {
-                Output::Packet(packet) => self.route(packet),
+                Output::Packet(packet) => self.route(packet, decoded),
                 Output::Datagram(datagram) => self.route_datagram(datagram),
                 Output::Printed(_, bytes) => self.take_answers(&bytes),
                 Output::Exited(program, exit) => self.program_ended(program, exit),
@@ -198,6 +222,9 @@ impl Traced {
         if !self.sim.coordinator.armed().traces {
             self.tails.clear();
             return false;
+        }
+        if let Some(observer) = self.sim.observer() {
+            return observer.reads_logs();
         }
         for node in &self.nodes[self.tails.len()..] {
             let (run_dir, id) = (self.sim.launcher.run_dir.clone(), node.id.clone());
@@ -222,8 +249,13 @@ impl Traced {
     }
 
     /// Reports messages to the coordinator while a message trigger is armed.
-    pub(super) fn report_messages(&mut self, frames: &[Frame], point: Point) {
-        for frame in frames {
+    pub(super) fn report_messages(&mut self, segment: &Segment, point: Point) {
+        if let Some(decoded) = &segment.decoded {
+            for event in self.decoded_messages(&segment.packet, decoded, point) {
+                self.dispatch(event);
+            }
+        }
+        for frame in &segment.frames {
             if self.sim.coordinator.armed().messages {
                 let Frame { src, dest, kind, .. } = frame.clone();
                 let kind = if kind.is_empty() { "frame" } else { &kind }.to_owned();
@@ -299,7 +331,7 @@ impl Traced {
     }
 
     /// Sends a packet on its way.
-    fn route(&mut self, packet: Packet) {
+    fn route(&mut self, packet: Packet, decoded: Option<Decoded>) {
         let (from, to) = (packet.from_host, packet.to_host);
         let bytes = match &packet.kind {
             PacketKind::Data(bytes) => bytes.len(),
@@ -312,7 +344,10 @@ impl Traced {
             self.record_payload(from, bytes);
         }
         if from == to {
-            self.sim.schedule(self.sim.now + limits::LOOPBACK, Timer::Packet((packet, Vec::new())));
+            self.sim.schedule(
+                self.sim.now + limits::LOOPBACK,
+                Timer::Packet(Segment { packet, frames: Vec::new(), decoded }),
+            );
             return;
         }
         let frames = self.tap.frames(&packet).unwrap_or_else(|error| {
@@ -321,13 +356,21 @@ impl Traced {
             self.dispatch(Event::Breached { node, what });
             Vec::new()
         });
+        let tapped = decoded.clone().map(|decoded| (decoded, self.direction(&packet)));
+        let (mut arrivals, segment) =
+            (Vec::new(), Segment { packet, frames: frames.clone(), decoded });
         // A fault that these messages trigger applies to them, too.
-        self.report_messages(&frames, Point::Sent);
-        let (mut arrivals, segment) = (Vec::new(), (packet, frames.clone()));
+        self.report_messages(&segment, Point::Sent);
         let (from, to) = (from as Endpoint, to as Endpoint);
         let decision = self.router.send(self.sim.now, from, to, bytes, segment, &mut arrivals);
         for Frame { src, dest, kind, bytes } in &frames {
             self.sim.log_message(src, dest, kind, *bytes, &decision);
+        }
+        if let Some((decoded, Direction { from, to, .. })) = tapped {
+            let record = decision.record(self.sim.now, from, to);
+            if let Some(observer) = self.sim.observer() {
+                observer.routed(decoded, record);
+            }
         }
         self.schedule_arrivals(arrivals, Timer::Packet);
     }

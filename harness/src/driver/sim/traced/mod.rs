@@ -12,6 +12,7 @@ mod actions;
 mod client;
 mod limits;
 mod machine;
+mod observe;
 mod tap;
 
 pub use machine::Traced;

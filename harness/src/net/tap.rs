@@ -1,0 +1,14 @@
+//! Copies the bytes of proxied connections to a listener, before they are forwarded.
+
+use super::effect::Link;
+use super::record::MessageRecord;
+
+/// Is called on the proxies' threads, and must not block.
+pub trait Tap: Send + Sync {
+    /// `link.from` dials a port. Returns a connection id if the port is tapped.
+    fn open(&self, link: &Link, port: u16) -> Option<u64>;
+    /// The next bytes of one direction, with their expected fate.
+    fn send(&self, conn: u64, data: &[u8], segment: MessageRecord);
+    /// One direction has ended.
+    fn close(&self, conn: u64, link: &Link);
+}

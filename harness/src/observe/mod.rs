@@ -1,0 +1,18 @@
+//! Observers: turn the logs, streams and file writes of unmodified products into trace events.
+//!
+//! A driver feeds an [`Observer`] in the order in which things happened. Input is batched, and
+//! [`Observer::sync`] processes it. The results depend only on the input, not on when it is
+//! processed, which keeps lockstep runs deterministic.
+
+mod files;
+mod limits;
+mod log_tail;
+mod observer;
+mod patterns;
+mod record;
+#[cfg(test)]
+mod tests;
+mod traces;
+
+pub use observer::{Decoded, Observer, Settings};
+pub use record::{Base64, CLIENT, Direction, Record};

@@ -1,0 +1,480 @@
+//! Runs a system's log patterns and decoder over one ordered input.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use protocol::NodeId;
+use results::observers::{Durability, Observed, PatternMatches};
+use results::{Error, RunDir};
+use serde_json::{Map, Value as Json, json};
+
+use super::log_tail::LogTail;
+use super::patterns::Line;
+use super::record::{Base64, Direction, Output, Record, Timed};
+use super::traces::Traces;
+use super::{files, limits};
+use crate::net::{MessageRecord, netns};
+use crate::programs::Conversation;
+use crate::system::observer::{Decoder, LogPattern, Observers};
+use crate::system::options::Values;
+
+/// What a run observes.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Settings {
+    /// With the placeholders of the decoder's command filled in.
+    pub observers: Observers,
+    /// The names of the decoder's ports.
+    pub ports: BTreeMap<u16, String>,
+    pub version: Option<String>,
+    pub options: Values,
+    pub is_traced: bool,
+    /// The product promises to survive power loss.
+    pub power_loss: bool,
+}
+
+/// The kinds and sizes of the messages that end in a segment. Set by the next [`Observer::sync`].
+pub type Decoded = Arc<OnceLock<Vec<(Arc<str>, usize)>>>;
+
+/// Input that waits for the next sync.
+enum Pending {
+    /// The decoder's answer to a record.
+    Answer(Option<Decoded>),
+    /// The event of a log pattern.
+    Event(Map<String, Json>),
+    Start(NodeId, u32),
+}
+
+pub struct Observer {
+    run: RunDir,
+    nodes: Vec<NodeId>,
+    patterns: Vec<LogPattern>,
+    decoder: Option<(Decoder, Conversation)>,
+    /// One per node; empty if nothing reads logs.
+    logs: Vec<LogTail>,
+    /// Records that were not sent yet.
+    batch: Vec<u8>,
+    /// With the time, and whether a trigger was armed then.
+    pending: VecDeque<(u64, bool, Pending)>,
+    now: u64,
+    is_armed: bool,
+    /// Some pending input arrived while a trigger was armed.
+    is_awaited: bool,
+    incarnations: BTreeMap<NodeId, u32>,
+    groups: BTreeMap<String, usize>,
+    traces: Traces,
+    /// Events for triggers.
+    seen: Vec<(NodeId, u64, Json)>,
+    segments: VecDeque<(Decoded, MessageRecord)>,
+    state: Observed,
+    is_saved: bool,
+}
+
+impl Observer {
+    /// Starts the decoder. If that fails, the failure is recorded and the run goes on.
+    ///
+    /// # Errors
+    /// The run directory cannot be written.
+    pub fn start(settings: &Settings, run: &RunDir, nodes: &[NodeId]) -> Result<Observer, Error> {
+        let Observers { log, decoder } = &settings.observers;
+        let mut this = Observer {
+            run: run.clone(),
+            nodes: nodes.to_vec(),
+            patterns: Vec::new(),
+            decoder: None,
+            logs: Vec::new(),
+            batch: Vec::new(),
+            pending: VecDeque::new(),
+            now: 0,
+            is_armed: false,
+            is_awaited: false,
+            incarnations: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            traces: Traces::new(run.clone()),
+            seen: Vec::new(),
+            segments: VecDeque::new(),
+            state: Observed::default(),
+            is_saved: false,
+        };
+        if let Some(decoder) = decoder {
+            let path = run.decoder_log();
+            let log = File::create(&path).map_err(|source| Error::Io {
+                doing: "create",
+                path,
+                source,
+            })?;
+            if let Err(why) = this.start_decoder(decoder, settings, log) {
+                this.fail_decoder(&why);
+            }
+        }
+        this.add_patterns(log);
+        if !this.patterns.is_empty() || decoder.as_ref().is_some_and(|it| it.logs.is_some()) {
+            this.logs = nodes.iter().map(|node| LogTail::new(run.node_log(node))).collect();
+        }
+        this.flush()?;
+        Ok(this)
+    }
+
+    fn start_decoder(
+        &mut self,
+        decoder: &Decoder,
+        settings: &Settings,
+        log: File,
+    ) -> Result<(), String> {
+        let mut program = Conversation::start_logged(&decoder.command, log)?;
+        let node = |(number, id)| json!({ "id": id, "ip": netns::address(number) });
+        let init = json!({
+            "protocol": 1,
+            "nodes": (1..).zip(&self.nodes).map(node).collect::<Vec<_>>(),
+            "version": settings.version,
+            "options": settings.options,
+            "traced": settings.is_traced,
+            "power_loss": settings.power_loss,
+        });
+        program.tell(&json!(Timed { record: &Record::Init(&init), time: 0 }))?;
+        match outputs(&mut program, decoder)?.as_mut_slice() {
+            [Output::Supplies { events, not_covered }] => {
+                self.state.supplies = std::mem::take(events);
+                self.state.not_covered = not_covered.take().unwrap_or_default();
+            }
+            [.., Output::Error { what }] => return Err(what.clone()),
+            _ => return Err("it must answer `init` with one `supplies`".to_owned()),
+        }
+        self.state.ordered = settings.is_traced;
+        self.decoder = Some((decoder.clone(), program));
+        Ok(())
+    }
+
+    fn add_patterns(&mut self, patterns: &[LogPattern]) {
+        let is_needed =
+            |it: &&LogPattern| it.event == "assert" || !self.state.supplies.contains_key(&it.event);
+        self.patterns = patterns.iter().filter(is_needed).cloned().collect();
+        let is_partial = self.is_partial();
+        for pattern in &self.patterns {
+            let mut matches = PatternMatches::default();
+            matches.event.clone_from(&pattern.event);
+            matches.pattern = pattern.text();
+            matches.fields.clone_from(&pattern.fields);
+            matches.required = pattern.required.unwrap_or(pattern.event == "leader");
+            self.state.patterns.push(matches);
+            if is_partial {
+                let own = if pattern.durable { Durability::Durable } else { Durability::Early };
+                let all = self.state.supplies.entry(pattern.event.clone()).or_insert(own);
+                *all = own.min(*all);
+                // Log lines are read after the syscalls that followed them.
+                self.state.ordered &= matches!(&*pattern.event, "assert" | "step");
+            }
+        }
+    }
+
+    fn is_partial(&self) -> bool {
+        !self.state.supplies.contains_key("start")
+    }
+
+    /// Sets the time of the following input, and whether a trace trigger waits for its events.
+    pub fn at(&mut self, now: u64, is_armed: bool) -> &mut Observer {
+        (self.now, self.is_armed) = (now.max(self.now), is_armed);
+        self
+    }
+
+    /// Stops observing. Pending input is dropped, so all traces end at the same point.
+    pub fn fail(&mut self, why: String) {
+        tracing::warn!(why, "observation stopped");
+        self.state.failure.get_or_insert(why);
+        self.is_saved = false;
+        self.decoder = None;
+        self.logs.clear();
+        self.pending.clear();
+        self.segments.retain(|(decoded, _)| decoded.get().is_some());
+    }
+
+    fn fail_decoder(&mut self, why: &str) {
+        self.fail(format!("the decoder failed: {why:.500} (see decoder.log)"));
+    }
+
+    fn queue(&mut self, pending: Pending) {
+        if self.state.failure.is_none() {
+            self.is_awaited |= self.is_armed;
+            self.pending.push_back((self.now, self.is_armed, pending));
+        }
+    }
+
+    /// Passes a record to the decoder, if there is one.
+    pub fn record(&mut self, record: &Record<'_>) {
+        self.ask(record, None);
+    }
+
+    /// Passes a segment of a stream to the decoder.
+    pub fn send(&mut self, direction: &Direction, data: &[u8]) -> Decoded {
+        let decoded = Decoded::default();
+        self.ask(&Record::Send { direction, data: Base64(data) }, Some(Arc::clone(&decoded)));
+        decoded
+    }
+
+    fn ask(&mut self, record: &Record<'_>, decoded: Option<Decoded>) {
+        if self.decoder.is_none() {
+            return;
+        }
+        let record = Timed { record, time: self.now };
+        serde_json::to_writer(&mut self.batch, &record).expect("a record is JSON");
+        self.batch.push(b'\n');
+        self.queue(Pending::Answer(decoded));
+        if self.batch.len() >= limits::BATCH_BYTES {
+            self.sync();
+        }
+    }
+
+    /// Notes the fate of a segment, which its messages share.
+    pub fn routed(&mut self, decoded: Decoded, segment: MessageRecord) {
+        if self.decoder.is_some() {
+            self.segments.push_back((decoded, segment));
+        }
+    }
+
+    /// Tells the decoder what the watched files of a stopped node hold.
+    pub fn read_files(&mut self, node: &NodeId, dir: &Path) {
+        let Some(watched) = self.decoder.as_ref().and_then(|(it, _)| it.files.clone()) else {
+            return;
+        };
+        let mut read = || -> io::Result<()> {
+            for file in files::list(dir)? {
+                let path = file.to_string_lossy();
+                if watched.0.is_match(&path) {
+                    files::chunks(&dir.join(&file), |size, offset, data| {
+                        let (path, data) = (path.clone(), Base64(data));
+                        self.record(&Record::File { node, path, size, offset, data });
+                    })?;
+                }
+            }
+            Ok(())
+        };
+        if let Err(error) = read() {
+            self.sync();
+            self.fail(format!("cannot read the files of {node}: {error}"));
+        }
+    }
+
+    /// An incarnation starts. The log of the previous one must have been read.
+    pub fn started(&mut self, at: usize, inc: u32) {
+        self.logs.get_mut(at).into_iter().for_each(LogTail::discard_partial);
+        let node = self.nodes[at].clone();
+        self.queue(Pending::Start(node.clone(), inc));
+        self.record(&Record::Start { node: &node, inc });
+    }
+
+    /// A node has exited, and its log is at most `log_end` bytes long.
+    pub fn exited(&mut self, at: usize, log_end: u64) {
+        self.read_log(at, log_end);
+        self.record(&Record::Exit { node: &self.nodes[at].clone() });
+    }
+
+    pub fn reads_logs(&self) -> bool {
+        !self.logs.is_empty()
+    }
+
+    /// Reads a node's new log lines, up to offset `end` at most.
+    pub fn read_log(&mut self, at: usize, end: u64) {
+        let mut read = || -> io::Result<()> {
+            let end = self.logs.get_mut(at).map_or(Ok(0), LogTail::length)?.min(end);
+            while let Some(lines) = self.logs.get_mut(at).map_or(Ok(None), |log| log.read(end))? {
+                lines.iter().for_each(|line| self.log_line(at, line));
+            }
+            Ok(())
+        };
+        if let Err(error) = read() {
+            self.sync();
+            self.fail(format!("cannot read the log of {}: {error}", self.nodes[at]));
+        }
+    }
+
+    fn log_line(&mut self, at: usize, line: &str) {
+        let (node, parsed) = (self.nodes[at].clone(), Line::new(line));
+        for index in 0..self.patterns.len() {
+            let Some(mut event) = parsed.event(&self.patterns[index]) else { continue };
+            self.state.patterns[index].matches += 1;
+            for field in ["cand", "vote", "src", "to"] {
+                if let Some(Json::String(name)) = event.get_mut(field) {
+                    let has_address =
+                        |(number, _): &(_, _)| name.parse() == Ok(netns::address(*number));
+                    if let Some((_, id)) = (1..).zip(&self.nodes).find(has_address) {
+                        *name = id.to_string();
+                    }
+                }
+            }
+            event.insert("node".to_owned(), node.as_str().into());
+            event.insert("line".to_owned(), format!("{line:.500}").into());
+            self.queue(Pending::Event(event));
+        }
+        let wanted = self.decoder.as_ref().and_then(|(decoder, _)| decoder.logs.as_ref());
+        if wanted.is_some_and(|wanted| wanted.0.is_match(line)) {
+            self.record(&Record::Log { node: &node, line });
+        }
+    }
+
+    /// Processes all input so far. Blocks until the decoder has answered it, or has timed out.
+    pub fn sync(&mut self) {
+        if let Some((_, program)) = self.decoder.as_mut().filter(|_| !self.batch.is_empty()) {
+            // If the decoder has exited, reading its answer says so.
+            let _ = program.write(std::mem::take(&mut self.batch));
+        }
+        while let Some((time, is_armed, pending)) = self.pending.pop_front() {
+            match pending {
+                Pending::Answer(decoded) => {
+                    if let Err(why) = self.take_answer(time, is_armed, decoded) {
+                        self.fail_decoder(&format!("at {:.3} s: {why}", time as f64 / 1e9));
+                    }
+                }
+                Pending::Event(event) => {
+                    if let Err(why) = self.emit(time, is_armed, event) {
+                        self.fail(format!("a log pattern gave {why}"));
+                    }
+                }
+                Pending::Start(node, inc) => {
+                    self.incarnations.insert(node.clone(), inc);
+                    if self.is_partial() {
+                        let event = self.traces.push((None, node.clone(), inc), time, bare_start());
+                        self.seen.extend(is_armed.then_some((node, time, event)));
+                    }
+                }
+            }
+        }
+    }
+
+    fn take_answer(
+        &mut self,
+        time: u64,
+        is_armed: bool,
+        decoded: Option<Decoded>,
+    ) -> Result<(), String> {
+        let Some((decoder, program)) = &mut self.decoder else { return Ok(()) };
+        let outputs = outputs(program, decoder)?;
+        // Nothing in an answer with an error is trusted.
+        if let Some(Output::Error { what }) =
+            outputs.iter().find(|it| matches!(it, Output::Error { .. }))
+        {
+            return Err(what.clone());
+        }
+        let mut messages = Vec::new();
+        for output in outputs {
+            match output {
+                Output::Event(event) => self.emit(time, is_armed, event)?,
+                Output::Message { kind, bytes } if decoded.is_some() => {
+                    messages.push((kind.into(), bytes))
+                }
+                _ => {
+                    return Err("only `init` has `supplies`, and only `send` a `message`".to_owned());
+                }
+            }
+        }
+        if let Some(decoded) = decoded {
+            decoded.get_or_init(|| messages);
+        }
+        Ok(())
+    }
+
+    fn emit(&mut self, time: u64, is_armed: bool, event: Map<String, Json>) -> Result<(), String> {
+        let invalid = |what: &str| format!("an event {what}: {:.700}", json!(event).to_string());
+        let node = NodeId::new(event.get("node").and_then(Json::as_str).unwrap_or_default());
+        let inc = *self.incarnations.get(&node).ok_or_else(|| invalid("of no started node"))?;
+        let name = event.get("ev").and_then(Json::as_str).ok_or_else(|| invalid("without `ev`"))?;
+        let group = match event.get("group") {
+            None | Some(Json::Null) => None,
+            Some(Json::String(name)) => Some(self.group(name)?),
+            Some(_) => return Err(invalid("whose `group` is not a string")),
+        };
+        let id = (group, node.clone(), inc);
+        let previous = self.traces.term(&id);
+        match event.get("term") {
+            Some(term) if !term.is_u64() => return Err(invalid("whose `term` is not a number")),
+            None if matches!(name, "leader" | "vote") && previous.unwrap_or(0) == 0 => {
+                return Err(invalid("without a `term`, and with none to inherit"));
+            }
+            _ => {}
+        }
+        if previous.is_none() && self.is_partial() {
+            self.traces.push(id.clone(), time, bare_start());
+        }
+        let event = self.traces.push(id, time, event);
+        self.seen.extend(is_armed.then_some((node, time, event)));
+        Ok(())
+    }
+
+    fn group(&mut self, name: &str) -> Result<usize, String> {
+        if !self.groups.contains_key(name) {
+            if self.groups.len() == limits::GROUPS_MAX {
+                return Err(format!("more than {} Raft groups", limits::GROUPS_MAX));
+            }
+            self.groups.insert(name.to_owned(), self.groups.len());
+            self.state.groups.push(name.to_owned());
+            self.is_saved = false;
+        }
+        Ok(self.groups[name])
+    }
+
+    /// The node, time and content of the events whose input arrived while a trigger was armed.
+    pub fn take_events(&mut self) -> Vec<(NodeId, u64, Json)> {
+        if std::mem::take(&mut self.is_awaited) {
+            self.sync();
+        }
+        std::mem::take(&mut self.seen)
+    }
+
+    /// The decoded messages so far, for the message log.
+    pub fn take_messages(&mut self) -> Vec<MessageRecord> {
+        let mut records = Vec::new();
+        while let Some((decoded, segment)) = self.segments.front()
+            && let Some(messages) = decoded.get()
+        {
+            records.extend(messages.iter().map(|(kind, bytes)| MessageRecord {
+                kind: Some(Arc::clone(kind)),
+                bytes: *bytes,
+                ..segment.clone()
+            }));
+            self.segments.pop_front();
+        }
+        records
+    }
+
+    /// Processes all input and writes the results.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn flush(&mut self) -> Result<(), Error> {
+        self.sync();
+        if !std::mem::replace(&mut self.is_saved, true) {
+            self.state.write(&self.run)?;
+        }
+        self.traces.flush()
+    }
+
+    /// Ends the observation after all nodes have exited, and returns the trace files.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn finish(&mut self) -> Result<Vec<PathBuf>, Error> {
+        (0..self.nodes.len()).for_each(|at| self.read_log(at, u64::MAX));
+        self.record(&Record::End);
+        self.sync();
+        if self.decoder.take().is_some_and(|(_, program)| program.has_surplus_output()) {
+            self.fail_decoder("it printed more lines than it read");
+        }
+        self.flush()?;
+        self.state.complete = true;
+        self.state.write(&self.run)?;
+        Ok(self.traces.paths())
+    }
+}
+
+fn bare_start() -> Map<String, Json> {
+    Map::from_iter([("ev".to_owned(), "start".into())])
+}
+
+/// Reads the decoder's next answer.
+fn outputs(program: &mut Conversation, decoder: &Decoder) -> Result<Vec<Output>, String> {
+    let line = program.read(&"a record", decoder.timeout.0)?;
+    serde_json::from_str(&line)
+        .map_err(|error| format!("invalid answer ({error}): {:.200}", line.trim_end()))
+}

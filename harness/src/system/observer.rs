@@ -1,0 +1,165 @@
+//! The table `[observer]` of a system file.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use regex_lite::Regex;
+use results::Span;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json};
+
+use super::ports::{Ports, Protocol};
+
+/// What turns a product's output into trace events.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Observers {
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub log: Vec<LogPattern>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decoder: Option<Decoder>,
+}
+
+/// Maps log lines to an event. docs/OBSERVERS.md describes the keys.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LogPattern {
+    pub event: String,
+    pub regex: Option<Expression>,
+    #[serde(default)]
+    pub json: BTreeMap<String, Expression>,
+    #[serde(default)]
+    pub fields: Map<String, Json>,
+    #[serde(default)]
+    pub hex: Vec<String>,
+    #[serde(default)]
+    pub durable: bool,
+    pub required: Option<bool>,
+    #[serde(default)]
+    pub inherits_term: bool,
+}
+
+/// A program that decodes streams and files. docs/OBSERVERS.md describes the keys.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Decoder {
+    pub command: Vec<String>,
+    #[serde(default)]
+    pub build: Vec<String>,
+    #[serde(default)]
+    pub ports: Vec<String>,
+    pub files: Option<Expression>,
+    pub logs: Option<Expression>,
+    #[serde(default = "half_a_minute")]
+    pub timeout: Span,
+}
+
+fn half_a_minute() -> Span {
+    Span(Duration::from_secs(30))
+}
+
+/// A compiled regular expression.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+#[non_exhaustive]
+pub struct Expression(pub Regex);
+
+impl TryFrom<String> for Expression {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Expression, String> {
+        Regex::new(&text)
+            .map(Expression)
+            .map_err(|why| format!("invalid regular expression: {why}"))
+    }
+}
+
+impl From<Expression> for String {
+    fn from(expression: Expression) -> String {
+        expression.0.as_str().to_owned()
+    }
+}
+
+impl PartialEq for Expression {
+    fn eq(&self, other: &Expression) -> bool {
+        self.0.as_str() == other.0.as_str()
+    }
+}
+
+impl Observers {
+    pub fn is_empty(&self) -> bool {
+        self.log.is_empty() && self.decoder.is_none()
+    }
+
+    /// Checks what the types do not.
+    pub(super) fn validate(&self, ports: &Ports) -> Result<(), String> {
+        for (number, pattern) in (1..).zip(&self.log) {
+            let event = &pattern.event;
+            pattern.validate().map_err(|why| format!("log pattern {number} (`{event}`) {why}"))?;
+        }
+        let Some(decoder) = &self.decoder else { return Ok(()) };
+        if decoder.command.is_empty() {
+            return Err("`observer.decoder.command` is empty".to_owned());
+        }
+        let is_tcp = |name: &String| {
+            ports.of(Protocol::Tcp).any(|number| Some(number) == ports.number(name))
+        };
+        match decoder.ports.iter().find(|name| !is_tcp(name)) {
+            Some(name) => Err(format!("the decoder's port `{name}` is not a TCP port in `ports`")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl LogPattern {
+    fn expressions(&self) -> impl Iterator<Item = &Regex> {
+        self.regex.iter().chain(self.json.values()).map(|expression| &expression.0)
+    }
+
+    /// Its regular expressions, for reports.
+    pub fn text(&self) -> String {
+        self.expressions().map(Regex::as_str).collect::<Vec<_>>().join(" and ")
+    }
+
+    /// Whether a wrong term would accuse the node, so that it must be explicit.
+    pub fn needs_term(&self) -> bool {
+        matches!(&*self.event, "leader" | "vote" | "hard" | "commit") && !self.inherits_term
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let captures = |field: &str| {
+            self.expressions().flat_map(Regex::capture_names).any(|name| name == Some(field))
+        };
+        let has = |field: &str| captures(field) || self.fields.contains_key(field);
+        let needed: &[&str] = match &*self.event {
+            "vote" => &["cand", "granted"],
+            "commit" | "synced" | "ack" => &["idx"],
+            "snap" => &["op"],
+            "step" => &["role"],
+            "assert" => &["kind", "name"],
+            _ => &[],
+        };
+        if self.regex.is_some() != self.json.is_empty() {
+            Err("needs either `regex` or `json`".to_owned())
+        } else if self.event == "start" {
+            Err("names an event that the harness writes itself".to_owned())
+        } else if let Some(key) = self.json.keys().find(|key| !key.starts_with('/')) {
+            Err(format!("has the key `{key}` in `json`; a JSON pointer starts with `/`"))
+        } else if let Some(name) = self.hex.iter().find(|name| !captures(name)) {
+            Err(format!("lists `{name}` in `hex`, but has no such group"))
+        } else if let Some(name) =
+            ["v", "node", "inc", "seq", "t_ns", "ev"].iter().find(|it| has(it))
+        {
+            Err(format!("sets `{name}`, a field that the harness fills in"))
+        } else if self.needs_term() && !captures("term") {
+            Err(r"must capture the term, as in (?<term>\d+), or set `inherits_term`".to_owned())
+        } else if let Some(name) = needed.iter().find(|name| !has(name)) {
+            Err(format!("needs `{name}`, as a named group or in `fields`"))
+        } else {
+            Ok(())
+        }
+    }
+}
