@@ -27,6 +27,7 @@ mod isolation_levels;
 mod lockstep;
 mod maelstrom;
 mod members;
+mod observers;
 mod own_networks;
 mod platforms;
 mod replay;
