@@ -64,6 +64,16 @@ pub fn places(evidence: &Json) -> Vec<EventPlace> {
     sentences(evidence, "events").filter_map(place_in).collect()
 }
 
+/// The index of the Raft group in whose traces the events of the evidence stand.
+pub fn group(evidence: &Json) -> Option<usize> {
+    field(evidence, "group_index")
+}
+
+/// The run with the traces that the evidence refers to.
+pub fn in_group(run: &RunDir, evidence: &Json) -> RunDir {
+    group(evidence).map_or_else(|| run.clone(), |group| run.of_group(group))
+}
+
 /// The place that a sentence about a trace event begins with, as in
 /// `n2 (incarnation 1, event 642, term 3): leads term 3`.
 pub fn place_in(sentence: &str) -> Option<EventPlace> {
@@ -81,7 +91,7 @@ pub fn place_in(sentence: &str) -> Option<EventPlace> {
 /// events.
 pub fn times(run: &RunDir, evidence: &Json) -> Vec<u64> {
     let mut times = of_lines(run, &lines(evidence).into_iter().flatten().collect());
-    times.extend(event_times(run, &places(evidence)).into_values());
+    times.extend(event_times(&in_group(run, evidence), &places(evidence)).into_values());
     // Exits bear their time themselves.
     let exits = evidence.as_array().into_iter().flatten();
     times.extend(exits.filter_map(|exit| exit.get("time").and_then(Json::as_u64)));

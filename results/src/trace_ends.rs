@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use protocol::NodeId;
 
 use crate::checkpoints::Lengths;
-use crate::manifest::{CHECKPOINTS, Manifest, RunOutcome};
+use crate::manifest::{CHECKPOINTS, Manifest, OBSERVED, RunOutcome};
 use crate::run_dir::incarnation_of;
 use crate::scenario::Mode;
 use crate::{RunDir, compressed};
@@ -56,6 +56,10 @@ impl TraceEnds {
 
     pub fn of(run: &RunDir, manifest: &Manifest) -> TraceEnds {
         let mut ends = TraceEnds::recorded(run, manifest);
+        // Observers may lag behind a checkpoint, so their traces are read as prefixes instead.
+        if manifest.has(OBSERVED) && std::mem::take(&mut ends.is_cut) {
+            ends.doubt = Some("its end may be missing: the harness was stopped".to_owned());
+        }
         let is_real_time = manifest.scenario.mode != Mode::Lockstep;
         if manifest.outcome == RunOutcome::Running && is_real_time {
             ends.growing = lengths_at_one_moment(run, &manifest.nodes);
@@ -107,7 +111,7 @@ impl TraceEnds {
 
     /// Incarnations whose traces should be there.
     pub fn incarnations(&self, run: &RunDir, node: &NodeId) -> Vec<u32> {
-        let files = self.lengths.within(run, &run.node_dir(node));
+        let files = self.lengths.within(run, &run.trace_dir(node));
         let files = files.filter(|(_, bytes)| self.is_cut || *bytes > 0);
         files.filter_map(|(name, _)| incarnation_of(name)).collect()
     }
@@ -146,7 +150,7 @@ fn lengths_at_one_moment(run: &RunDir, nodes: &[NodeId]) -> Option<BTreeMap<Path
 }
 
 fn lengths_now(run: &RunDir, nodes: &[NodeId]) -> BTreeMap<PathBuf, u64> {
-    let files = nodes.iter().filter_map(|node| std::fs::read_dir(run.node_dir(node)).ok());
+    let files = nodes.iter().filter_map(|node| std::fs::read_dir(run.trace_dir(node)).ok());
     let traces = files.flatten().flatten().filter(|entry| {
         entry.file_name().to_str().is_some_and(|name| incarnation_of(name).is_some())
     });

@@ -5,7 +5,7 @@
 //! last line of an incarnation that was killed did not happen; an incarnation that is known to
 //! have sent no byte needs no trace; and nothing is missing behind the last whole line of an
 //! incarnation, since an event is written before any message that depends on it. (Where something
-//! may be, [`judge`] knows by the run's checkpoints.) Sequence numbers and missing incarnations are
+//! may be, [`assess`] knows by the run's checkpoints.) Sequence numbers and missing incarnations are
 //! looked at by the invariants themselves.
 //!
 //! Files are read line by line, the nodes side by side, so that the invariants need not remember
@@ -13,6 +13,8 @@
 //! That orders nothing: the invariants find the same whichever node comes first, and a clock that
 //! errs costs memory only.
 
+mod assessment;
+mod compat;
 mod node_trace;
 
 use std::cmp::Reverse;
@@ -21,74 +23,26 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use checker::invariants::{Finding, Invariants, Story, Timing, TimingMeter, TraceItem, Witness};
+use checker::invariants::{Finding, Story, TraceItem, Witness};
 use protocol::NodeId;
-use protocol::trace::{TraceEvent, TraceKind};
+use protocol::trace::{Fact, TraceEvent, TraceKind};
 
 use crate::lines::{self, Lines};
 use crate::manifest::{Incarnation, Manifest};
+use crate::observers::Observed;
 use crate::run_dir::incarnation_of;
 use crate::trace_ends::TraceEnds;
 use crate::{Error, RunDir, compressed};
 use node_trace::NodeTrace;
+
+pub use assessment::{Assessment, GroupFinding, assess};
+pub use compat::{Judged, judge, judge_until};
 
 /// Longest line of a trace, in bytes. A `start` lists every entry that a node has kept.
 pub const TRACE_LINE_BYTES_MAX: usize = 1 << 30;
 
 /// So many items are read between two looks at whether to stop.
 const STOP_LOOK_ITEMS: u64 = 1_024;
-
-/// What the traces of a run say.
-#[derive(Clone, Debug)]
-pub struct Judged {
-    /// Of each invariant; skipped if the run has no traces.
-    pub findings: Vec<Finding>,
-    /// How long things took; `None` if no trace shows a leader.
-    pub timing: Option<Timing>,
-}
-
-impl Judged {
-    fn skipped(why: &str) -> Judged {
-        Judged { findings: Invariants::skipped(why), timing: None }
-    }
-}
-
-/// What the traces of a run say of the invariants, and how long things took.
-///
-/// # Errors
-/// [`Error::Io`] when a file that is there cannot be read.
-pub fn judge(run: &RunDir, manifest: &Manifest) -> Result<Judged, Error> {
-    judge_until(run, manifest, &|| false)
-}
-
-/// The same, but no more is read once `should_stop` says so: what was not read is a gap.
-///
-/// # Errors
-/// [`Error::Io`] when a file that is there cannot be read.
-pub fn judge_until(
-    run: &RunDir,
-    manifest: &Manifest,
-    should_stop: &dyn Fn() -> bool,
-) -> Result<Judged, Error> {
-    if !manifest.traces {
-        return Ok(Judged::skipped("the nodes do not trace"));
-    }
-    // A system without a `describe` command has promised no trace: nothing is missing.
-    if manifest.versions.protocol.is_none() && has_no_traces(run, &manifest.nodes)? {
-        return Ok(Judged::skipped("the nodes left no traces"));
-    }
-    let mut invariants = Invariants::expecting(manifest.nodes.iter().cloned())
-        .promising_exactly_once(manifest.system_model.retry_safe)
-        .with_several_leaders_a_term(manifest.allows_several_leaders_a_term());
-    let mut meter = TimingMeter::default();
-    read_to_ends(run, manifest, should_stop, &mut |item| {
-        if let TraceItem::Event(event) = &item {
-            meter.push(event);
-        }
-        invariants.push(item);
-    })?;
-    Ok(Judged { findings: invariants.finish(), timing: meter.finish() })
-}
 
 /// The events around each violation, as a second reading of the traces tells them; nothing for
 /// other findings.
@@ -116,9 +70,10 @@ pub fn stories_until(
     let mut stories: Vec<Option<Story>> =
         findings.iter().map(|finding| Story::of(&finding.outcome)).collect();
     if stories.iter().any(Option::is_some) {
-        read_to_ends(run, manifest, should_stop, &mut |item| {
+        let supply = assessment::supply(Observed::read(run, manifest)?.as_ref());
+        read_to_ends(run, manifest, supply.is_partial(), should_stop, &mut |item, fact| {
             if let TraceItem::Event(event) = item {
-                stories.iter_mut().flatten().for_each(|story| story.push(&event));
+                stories.iter_mut().flatten().for_each(|story| story.push_with(&event, fact));
             }
         })?;
     }
@@ -129,11 +84,12 @@ pub fn stories_until(
 fn read_to_ends(
     run: &RunDir,
     manifest: &Manifest,
+    is_partial: bool,
     should_stop: &dyn Fn() -> bool,
-    push: &mut dyn FnMut(TraceItem),
+    push: &mut dyn FnMut(TraceItem, Option<&Fact>),
 ) -> Result<u64, Error> {
     let ends = TraceEnds::of(run, manifest);
-    read(run, &manifest.nodes, &manifest.incarnations, &ends, should_stop, push)
+    read(run, &manifest.nodes, &manifest.incarnations, &ends, is_partial, should_stop, push)
 }
 
 /// Hands every item of the traces of `nodes` to `push`; how many events there were. The files are
@@ -150,7 +106,7 @@ pub fn read_traces(
     incarnations: &BTreeMap<NodeId, Vec<Incarnation>>,
     push: &mut dyn FnMut(TraceItem),
 ) -> Result<u64, Error> {
-    read(run, nodes, incarnations, &TraceEnds::whole(), &|| false, push)
+    read(run, nodes, incarnations, &TraceEnds::whole(), false, &|| false, &mut |item, _| push(item))
 }
 
 fn read(
@@ -158,8 +114,9 @@ fn read(
     nodes: &[NodeId],
     incarnations: &BTreeMap<NodeId, Vec<Incarnation>>,
     ends: &TraceEnds,
+    is_partial: bool,
     should_stop: &dyn Fn() -> bool,
-    push: &mut dyn FnMut(TraceItem),
+    push: &mut dyn FnMut(TraceItem, Option<&Fact>),
 ) -> Result<u64, Error> {
     let (mut events, mut items) = (0, 0_u64);
     let mut is_stopped = false;
@@ -168,7 +125,7 @@ fn read(
     let mut next: BinaryHeap<Reverse<(i64, usize)>> = BinaryHeap::new();
     for (at, node) in nodes.iter().enumerate() {
         let known = incarnations.get(node).map_or(&[][..], Vec::as_slice);
-        traces.push(NodeTrace::open(run, node, known, ends)?);
+        traces.push(NodeTrace::open(run, node, known, ends, is_partial)?);
         next.push(Reverse((i64::MIN, at)));
     }
     while let Some(Reverse((_, at))) = next.pop() {
@@ -178,13 +135,13 @@ fn read(
         if is_stopped {
             if let Some(incarnation) = trace.unread() {
                 let (node, what) = (nodes[at].clone(), "the time for reading it ended".to_owned());
-                push(TraceItem::Gap { node, incarnation, what });
+                push(TraceItem::Gap { node, incarnation, what }, None);
             }
-            push(TraceItem::End { node: nodes[at].clone() });
+            push(TraceItem::End { node: nodes[at].clone() }, None);
             continue;
         }
         match trace.next()? {
-            None => push(TraceItem::End { node: nodes[at].clone() }),
+            None => push(TraceItem::End { node: nodes[at].clone() }, None),
             Some(item) => {
                 if let TraceItem::Event(event) = &item {
                     events += 1;
@@ -192,7 +149,7 @@ fn read(
                 }
                 // Its next event is as good as this one: it need not be read ahead.
                 next.push(Reverse((trace.t_ns, at)));
-                push(item);
+                push(item, trace.fact.take().as_deref());
             }
         }
     }
@@ -223,7 +180,7 @@ pub fn read_applied(
     take: &mut dyn FnMut(&NodeId, AppliedEntry),
 ) -> Result<(), Error> {
     for node in nodes {
-        for incarnation in traced_incarnations(&run.node_dir(node))? {
+        for incarnation in traced_incarnations(&run.trace_dir(node))? {
             let path = compressed::find(&run.node_trace(node, incarnation));
             let mut lines = Lines::with_limit(lines::open(&path)?.source, TRACE_LINE_BYTES_MAX);
             loop {
@@ -256,7 +213,7 @@ pub fn read_applied(
 
 fn has_no_traces(run: &RunDir, nodes: &[NodeId]) -> Result<bool, Error> {
     for node in nodes {
-        if !traced_incarnations(&run.node_dir(node))?.is_empty() {
+        if !traced_incarnations(&run.trace_dir(node))?.is_empty() {
             return Ok(false);
         }
     }

@@ -4,17 +4,19 @@
 //! it asks for it, what the event changed. Only the order of one node's own events is used; what
 //! nodes share is the [`Grid`] of entries, which is the same in whatever order they come.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, Leader, TraceEvent, TraceKind};
 
 use super::configuration::{Configuration, PointId, Points, Voters};
 use super::durable_marks::{lost, mark_durable, mark_stored};
+use super::facts::Facts;
 use super::gaps::{Gaps, describe_place};
 use super::grid::{EntryRef, Grid, Parent, Refused};
 use super::node_log::{Configured, Ledger, NodeLog, Unfollowed};
 use super::place::{Names, NodeIndex, Place};
+use super::supply::Supply;
 
 pub(super) use super::node_state::{
     AppliedIndex, Hard, KnownLog, Leading, NodeState, Offered, Update,
@@ -40,6 +42,10 @@ pub(super) struct Cluster {
     pub points: Points,
     pub nodes: Vec<NodeState>,
     pub offered: Offered,
+    pub supply: Supply,
+    pub facts: Facts,
+    /// For each node that rejoined with an empty disk, the highest term of its earlier identities.
+    pub replaced: BTreeMap<NodeIndex, u64>,
     /// A term may have several leaders, ordered by their names.
     pub has_several_leaders: bool,
     /// The system promises that a request delivered twice is applied once.
@@ -71,6 +77,21 @@ impl Cluster {
         state.leading = None;
         state.hard = None;
         state.applied = None;
+    }
+
+    /// The node rejoins with an empty disk, under a new identity.
+    pub fn replace(&mut self, place: Place) {
+        self.break_off(place.node());
+        self.facts.note_fresh(place);
+        let state = self.node(place.node());
+        state.bootstrapped_to = 0;
+        let term = state.highest_term;
+        self.replaced.insert(place.node(), term);
+    }
+
+    /// Whether a crash of a sole voter may have undone this event of a partial trace.
+    pub fn may_be_undone(&self, event: &str, place: Place, term: u64) -> bool {
+        self.supply.is_early(event) && self.facts.may_be_undone(place, term)
     }
 
     /// The node does something more with what its log holds.
@@ -253,8 +274,9 @@ impl Cluster {
                 // also have begun with a snapshot that all nodes were given.
                 let has_changes = start.tail.iter().any(|entry| entry.2 == "cfg");
                 let has_snapshot = start.first != 1 || start.snap_idx != 0;
-                let is_founding =
-                    !has_changes && (!has_snapshot || is_first && event.head.inc == 0);
+                let is_founding = !has_changes
+                    && !self.replaced.contains_key(&node)
+                    && (!has_snapshot || is_first && event.head.inc == 0);
                 if is_founding && let Some(voters) = Voters::new(&mut self.names, &start.cfg) {
                     ledger.points.say(PointId::ROOT, Configuration { voters, old: None });
                 }

@@ -14,9 +14,15 @@
 //! leader that is missing from its own `match` is taken to hold its log. Where the log, the
 //! configuration or `match` is not known, nothing is said.
 
-use protocol::trace::{Commit, TraceKind};
+use std::collections::BTreeMap;
+
+use protocol::NodeId;
+use protocol::trace::TraceKind;
 
 use super::cluster::{Cluster, Offered};
+use super::configuration::{Configuration, describe_set};
+use super::coverage::{Clause, Coverage};
+use super::facts::Stated;
 use super::finding::{Earliest, Focus, Invariant, Outcome, Witness, list};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
@@ -26,6 +32,8 @@ use super::rule::{AllTraces, Rule, Traced};
 pub(super) struct CommitSafety {
     found: Earliest,
     faults: Gaps,
+    /// In partial traces, by term, the highest commit that breaks the rule unless it was inherited.
+    suspects: BTreeMap<u64, (u64, Place, Outcome)>,
 }
 
 impl Rule for CommitSafety {
@@ -57,7 +65,12 @@ impl Rule for CommitSafety {
             ));
             return;
         }
-        let Some(why) = broken(node, commit, term, cluster) else { return };
+        let entry = cluster.log(node).and_then(|log| cluster.grid.get(log.at(commit.idx)?));
+        let entry = (commit.idx, entry.map(|entry| entry.term));
+        let in_force = cluster.in_force(node, commit.idx);
+        let Some(why) = broken(node, term, entry, &commit.matched, in_force, cluster) else {
+            return;
+        };
         self.found.offer(commit.idx, place, || {
             let matched: Vec<String> =
                 commit.matched.iter().map(|(voter, idx)| format!("{voter} {idx}")).collect();
@@ -73,6 +86,39 @@ impl Rule for CommitSafety {
         });
     }
 
+    fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        let Stated { place, term, fact, cluster } = stated;
+        let ("commit", Some(idx @ 1..)) = (fact.ev.as_str(), fact.idx) else { return };
+        if fact.matched.is_empty() || fact.voters.is_empty() {
+            return;
+        }
+        coverage.add(Clause::CommitQuorum);
+        if fact.entry_term.is_some() {
+            coverage.add(Clause::CommitTerm);
+        }
+        let (entry, voters) = ((idx, fact.entry_term), stated.configuration());
+        let Some(why) = broken(place.node(), term, entry, &fact.matched, voters, cluster) else {
+            return;
+        };
+        let violation = || stated.violation(format!("{}, {why}", stated.name()));
+        if fact.entry_term == Some(term) {
+            self.found.offer(idx, place, violation);
+        } else if self.suspects.get(&term).is_none_or(|known| known.0 < idx) {
+            self.suspects.insert(term, (idx, place, violation()));
+        }
+    }
+
+    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
+        for (term, (idx, place, violation)) in std::mem::take(&mut self.suspects) {
+            let earlier = all.cluster.facts.committed_before(term);
+            // A gap may hide the earlier commit.
+            if all.gaps.found() == 0 && earlier.is_none_or(|it| it.highest.idx < idx) {
+                self.found.offer(idx, place, || violation);
+            }
+        }
+        self.finish(all)
+    }
+
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
         let AllTraces { gaps, .. } = all;
         let mut gaps = gaps.clone();
@@ -82,32 +128,35 @@ impl Rule for CommitSafety {
 }
 
 /// How the commit breaks the rule, if it does.
-fn broken(node: NodeIndex, commit: &Commit, term: u64, cluster: &Cluster) -> Option<String> {
-    let idx = commit.idx;
-    let configuration = cluster.in_force(node, idx);
+fn broken(
+    node: NodeIndex,
+    term: u64,
+    (idx, entry_term): (u64, Option<u64>),
+    matched: &BTreeMap<NodeId, u64>,
+    configuration: Option<Configuration>,
+    cluster: &Cluster,
+) -> Option<String> {
     let mut holders =
-        cluster.set(commit.matched.iter().filter(|(_, at)| **at >= idx).map(|(voter, _)| voter));
-    if !commit.matched.contains_key(&commit.src) {
+        cluster.set(matched.iter().filter(|(_, at)| **at >= idx).map(|(voter, _)| voter));
+    if !matched.contains_key(cluster.names.name(node)) {
         holders |= 1 << node;
     }
-    let counted = configuration.filter(|_| !commit.matched.is_empty());
+    let counted = configuration.filter(|_| !matched.is_empty());
     if let Some(configuration) = counted
         && !configuration.is_quorum(holders)
     {
         return Some(format!(
             "leader of term {term}, commits index {idx} with {}, which is no quorum of {}",
-            super::configuration::describe_set(holders, &cluster.names),
+            describe_set(holders, &cluster.names),
             configuration.describe(&cluster.names)
         ));
     }
-    let log = cluster.log(node)?;
-    let entry = cluster.grid.get(log.at(idx)?)?;
+    let entry_term = entry_term?;
     let is_everywhere = counted.is_none_or(|configuration| configuration.is_everybody(holders));
-    (entry.term != term && !is_everywhere).then(|| {
+    (entry_term != term && !is_everywhere).then(|| {
         format!(
-            "leader of term {term}, commits index {idx}, an entry of term {}, by counting who holds \
-             it; only an entry of its own term is committed so",
-            entry.term
+            "leader of term {term}, commits index {idx}, an entry of term {entry_term}, by counting \
+             who holds it; only an entry of its own term is committed so"
         )
     })
 }

@@ -11,13 +11,16 @@
 //! 4. and it has it before it learns from that leader of a commit that counted it: the leader
 //!    counted before it sent the commit index, so the acknowledgement lies further back still;
 //! 5. an entry that a node had durable and that is committed is found again by its next
-//!    incarnation.
+//!    incarnation;
+//! 6. an `ack` comes after its entries are durable.
 //!
 //! False alarms: only the order of one node's own events is used, and in rule 4 what a message
 //! proves. A restart that lacks an uncommitted entry may have removed it just before it was
 //! killed. What a snapshot covers is durable with it. What a leader lists in `match` beyond the index
 //! that it commits says nothing. Rule 3 asks for a whole trace of the follower, with some `synced`
 //! in it. Without `hard` rule 1 is not judged, without `synced` the others are not.
+
+mod messages;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,6 +29,8 @@ use protocol::trace::{Commit, TraceEvent, TraceKind};
 use rustc_hash::FxHashMap;
 
 use super::cluster::{Cluster, Offered};
+use super::coverage::Coverage;
+use super::facts::Stated;
 use super::finding::{Earliest, Focus, Outcome, Witness};
 use super::gaps::{Gaps, describe_place};
 use super::grid::EntryRef;
@@ -50,7 +55,7 @@ pub(super) fn needs(offered: &Offered) -> Vec<(&'static str, bool)> {
         ("`hard`", offered.hard),
         ("`vote`", offered.vote),
         ("`synced`", offered.synced),
-        ("`commit` with `match`", offered.matched),
+        ("`commit` with `match`", offered.matched || offered.ack),
     ]
 }
 
@@ -61,6 +66,7 @@ pub(super) struct DurableBeforeSent {
     for_others: Earliest,
     other_votes: u32,
     entries: Earliest,
+    messages: messages::Messages,
     /// Breaches of rule 4, by the term, the leader, and the commit index learned. They hold if the
     /// leader committed that far at all.
     too_early: FxHashMap<(u64, NodeIndex), BTreeMap<u64, Earliest>>,
@@ -83,10 +89,28 @@ struct Pair {
 }
 
 impl DurableBeforeSent {
+    pub fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        self.messages.push(stated, coverage);
+    }
+
+    pub fn break_off(&mut self, node: NodeIndex, incarnation: u32) {
+        self.messages.break_off(node, incarnation);
+    }
+
+    pub fn finish_facts(&self, gaps: &Gaps) -> Outcome {
+        self.messages.found.outcome(gaps)
+    }
+
     /// `cluster` is as it was before the event.
     pub fn push(&mut self, node: NodeIndex, event: &TraceEvent, cluster: &Cluster) {
         let Some(state) = cluster.nodes.get(node) else { return };
+        if matches!(event.kind, TraceKind::Append(_) | TraceKind::Trunc(_) | TraceKind::Snap(_))
+            && let Some(idx) = state.durable_to()
+        {
+            self.messages.synced(Place::new(node, &event.head), idx);
+        }
         match &event.kind {
+            TraceKind::Vote(_) if cluster.supply.is_early("vote") => {}
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {
                 let term = event.head.term;
                 let Some(hard) = &state.hard else { return };
@@ -119,12 +143,11 @@ impl DurableBeforeSent {
                     None => &mut self.votes,
                 };
                 votes.offer(term, place, || {
-                    let voter = &event.head.node;
-                    let found = hard.vote.as_ref().map_or("nobody".into(), ToString::to_string);
-                    let why = format!(
-                        "{voter} grants its vote of term {term} to {}, but what is durable is \
-                         term {} with a vote for {found}",
-                        vote.cand, hard.term
+                    let why = volatile_vote(
+                        &event.head.node,
+                        term,
+                        &vote.cand,
+                        (hard.term, hard.vote.as_ref()),
                     );
                     let what = format!("grants its vote of term {term} to {}", vote.cand);
                     let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
@@ -142,6 +165,8 @@ impl DurableBeforeSent {
                     self.claim(node, commit, log, event, cluster);
                 }
             }
+            // The leader may have counted the node's earlier identity.
+            TraceKind::Commit(_) if cluster.replaced.get(&node) >= Some(&event.head.term) => {}
             TraceKind::Commit(commit) => {
                 let Some(leader) = cluster.names.find(&commit.src) else { return };
                 let durable = cluster.log(node).map_or(u64::MAX, NodeLog::durable_to);
@@ -375,9 +400,13 @@ impl DurableBeforeSent {
             }
             _ => self.votes.extend(&self.for_others),
         }
-        let votes = cluster.offered.hard.then_some(&self.votes);
+        // An observer that supplies an event and never sees it shows that it never happened.
+        let is_declared = |event| cluster.supply.is_observed() && cluster.supply.has(event);
+        let votes = (cluster.offered.hard || is_declared("hard")).then_some(&self.votes);
+        let acks =
+            (cluster.offered.synced || is_declared("synced")).then_some(&self.messages.found);
         let entries = cluster.offered.synced.then_some(&self.entries);
-        let found = votes.into_iter().chain(entries);
+        let found = votes.into_iter().chain(acks).chain(entries);
         if let Some(found) = found.filter_map(|found| found.found(&mut gaps)).next() {
             return found;
         }
@@ -386,6 +415,19 @@ impl DurableBeforeSent {
         }
         gaps.into_outcome()
     }
+}
+
+fn volatile_vote(
+    voter: &NodeId,
+    term: u64,
+    candidate: &NodeId,
+    (durable_term, durable_vote): (u64, Option<&NodeId>),
+) -> String {
+    format!(
+        "{voter} grants its vote of term {term} to {candidate}, but what is durable is term \
+         {durable_term} with a vote for {}",
+        durable_vote.map_or("nobody", NodeId::as_str)
+    )
 }
 
 #[cfg(test)]

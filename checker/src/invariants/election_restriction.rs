@@ -20,6 +20,8 @@ use protocol::trace::{TraceEvent, TraceKind, Vote};
 
 use super::NODES_MAX;
 use super::cluster::Cluster;
+use super::coverage::{Clause, Coverage};
+use super::facts::Stated;
 use super::finding::{Earliest, Focus, Outcome, Witness};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
@@ -91,6 +93,35 @@ impl ElectionRestriction {
             _ => &mut self.found,
         };
         found.offer(term, place, || violation(vote, least, term, place, cluster));
+    }
+
+    /// In a partial trace, the vote itself states both log ends.
+    pub fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        let Stated { place, term, fact, .. } = stated;
+        let Some(candidate) = fact.binding_vote().filter(|it| *it != stated.name()) else { return };
+        let Some(end) = fact.cand_last_term.zip(fact.cand_last_idx) else { return };
+        let Some(held) = fact.last_term.zip(fact.last).filter(|held| held.0 < term) else { return };
+        coverage.add(Clause::Restriction);
+        if end < held {
+            self.found.offer(term, place, || {
+                stated.violation(format!(
+                    "{} grants its vote of term {term} to {candidate}, whose log ends at index {} \
+                     (term {}), though its own reaches index {} (term {})",
+                    stated.name(),
+                    end.1,
+                    end.0,
+                    held.1,
+                    held.0
+                ))
+            });
+        }
+    }
+
+    /// The node's earlier log no longer binds it.
+    pub fn forget(&mut self, node: NodeIndex) {
+        if let Some(least) = self.least.get_mut(node) {
+            *least = (0, None);
+        }
     }
 
     /// Notes where a candidate's log ends, as it says itself or as a voter heard it.

@@ -20,10 +20,13 @@
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
-use protocol::trace::{Leader, TraceKind};
+use protocol::trace::TraceKind;
 
 use super::REMEMBERED_MAX;
 use super::cluster::Cluster;
+use super::configuration::Configuration;
+use super::coverage::{Clause, Coverage};
+use super::facts::Stated;
 use super::finding::{Earliest, Focus, Invariant, Outcome, Witness, list};
 use super::gaps::{Gaps, describe_place};
 use super::leader_order::rank;
@@ -57,38 +60,42 @@ impl Rule for ElectionSafety {
         let Traced { node, event, cluster } = traced;
         let term = event.head.term;
         let place = Place::new(node, &event.head);
-        let is_full = self.leaders.len() + self.votes.len() >= REMEMBERED_MAX;
         match &event.kind {
             TraceKind::Leader(leader) => {
-                self.check_quorum(place, term, leader, cluster);
-                if is_full && !self.leaders.contains_key(&term) {
-                    self.is_full = true;
-                    return;
-                }
-                let rivals = self.leaders.entry(term).or_default();
-                let granted_by = || leader.granted_by.iter().take(super::NODES_MAX).cloned();
-                rivals
-                    .entry(node)
-                    .or_insert_with(|| Led { place, granted_by: granted_by().collect() });
+                let in_force = cluster.in_force(node, leader.last);
+                self.check_quorum(place, term, &leader.granted_by, in_force, cluster);
+                self.lead(place, term, &leader.granted_by);
             }
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {
-                let key = (term, node);
-                if is_full && !self.votes.contains_key(&key) {
-                    self.is_full = true;
-                    return;
-                }
-                let hard = cluster.nodes.get(node).and_then(|state| state.hard.as_ref());
-                let durable = hard.filter(|hard| hard.term == term).and_then(|it| it.vote.as_ref());
-                if let Some(other) = durable.filter(|other| **other != vote.cand) {
-                    self.durable.insert(key, other.clone());
-                }
-                let candidates = self.votes.entry(key).or_default();
-                if candidates.len() < RIVALS_MAX {
-                    candidates.entry(vote.cand.clone()).or_insert(place);
-                }
+                self.vote(place, term, &vote.cand, cluster)
             }
             _ => {}
         }
+    }
+
+    fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        let Stated { place, term, fact, cluster } = stated;
+        if fact.ev == "leader" {
+            coverage.add(Clause::OneLeader);
+            if !fact.granted_by.is_empty() && !fact.voters.is_empty() {
+                coverage.add(Clause::ElectionQuorum);
+                self.check_quorum(place, term, &fact.granted_by, stated.configuration(), cluster);
+            }
+            self.lead(place, term, &fact.granted_by);
+        } else if let Some(candidate) = fact.binding_vote() {
+            coverage.add(Clause::OneVote);
+            if !cluster.supply.is_early("vote") {
+                coverage.add(Clause::VoteSurvives);
+            }
+            self.vote(place, term, candidate, cluster);
+        }
+    }
+
+    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
+        for (&term, rivals) in &mut self.leaders {
+            rivals.retain(|_, led| !all.cluster.may_be_undone("leader", led.place, term));
+        }
+        self.finish(all)
     }
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
@@ -99,8 +106,8 @@ impl Rule for ElectionSafety {
         self.leave_out_doubted(cluster, &mut gaps);
         let names = &cluster.names;
         let rivals = match cluster.has_several_leaders {
-            true => self.vote_for_lower(names),
-            false => self.rivals(names),
+            true => self.vote_for_lower(cluster),
+            false => self.rivals(cluster),
         };
         if let Some(found) = rivals {
             return found;
@@ -112,10 +119,11 @@ impl Rule for ElectionSafety {
             return found;
         }
         gaps.extend(&self.faults);
-        if !has_leaders {
+        let expects = |event| !cluster.supply.is_partial() && cluster.supply.has(event);
+        if !has_leaders && expects("leader") {
             gaps.add("no `leader` event was traced".to_string());
         }
-        if !has_votes && names.len() > 1 {
+        if !has_votes && expects("vote") && names.len() > 1 {
             gaps.add("no granted `vote` was traced, so double votes cannot be told".to_string());
         }
         if self.is_full {
@@ -133,9 +141,52 @@ struct Led {
 }
 
 impl ElectionSafety {
+    fn has_room(&self) -> bool {
+        self.leaders.len() + self.votes.len() < REMEMBERED_MAX
+    }
+
+    fn lead(&mut self, place: Place, term: u64, granted_by: &[NodeId]) {
+        if !self.has_room() && !self.leaders.contains_key(&term) {
+            self.is_full = true;
+            return;
+        }
+        let granted_by = granted_by.iter().take(super::NODES_MAX).cloned();
+        let rivals = self.leaders.entry(term).or_default();
+        rivals
+            .entry(place.node())
+            .or_insert_with(|| Led { place, granted_by: granted_by.collect() });
+    }
+
+    fn vote(&mut self, place: Place, term: u64, candidate: &NodeId, cluster: &Cluster) {
+        let key = (term, place.node());
+        if !self.has_room() && !self.votes.contains_key(&key) {
+            self.is_full = true;
+            return;
+        }
+        let hard = cluster.nodes.get(place.node()).and_then(|state| state.hard.as_ref());
+        let durable = hard.filter(|hard| hard.term == term).and_then(|it| it.vote.as_ref());
+        if let Some(other) = durable.filter(|other| *other != candidate) {
+            self.durable.insert(key, other.clone());
+        }
+        let candidates = self.votes.entry(key).or_default();
+        let is_proven = is_double(candidates, cluster);
+        if candidates.len() < RIVALS_MAX {
+            let first = candidates.entry(candidate.clone()).or_insert(place);
+            if !is_proven && !binds(*first, place, cluster) {
+                *first = place;
+            }
+        }
+    }
+
     /// A leader that names its voters names a quorum of the configuration in its log.
-    fn check_quorum(&mut self, place: Place, term: u64, leader: &Leader, cluster: &Cluster) {
-        let by = &leader.granted_by;
+    fn check_quorum(
+        &mut self,
+        place: Place,
+        term: u64,
+        by: &[NodeId],
+        in_force: Option<Configuration>,
+        cluster: &Cluster,
+    ) {
         if let Some(unknown) = cluster.unknown_name(by.iter()) {
             self.faults.add_fault(&format!(
                 "{} names {unknown:?} in `granted_by`, which is no node",
@@ -143,7 +194,6 @@ impl ElectionSafety {
             ));
             return;
         }
-        let in_force = cluster.in_force(place.node(), leader.last);
         let Some(configuration) = in_force else { return };
         // It voted for itself, said or not.
         let voters = cluster.set(by) | 1 << place.node();
@@ -165,28 +215,32 @@ impl ElectionSafety {
     }
 
     /// Two leaders of a term, or two votes.
-    fn rivals(&self, names: &Names) -> Option<Outcome> {
+    fn rivals(&self, cluster: &Cluster) -> Option<Outcome> {
+        let names = &cluster.names;
         // Of several violations the one of the lowest term is shown, since others may follow
         // from it; of those, two leaders before two votes.
         let rivals = self.leaders.iter().find(|(_, rivals)| rivals.len() > 1);
-        let double = self.votes.iter().find(|(_, candidates)| candidates.len() > 1);
+        let double = self.votes.iter().find(|(_, candidates)| is_double(candidates, cluster));
         match (rivals, double) {
             (Some((&term, _)), None) => Some(self.two_leaders(term, names)),
             (Some((&term, _)), Some((&(vote_term, _), _))) if term <= vote_term => {
                 Some(self.two_leaders(term, names))
             }
-            (_, Some((&(term, _), _))) => Some(self.two_votes(term, names)),
+            (_, Some((&(term, _), _))) => Some(self.two_votes(term, cluster)),
             (None, None) => None,
         }
     }
 
     /// Where a term may have several leaders: a vote after one for a greater leader.
-    fn vote_for_lower(&self, names: &Names) -> Option<Outcome> {
+    fn vote_for_lower(&self, cluster: &Cluster) -> Option<Outcome> {
+        let names = &cluster.names;
         for (&(term, voter), candidates) in &self.votes {
             let mut given: Vec<(Place, &NodeId)> =
                 candidates.iter().map(|(candidate, &place)| (place, candidate)).collect();
             given.sort();
-            let falls = |pair: &&[(Place, &NodeId)]| rank(pair[0].1) > rank(pair[1].1);
+            let falls = |pair: &&[(Place, &NodeId)]| {
+                rank(pair[0].1) > rank(pair[1].1) && binds(pair[0].0, pair[1].0, cluster)
+            };
             let Some([(_, greater), (_, lower)]) = given.windows(2).find(falls) else { continue };
             let why = format!(
                 "{} granted its vote of term {term} to {lower} after it had granted it to {greater}, \
@@ -209,7 +263,10 @@ impl ElectionSafety {
             rivals.retain(|_, led| !is_doubted(led.place));
         }
         for (&(term, _), candidates) in &mut self.votes {
-            if candidates.len() < 2 {
+            // Log lines may name all candidates by the product's own ids.
+            let has_own_ids =
+                cluster.supply.is_partial() && candidates.keys().all(|it| names.find(it).is_none());
+            if !is_double(candidates, cluster) || has_own_ids {
                 continue;
             }
             candidates.retain(|candidate, place| {
@@ -237,7 +294,10 @@ impl ElectionSafety {
     fn two_leaders(&self, term: u64, names: &Names) -> Outcome {
         let rivals = &self.leaders[&term];
         let leader = |led: &Led| {
-            let what = format!("leads term {term}, granted by {}", list(&led.granted_by));
+            let what = match led.granted_by.as_slice() {
+                [] => format!("leads term {term}"),
+                by => format!("leads term {term}, granted by {}", list(by)),
+            };
             Witness::new(names, led.place, Some(term), what)
         };
         let mut events: Vec<Witness> = rivals.values().map(leader).collect();
@@ -254,9 +314,10 @@ impl ElectionSafety {
         Outcome::Violation { why, events, focus: Focus::term(term) }
     }
 
-    fn two_votes(&self, term: u64, names: &Names) -> Outcome {
+    fn two_votes(&self, term: u64, cluster: &Cluster) -> Outcome {
+        let names = &cluster.names;
         let voters = self.votes.range((term, 0)..=(term, NodeIndex::MAX));
-        let doubles = voters.filter(|(_, candidates)| candidates.len() > 1);
+        let doubles = voters.filter(|(_, candidates)| is_double(candidates, cluster));
         let doubles = doubles.map(|(&(_, voter), candidates)| (names.name(voter), candidates));
         let (name, candidates) =
             doubles.min_by_key(|&(name, _)| name).expect("the caller found such a voter");
@@ -275,7 +336,7 @@ impl ElectionSafety {
         streams: &Streams,
         gaps: &mut Gaps,
     ) -> Option<Outcome> {
-        if !cluster.offered.vote || self.is_full {
+        if !cluster.offered.vote || !cluster.supply.has_in_order("vote") || self.is_full {
             return None;
         }
         let names = &cluster.names;
@@ -350,6 +411,16 @@ impl ElectionSafety {
         }
         false
     }
+}
+
+/// Whether the earlier of two votes of a node still bound it at the later one.
+fn binds(a: Place, b: Place, cluster: &Cluster) -> bool {
+    (a.incarnation == b.incarnation || !cluster.supply.is_early("vote"))
+        && cluster.facts.is_same_member(a, b)
+}
+
+fn is_double(candidates: &BTreeMap<NodeId, Place>, cluster: &Cluster) -> bool {
+    candidates.values().any(|a| candidates.values().any(|b| a < b && binds(*a, *b, cluster)))
 }
 
 fn granted<'a>(

@@ -15,6 +15,8 @@
 //! reconstructed log agrees with what the event says. Where the part of a log that was compacted
 //! away matters and no other trace shows it, the outcome is unknown.
 
+mod log_ends;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use protocol::NodeId;
@@ -22,6 +24,8 @@ use protocol::trace::{TraceEvent, TraceKind};
 
 use super::cluster::{Cluster, KnownLog, Offered, Update};
 use super::committed::Committed;
+use super::coverage::Coverage;
+use super::facts::Stated;
 use super::finding::{Earliest, Focus, Outcome, Witness, list};
 use super::gaps::Gaps;
 use super::grid::{EntryRef, Grid, Variant};
@@ -48,6 +52,7 @@ pub(super) struct LeaderCompleteness {
     /// By term, the highest index committed in it, of those that lie below the floor.
     settled: BTreeMap<u64, u64>,
     found: Earliest,
+    log_ends: log_ends::LogEnds,
     gaps: Gaps,
 }
 
@@ -128,6 +133,14 @@ impl LeaderCompleteness {
                 log,
             });
         }
+    }
+
+    pub fn fact(&mut self, stated: Stated<'_>) {
+        self.log_ends.push(stated);
+    }
+
+    pub fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps, coverage: &mut Coverage) -> Outcome {
+        self.log_ends.judge(cluster, coverage).outcome(gaps)
     }
 
     /// What lies below `floor` is about to be forgotten: judges by it what came so far.

@@ -8,9 +8,13 @@
 //! a node applied but never showed in its log is left to State Machine Safety. Behind a gap, or a
 //! trace that contradicts itself, a log is not known until the next `start` shows it.
 
+mod sightings;
+
 use protocol::trace::TraceEvent;
 
 use super::cluster::{Cluster, Offered, Update};
+use super::coverage::Coverage;
+use super::facts::Stated;
 use super::finding::{Earliest, Focus, Invariant, Outcome, Witness, list};
 use super::grid::{EntryRef, Mismatch};
 use super::leader_order::ENTRIES_HAVE_NO_LEADER;
@@ -20,6 +24,7 @@ use super::rule::{AllTraces, Rule, Traced};
 #[derive(Debug, Default)]
 pub(super) struct LogMatching {
     found: Earliest,
+    sightings: sightings::Sightings,
 }
 
 impl Rule for LogMatching {
@@ -34,12 +39,24 @@ impl Rule for LogMatching {
         let Traced { node, event, cluster } = traced;
         for &(entry, mismatch) in &update.mismatches {
             let place = Place::new(node, &event.head);
+            if is_undone(place, mismatch, cluster) {
+                continue;
+            }
             let at = match mismatch {
                 Mismatch::Differs(_) => entry.idx,
                 Mismatch::After(_) => entry.idx.saturating_sub(1),
             };
             self.found.offer(at, place, || violation(place, event, entry, mismatch, cluster));
         }
+    }
+
+    fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        self.sightings.push(stated, coverage);
+    }
+
+    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
+        self.sightings.judge(all.cluster, &mut self.found);
+        self.finish(all)
     }
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
@@ -49,6 +66,22 @@ impl Rule for LogMatching {
         }
         self.found.outcome(gaps)
     }
+}
+
+/// A sole voter can lead a term before it is durable, crash, and lead it again with other entries.
+fn is_undone(place: Place, mismatch: Mismatch, cluster: &Cluster) -> bool {
+    let Mismatch::Differs(other) = mismatch else { return false };
+    let Some(other) = cluster.grid.get(other).filter(|it| it.stored == 0) else { return false };
+    let voters = cluster.points.in_force(other.point).map(|it| it.all());
+    ["leader", "append"].iter().any(|event| cluster.supply.is_early(event))
+        && other.logged.is_some_and(|logged| {
+            (cluster.names.len() == 1 || voters == Some(1 << logged.node()))
+                && (logged.node, logged.incarnation) != (place.node, place.incarnation)
+        })
+}
+
+fn two_entries(idx: u64, term: u64, holders: &str) -> String {
+    format!("index {idx} of term {term} has two different entries, in the logs of {holders}")
 }
 
 fn violation(
@@ -77,10 +110,7 @@ fn violation(
     let why = match mismatch {
         Mismatch::Differs(other) => {
             let who: Vec<_> = holder(other).into_iter().chain([node]).collect();
-            format!(
-                "index {idx} of term {term} has two different entries, in the logs of {}",
-                list(who)
-            )
+            two_entries(idx, term, &list(who))
         }
         Mismatch::After(slot) => {
             let before = EntryRef { idx: idx.saturating_sub(1), slot };

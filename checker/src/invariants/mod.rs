@@ -13,6 +13,9 @@
 //! [`Outcome::Unknown`] and names the gaps: a trace that stops in the middle, repeats or
 //! contradicts itself, or lacks the events that an invariant rests on, proves nothing.
 //!
+//! **Observed traces** come with a [`Supply`]. If they are partial, each event is a [`Fact`], no log
+//! is reconstructed, and the [`Coverage`] says which clauses were judged.
+//!
 //! **Memory** is bounded by the live log: the entries between the node whose snapshot is furthest
 //! behind and the tip, at most [`ENTRIES_MAX`] of them. To keep to that, push the items of
 //! nodes side by side, and say with [`TraceItem::End`] when a node has no more. Where the cap gives
@@ -40,8 +43,10 @@ pub mod state_machine_safety;
 mod cluster;
 mod committed;
 mod configuration;
+mod coverage;
 mod damaged;
 mod durable_marks;
+mod facts;
 mod finding;
 mod gaps;
 mod grid;
@@ -53,17 +58,20 @@ mod rule;
 mod samples;
 mod story;
 mod stream;
+mod supply;
 #[cfg(test)]
 mod tests;
 mod timing;
 
+pub use coverage::Coverage;
 pub use finding::{Finding, Focus, Invariant, Outcome, Witness};
 pub use samples::{Sample, Samples};
 pub use story::Story;
+pub use supply::Supply;
 pub use timing::{Timing, TimingMeter};
 
 use protocol::NodeId;
-use protocol::trace::TraceEvent;
+use protocol::trace::{Fact, TraceEvent, TraceKind};
 
 #[cfg(test)]
 use tests::{correct_runs, generate, testing, trace_dialects};
@@ -72,9 +80,11 @@ use cluster::{Cluster, Offered, Update};
 use damaged::Damaged;
 use durable_before_sent::DurableBeforeSent;
 use election_restriction::ElectionRestriction;
-use gaps::Gaps;
+use facts::Stated;
+use gaps::{Gaps, describe_place};
 use leader_completeness::LeaderCompleteness;
 use monotonicity::Monotonicity;
+use place::Place;
 use rule::{AllTraces, Rule, Traced};
 use state_machine_safety::StateMachineSafety;
 use stream::Streams;
@@ -85,6 +95,9 @@ pub const ENTRIES_MAX: u64 = 4_000_000;
 /// Most events of other kinds that one invariant remembers. What lies beyond makes its outcome
 /// unknown unless a violation is found in the rest.
 const REMEMBERED_MAX: usize = 4_000_000;
+
+/// Facts of partial traces that are judged, per entry of [`ENTRIES_MAX`]. Most repeat another node's.
+const FACTS_PER_ENTRY: u64 = 4;
 
 /// Most nodes of which the traces are judged.
 pub const NODES_MAX: usize = 64;
@@ -141,6 +154,10 @@ macro_rules! rules {
                 $(self.$module.after(traced, update);)*
             }
 
+            fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+                $(self.$module.fact(stated, coverage);)*
+            }
+
             fn forget_below(&mut self, floor: u64, cluster: &Cluster) {
                 $(self.$module.forget_below(floor, cluster);)*
             }
@@ -152,8 +169,12 @@ macro_rules! rules {
                 invariant: Invariant,
                 all: AllTraces<'_>,
                 log_gaps: &Gaps,
+                coverage: &mut Coverage,
             ) -> Option<Outcome> {
                 $(if invariant == $module::$Rule::INVARIANT {
+                    if all.cluster.supply.is_partial() {
+                        return Some(self.$module.finish_facts(all, coverage));
+                    }
                     let gaps = if $module::$Rule::NEEDS_LOGS { log_gaps } else { all.gaps };
                     return Some(self.$module.finish(AllTraces { gaps, ..all }));
                 })*
@@ -211,6 +232,9 @@ pub struct Invariants {
     entries_max: u64,
     settle_every: u64,
     events: u64,
+    /// How many facts of partial traces were remembered.
+    facts: u64,
+    coverage: Coverage,
     rules: Rules,
     // These need more than a rule: they change the cluster, or each other's findings.
     election_restriction: ElectionRestriction,
@@ -232,6 +256,8 @@ impl Invariants {
             entries_max: ENTRIES_MAX,
             settle_every: SETTLE_EVERY,
             events: 0,
+            facts: 0,
+            coverage: Coverage::default(),
             rules: Rules::default(),
             election_restriction: ElectionRestriction::default(),
             leader_completeness: LeaderCompleteness::default(),
@@ -256,6 +282,17 @@ impl Invariants {
         self
     }
 
+    /// Judges traces that observers wrote.
+    pub fn supplied(mut self, supply: Supply) -> Invariants {
+        self.streams.are_partial = supply.is_partial();
+        self.streams.are_prefixes = supply.gap.is_some();
+        if let Some(gap) = &supply.gap {
+            self.gaps.add(gap.clone());
+        }
+        self.cluster.supply = supply;
+        self
+    }
+
     /// Remembers at most this many log entries instead of [`ENTRIES_MAX`].
     pub fn remembering(mut self, entries_max: u64) -> Invariants {
         self.entries_max = entries_max.max(1024);
@@ -270,9 +307,23 @@ impl Invariants {
 
     /// Takes the next item: in order for each node, in any order between nodes.
     pub fn push(&mut self, item: TraceItem) {
+        self.push_with(item, None);
+    }
+
+    /// The same, with the event's fact: [`Fact::parse`] for partial traces, [`Fact::supplementing`] for
+    /// complete ones.
+    pub fn push_with(&mut self, item: TraceItem, fact: Option<&Fact>) {
         let accepted = self.streams.accept(item, &mut self.cluster.names, &mut self.gaps);
         let Some(node) = accepted.node else { return };
+        let incarnation = self.streams.incarnation(node);
+        let is_partial = self.streams.are_partial;
+        if is_partial {
+            // The missing end of a trace may hold a restart.
+            let unseen = u32::from(self.streams.are_prefixes);
+            self.cluster.facts.note_incarnation(node, incarnation.saturating_add(unseen));
+        }
         if accepted.is_break {
+            self.durable_before_sent.break_off(node, incarnation);
             self.cluster.break_off(node);
             self.state_machine_safety.break_off(node);
         }
@@ -281,6 +332,18 @@ impl Invariants {
         }
         let Some(event) = accepted.event else { return };
         let event = &event;
+        let (place, name) = (Place::new(node, &event.head), event.kind.name());
+        if fact.is_some_and(Fact::is_fresh) {
+            self.cluster.replace(place);
+            self.monotonicity.forget(node);
+            self.election_restriction.forget(node);
+        }
+        if name == "assert" || !self.cluster.supply.has(name) {
+            return;
+        }
+        if is_partial || name == "ack" {
+            return self.push_fact(place, event, fact);
+        }
         let (cluster, applied) = (&mut self.cluster, &mut self.state_machine_safety);
         if self.damaged.push(node, event, cluster, applied) {
             self.streams.note_damage(node);
@@ -301,6 +364,59 @@ impl Invariants {
         self.events += 1;
         if self.events.is_multiple_of(1024) {
             self.forget();
+        }
+    }
+
+    fn push_fact(&mut self, place: Place, event: &TraceEvent, fact: Option<&Fact>) {
+        // A node's own trace may use the name `ack` for a custom event.
+        if !self.cluster.supply.is_observed()
+            && fact.is_none_or(|it| it.to.is_none() || it.idx.is_none())
+        {
+            return;
+        }
+        let fact = match self.validate(event, fact) {
+            Ok(fact) => fact,
+            Err(problem) => {
+                self.gaps.add_fault(&format!(
+                    "{} {problem}",
+                    describe_place(place, &self.cluster.names)
+                ));
+                return self.durable_before_sent.break_off(place.node(), place.incarnation);
+            }
+        };
+        let term = event.head.term;
+        self.cluster.offered.ack |= fact.ev == "ack";
+        let stated = Stated { place, term, fact, cluster: &self.cluster };
+        self.durable_before_sent.fact(stated, &mut self.coverage);
+        let facts_max = self.entries_max.saturating_mul(FACTS_PER_ENTRY);
+        if !self.streams.are_partial || self.facts > facts_max {
+            return;
+        }
+        self.rules.fact(stated, &mut self.coverage);
+        self.election_restriction.fact(stated, &mut self.coverage);
+        self.leader_completeness.fact(stated);
+        self.state_machine_safety.fact(stated, &mut self.coverage);
+        self.monotonicity.fact(stated, &mut self.coverage);
+        self.cluster.facts.push(place, term, fact, &self.cluster.names);
+        if !matches!(fact.ev.as_str(), "ack" | "synced") {
+            self.facts += fact.ents.len().max(1) as u64;
+        }
+        if self.facts > facts_max {
+            self.gaps.add(format!("more than {facts_max} facts to remember"));
+        }
+    }
+
+    /// Refuses a fact that is unreadable, or whose quorum cannot be counted.
+    fn validate<'a>(&self, event: &TraceEvent, fact: Option<&'a Fact>) -> Result<&'a Fact, String> {
+        let fact = fact.ok_or_else(|| match &event.kind {
+            TraceKind::Other(problem) => format!("cannot be read: {problem}"),
+            _ => "came without its fact".to_owned(),
+        })?;
+        let named = [&fact.voters, &fact.voters_old, &fact.granted_by, &fact.acks];
+        let is_counted = !fact.voters.is_empty() && fact.ev != "cfg";
+        match self.cluster.unknown_name(named.into_iter().flatten().chain(fact.matched.keys())) {
+            Some(unknown) if is_counted => Err(format!("names {unknown:?}, which is no node")),
+            _ => Ok(fact),
         }
     }
 
@@ -331,14 +447,26 @@ impl Invariants {
     }
 
     /// The outcomes, one for each of [`Invariant::ALL`].
-    pub fn finish(mut self) -> Vec<Finding> {
+    pub fn finish(self) -> Vec<Finding> {
+        self.finish_with_coverage().0
+    }
+
+    /// The outcomes, and which clauses of the invariants they cover.
+    pub fn finish_with_coverage(mut self) -> (Vec<Finding>, Coverage) {
+        let is_partial = self.streams.are_partial;
+        let mut coverage =
+            if is_partial { self.coverage } else { Coverage::of_complete(&self.cluster.supply) };
+        self.cluster.facts.finish(self.cluster.supply.is_early("commit"));
         self.streams.finish(&self.cluster.names, &mut self.gaps);
         self.cluster.finish();
         let monotonicity = self.monotonicity.finish(&self.cluster, &mut self.gaps);
         let mut gaps = self.gaps.clone();
         self.election_restriction.doubt_votes(&self.cluster, &mut gaps);
         let restriction = self.election_restriction.found(&mut gaps);
-        let mut completeness = self.leader_completeness.finish(&mut self.cluster, &gaps);
+        let mut completeness = match is_partial {
+            true => self.leader_completeness.finish_facts(&self.cluster, &gaps, &mut coverage),
+            false => self.leader_completeness.finish(&mut self.cluster, &gaps),
+        };
         if !matches!(completeness, Outcome::Violation { .. }) {
             completeness = restriction.unwrap_or(completeness);
         }
@@ -349,12 +477,18 @@ impl Invariants {
         let (gaps, log_gaps) = (&self.gaps, &log_gaps);
         let all = AllTraces { cluster, streams, gaps };
         let outcome = |invariant: Invariant| {
-            let of_rule = self.rules.finish(invariant, all, log_gaps);
+            let of_rule = self.rules.finish(invariant, all, log_gaps, &mut coverage);
             let outcome = of_rule.unwrap_or_else(|| match invariant {
                 Invariant::LeaderCompleteness if cluster.has_several_leaders => {
                     Outcome::Skipped { why: leader_order::ENTRIES_HAVE_NO_LEADER.to_string() }
                 }
                 Invariant::LeaderCompleteness => completeness.clone(),
+                Invariant::StateMachineSafety if is_partial => {
+                    self.state_machine_safety.finish_facts(cluster, gaps)
+                }
+                Invariant::DurableBeforeSent if is_partial => {
+                    self.durable_before_sent.finish_facts(gaps)
+                }
                 Invariant::StateMachineSafety => self.state_machine_safety.finish(cluster, gaps),
                 Invariant::Monotonicity => monotonicity.clone(),
                 Invariant::DurableBeforeSent => self.durable_before_sent.finish(
@@ -366,9 +500,13 @@ impl Invariants {
                 _ => unreachable!("every other invariant is a rule"),
             });
             let outcome = self.damaged.weaken(invariant, outcome);
-            Finding { invariant, outcome: or_not_offered(invariant, outcome, &cluster.offered) }
+            let outcome = match is_partial {
+                true => coverage.qualify(invariant, outcome, &cluster.supply),
+                false => or_not_offered(invariant, outcome, &cluster.offered),
+            };
+            Finding { invariant, outcome }
         };
-        Invariant::ALL.into_iter().map(outcome).collect()
+        (Invariant::ALL.into_iter().map(outcome).collect(), coverage)
     }
 
     /// The findings for a system that does not trace, or is not to: every invariant is

@@ -17,6 +17,8 @@ use protocol::NodeId;
 use protocol::trace::{HardState, Start, TraceEvent, TraceKind};
 
 use super::cluster::{Cluster, is_told_late};
+use super::coverage::{Clause, Coverage};
+use super::facts::Stated;
 use super::finding::{Earliest, Focus, Outcome, Witness};
 use super::gaps::{Gaps, describe_place};
 use super::leader_order::rank;
@@ -119,6 +121,40 @@ impl Monotonicity {
         let Some(Back { why, before, to, focus }) = back else { return };
         let outcome = || violation(why, before, (place, event.head.term), focus, cluster);
         self.found.offer(to, place, outcome);
+    }
+
+    /// Of a partial trace, only `hard` events are a sequence of states.
+    pub fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        let Stated { place, term, fact, cluster } = stated;
+        if fact.ev != "hard" || !cluster.supply.has_in_order("hard") {
+            return;
+        }
+        coverage.add(Clause::HardState);
+        if self.nodes.len() <= place.node() {
+            self.nodes.resize(place.node() + 1, Seen::default());
+        }
+        let hard = Hard { term, vote: fact.vote.clone(), place, is_sure: true };
+        let Some(before) = self.nodes[place.node()].hard.replace(hard) else { return };
+        let (name, has_restarted) = (stated.name(), before.place.incarnation < place.incarnation);
+        let why = match &before.vote {
+            _ if term < before.term => {
+                format!("{name} takes its durable term back from {} to {term}", before.term)
+            }
+            Some(vote) if has_restarted && term == before.term && fact.vote != before.vote => {
+                format!("{name} restarts without its durable vote of term {term} for {vote}")
+            }
+            _ => return,
+        };
+        self.found.offer(term, place, || {
+            violation(why, before.place, (place, term), Focus::term(term), cluster)
+        });
+    }
+
+    /// The node's earlier term and vote no longer bind it.
+    pub fn forget(&mut self, node: NodeIndex) {
+        if let Some(seen) = self.nodes.get_mut(node) {
+            seen.hard = None;
+        }
     }
 
     /// What was durable before a restart is found again.

@@ -96,6 +96,7 @@ pub(super) struct Offered {
     pub snapshot: bool,
     pub cfg: bool,
     pub read: bool,
+    pub ack: bool,
 }
 
 /// What an event changed.
@@ -157,6 +158,11 @@ impl Offered {
 }
 
 impl NodeState {
+    /// The index up to which its log or a snapshot is durable, if known.
+    pub fn durable_to(&self) -> Option<u64> {
+        Some(self.log.as_ref()?.durable_to().max(self.snapshot))
+    }
+
     /// Up to where the log begins with changes of the configuration that the node appended of its own
     /// accord, when it did not lead: the same ones on all nodes, before anybody led.
     pub fn bootstrapped_by(&self, append: &Append, event: &TraceEvent) -> u64 {

@@ -19,9 +19,13 @@
 //! term, no-op or not. An empty `acks` does not name the voters that confirmed. What is no command need not reach the
 //! state machine.
 
+use std::collections::BTreeMap;
+
 use protocol::trace::{Read, TraceKind};
 
 use super::cluster::{Cluster, Offered};
+use super::coverage::{Clause, Coverage};
+use super::facts::Stated;
 use super::finding::{Earliest, Focus, Invariant, Outcome, Witness, list};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
@@ -33,6 +37,8 @@ pub(super) struct ReadSafety {
     faults: Gaps,
     /// Rule 3, which rests on `apply`.
     beyond_state: Earliest,
+    /// In partial traces, the lowest read index of each term.
+    lowest: BTreeMap<u64, (u64, Place)>,
 }
 
 impl Rule for ReadSafety {
@@ -74,6 +80,55 @@ impl Rule for ReadSafety {
             let why = format!("{} releases a read {broken}", event.head.node);
             Outcome::Violation { why, events, focus: Focus::idx(read.idx).and_term(term) }
         });
+    }
+
+    fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        let Stated { place, term, fact, cluster } = stated;
+        if fact.ev != "read" {
+            return;
+        }
+        let mode = fact.mode.as_deref().unwrap_or("index");
+        if let ("index" | "lease", Some(idx)) = (mode, fact.idx) {
+            let lowest = self.lowest.entry(term).or_insert((idx, place));
+            *lowest = (*lowest).min((idx, place));
+        }
+        let counted = stated.configuration().filter(|_| mode == "index" && !fact.acks.is_empty());
+        let Some(configuration) = counted else { return };
+        coverage.add(Clause::ReadQuorum);
+        if !configuration.is_quorum(cluster.set(&fact.acks) | 1 << place.node()) {
+            self.found.offer(term, place, || {
+                stated.violation(format!(
+                    "{} releases a read in term {term} that {} confirmed, which is no quorum of {}",
+                    stated.name(),
+                    list(&fact.acks),
+                    configuration.describe(&cluster.names)
+                ))
+            });
+        }
+    }
+
+    fn finish_facts(&mut self, all: AllTraces<'_>, coverage: &mut Coverage) -> Outcome {
+        let Cluster { facts, names, .. } = all.cluster;
+        if facts.has_commits() && !self.lowest.is_empty() {
+            coverage.add(Clause::ReadIndex);
+        }
+        for (&term, &(idx, place)) in &self.lowest {
+            let commit = facts.committed_before(term).map(|it| it.highest);
+            let Some(commit) = commit.filter(|commit| commit.idx > idx) else { continue };
+            self.found.offer(term, place, || {
+                let what = format!("releases a read at index {idx}");
+                let why = format!(
+                    "{} {what} in term {term}, though index {} was committed by term {}",
+                    names.name(place.node()),
+                    commit.idx,
+                    commit.term
+                );
+                let events =
+                    vec![Witness::new(names, place, Some(term), what), commit.witness(names)];
+                Outcome::Violation { why, events, focus: Focus::idx(commit.idx).and_term(term) }
+            });
+        }
+        self.finish(all)
     }
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
@@ -124,7 +179,7 @@ fn broken(node: NodeIndex, read: &Read, term: u64, cluster: &Cluster) -> Option<
     let is_confirmed = cluster.in_force_since(node, read.idx).any(|it| it.is_quorum(acks));
     (read.mode == "index" && !read.acks.is_empty() && !is_confirmed).then(|| {
         format!(
-            "that {} confirmed, which is no quorum of {}",
+            "that {} confirmed, which is no quorum of {}, in term {term}",
             list(&read.acks),
             configuration.describe(&cluster.names)
         )

@@ -5,6 +5,8 @@ use std::fmt::Debug;
 use protocol::trace::TraceEvent;
 
 use super::cluster::{Cluster, Offered, Update};
+use super::coverage::Coverage;
+use super::facts::Stated;
 use super::finding::{Invariant, Outcome};
 use super::gaps::Gaps;
 use super::place::NodeIndex;
@@ -58,4 +60,12 @@ pub(super) trait Rule: Default + Debug {
     fn forget_below(&mut self, _floor: u64, _cluster: &Cluster) {}
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome;
+
+    /// Looks at an event of a partial trace, and records which clauses it could judge.
+    fn fact(&mut self, _stated: Stated<'_>, _coverage: &mut Coverage) {}
+
+    /// The outcome for partial traces.
+    fn finish_facts(&mut self, _all: AllTraces<'_>, _coverage: &mut Coverage) -> Outcome {
+        Outcome::Skipped { why: "it needs complete traces".to_owned() }
+    }
 }

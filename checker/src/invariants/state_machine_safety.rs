@@ -13,12 +13,16 @@
 //! that is further. What is applied below the snapshots of all nodes is compared with
 //! nothing, and the outcome says so. Snapshots themselves are for Snapshot Matching.
 
+mod commits;
+
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, Head, TraceEvent, TraceKind};
 
 use super::cluster::{AppliedIndex, Cluster, PASSED_OVER_MAX};
+use super::coverage::Coverage;
+use super::facts::Stated;
 use super::finding::{Focus, Outcome, Witness, list};
 use super::gaps::{Gaps, describe_place};
 use super::grid::{EntryRef, Refused, Variant};
@@ -51,6 +55,7 @@ pub(super) struct StateMachineSafety {
     contradictions: Gaps,
     /// Indexes that were applied when nothing was remembered of them any more.
     forgotten: u64,
+    commits: commits::Commits,
 }
 
 type OutOfOrder = (Due, u64, Applied);
@@ -126,7 +131,41 @@ impl StateMachineSafety {
                 self.set_due(node, due);
             }
             TraceKind::Apply(apply) => self.apply(node, &event.head, apply, cluster),
+            TraceKind::Commit(commit) if !cluster.supply.has("apply") => {
+                self.commit(node, &event.head, commit.idx, cluster)
+            }
             _ => {}
+        }
+    }
+
+    pub fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        self.commits.push(stated, coverage);
+    }
+
+    pub fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps) -> Outcome {
+        self.commits.judge(cluster).unwrap_or_else(|| gaps.clone().into_outcome())
+    }
+
+    /// Where observers cannot see `apply`, committed entries stand in for applied ones.
+    fn commit(&mut self, node: NodeIndex, head: &Head, idx: u64, cluster: &mut Cluster) {
+        let Some(log) = cluster.log(node).filter(|log| idx <= log.last()) else { return };
+        // A crash can undo what a sole voter commits before its fsync.
+        let is_alone = cluster.names.len() == 1
+            || cluster.in_force(node, idx).is_some_and(|it| it.is_quorum(1 << node));
+        let last = if is_alone && cluster.supply.is_early("commit") {
+            idx.min(log.durable_to())
+        } else {
+            idx
+        };
+        let (place, term) = (Place::new(node, head), Some(head.term));
+        for idx in cluster.nodes[node].commit.max(log.base().idx).min(last)..=last {
+            if let Some(entry) = cluster.log(node).and_then(|log| cluster.grid.get(log.at(idx)?)) {
+                self.compare(
+                    idx,
+                    Applied { ch: entry.ch, entry_term: entry.term, place, term },
+                    cluster,
+                );
+            }
         }
     }
 
@@ -163,13 +202,18 @@ impl StateMachineSafety {
             self.out_of_order.entry(node).or_insert((due, apply.idx, applied));
         }
         self.set_due(node, Due::After(apply.idx, apply.idx));
+        self.compare(apply.idx, applied, cluster);
+    }
+
+    fn compare(&mut self, idx: u64, applied: Applied, cluster: &mut Cluster) {
+        let Applied { ch, entry_term, place, .. } = applied;
         let earlier = |variant: &Variant| {
             let place = variant.applied.filter(|_| variant.ch != ch)?;
             Some(Applied { ch: variant.ch, entry_term: variant.term, place, term: None })
         };
-        let others = cluster.grid.at(apply.idx);
+        let others = cluster.grid.at(idx);
         if let Some(earlier) = others.filter_map(|(_, variant)| earlier(variant)).next() {
-            let conflicts = self.conflicts.entry(apply.idx).or_default();
+            let conflicts = self.conflicts.entry(idx).or_default();
             if conflicts.is_empty() {
                 conflicts.push(earlier);
             }
@@ -178,12 +222,12 @@ impl StateMachineSafety {
             }
             return;
         }
-        match cluster.apply((apply.idx, entry_term, ch), place) {
+        match cluster.apply((idx, entry_term, ch), place) {
             Ok(_) => {}
-            Err(Refused::Evicted) => self.forgotten = self.forgotten.max(apply.idx),
+            Err(Refused::Evicted) => self.forgotten = self.forgotten.max(idx),
             Err(Refused::TooMany) => self
                 .contradictions
-                .add(format!("too many different entries at index {} to remember", apply.idx)),
+                .add(format!("too many different entries at index {idx} to remember")),
         }
     }
 
@@ -241,7 +285,7 @@ impl StateMachineSafety {
         let names = &cluster.names;
         // The lowest index shows where the histories part; what follows is a consequence.
         if let Some((&idx, conflicts)) = self.conflicts.first_key_value() {
-            return two_entries(idx, conflicts, names);
+            return two_entries(idx, conflicts, cluster);
         }
         let first = self.out_of_order.iter().min_by_key(|&(&node, _)| names.name(node));
         if let Some((&node, &(due, idx, applied))) = first {
@@ -249,7 +293,12 @@ impl StateMachineSafety {
         }
         let mut gaps = gaps.clone();
         gaps.extend(&self.contradictions);
-        if !cluster.offered.apply {
+        if !cluster.supply.has("apply") {
+            gaps.extend(&cluster.contradictions);
+            if gaps.found() == 0 && !(cluster.offered.commit && cluster.offered.append) {
+                return Outcome::Skipped { why: "no committed entry was observed".to_owned() };
+            }
+        } else if !cluster.offered.apply {
             gaps.add("no `apply` event was traced".to_string());
         }
         if self.forgotten > 0 {
@@ -262,9 +311,13 @@ impl StateMachineSafety {
     }
 }
 
-fn two_entries(idx: u64, conflicts: &[Applied], names: &Names) -> Outcome {
-    let mut events: Vec<(ChainHash, Witness)> =
-        conflicts.iter().map(|applied| (applied.ch, witness(idx, *applied, names))).collect();
+fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Outcome {
+    let (verb, participle) =
+        if cluster.supply.has("apply") { ("applies", "applied") } else { ("commits", "committed") };
+    let mut events: Vec<(ChainHash, Witness)> = conflicts
+        .iter()
+        .map(|applied| (applied.ch, witness(verb, idx, *applied, &cluster.names)))
+        .collect();
     events.sort_by(|a, b| a.1.cmp(&b.1));
     // One event for each entry is enough.
     let mut shown: Vec<ChainHash> = Vec::new();
@@ -278,13 +331,13 @@ fn two_entries(idx: u64, conflicts: &[Applied], names: &Names) -> Outcome {
         .iter()
         .map(|event| format!("{} (incarnation {})", event.node, event.incarnation))
         .collect();
-    let why = format!("index {idx} was applied with different entries by {}", list(who));
+    let why = format!("index {idx} was {participle} with different entries by {}", list(who));
     Outcome::Violation { why, events, focus: Focus::idx(idx) }
 }
 
-fn witness(idx: u64, applied: Applied, names: &Names) -> Witness {
+fn witness(verb: &str, idx: u64, applied: Applied, names: &Names) -> Witness {
     let what = format!(
-        "applies index {idx}: the entry of term {} with chain hash {}",
+        "{verb} index {idx}: the entry of term {} with chain hash {}",
         applied.entry_term, applied.ch
     );
     Witness::new(names, applied.place, applied.term, what)
@@ -300,7 +353,7 @@ fn out_of_order(node: &NodeId, due: Due, idx: u64, applied: Applied, names: &Nam
         "{node} (incarnation {}) had applied everything up to index {last}; index {idx} is {how}",
         applied.place.incarnation
     );
-    let events = vec![witness(idx, applied, names)];
+    let events = vec![witness("applies", idx, applied, names)];
     Outcome::Violation { why, events, focus: Focus::idx(idx) }
 }
 

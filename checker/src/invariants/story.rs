@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protocol::NodeId;
-use protocol::trace::{Append, Entry, Start, TraceEvent, TraceKind};
+use protocol::trace::{Append, Entry, Fact, Start, TraceEvent, TraceKind};
 
 use super::finding::{Focus, Outcome, Witness, list};
 
@@ -31,6 +31,8 @@ pub struct Story {
     focus: Focus,
     witnesses: BTreeSet<(NodeId, u32, u64)>,
     nodes: BTreeMap<NodeId, Kept>,
+    /// The descriptions of the facts that were kept.
+    facts: BTreeMap<(NodeId, u32, u64), String>,
 }
 
 /// What is kept of a node.
@@ -42,6 +44,8 @@ struct Kept {
     has_entry: bool,
     is_durable: bool,
     is_committed: bool,
+    /// The relevant facts so far, by incarnation and gist: facts may repeat.
+    stated: BTreeSet<(u32, String)>,
     first: Vec<TraceEvent>,
     last: VecDeque<TraceEvent>,
     /// An event that the finding names, and the last ones before it.
@@ -54,7 +58,7 @@ impl Story {
         let Outcome::Violation { events, focus, .. } = outcome else { return None };
         let place = |witness: &Witness| (witness.node.clone(), witness.incarnation, witness.seq);
         let witnesses = events.iter().map(place).collect();
-        Some(Story { focus: *focus, witnesses, nodes: BTreeMap::new() })
+        Some(Story { focus: *focus, witnesses, nodes: BTreeMap::new(), facts: BTreeMap::new() })
     }
 
     /// Takes the next event of a node.
@@ -85,6 +89,30 @@ impl Story {
         }
     }
 
+    /// The same, with the event's fact, as for [`Invariants::push_with`](super::Invariants::push_with).
+    pub fn push_with(&mut self, event: &TraceEvent, fact: Option<&Fact>) {
+        let (TraceKind::Other(_), Some(fact)) = (&event.kind, fact) else {
+            return self.push(event);
+        };
+        let head = &event.head;
+        let place = (head.node.clone(), head.inc, head.seq);
+        let kept = self.nodes.entry(head.node.clone()).or_default();
+        let is_named = self.witnesses.contains(&place);
+        let is_new =
+            gist(fact, head.term, self.focus).is_some_and(|it| kept.stated.insert((head.inc, it)));
+        if fact.ev == "start" {
+            kept.start = Some(event.clone());
+        } else if is_new || is_named {
+            kept.start.take().into_iter().chain([event.clone()]).for_each(|it| kept.keep(it));
+        } else {
+            return;
+        }
+        if is_named {
+            kept.named.extend(std::mem::take(&mut kept.last));
+        }
+        self.facts.insert(place, fact.to_string());
+    }
+
     /// The events in order, in words.
     pub fn finish(self) -> Vec<Witness> {
         let mut events: Vec<TraceEvent> = Vec::new();
@@ -101,7 +129,14 @@ impl Story {
         if let Some(last) = ordered.iter().rposition(|at| is_named(&events[*at])) {
             ordered.truncate(last + 1 + AFTER_MAX);
         }
-        ordered.into_iter().map(|at| describe(&events[at], self.focus)).collect()
+        let witness = |at: usize| {
+            let witness = describe(&events[at], self.focus);
+            match self.facts.get(&(witness.node.clone(), witness.incarnation, witness.seq)) {
+                Some(what) => Witness { what: what.clone(), ..witness },
+                None => witness,
+            }
+        };
+        ordered.into_iter().map(witness).collect()
     }
 }
 
@@ -163,6 +198,18 @@ impl Kept {
             TraceKind::Cfg(cfg) => focus.idx == Some(cfg.idx),
             TraceKind::Read(_) | TraceKind::Other(_) => false,
         }
+    }
+}
+
+/// What a fact says about the focus, as a key for deduplication; `None` if it is irrelevant.
+fn gist(fact: &Fact, term: u64, focus: Focus) -> Option<String> {
+    match fact.ev.as_str() {
+        "fresh" => Some(fact.to_string()),
+        "hard" | "vote" | "step" | "leader" => (focus.term == Some(term)).then(|| fact.to_string()),
+        "append" => fact.ents.iter().find(|it| Some(it.0) == focus.idx).map(|it| format!("{it:?}")),
+        "trunc" => (fact.from_idx? <= focus.idx?).then(|| fact.to_string()),
+        "synced" | "ack" | "commit" | "apply" => (fact.idx? >= focus.idx?).then(|| fact.ev.clone()),
+        _ => None,
     }
 }
 

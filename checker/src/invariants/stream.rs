@@ -24,6 +24,10 @@ pub(super) struct Accepted {
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     nodes: Vec<NodeStream>,
+    /// Traces need no `start`, and nodes and incarnations need no trace.
+    pub are_partial: bool,
+    /// Any trace may lack its end.
+    pub are_prefixes: bool,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +43,7 @@ struct NodeStream {
     has_items: bool,
     /// Something of it is missing.
     has_gap: bool,
+    is_partial: bool,
 }
 
 impl Streams {
@@ -56,12 +61,19 @@ impl Streams {
         if self.nodes.len() <= index {
             self.nodes.resize_with(index + 1, NodeStream::default);
         }
+        self.nodes[index].is_partial = self.are_partial;
         &mut self.nodes[index]
     }
 
     /// Whether everything that the node did is in its trace.
     pub fn is_whole(&self, node: NodeIndex) -> bool {
-        self.nodes.get(node).is_some_and(|stream| stream.has_items && !stream.has_gap)
+        !self.are_prefixes
+            && self.nodes.get(node).is_some_and(|stream| stream.has_items && !stream.has_gap)
+    }
+
+    /// The incarnation of the node's latest item.
+    pub fn incarnation(&self, node: NodeIndex) -> u32 {
+        self.nodes.get(node).and_then(|stream| stream.incarnation).unwrap_or_default()
     }
 
     /// An event of the node could not be read.
@@ -126,7 +138,7 @@ impl Streams {
     /// Names the nodes that said nothing.
     pub fn finish(&self, names: &Names, gaps: &mut Gaps) {
         for index in self.expected() {
-            if !self.nodes[index].has_items {
+            if !self.nodes[index].has_items && !self.are_partial {
                 gaps.add(format!("{}: no trace at all", names.name(index)));
             }
         }
@@ -140,7 +152,7 @@ impl NodeStream {
     /// Goes on to a later incarnation.
     fn enter(&mut self, node: &NodeId, incarnation: u32, gaps: &mut Gaps) {
         let expected = self.incarnation.map_or(0, |current| current.saturating_add(1));
-        if incarnation > expected {
+        if incarnation > expected && !self.is_partial {
             gaps.add(format!(
                 "{node}, incarnation {expected}: no trace, the next one is of incarnation \
                  {incarnation}"
@@ -176,7 +188,7 @@ impl NodeStream {
         let is_start = matches!(event.kind, TraceKind::Start(_));
         if *seq > self.next_seq && !self.is_broken {
             gap(format!("events {} to {} are missing", self.next_seq, seq - 1));
-        } else if *seq == 0 && !is_start {
+        } else if *seq == 0 && !is_start && !self.is_partial {
             gap("its first event is not `start`".to_string());
         }
         self.is_broken = false;

@@ -13,8 +13,10 @@ use serde_json::Value as Json;
 
 use crate::NodeId;
 
+mod fact;
 mod parser;
 
+pub use fact::Fact;
 pub use parser::TraceParser;
 
 /// Version of the trace format; field `v` of every event.
@@ -93,6 +95,16 @@ macro_rules! trace_kinds {
             $($kind($kind),)*
             /// An event this version does not know: kept in the file, not judged.
             Other(String),
+        }
+
+        impl TraceKind {
+            /// The event's `ev`, also if the rest is [unreadable](TraceEvent::parse_head).
+            pub fn name(&self) -> &str {
+                match self {
+                    $(TraceKind::$kind(_) => $ev,)*
+                    TraceKind::Other(text) => text.split_once(": ").map_or(text, |(ev, _)| ev),
+                }
+            }
         }
 
         $(impl From<$kind> for TraceKind {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use checker::invariants::TraceItem;
 use protocol::NodeId;
-use protocol::trace::{TraceEvent, TraceParser};
+use protocol::trace::{Fact, TraceEvent, TraceParser};
 
 use super::{TRACE_LINE_BYTES_MAX, traced_incarnations};
 use crate::json_log::describe_json_error;
@@ -26,6 +26,9 @@ pub(super) struct NodeTrace<'a> {
     /// Incarnations that are still to be read.
     rest: VecDeque<u32>,
     parser: TraceParser,
+    is_partial: bool,
+    /// The fact of the event that was returned last.
+    pub(super) fact: Option<Box<Fact>>,
     file: Option<TraceFile>,
     /// The time of its last event, by its own clock.
     pub(super) t_ns: i64,
@@ -52,8 +55,9 @@ impl<'a> NodeTrace<'a> {
         node: &'a NodeId,
         known: &'a [Incarnation],
         ends: &'a TraceEnds,
+        is_partial: bool,
     ) -> Result<Self, Error> {
-        let mut numbers = traced_incarnations(&run.node_dir(node))?;
+        let mut numbers = traced_incarnations(&run.trace_dir(node))?;
         numbers.extend((0..).take(known.len()));
         numbers.extend(ends.incarnations(run, node));
         // Later ones did not happen before the moment up to which the run is judged.
@@ -68,6 +72,8 @@ impl<'a> NodeTrace<'a> {
             rest: numbers.into_iter().collect(),
             parser: TraceParser::default(),
             file: None,
+            is_partial,
+            fact: None,
             t_ns: i64::MIN,
         })
     }
@@ -84,10 +90,13 @@ impl<'a> NodeTrace<'a> {
                 self.file = Some(self.open_file(incarnation)?);
             }
             let Some(file) = &mut self.file else { return Ok(None) };
-            let found = file.next(self.node, &mut self.parser)?;
+            let found = file.next(self.node, &mut self.parser, self.is_partial)?;
             let (node, incarnation) = (self.node.clone(), file.incarnation);
             match found {
-                Some(Found::Event(event)) => return Ok(Some(TraceItem::Event(event))),
+                Some(Found::Event(event, fact)) => {
+                    self.fact = fact;
+                    return Ok(Some(TraceItem::Event(event)));
+                }
                 Some(Found::Gap(what)) => {
                     return Ok(Some(TraceItem::Gap { node, incarnation, what }));
                 }
@@ -103,6 +112,12 @@ impl<'a> NodeTrace<'a> {
                     Some(what) => return Ok(Some(TraceItem::Gap { node, incarnation, what })),
                     None => continue,
                 }
+            }
+            if self.is_partial {
+                return Ok(Some(match missing {
+                    Some(what) => TraceItem::Gap { node, incarnation, what },
+                    None => TraceItem::Silent { node, incarnation },
+                }));
             }
             let gap = |what: &str| TraceItem::Gap {
                 node: node.clone(),
@@ -142,13 +157,18 @@ impl<'a> NodeTrace<'a> {
 
 /// What a line holds.
 enum Found {
-    Event(TraceEvent),
+    Event(TraceEvent, Option<Box<Fact>>),
     /// What is missing, in words.
     Gap(String),
 }
 
 impl TraceFile {
-    fn next(&mut self, node: &NodeId, parser: &mut TraceParser) -> Result<Option<Found>, Error> {
+    fn next(
+        &mut self,
+        node: &NodeId,
+        parser: &mut TraceParser,
+        is_partial: bool,
+    ) -> Result<Option<Found>, Error> {
         let Some(lines) = &mut self.lines else { return Ok(None) };
         let line = match lines.next(&self.path) {
             Ok(Some(line)) => line,
@@ -164,8 +184,18 @@ impl TraceFile {
             Err(error) => return Err(error),
         };
         let number = line.number;
+        let mut fact = None;
+        let parsed = match is_partial {
+            true => Fact::parse(line.bytes).map(|(event, stated)| {
+                fact = Some(Box::new(stated));
+                event
+            }),
+            false => parser
+                .parse(line.bytes)
+                .inspect(|event| fact = Fact::supplementing(event, line.bytes).map(Box::new)),
+        };
         // Where only a field of the event is wrong, only the checks that need the event lack it.
-        let parsed = parser.parse(line.bytes).or_else(|error| {
+        let parsed = parsed.or_else(|error| {
             let problem = format!("line {number}: {}", describe_json_error(&error));
             TraceEvent::parse_head(line.bytes, &problem).ok_or(error)
         });
@@ -176,7 +206,7 @@ impl TraceFile {
             Ok(event) if event.head.inc != self.incarnation => {
                 Found::Gap(format!("line {number} is of incarnation {}", event.head.inc))
             }
-            Ok(event) => Found::Event(event),
+            Ok(event) => Found::Event(event, fact),
             Err(error) if !line.is_whole && error.is_eof() => {
                 if self.facts.killed != Some(false) {
                     return Ok(None);

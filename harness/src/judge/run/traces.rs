@@ -5,6 +5,8 @@ use std::time::Duration;
 use checker::invariants::{Finding, Invariant, Outcome, Samples, Timing, Witness};
 use results::evidence::{self, EventPlace};
 use results::manifest::{HINTS_ONLY, Manifest};
+use results::observers::Observed;
+use results::trace_file::GroupFinding;
 use results::{BudgetLimits, Check, CheckVerdict, RunDir, status_log, trace_file};
 use serde_json::{Value as Json, json};
 
@@ -31,17 +33,17 @@ pub fn check(
         let watch = Watch::start(limits, at_once);
         move || watch.should_stop()
     };
-    let judged = trace_file::judge_until(run, manifest, &watch()).and_then(|judged| {
-        measured = judged.timing.map_or(Json::Null, |timing| timing_stats(&timing, manifest));
-        let stories = trace_file::stories_until(run, manifest, &judged.findings, &watch())?;
-        Ok((judged.findings, stories))
+    let mut not_covered = Vec::new();
+    let judged = trace_file::assess(run, manifest, &watch()).and_then(|assessed| {
+        measured = assessed.timing.map_or(Json::Null, |timing| timing_stats(&timing, manifest));
+        let stories = assessed.stories(run, manifest, &watch())?;
+        not_covered = assessed.not_covered;
+        Ok((assessed.findings, stories))
     });
     let mut checks: Vec<Check> = match judged {
-        Ok((findings, stories)) => findings
-            .iter()
-            .zip(stories)
-            .map(|(finding, story)| of_finding(finding, &story))
-            .collect(),
+        Ok((findings, stories)) => {
+            findings.iter().zip(stories).map(|(found, story)| of_group(found, &story)).collect()
+        }
         // A trace that cannot be read at all is a gap as wide as the run.
         Err(error) => Invariant::ALL
             .iter()
@@ -49,7 +51,39 @@ pub fn check(
             .collect(),
     };
     add_samples(run, manifest, losses, &mut checks);
+    checks.extend(observers(run, manifest));
+    checks.extend(Check::not_covered(&not_covered));
     (checks, measured)
+}
+
+/// Whether the run's observers saw all of it; `None` if it had none.
+fn observers(run: &RunDir, manifest: &Manifest) -> Option<Check> {
+    let check = |verdict, reason: String| Check::new("observers", verdict, reason);
+    let observed = match Observed::read(run, manifest) {
+        Ok(observed) => observed?,
+        Err(error) => return Some(check(CheckVerdict::Unknown, error.to_string())),
+    };
+    let unmatched = observed.patterns.iter().filter(|it| it.matches == 0);
+    let unmatched: Vec<String> =
+        unmatched.map(|it| format!("`{}` ({})", it.event, it.pattern)).collect();
+    let check = match observed.gap() {
+        Some(gap) => check(CheckVerdict::Unknown, gap),
+        None if unmatched.is_empty() => check(CheckVerdict::Valid, String::new()),
+        None => check(
+            CheckVerdict::Valid,
+            format!("patterns that never matched: {}", unmatched.join(", ")),
+        ),
+    };
+    Some(check.with_evidence(json!({ "unmatched": unmatched, "groups": observed.groups })))
+}
+
+fn of_group(found: &GroupFinding, story: &[Witness]) -> Check {
+    let mut check = of_finding(&found.finding, story);
+    if let (Some((index, name)), CheckVerdict::Violation) = (&found.group, check.verdict) {
+        check.evidence["group"] = name.as_str().into();
+        check.evidence["group_index"] = (*index).into();
+    }
+    check
 }
 
 /// Broadcast time far below election timeout, far below the time between failures (section 5.6 of the

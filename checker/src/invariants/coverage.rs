@@ -1,0 +1,91 @@
+//! Which clauses of the invariants observed traces allowed to be judged.
+
+use std::collections::BTreeSet;
+
+use super::finding::{Invariant, Outcome, list};
+use super::supply::Supply;
+
+macro_rules! clauses {
+    ($($Name:ident: $invariant:ident, $event:literal, $what:literal;)*) => {
+        /// A part of an invariant that can be judged without the rest.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum Clause { $($Name,)* }
+
+        /// Each clause with its invariant, its principal event and its description.
+        const CLAUSES: &[(Clause, Invariant, &str, &str)] =
+            &[$((Clause::$Name, Invariant::$invariant, $event, $what),)*];
+    };
+}
+
+clauses! {
+    OneLeader: ElectionSafety, "leader", "leaders";
+    OneVote: ElectionSafety, "vote", "double votes";
+    VoteSurvives: ElectionSafety, "vote", "votes across a crash";
+    ElectionQuorum: ElectionSafety, "leader", "election quorums";
+    SameEntry: LogMatching, "append", "log entries";
+    SamePrefix: LogMatching, "start", "log prefixes";
+    LeaderHolds: LeaderCompleteness, "commit", "commits missing from a leader's log";
+    Restriction: LeaderCompleteness, "vote", "the election restriction";
+    SameCommitted: StateMachineSafety, "commit", "committed entries";
+    ApplyOrder: StateMachineSafety, "apply", "the order of application";
+    CommitQuorum: CommitSafety, "commit", "commit quorums";
+    CommitTerm: CommitSafety, "commit", "commits of an older term's entries";
+    HardState: Monotonicity, "hard", "the durable term and vote";
+    Indexes: Monotonicity, "start", "the commit index";
+    VoteDurable: DurableBeforeSent, "hard", "the fsync before a vote";
+    AckDurable: DurableBeforeSent, "synced", "the fsync before an acknowledgement";
+    ReadQuorum: ReadSafety, "read", "read quorums";
+    ReadIndex: ReadSafety, "read", "read indexes";
+    ReadApplied: ReadSafety, "apply", "the applied index at a read";
+}
+
+/// The clauses that were judged.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Coverage(BTreeSet<Clause>);
+
+impl Coverage {
+    /// Complete traces cover every clause whose event is supplied.
+    pub(super) fn of_complete(supply: &Supply) -> Coverage {
+        let supplied = CLAUSES.iter().filter(|it| supply.has(it.2)).map(|it| it.0);
+        let needs_durable_vote =
+            |it: &Clause| matches!(it, Clause::VoteSurvives | Clause::VoteDurable);
+        Coverage(
+            supplied.filter(|it| !(needs_durable_vote(it) && supply.is_early("vote"))).collect(),
+        )
+    }
+
+    pub(super) fn add(&mut self, clause: Clause) {
+        self.0.insert(clause);
+    }
+
+    /// Adds what another Raft group covered.
+    pub fn extend(&mut self, other: &Coverage) {
+        self.0.extend(&other.0);
+    }
+
+    /// The clauses of an invariant that were not judged, in words.
+    pub fn missing(&self, invariant: Invariant) -> Vec<&'static str> {
+        let missing = CLAUSES.iter().filter(|it| it.1 == invariant && !self.0.contains(&it.0));
+        missing.map(|it| it.3).collect()
+    }
+
+    /// Skips an invariant that partial traces could not have violated.
+    pub(super) fn qualify(
+        &self,
+        invariant: Invariant,
+        outcome: Outcome,
+        supply: &Supply,
+    ) -> Outcome {
+        let mut clauses = CLAUSES.iter().filter(|it| it.1 == invariant);
+        let stands = match outcome {
+            Outcome::Valid => clauses.any(|it| self.0.contains(&it.0)),
+            Outcome::Unknown { .. } => clauses.any(|it| self.0.contains(&it.0) || supply.has(it.2)),
+            _ => true,
+        };
+        if stands {
+            return outcome;
+        }
+        let why = format!("the observed events do not cover {}", list(self.missing(invariant)));
+        Outcome::Skipped { why }
+    }
+}

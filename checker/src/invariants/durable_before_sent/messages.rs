@@ -1,0 +1,106 @@
+//! Messages against their sender's preceding fsyncs: `ack` in all traces, `vote` in partial ones.
+//!
+//! A message can wait in a queue while a later leader truncates the log. An `ack` is therefore
+//! compared with the highest durable index of the incarnation, unless a complete trace shows that
+//! its term is still current.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::NodeId;
+
+use crate::invariants::coverage::{Clause, Coverage};
+use crate::invariants::facts::Stated;
+use crate::invariants::finding::Earliest;
+use crate::invariants::place::{NodeIndex, Place};
+
+#[derive(Debug, Default)]
+pub(super) struct Messages {
+    nodes: BTreeMap<NodeIndex, Durable>,
+    pub found: Earliest,
+}
+
+/// What an incarnation has made durable.
+#[derive(Debug, Default)]
+struct Durable {
+    incarnation: u32,
+    idx: u64,
+    term: u64,
+    votes: BTreeSet<NodeId>,
+}
+
+impl Messages {
+    fn durable(&mut self, node: NodeIndex, incarnation: u32) -> &mut Durable {
+        let durable = self.nodes.entry(node).or_default();
+        if durable.incarnation < incarnation {
+            *durable = Durable { incarnation, ..Durable::default() };
+        }
+        durable
+    }
+
+    /// Events are missing, so anything may be durable.
+    pub fn break_off(&mut self, node: NodeIndex, incarnation: u32) {
+        let durable = self.durable(node, incarnation);
+        (durable.idx, durable.term) = (u64::MAX, u64::MAX);
+    }
+
+    pub fn synced(&mut self, place: Place, idx: u64) {
+        let durable = self.durable(place.node(), place.incarnation);
+        durable.idx = durable.idx.max(idx);
+    }
+
+    pub fn push(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        let Stated { place, term, fact, cluster } = stated;
+        let in_order = |events: [&str; 2]| events.iter().all(|it| cluster.supply.has_in_order(it));
+        match (fact.ev.as_str(), fact.op.as_deref()) {
+            ("synced", _) | ("snap", Some("install")) => {
+                self.synced(place, fact.idx.unwrap_or(u64::MAX))
+            }
+            ("snap", Some("take")) => self.synced(place, fact.idx.unwrap_or(0)),
+            ("hard", _) => {
+                let durable = self.durable(place.node(), place.incarnation);
+                if term != durable.term && durable.term != u64::MAX {
+                    (durable.term, durable.votes) = (term, BTreeSet::new());
+                }
+                durable.votes.extend(fact.vote.clone());
+            }
+            ("ack", _) if in_order(["ack", "synced"]) => self.ack(stated, coverage),
+            ("vote", _) if in_order(["vote", "hard"]) && !cluster.supply.is_early("vote") => {
+                self.vote(stated, coverage);
+            }
+            _ => {}
+        }
+    }
+
+    fn ack(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        let Stated { place, term, fact, cluster } = stated;
+        let Some(idx) = fact.idx else { return };
+        let mut durable = self.durable(place.node(), place.incarnation).idx;
+        if !cluster.supply.is_partial() {
+            let Some(state) = cluster.nodes.get(place.node()) else { return };
+            let Some(now) = state.durable_to() else { return };
+            durable = if term < state.term { durable.max(now) } else { now };
+        }
+        coverage.add(Clause::AckDurable);
+        if idx > durable {
+            self.found.offer(term, place, || {
+                stated.violation(format!(
+                    "{} acknowledges index {idx} in term {term}, though its log is durable only up \
+                     to {durable}",
+                    stated.name()
+                ))
+            });
+        }
+    }
+
+    fn vote(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
+        let Stated { place, term, fact, .. } = stated;
+        let Some(candidate) = fact.binding_vote() else { return };
+        coverage.add(Clause::VoteDurable);
+        let durable = self.durable(place.node(), place.incarnation);
+        if durable.term < term || durable.term == term && !durable.votes.contains(candidate) {
+            let hard = (durable.term, durable.votes.first());
+            let why = super::volatile_vote(stated.name(), term, candidate, hard);
+            self.found.offer(term, place, || stated.violation(why));
+        }
+    }
+}

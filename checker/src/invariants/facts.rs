@@ -1,0 +1,157 @@
+//! What the invariants share of [`Fact`]s: restarts, replaced members, and the commits of each term.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::NodeId;
+use protocol::trace::Fact;
+
+use super::cluster::Cluster;
+use super::configuration::{Configuration, Voters};
+use super::finding::{Focus, Outcome, Witness};
+use super::place::{Names, NodeIndex, Place};
+
+/// A fact, as the invariants receive it.
+#[derive(Clone, Copy)]
+pub(super) struct Stated<'a> {
+    pub place: Place,
+    pub term: u64,
+    pub fact: &'a Fact,
+    pub cluster: &'a Cluster,
+}
+
+impl Stated<'_> {
+    pub fn name(&self) -> &NodeId {
+        self.cluster.names.name(self.place.node())
+    }
+
+    /// The configuration in which to count the fact's quorum.
+    pub fn configuration(&self) -> Option<Configuration> {
+        let voters =
+            |nodes: &[NodeId]| (!nodes.is_empty()).then(|| Voters(self.cluster.set(nodes)));
+        Some(Configuration {
+            voters: voters(&self.fact.voters)?,
+            old: voters(&self.fact.voters_old),
+        })
+    }
+
+    /// A violation that this fact proves alone.
+    pub fn violation(&self, why: String) -> Outcome {
+        let (term, what) = (Some(self.term), self.fact.to_string());
+        let events = vec![Witness::new(&self.cluster.names, self.place, term, what)];
+        Outcome::Violation { why, events, focus: Focus { term, idx: self.fact.idx } }
+    }
+}
+
+/// Index `idx` was committed in `term` at the latest.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Commit {
+    pub idx: u64,
+    pub entry_term: Option<u64>,
+    pub term: u64,
+    pub place: Place,
+}
+
+impl Commit {
+    pub fn witness(&self, names: &Names) -> Witness {
+        let of = self.entry_term.map_or(String::new(), |term| format!(" of term {term}"));
+        Witness::new(names, self.place, Some(self.term), format!("commits index {}{of}", self.idx))
+    }
+}
+
+/// Of a set of commits, those with the highest index and with the highest entry term.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Frontier {
+    pub highest: Commit,
+    pub newest: Commit,
+}
+
+impl Frontier {
+    fn merge(&mut self, Frontier { highest, newest }: Frontier) {
+        if highest.idx > self.highest.idx {
+            self.highest = highest;
+        }
+        if (newest.entry_term, newest.idx) > (self.newest.entry_term, self.newest.idx) {
+            self.newest = newest;
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    /// The latest incarnation of each node.
+    incarnations: BTreeMap<NodeIndex, u32>,
+    /// Where nodes rejoined with an empty disk.
+    fresh: BTreeSet<Place>,
+    /// By term, the nodes seen in it, as bits.
+    present: BTreeMap<u64, u64>,
+    /// The terms in which a node was the only voter.
+    sole_voters: BTreeSet<(u64, NodeIndex)>,
+    /// By term, node and incarnation.
+    commits: BTreeMap<(u64, NodeIndex, u32), Frontier>,
+    /// By term, the commits up to that term. [`Facts::finish`] computes it.
+    committed: BTreeMap<u64, Frontier>,
+}
+
+impl Facts {
+    pub fn note_incarnation(&mut self, node: NodeIndex, incarnation: u32) {
+        self.incarnations.insert(node, incarnation);
+    }
+
+    pub fn note_fresh(&mut self, place: Place) {
+        self.fresh.insert(place);
+    }
+
+    pub fn push(&mut self, place: Place, term: u64, fact: &Fact, names: &Names) {
+        let node = place.node();
+        *self.present.entry(term).or_default() |= 1 << node;
+        if matches!(fact.voters.as_slice(), [only] if only == names.name(node)) {
+            self.sole_voters.insert((term, node));
+        }
+        if let ("commit", Some(idx @ 1..)) = (fact.ev.as_str(), fact.idx) {
+            let commit = Commit { idx, entry_term: fact.entry_term, term, place };
+            let frontier = Frontier { highest: commit, newest: commit };
+            self.commits.entry((term, node, place.incarnation)).or_insert(frontier).merge(frontier);
+        }
+    }
+
+    pub fn finish(&mut self, are_commits_early: bool) {
+        let mut all: Option<Frontier> = None;
+        for (&(term, ..), &frontier) in &self.commits {
+            if !(are_commits_early && self.may_be_undone(frontier.highest.place, term)) {
+                let all = all.get_or_insert(frontier);
+                all.merge(frontier);
+                self.committed.insert(term, *all);
+            }
+        }
+    }
+
+    pub fn has_commits(&self) -> bool {
+        !self.committed.is_empty()
+    }
+
+    /// What was committed in the terms before this one.
+    pub fn committed_before(&self, term: u64) -> Option<Frontier> {
+        self.committed.range(..term).next_back().map(|(_, frontier)| *frontier)
+    }
+
+    pub fn has_restarted_since(&self, place: Place) -> bool {
+        self.incarnations.get(&place.node()).is_some_and(|latest| *latest > place.incarnation)
+    }
+
+    /// Whether a crash may have undone an early election or commit. Only a sole voter can reach
+    /// either without another node's durable state.
+    pub fn may_be_undone(&self, place: Place, term: u64) -> bool {
+        let is_alone = self.sole_voters.contains(&(term, place.node()))
+            || self.present.get(&term) == Some(&(1 << place.node()));
+        is_alone && self.has_restarted_since(place)
+    }
+
+    /// Whether two events of one node are of the same member. `fresh` may come late in its incarnation.
+    pub fn is_same_member(&self, a: Place, b: Place) -> bool {
+        let (from, mut to) = (a.min(b), a.max(b));
+        if from.incarnation < to.incarnation {
+            to.seq = u64::MAX;
+        }
+        self.fresh.range(from..=to).next().is_none()
+    }
+}

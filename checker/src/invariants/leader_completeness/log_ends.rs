@@ -1,0 +1,95 @@
+//! Leader Completeness in partial traces: the end of a winner's log against earlier terms' commits.
+//!
+//! A `leader` event states that end. An entry bounds it too: the leader that created index i had
+//! fewer than i entries when it won.
+
+use std::collections::BTreeMap;
+
+use protocol::trace::Entry;
+
+use crate::invariants::cluster::Cluster;
+use crate::invariants::coverage::{Clause, Coverage};
+use crate::invariants::facts::{Commit, Stated};
+use crate::invariants::finding::{Earliest, Focus, Outcome, Witness};
+use crate::invariants::place::{NodeIndex, Place};
+
+/// The last index and the last term of a log, where known.
+type End = (Option<u64>, Option<u64>);
+
+#[derive(Debug, Default)]
+pub(super) struct LogEnds {
+    /// By term.
+    leaders: BTreeMap<u64, BTreeMap<(NodeIndex, End), Place>>,
+    /// By term, the lowest index of its entries.
+    first_entries: BTreeMap<u64, (u64, Place)>,
+}
+
+impl LogEnds {
+    pub fn push(&mut self, Stated { place, term, fact, .. }: Stated<'_>) {
+        if fact.ev == "leader" {
+            let key = (place.node(), (fact.last, fact.last_term));
+            self.leaders.entry(term).or_default().entry(key).or_insert(place);
+        }
+        for &Entry(idx, term, ..) in &fact.ents {
+            let first = self.first_entries.entry(term).or_insert((idx, place));
+            *first = (*first).min((idx, place));
+        }
+    }
+
+    pub fn judge(&self, cluster: &Cluster, coverage: &mut Coverage) -> Earliest {
+        let Cluster { facts, names, .. } = cluster;
+        let mut ends = self.leaders.values().flat_map(BTreeMap::keys);
+        if facts.has_commits()
+            && (!self.first_entries.is_empty() || ends.any(|it| it.1.0.is_some()))
+        {
+            coverage.add(Clause::LeaderHolds);
+        }
+        let mut found = Earliest::default();
+        let mut accuse = |leader: Option<NodeIndex>, term, place, what: String, commit: Commit| {
+            let leader = leader.map_or("the".to_owned(), |it| format!("{},", names.name(it)));
+            let why = format!(
+                "the entry at index {} was committed by term {}, but {leader} leader of term {term}, \
+                 does not hold it: {what}",
+                commit.idx, commit.term
+            );
+            let events = vec![Witness::new(names, place, None, what), commit.witness(names)];
+            let focus = Focus::idx(commit.idx).and_term(term);
+            found.offer(term, place, || Outcome::Violation { why, events, focus });
+        };
+        for (&term, leaders) in &self.leaders {
+            let Some(committed) = facts.committed_before(term) else { continue };
+            for (&(node, end), &place) in leaders {
+                if cluster.may_be_undone("leader", place, term) {
+                    continue;
+                }
+                for commit in [committed.highest, committed.newest] {
+                    if let Some(what) = lacks(end, commit) {
+                        accuse(Some(node), term, place, what, commit);
+                    }
+                }
+            }
+        }
+        for (&term, &(idx, place)) in &self.first_entries {
+            let commit = facts.committed_before(term).map(|it| it.highest);
+            if let Some(commit) = commit.filter(|commit| commit.idx >= idx)
+                && !cluster.may_be_undone("append", place, term)
+            {
+                let leader = self.leaders.get(&term).and_then(|it| it.keys().next()).map(|it| it.0);
+                let holder = names.name(place.node());
+                let what = format!("{holder} holds an entry of term {term} at index {idx}");
+                accuse(leader, term, place, what, commit);
+            }
+        }
+        found
+    }
+}
+
+/// Why a log with this end cannot hold the committed entry.
+fn lacks((last, last_term): End, commit: Commit) -> Option<String> {
+    if let Some(last) = last.filter(|last| *last < commit.idx) {
+        return Some(format!("its log ends at index {last}"));
+    }
+    let (last_term, entry_term) = last_term.zip(commit.entry_term)?;
+    (last_term < entry_term || last == Some(commit.idx) && last_term != entry_term)
+        .then(|| format!("its log ends in term {last_term}, and the entry is of term {entry_term}"))
+}

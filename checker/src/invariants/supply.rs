@@ -1,0 +1,42 @@
+//! Which events the source of the traces supplies, and what they prove.
+
+use std::collections::BTreeSet;
+
+/// The guarantees of a run's traces. The default describes nodes that trace themselves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Supply {
+    /// The events to judge; `None` for all. Without `start`, the traces are partial.
+    pub events: Option<BTreeSet<String>>,
+    /// Events that may precede the fsync of their state, so that a crash can undo them.
+    pub early: BTreeSet<String>,
+    /// Events that may be out of order within their node's trace.
+    pub unordered: BTreeSet<String>,
+    /// Why the traces may be prefixes, each of a different length.
+    pub gap: Option<String>,
+}
+
+impl Supply {
+    /// Whether the traces are sets of facts, from which no log can be reconstructed.
+    pub fn is_partial(&self) -> bool {
+        !self.has("start")
+    }
+
+    /// Whether this event is judged. An early `hard` or `synced` states nothing.
+    pub fn has(&self, event: &str) -> bool {
+        self.events.as_ref().is_none_or(|events| events.contains(event))
+            && !(self.is_early(event) && matches!(event, "hard" | "synced"))
+    }
+
+    pub(super) fn is_observed(&self) -> bool {
+        self.events.is_some()
+    }
+
+    pub(super) fn is_early(&self, event: &str) -> bool {
+        self.early.contains(event)
+    }
+
+    pub(super) fn has_in_order(&self, event: &str) -> bool {
+        self.has(event) && !self.unordered.contains(event)
+    }
+}

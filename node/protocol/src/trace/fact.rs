@@ -1,0 +1,153 @@
+//! Trace events whose fields are all optional.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Deserializer};
+
+use super::{ChainHash, Entry, Head, TraceEvent, TraceKind, or_null};
+use crate::NodeId;
+
+/// An event of a partial trace. In a complete trace, it carries what [`TraceKind`] lacks: `ack`, and
+/// `fresh` of `start`. PROTOCOL.md defines the fields.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the fields are those of the events of the same name")]
+pub struct Fact {
+    pub ev: String,
+    pub idx: Option<u64>,
+    pub from_idx: Option<u64>,
+    pub entry_term: Option<u64>,
+    pub ch: Option<ChainHash>,
+    pub last: Option<u64>,
+    pub last_term: Option<u64>,
+    #[serde(deserialize_with = "name_or_number")]
+    pub vote: Option<NodeId>,
+    #[serde(deserialize_with = "name_or_number")]
+    pub cand: Option<NodeId>,
+    pub cand_last_idx: Option<u64>,
+    pub cand_last_term: Option<u64>,
+    pub granted: Option<bool>,
+    #[serde(deserialize_with = "or_null")]
+    pub pre: bool,
+    #[serde(deserialize_with = "or_null")]
+    pub fresh: bool,
+    #[serde(deserialize_with = "name_or_number")]
+    pub to: Option<NodeId>,
+    #[serde(deserialize_with = "or_null")]
+    pub ents: Vec<Entry>,
+    #[serde(rename = "match", deserialize_with = "or_null")]
+    pub matched: BTreeMap<NodeId, u64>,
+    #[serde(deserialize_with = "or_null")]
+    pub granted_by: Vec<NodeId>,
+    #[serde(deserialize_with = "or_null")]
+    pub acks: Vec<NodeId>,
+    #[serde(deserialize_with = "or_null")]
+    pub voters: Vec<NodeId>,
+    #[serde(deserialize_with = "or_null")]
+    pub voters_old: Vec<NodeId>,
+    pub mode: Option<String>,
+    pub op: Option<String>,
+    pub role: Option<String>,
+}
+
+/// A log pattern may capture a product's numeric member id.
+fn name_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<NodeId>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "a node id")]
+    enum Id {
+        Name(NodeId),
+        Number(u64),
+    }
+    Ok(Option::deserialize(deserializer)?.map(|id| match id {
+        Id::Name(name) => name,
+        Id::Number(number) => number.to_string().as_str().into(),
+    }))
+}
+
+impl Fact {
+    /// Parses a line of a trace. The event has the line's head, and the kind [`TraceKind::Other`].
+    ///
+    /// # Errors
+    /// The head or `ev` is missing, or a field has the wrong type.
+    pub fn parse(line: &[u8]) -> Result<(TraceEvent, Fact), serde_json::Error> {
+        let head: Head = serde_json::from_slice(line)?;
+        let fact: Fact = serde_json::from_slice(line)?;
+        if fact.ev.is_empty() {
+            return Err(serde::de::Error::missing_field("ev"));
+        }
+        Ok((TraceEvent { head, kind: TraceKind::Other(fact.ev.clone()) }, fact))
+    }
+
+    /// What `event`, parsed from this line of a complete trace, omits.
+    pub fn supplementing(event: &TraceEvent, line: &[u8]) -> Option<Fact> {
+        let parse = || serde_json::from_slice::<Fact>(line).ok();
+        match event.kind.name() {
+            "ack" => parse(),
+            "start" if event.head.inc > 0 => parse().filter(|fact| fact.fresh),
+            _ => None,
+        }
+    }
+
+    /// The candidate, if this is a granted vote and no pre-vote.
+    pub fn binding_vote(&self) -> Option<&NodeId> {
+        self.cand.as_ref().filter(|_| self.ev == "vote" && self.granted == Some(true) && !self.pre)
+    }
+
+    /// Whether the node rejoins with an empty disk, under a new identity.
+    pub fn is_fresh(&self) -> bool {
+        self.ev == "fresh" || self.ev == "start" && self.fresh
+    }
+
+    fn verb(&self) -> String {
+        let vote = if self.pre { "pre-vote" } else { "vote" };
+        match (self.ev.as_str(), self.op.as_deref()) {
+            _ if self.is_fresh() => "rejoins with an empty disk".into(),
+            ("start", _) => "starts".into(),
+            ("leader", _) => "leads the term".into(),
+            ("vote", _) if self.granted == Some(true) => format!("grants its {vote}"),
+            ("vote", _) if self.granted == Some(false) => format!("refuses its {vote}"),
+            ("hard", _) => "has its term durable".into(),
+            ("step", _) => format!("becomes {}", self.role.as_deref().unwrap_or("another role")),
+            ("append", _) => "holds entries".into(),
+            ("trunc", _) => "truncates its log".into(),
+            ("synced", _) => "has its log durable".into(),
+            ("ack", _) => "acknowledges entries".into(),
+            ("commit", _) => "commits".into(),
+            ("apply", _) => "applies entries".into(),
+            ("read", _) => "releases a read".into(),
+            ("cfg", _) => "changes its configuration".into(),
+            ("snap", Some(op @ ("take" | "send" | "install"))) => format!("{op}s a snapshot"),
+            (other, _) => format!("traces `{other}`"),
+        }
+    }
+}
+
+/// A predicate for the node, with the fields that are present: `commits up to index 7 of term 2`.
+impl fmt::Display for Fact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fn field<T: ToString>(label: &str, values: impl IntoIterator<Item = T>) -> String {
+            let values: Vec<String> = values.into_iter().map(|it| it.to_string()).collect();
+            if values.is_empty() { String::new() } else { format!("{label} {}", values.join(", ")) }
+        }
+        let entry = |entry: &Entry| format!("{} (term {})", entry.0, entry.1);
+        let fields = [
+            field(" to", self.cand.iter().chain(&self.to)),
+            field(" from index", self.from_idx),
+            field(" from index", self.ents.first().map(entry)),
+            field(" to", self.ents.last().map(entry)),
+            field(if self.ev == "read" { " at index" } else { " up to index" }, self.idx),
+            field(" of term", self.entry_term),
+            field(", with a vote for", &self.vote),
+            field(", whose log ends at index", self.cand_last_idx),
+            field(", last term", self.cand_last_term),
+            field(", granted by", &self.granted_by),
+            field(", confirmed by", &self.acks),
+            field("; its log reaches index", self.last),
+            field(", last term", self.last_term),
+            field("; matched:", self.matched.iter().map(|(node, idx)| format!("{node} {idx}"))),
+        ];
+        write!(f, "{}{}", self.verb(), fields.concat())
+    }
+}

@@ -1,0 +1,215 @@
+//! Judges each Raft group of a run by itself, and combines the findings.
+
+use std::collections::BTreeSet;
+
+use checker::invariants::{
+    Coverage, Finding, Invariant, Invariants, Outcome, Supply, Timing, TimingMeter, TraceItem,
+    Witness,
+};
+
+use super::{has_no_traces, read_to_ends, stories_until};
+use crate::manifest::Manifest;
+use crate::observers::{Durability, Observed};
+use crate::{Error, RunDir};
+
+/// What the traces of a run say.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Assessment {
+    /// For each invariant, the most severe finding of any group.
+    pub findings: Vec<GroupFinding>,
+    /// How long things took; `None` if no complete trace shows a leader.
+    pub timing: Option<Timing>,
+    /// What the observers could not show, by invariant.
+    pub not_covered: Vec<String>,
+}
+
+/// A finding, and the traces that it is about.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct GroupFinding {
+    /// The finding. The text of a violation names the group.
+    pub finding: Finding,
+    /// The index and name of the Raft group; `None` for ungrouped traces.
+    pub group: Option<(usize, String)>,
+}
+
+impl GroupFinding {
+    fn new(mut finding: Finding, group: Option<(usize, &String)>, supply: &Supply) -> GroupFinding {
+        let texts = match &mut finding.outcome {
+            Outcome::Violation { why, .. } => std::slice::from_mut(why),
+            Outcome::Unknown { gaps } => gaps.as_mut_slice(),
+            _ => &mut [],
+        };
+        if let Some((_, name)) = group {
+            for text in texts.iter_mut().filter(|text| supply.gap.as_ref() != Some(text)) {
+                *text = format!("group {}: {text}", name.escape_debug());
+            }
+        }
+        GroupFinding { finding, group: group.map(|(index, name)| (index, name.clone())) }
+    }
+
+    fn index(&self) -> Option<usize> {
+        self.group.as_ref().map(|group| group.0)
+    }
+
+    fn severity(&self) -> u8 {
+        match self.finding.outcome {
+            Outcome::Skipped { .. } => 0,
+            Outcome::Valid => 1,
+            Outcome::Unknown { .. } => 2,
+            Outcome::Violation { .. } => 3,
+        }
+    }
+}
+
+impl Assessment {
+    fn uniform(outcome: &Outcome) -> Assessment {
+        let findings =
+            Invariant::ALL.map(|invariant| Finding { invariant, outcome: outcome.clone() });
+        let findings = findings.map(|finding| GroupFinding { finding, group: None });
+        Assessment { findings: findings.into(), ..Assessment::default() }
+    }
+
+    fn add(&mut self, found: GroupFinding) {
+        match self.findings.iter_mut().find(|it| it.finding.invariant == found.finding.invariant) {
+            Some(known) if known.severity() < found.severity() => *known = found,
+            Some(_) => {}
+            None => self.findings.push(found),
+        }
+    }
+
+    /// The events around each finding, from its group's traces; none unless it is a violation.
+    ///
+    /// # Errors
+    /// [`Error::Io`] if an existing file cannot be read.
+    pub fn stories(
+        &self,
+        run: &RunDir,
+        manifest: &Manifest,
+        should_stop: &dyn Fn() -> bool,
+    ) -> Result<Vec<Vec<Witness>>, Error> {
+        let mut stories = vec![Vec::new(); self.findings.len()];
+        for group in self.findings.iter().map(GroupFinding::index).collect::<BTreeSet<_>>() {
+            let own = self.findings.iter().zip(&mut stories).filter(|(it, _)| it.index() == group);
+            let (findings, slots): (Vec<_>, Vec<_>) =
+                own.map(|(it, slot)| (it.finding.clone(), slot)).unzip();
+            let told = stories_until(&traces_of(run, group), manifest, &findings, should_stop)?;
+            slots.into_iter().zip(told).for_each(|(slot, story)| *slot = story);
+        }
+        Ok(stories)
+    }
+}
+
+fn traces_of(run: &RunDir, group: Option<usize>) -> RunDir {
+    group.map_or_else(|| run.clone(), |group| run.of_group(group))
+}
+
+/// Judges the invariants. What is unread when `should_stop` returns true is a gap.
+///
+/// # Errors
+/// [`Error::Io`] if an existing trace cannot be read.
+pub fn assess(
+    run: &RunDir,
+    manifest: &Manifest,
+    should_stop: &dyn Fn() -> bool,
+) -> Result<Assessment, Error> {
+    let skipped = |why: &str| Ok(Assessment::uniform(&Outcome::Skipped { why: why.to_owned() }));
+    if !manifest.traces {
+        return skipped("the nodes do not trace");
+    }
+    let observed = match Observed::read(run, manifest) {
+        Ok(observed) => observed,
+        Err(error) => {
+            return Ok(Assessment::uniform(&Outcome::Unknown { gaps: vec![error.to_string()] }));
+        }
+    };
+    // A system without observers or a `describe` command has promised no trace.
+    if observed.is_none()
+        && manifest.versions.protocol.is_none()
+        && has_no_traces(run, &manifest.nodes)?
+    {
+        return skipped("the nodes left no traces");
+    }
+    let supply = supply(observed.as_ref());
+    let groups = observed.as_ref().map_or(&[][..], |it| &it.groups);
+    let (mut assessment, mut coverage) = (Assessment::default(), Coverage::default());
+    for group in [None].into_iter().chain(groups.iter().enumerate().map(Some)) {
+        let mut invariants = Invariants::expecting(manifest.nodes.iter().cloned())
+            .promising_exactly_once(manifest.system_model.retry_safe)
+            .with_several_leaders_a_term(manifest.allows_several_leaders_a_term())
+            .supplied(supply.clone());
+        let mut meter = TimingMeter::default();
+        let mut counts = group.is_some() || groups.is_empty();
+        let traces = traces_of(run, group.map(|it| it.0));
+        read_to_ends(&traces, manifest, supply.is_partial(), should_stop, &mut |item, fact| {
+            match &item {
+                TraceItem::Event(event) if supply.has(event.kind.name()) => {
+                    counts |= !matches!(event.kind.name(), "start" | "fresh" | "assert");
+                    meter.push(event);
+                }
+                TraceItem::Gap { .. } => counts |= supply.is_partial(),
+                _ => {}
+            }
+            invariants.push_with(item, fact);
+        })?;
+        if counts {
+            let (findings, covered) = invariants.finish_with_coverage();
+            findings
+                .into_iter()
+                .for_each(|it| assessment.add(GroupFinding::new(it, group, &supply)));
+            assessment.timing = assessment.timing.or(meter.finish());
+            coverage.extend(&covered);
+        }
+    }
+    if let Some(observed) = &observed {
+        if supply.has("leader") && manifest.nodes.len() > 1 {
+            require_election(&mut assessment);
+        }
+        assessment.not_covered = not_covered(&assessment, &coverage, observed);
+    }
+    Ok(assessment)
+}
+
+/// One group may have no election. An observer that sees none in any group may be blind.
+fn require_election(assessment: &mut Assessment) {
+    for GroupFinding { finding, .. } in &mut assessment.findings {
+        if let (Invariant::ElectionSafety, Outcome::Skipped { .. }) =
+            (finding.invariant, &finding.outcome)
+        {
+            finding.outcome =
+                Outcome::Unknown { gaps: vec!["no election was observed".to_owned()] };
+        }
+    }
+}
+
+/// The decoder's own limits, and the clauses missing from each valid invariant.
+fn not_covered(assessment: &Assessment, coverage: &Coverage, observed: &Observed) -> Vec<String> {
+    let mut limits = observed.not_covered.clone();
+    for GroupFinding { finding, .. } in &assessment.findings {
+        let missing = coverage.missing(finding.invariant).join(", ");
+        if finding.outcome == Outcome::Valid && !missing.is_empty() {
+            let limit = limits.entry(finding.invariant.name().to_owned());
+            limit.and_modify(|own| *own = format!("{missing}, {own}")).or_insert(missing);
+        }
+    }
+    limits.iter().map(|(check, limit)| format!("{check}: {limit}")).collect()
+}
+
+pub(super) fn supply(observed: Option<&Observed>) -> Supply {
+    let mut supply = Supply::default();
+    let Some(observed) = observed else { return supply };
+    let events = supply.events.insert(BTreeSet::new());
+    for (event, durability) in &observed.supplies {
+        // Log lines come late and lack fields, which a complete trace does not allow.
+        let is_logged = observed.patterns.iter().any(|it| it.event == *event);
+        if is_logged && observed.supplies.contains_key("start") {
+            continue;
+        }
+        events.insert(event.clone());
+        supply.early.extend((*durability == Durability::Early).then(|| event.clone()));
+        supply.unordered.extend((is_logged || !observed.ordered).then(|| event.clone()));
+    }
+    supply.gap = observed.gap();
+    supply
+}
