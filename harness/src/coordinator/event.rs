@@ -178,6 +178,8 @@ pub enum Report {
 pub enum Action {
     /// Start a node.
     Start { node: NodeId, incarnation: u32 },
+    /// Apply a `[restart.NAME]` of the system file to a node that is down.
+    PrepareRestart { node: NodeId, restart: String },
     /// Signal a node.
     Signal {
         node: NodeId,

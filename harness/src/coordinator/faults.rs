@@ -401,7 +401,10 @@ impl Faults {
         let clock_error_max = limit.copied();
         let view =
             View { nodes, clients, can_halt, leader, led_before, trigger_node, clock_error_max };
-        let drawn = (kind.plan)(&view, &mut self.choices.at(u64::from(pending.id.0)))?;
+        let mut drawn = (kind.plan)(&view, &mut self.choices.at(u64::from(pending.id.0)))?;
+        if let Some(max) = self.operator.rejoin.as_ref().and_then(|it| it.rules.max_non_voters) {
+            drawn = nemesis::limit_non_voters(&view, drawn, max.get());
+        }
         if targets.is_empty() && params.is_empty() {
             return Ok(drawn);
         }

@@ -29,6 +29,9 @@ pub const OPERATOR: Duration = Duration::from_secs(1);
 pub const OPERATOR_PAUSE: Duration = Duration::from_millis(50);
 pub const ASSERT: Duration = Duration::from_secs(1);
 
+/// Delay before the restart of a node that exited during a membership change.
+pub const JOIN_RETRY: Duration = Duration::from_secs(1);
+
 /// A wait for progress is extended while nodes that are behind catch up, up to this many times
 /// its limit.
 pub const CATCH_UP_FACTOR: u64 = 4;

@@ -21,6 +21,7 @@ mod operator;
 mod pending_fault;
 mod phases;
 mod recovery;
+mod rejoin;
 mod replicas;
 mod support;
 #[cfg(test)]
@@ -41,6 +42,7 @@ use crate::host::guardian::ExitStatus;
 use crate::nemesis::FaultKind;
 use crate::nemesis::moments::{Moment, Seen};
 use crate::nemesis::schedule::Pace;
+use crate::system::Membership;
 use clients::Clients;
 use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, nanos};
 use faults::{Faults, Setup};
@@ -91,6 +93,8 @@ pub struct Plan {
     /// Whether a node that ended by itself may be started again: its system promises that state
     /// survives. Where it does not, the harness would make it forget what it never vowed to keep.
     pub durable: bool,
+    /// How membership changes affect processes.
+    pub membership: Option<Membership>,
     /// Whether a client's request that comes twice is applied once.
     pub retry_safe: bool,
     /// The nodes' timing.
@@ -191,7 +195,8 @@ impl Coordinator {
                 clients: plan.clients,
                 can_halt: plan.can_halt,
                 is_exact: plan.is_exact,
-                operator: Operator::new(plan.clients, plan.nodes.clone(), &plan.timing),
+                operator: Operator::new(plan.clients, plan.nodes.clone(), &plan.timing)
+                    .with_membership(plan.membership),
             }),
             clients: Clients::new(plan.seed, plan.clients, plan.nodes, plan.op_timeout, plan.rate)
                 .with_script(plan.operations)
@@ -311,7 +316,9 @@ impl Coordinator {
             {
                 let evidence = match reply {
                     AnyReply::Known(reply) => self.faults.operator.answered(now, msg_id, &reply),
-                    AnyReply::Other(_) => self.faults.operator.acted(now, msg_id),
+                    AnyReply::Other(body) => {
+                        self.faults.operator.answered_other(now, msg_id, &body)
+                    }
                 };
                 self.faults.operated(evidence, now, out);
             }
@@ -432,6 +439,11 @@ impl Coordinator {
                 self.nodes.start_if_free(&node, out);
             }
             return;
+        }
+        if let Some(rejoin) = &mut self.faults.operator.rejoin
+            && rejoin.expects_exit(now, &node, status, &log_tail)
+        {
+            return self.nodes.retire(&node, out);
         }
         if !self.durable {
             self.nodes.stay_down(&node);

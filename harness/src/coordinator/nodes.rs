@@ -54,6 +54,8 @@ pub struct Node {
     continuing: bool,
     /// Whether it is never started again.
     stays_down: bool,
+    /// A membership change holds it down.
+    is_retired: bool,
     /// The fault that damaged its files, until it has shown what it makes of that.
     damaged_by: Option<FaultId>,
 }
@@ -90,6 +92,7 @@ impl Nodes {
                 stops_asked: BTreeSet::new(),
                 continuing: false,
                 stays_down: false,
+                is_retired: false,
                 damaged_by: None,
             })
             .collect();
@@ -157,7 +160,9 @@ impl Nodes {
 
     /// Whether each node that no fault holds answers, and one leads if they say who does.
     pub fn serve(&self) -> bool {
-        let is_free = |node: &&Node| node.killed_by.is_empty() && node.paused_by.is_empty();
+        let is_free = |node: &&Node| {
+            node.killed_by.is_empty() && node.paused_by.is_empty() && !node.is_retired
+        };
         let is_back = |node: &Node| match node.report {
             Report::Silent | Report::Plain { serves: false } => false,
             _ => node.process == Process::Running,
@@ -214,6 +219,24 @@ impl Nodes {
     pub fn stay_down(&mut self, id: &NodeId) {
         if let Some(node) = self.get_mut(id) {
             node.stays_down = true;
+        }
+    }
+
+    /// Kills a node that is no member, and holds it down.
+    pub fn retire(&mut self, id: &NodeId, out: &mut Vec<Action>) {
+        let Some(node) = self.get_mut(id) else { return };
+        node.is_retired = true;
+        if !node.told_to_end {
+            node.signal(NodeSignal::Kill, out);
+        }
+    }
+
+    /// Ends the hold of [`Nodes::retire`].
+    pub fn reinstate(&mut self, id: &NodeId, out: &mut Vec<Action>) {
+        if let Some(node) = self.get_mut(id)
+            && std::mem::take(&mut node.is_retired)
+        {
+            node.start_if_free(out);
         }
     }
 
@@ -383,8 +406,10 @@ impl Nodes {
 impl Node {
     /// Starts it if it is not there and not held down; returns whether.
     fn start_if_free(&mut self, out: &mut Vec<Action>) -> bool {
-        let is_free =
-            self.process == Process::None && self.killed_by.is_empty() && !self.stays_down;
+        let is_free = self.process == Process::None
+            && self.killed_by.is_empty()
+            && !self.stays_down
+            && !self.is_retired;
         if is_free {
             self.process = Process::Starting;
             out.push(Action::Start { node: self.id.clone(), incarnation: self.incarnation });

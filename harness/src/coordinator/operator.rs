@@ -8,18 +8,22 @@
 //! sight of may still take effect later: once there is one, what a node has said holds for a while
 //! only, and is then asked for anew.
 
+use std::collections::BTreeMap;
+
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::error_code;
 use protocol::launch::Timing;
 use protocol::message::{Reply, Request};
-use serde_json::{Value as Json, json};
+use serde_json::{Map, Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
 use super::limits;
 use super::nodes::ms;
+use super::rejoin::Rejoin;
 use crate::nemesis::Members;
 use crate::net::FaultId;
+use crate::system::Membership;
 
 /// Asks for what faults want of the cluster.
 pub struct Operator {
@@ -43,6 +47,10 @@ pub struct Operator {
     sent: usize,
     /// Why the last request was in vain.
     refusal: Option<String>,
+    /// Set if membership changes affect processes.
+    pub rejoin: Option<Rejoin>,
+    /// The last fault that requested each node's removal; a replacement is its evidence.
+    removed_by: BTreeMap<NodeId, FaultId>,
 }
 
 struct Errand {
@@ -112,7 +120,14 @@ impl Operator {
             hint: None,
             sent: 0,
             refusal: None,
+            rejoin: None,
+            removed_by: BTreeMap::new(),
         }
+    }
+
+    /// The same for a system with a table `[membership]`.
+    pub fn with_membership(self, rules: Option<Membership>) -> Self {
+        Operator { rejoin: rules.map(Rejoin::new), ..self }
     }
 
     /// The client that it speaks as.
@@ -149,7 +164,11 @@ impl Operator {
 
     /// What is to be asked now, if anything: leaders and members in turn.
     fn wish(&self, now: Nanos) -> Option<(About, Asking)> {
-        if let Some(wish) = self.wish_for_action() {
+        // An action on a removed node fails until the node is added again.
+        let members_first = self.rejoin.is_some()
+            && !self.sent.is_multiple_of(2)
+            && self.wish_for_members(now).is_some();
+        if !members_first && let Some(wish) = self.wish_for_action() {
             return Some(wish);
         }
         let (leader, members) = (|| self.wish_for_leader(), || self.wish_for_members(now));
@@ -205,6 +224,11 @@ impl Operator {
 
     /// When it has something to do.
     pub fn next_wakeup(&self) -> Option<Nanos> {
+        let restart = self.rejoin.as_ref().and_then(Rejoin::next_wakeup);
+        restart.into_iter().chain(self.next_request()).min()
+    }
+
+    fn next_request(&self) -> Option<Nanos> {
         if let Some(asked) = &self.asked {
             let limit = if asked.is_abandoned { nanos(limits::ABANDON) } else { 0 };
             return Some(asked.until.saturating_add(limit));
@@ -235,7 +259,23 @@ impl Operator {
         if now < self.due {
             return;
         }
-        let Some((about, Asking { request, node: wanted })) = self.wish(now) else { return };
+        let Some((about, Asking { mut request, node: wanted })) = self.wish(now) else { return };
+        if let (About::Members(fault, members), Some(rejoin)) = (&about, &mut self.rejoin) {
+            rejoin.requested(now, &self.nodes, members);
+            if rejoin.replaces() {
+                // A replacement has several steps, so even a refused request may have an effect.
+                self.members = None;
+                let leaving = self.nodes.iter().filter(|node| !members.voters.contains(node));
+                self.removed_by.extend(leaving.filter_map(|node| Some((node.clone(), (*fault)?))));
+                let fields = json!({
+                    "voters": members.voters,
+                    "learners": members.learners,
+                    "nodes": self.nodes,
+                    "stopped": rejoin.stopped(),
+                });
+                request = AnyRequest::new(request.kind(), fields);
+            }
+        }
         let (msg_id, client) = (self.next_msg_id, self.client);
         self.next_msg_id += 1;
         // A node that claims to lead may be wrong or out of reach, so others are asked, too.
@@ -268,6 +308,9 @@ impl Operator {
             }
             (About::Members(fault, members), Reply::ChangeMembersOk {}) => {
                 self.members = Some((members.clone(), now));
+                if let Some(rejoin) = &mut self.rejoin {
+                    rejoin.committed(now, &members, !self.has_stray);
+                }
                 let fault = fault?;
                 let errand = self.errands.iter_mut().find(|errand| errand.fault == fault)?;
                 let What::Members { steps, at } = &mut errand.what else { return None };
@@ -294,8 +337,33 @@ impl Operator {
         }
     }
 
+    /// Takes an answer that the node contract does not define: to an action, or in a replacement.
+    pub fn answered_other(
+        &mut self,
+        now: Nanos,
+        msg_id: u64,
+        body: &Map<String, Json>,
+    ) -> Option<Evidence> {
+        let About::Members(..) = self.asked.as_ref()?.about else { return self.acted(now, msg_id) };
+        let [kind, node] =
+            ["type", "node"].map(|key| body.get(key).and_then(Json::as_str).unwrap_or_default());
+        if kind == "change_members_ok" {
+            return self.answered(now, msg_id, &Reply::ChangeMembersOk {});
+        }
+        self.end_request(now, msg_id)?;
+        if !self.rejoin.as_mut()?.direct(kind, &node.into()) {
+            self.refusal = Some(format!("unexpected answer `{kind}` for node `{node}`"));
+            return None;
+        }
+        let fault = *self.removed_by.get(&NodeId::new(node))?;
+        if let Some(errand) = self.errands.iter_mut().find(|errand| errand.fault == fault) {
+            errand.is_effective = true;
+        }
+        Some((fault, json!({ "effective": true, kind: node })))
+    }
+
     /// A node has done what it was asked to.
-    pub fn acted(&mut self, now: Nanos, msg_id: u64) -> Option<Evidence> {
+    fn acted(&mut self, now: Nanos, msg_id: u64) -> Option<Evidence> {
         let asked = self.end_request(now, msg_id)?;
         let About::Act(fault) = asked.about else { return None };
         let errand = self.errands.iter_mut().find(|errand| errand.fault == fault)?;
@@ -325,7 +393,8 @@ impl Operator {
     fn lose_sight(&mut self, about: &About) {
         if let About::Members(..) = about {
             self.members = None;
-            self.has_stray = true;
+            // A program that replaces members settles its earlier requests before it confirms one.
+            self.has_stray = !self.rejoin.as_ref().is_some_and(Rejoin::replaces);
         }
     }
 

@@ -110,6 +110,9 @@ impl Coordinator {
                 replicas.advance(now, out);
             }
             if self.is_operated() {
+                if let Some(rejoin) = &mut self.faults.operator.rejoin {
+                    rejoin.advance(now, &mut self.nodes, out);
+                }
                 self.faults.operator.advance(now, self.nodes.leader(), out);
                 if self.faults.operator.is_stuck(now) {
                     let why = "the operator gave up a request and was not told of its end";

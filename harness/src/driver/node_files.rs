@@ -16,7 +16,7 @@ use crate::net::Addresses;
 use crate::net::netns;
 use crate::programs::{http_client, line_client};
 use crate::system::options::Values;
-use crate::system::{Places, Ports, System, SystemError, fill};
+use crate::system::{Places, Ports, Restart, RestartData, System, SystemError, fill};
 
 /// Launch settings shared by all nodes.
 pub struct Launcher {
@@ -24,6 +24,8 @@ pub struct Launcher {
     pub run_dir: RunDir,
     /// The system under test.
     pub system: System,
+    /// The nodes that no longer start with the plain `command`.
+    pub restarts: BTreeMap<NodeId, Restart>,
     /// All nodes.
     pub nodes: Vec<NodeId>,
     /// Placeholders that hold for all nodes.
@@ -143,6 +145,21 @@ impl Launcher {
         self.start_in(&config, "tcp", folder)
     }
 
+    /// Applies the system's `[restart.NAME]` to a node that is down and has its files in `data`.
+    ///
+    /// # Errors
+    /// The directory cannot be emptied.
+    pub fn prepare_restart(&mut self, node: NodeId, name: &str, data: &Path) -> Result<(), String> {
+        let restart = self.system.restart[name].clone();
+        if restart.data == RestartData::Empty {
+            std::fs::remove_dir_all(data)
+                .and_then(|()| std::fs::create_dir(data))
+                .map_err(|error| format!("cannot empty {}: {error}", data.display()))?;
+        }
+        self.restarts.insert(node, restart);
+        Ok(())
+    }
+
     /// A configuration without addresses.
     fn config(&self, node: &NodeId, incarnation: u32, data_dir: PathBuf) -> NodeConfig {
         NodeConfig {
@@ -217,13 +234,17 @@ impl Launcher {
             })?;
             results::write_atomically(&path, text.as_bytes())?;
         }
-        let argv = places.fill_all(&self.system.command)?;
+        let (mut argv, mut env) = (places.fill_all(&self.system.command)?, self.environment());
+        if let Some(restart) = self.restarts.get(node) {
+            argv.extend(places.fill_all(&restart.args)?);
+            env.extend(restart.env.clone());
+        }
         Ok(StartNode {
             node: node.clone(),
             incarnation,
             program: argv[0].clone().into(),
             args: argv[1..].to_vec(),
-            env: self.environment(),
+            env,
             cwd: folder.to_owned(),
             log_path: self.run_dir.node_log(node),
             is_piped: false,

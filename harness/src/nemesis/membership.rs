@@ -81,12 +81,32 @@ fn plan(view: &View<'_>, draw: &mut Draw, steps: Steps) -> Result<Plan, Skip> {
     if view.nodes.len() < 2 {
         return Err(Skip("a cluster of one has nobody to spare".into()));
     }
-    let steps = steps(view, draw);
+    Ok(plan_of(view, steps(view, draw)))
+}
+
+/// Whether a fault differs from `membership-remove` mainly by removing several nodes at once.
+pub fn removes_several(kind: &FaultKind) -> bool {
+    matches!(kind.name, "membership-shrink" | "membership-churn")
+}
+
+/// The plan with at most `max` nodes removed or demoted in each configuration.
+pub fn limit_non_voters(view: &View<'_>, plan: Plan, max: usize) -> Plan {
+    let FaultAction::Members(steps) = &plan.action else { return plan };
+    let limit = |step: &Members| {
+        let out = all(view).into_iter().filter(|&at| !step.voters.contains(&view.nodes[at].id));
+        let (learners, gone): (Vec<usize>, Vec<usize>) =
+            out.take(max).partition(|&at| step.learners.contains(&view.nodes[at].id));
+        without(view, &gone, &learners)
+    };
+    plan_of(view, steps.iter().map(limit).collect())
+}
+
+fn plan_of(view: &View<'_>, steps: Vec<Members>) -> Plan {
     let moved: BTreeSet<usize> = (0..view.nodes.len())
         .filter(|&node| steps.iter().any(|step| !step.voters.contains(&view.nodes[node].id)))
         .collect();
     let targets = names(view, &moved.into_iter().collect::<Vec<_>>());
-    Ok(Plan::new(targets, FaultAction::Members(steps)))
+    Plan::new(targets, FaultAction::Members(steps))
 }
 
 fn remove(view: &View<'_>, draw: &mut Draw) -> Vec<Members> {

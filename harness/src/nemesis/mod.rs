@@ -36,7 +36,7 @@ use crate::host::time::Nanos;
 use crate::net::Effect;
 pub use action::{ClockSetting, FaultAction, HaltPoint};
 pub use kill::HALT_KEYS;
-pub use membership::Members;
+pub use membership::{Members, limit_non_voters, removes_several};
 
 #[derive(Debug)]
 pub struct FaultKind {
@@ -102,8 +102,8 @@ impl Need {
             Need::OwnedClocks => "mode lockstep, or an explicit request (`--faults clock`)",
             Need::OwnedDisks => "mode lockstep",
             Need::Halt => "mode lockstep and nodes that offer `halt`",
-            Need::Transfer => "nodes whose `describe` offers `transfer`",
-            Need::Membership => "nodes whose `describe` offers `membership`",
+            Need::Transfer => "nodes or a client program with the feature `transfer`",
+            Need::Membership => "nodes or a client program with the feature `membership`",
             Need::OwnClients => "built-in clients, not a `client` program",
             Need::Action => "a matching `[action]` in the system file",
         }

@@ -365,7 +365,9 @@ impl Observer {
                     messages.push((kind.into(), bytes))
                 }
                 _ => {
-                    return Err("only `init` has `supplies`, and only `send` a `message`".to_owned());
+                    return Err(
+                        "only `init` has `supplies`, and only `send` a `message`".to_owned()
+                    );
                 }
             }
         }

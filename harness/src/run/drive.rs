@@ -70,7 +70,8 @@ impl Prepared {
         let plan = self.plan(seed, nodes, workload);
         let launcher = Launcher {
             run_dir: run_dir.clone(),
-            system: self.system.clone(),
+            system: self.system.with_options(&self.options(seed)),
+            restarts: BTreeMap::new(),
             nodes: plan.nodes.clone(),
             places: self.places.clone(),
             timing: scenario.timing,
@@ -108,7 +109,7 @@ impl Prepared {
                     launcher,
                     recorder,
                     peers: self.peers(),
-                    disk: self.disk(),
+                    disk: self.disk(seed),
                     draws: scenario.draws,
                     can_halt: self.can_halt(),
                     transcript: repeatable.transcript.take(),
@@ -165,7 +166,7 @@ impl Prepared {
             version: self.system.version.clone(),
             options: self.options(seed),
             is_traced: self.backend().is_traced(),
-            power_loss: self.offers("forgetful-disk"),
+            power_loss: self.promises_power_loss(seed),
         }))
     }
 
@@ -206,6 +207,7 @@ impl Prepared {
             start_limit: scenario.start_limit.0,
             recovery_limit: self.recovery_limit(),
             durable: self.system.model.durable,
+            membership: self.system.membership.clone(),
             retry_safe: self.system.model.retry_safe,
             timing: self.timing(),
             tells_replicas: self.system.client.as_ref().is_some_and(|it| it.offers("local-read")),

@@ -160,6 +160,20 @@ pub fn check_fault(
             kind.backends().join(" or ")
         )));
     }
+    if let Some(rules) = &system.membership
+        && kind.needs == Some(Need::Membership)
+    {
+        // Of two voters, the removed one may exit before the other learns of the commit.
+        if scenario.nodes < 3 {
+            return Err(UsageError(format!("fault {name} needs at least 3 nodes (--nodes)")));
+        }
+        if rules.max_non_voters.is_some_and(|max| max.get() == 1) && nemesis::removes_several(kind)
+        {
+            return Err(UsageError(format!(
+                "fault {name} needs `membership.max_non_voters` above 1"
+            )));
+        }
+    }
     let own_clients = (kind.group == Some(FaultGroup::ClientLinks)).then_some(Need::OwnClients);
     let missing = own_clients.into_iter().chain(kind.needs).find(|need| match need {
         Need::Action => !system.action.contains_key(operators::request(kind)),
@@ -224,6 +238,7 @@ pub fn offers(
     system: &System,
     describe: Option<&Describe>,
 ) -> bool {
+    let of_client = |name| system.client.as_ref().is_some_and(|client| client.offers(name));
     let feature = |name: &str| system.offers(describe, name);
     let can = system.backend(scenario.mode).capabilities();
     match need {
@@ -231,8 +246,8 @@ pub fn offers(
         Need::OwnedClocks => can.virtual_time || clocks_are_asked_for(scenario),
         Need::OwnedDisks => can.disk_faults,
         Need::Halt => can.crash_points && (can.intercepts_syscalls || feature("halt")),
-        Need::Transfer => feature("transfer"),
-        Need::Membership => feature("membership"),
+        Need::Transfer => feature("transfer") || of_client("transfer"),
+        Need::Membership => feature("membership") || of_client("membership"),
         Need::OwnClients => system.client.is_none(),
         Need::Action => !system.action.is_empty(),
     }

@@ -49,10 +49,18 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
     let calm = || workloads::rate(scenario.workload.as_deref()?);
     let (mode, rate) = (scenario.mode.or_else(only), scenario.rate.or_else(calm));
     let scenario = Scenario { mode, rate, ..scenario };
-    match system.is_some_and(|system| system.backend(mode.unwrap_or(Mode::Tcp)).is_traced()) {
+    let given = scenario.clone();
+    let mut resolved = match system
+        .as_ref()
+        .is_some_and(|system| system.backend(mode.unwrap_or(Mode::Tcp)).is_traced())
+    {
         true => completed(scenario, traced_defaults()).resolve(),
         false => scenario.resolve(),
+    }?;
+    if let Some(system) = system {
+        system.scale_pace(&given, &mut resolved);
     }
+    Ok(resolved)
 }
 
 /// The scenario, with these defaults for what it leaves open.

@@ -96,6 +96,9 @@ impl Prepared {
         let describe = description.map(|description| description.describe);
         let options = Options::of(&system, describe.as_ref());
         places.with_a_node(&system, &options).fill_all(&system.command).map_err(|e| usage(&e))?;
+        for restart in system.restart.values() {
+            places.with_a_node(&system, &options).fill_all(&restart.args).map_err(|e| usage(&e))?;
+        }
         check_bugs(&scenario, &system, describe.as_ref())?;
         options.check(&scenario.options).map_err(UsageError)?;
         let Faults { chosen: faults, script, outside: outside_model, left_out } =
@@ -194,11 +197,15 @@ impl Prepared {
         self
     }
 
-    /// The same, but clients call their keys as they did in a recorded run.
+    /// The same, but clients call their keys as they did in a recorded run, and options that a
+    /// product has gained since keep their defaults.
     #[must_use]
     pub fn with_keys_of(mut self, recorded: &Manifest) -> Prepared {
         let keys = recorded.get(KEYS);
         self.system.keys = Some(keys.unwrap_or(Keys::Text));
+        if self.system.client.is_some() {
+            self.options.draw_only(&recorded.scenario.options);
+        }
         self
     }
 
@@ -259,7 +266,8 @@ impl Prepared {
         self.backend().capabilities().disk_faults
             && self.system.model.durable
             && self.scenario.disk != Disk::Real
-            && self.disk() == Disk::Real
+            && !(self.backend().is_traced() && self.system.promises.power_loss.is_some())
+            && self.disk(self.scenario.seed.unwrap_or_default()) == Disk::Real
     }
 
     /// Whether the scenario sets a date that no program sees.
@@ -338,6 +346,14 @@ impl Prepared {
     /// The triggers that random schedules draw from.
     pub(super) fn moments(&self) -> Vec<&'static Moment> {
         let can = self.backend().capabilities();
+        if self.system.is_observed() {
+            // The table's message types are not those of the product.
+            let is_observed = |moment: &&Moment| {
+                self.scenario.trace
+                    && moment.trigger().trace.is_some_and(|ev| self.system.observes(&ev))
+            };
+            return moments::all().iter().filter(is_observed).collect();
+        }
         // Stdio nodes may trace without declaring it; a drawn trigger that never fires expires.
         let has_traces = (self.scenario.trace && self.offers("trace"))
             || self.backend() == Backend::RealTimeStdio;
@@ -356,15 +372,24 @@ impl Prepared {
         }
     }
 
+    /// Whether the system promises to survive power loss, with the options of this seed.
+    pub fn promises_power_loss(&self, seed: u64) -> bool {
+        self.offers(FEATURE_FORGETFUL_DISK)
+            || self.system.promises.survives_power_loss(&self.options(seed))
+    }
+
     /// Whether a sync takes time, and a kill loses what was not synced: as far as nodes can do
     /// that, because a system that survives a crash of its machine must bear it.
-    pub(super) fn disk(&self) -> Disk {
+    pub(super) fn disk(&self, seed: u64) -> Disk {
         match self.scenario.disk {
             Disk::Real => Disk::Real,
             // Asked for, it goes beyond what the system promises.
             Disk::ForgetUnsynced if self.backend().is_traced() => Disk::ForgetUnsynced,
             Disk::LateSync if self.offers(FEATURE_LATE_SYNC) => Disk::LateSync,
             _ if self.offers(FEATURE_FORGETFUL_DISK) => Disk::ForgetUnsynced,
+            _ if self.backend().is_traced() && self.promises_power_loss(seed) => {
+                Disk::ForgetUnsynced
+            }
             _ => Disk::Real,
         }
     }

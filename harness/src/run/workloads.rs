@@ -91,7 +91,7 @@ impl Workloads {
                 scenario.nodes
             )));
         }
-        let mut promises = system.promises;
+        let mut promises = system.promises.clone();
         if !scenario.consistency.is_empty() {
             let level = scenario.consistency.parse::<Isolation>();
             promises.transactions = Some(level.map_err(|error| UsageError(error.to_string()))?);

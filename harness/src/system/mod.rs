@@ -10,6 +10,7 @@ mod cache;
 mod client;
 mod error;
 mod http;
+mod membership;
 pub mod model;
 pub mod observer;
 pub mod options;
@@ -41,6 +42,7 @@ pub use build::{build, build_decoder};
 pub use client::{Action, Client};
 pub use error::SystemError;
 pub use http::{Exchange, Http};
+pub use membership::{Membership, Restart, RestartData};
 pub use options::Options;
 pub use placeholder::{Places, fill};
 pub use ports::{Ports, Protocol};
@@ -62,7 +64,7 @@ macro_rules! included {
 /// The built-in systems: name and text of the file, and the files beside it.
 const BUILT_IN: [(&str, &str, &[File]); 7] = [
     ("raft", include_str!("../../systems/raft.toml"), &[]),
-    included!("etcd", "client.py", "clients.py", "build.sh"),
+    included!("etcd", "client.py", "admin.py", "clients.py", "build.sh"),
     included!("nats", "client.py", "clients.py", "build.sh"),
     included!("zookeeper", "client.py", "clients.py", "fetch.sh"),
     included!("consul", "client.py", "clients.py", "build.sh"),
@@ -156,6 +158,12 @@ pub struct System {
     /// What derives trace events from unmodified nodes.
     #[serde(default, skip_serializing_if = "observer::Observers::is_empty")]
     pub observer: observer::Observers,
+    /// How membership changes affect processes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub membership: Option<Membership>,
+    /// Other ways to start a node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restart: BTreeMap<String, Restart>,
     /// What clients may rely on.
     #[serde(default)]
     pub promises: Promises,
@@ -329,6 +337,8 @@ impl System {
             files: BTreeMap::new(),
             join: BTreeMap::new(),
             observer: observer::Observers::default(),
+            membership: None,
+            restart: BTreeMap::new(),
             promises: Promises::default(),
             model: SystemModel {
                 family: "none".to_owned(),
@@ -360,6 +370,10 @@ impl System {
         }
         let observers = system.observer.validate(&system.ports);
         observers.map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
+        system
+            .validate_membership()
+            .and_then(|()| system.validate_promises())
+            .map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         let wrong = match &system.client {
             Some(_) if system.ports.is_empty() => {
                 Some("`client` needs `ports`, the ports that nodes listen on")

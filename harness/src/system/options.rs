@@ -91,6 +91,13 @@ impl Options {
         self.0.iter().map(settle).collect()
     }
 
+    /// Stops drawing the options that a recorded run did not have.
+    pub fn draw_only(&mut self, recorded: &Values) {
+        for (_, option) in self.0.iter_mut().filter(|(name, _)| !recorded.contains_key(*name)) {
+            option.draw.clear();
+        }
+    }
+
     /// Whether nodes with these values trust each other's clocks.
     pub fn trust_clocks(&self, values: &Values) -> bool {
         self.0.iter().filter(|(_, option)| option.trusts_clocks).any(|(name, option)| {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value as Json;
 
+use super::options::Values;
 use super::{Options, System, SystemError, cache, split_version};
 
 /// Placeholders that stand for something of a node.
@@ -104,8 +105,7 @@ impl Places {
 
     /// The place of an option's value, `{options.NAME}`.
     pub fn set_option(&mut self, name: &str, value: &Json) {
-        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        self.set(format!("options.{name}"), text);
+        self.set(format!("options.{name}"), option_text(value));
     }
 
     /// Whether this binary lies in the target folder of its own source tree.
@@ -125,6 +125,24 @@ impl Places {
             argv.splice(..1, [fill("{whitewater}", self)?, "reference-node".to_owned()]);
         }
         Ok(argv)
+    }
+}
+
+fn option_text(value: &Json) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+impl System {
+    /// The system with `{options.NAME}` replaced in its environment. Other braces are literal there.
+    pub fn with_options(&self, options: &Values) -> System {
+        let mut system = self.clone();
+        let of_restarts = system.restart.values_mut().flat_map(|it| it.env.values_mut());
+        for text in system.env.values_mut().chain(of_restarts) {
+            for (name, value) in options {
+                *text = text.replace(&format!("{{options.{name}}}"), &option_text(value));
+            }
+        }
+        system
     }
 }
 

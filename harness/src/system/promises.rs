@@ -8,8 +8,11 @@ use results::Span;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::options::Values;
+use super::{Options, System};
+
 /// The table `[promises]` of a system file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Promises {
     /// What reads show.
@@ -18,9 +21,46 @@ pub struct Promises {
     /// The isolation level of transactions; `None`: the strongest that such reads allow.
     #[serde(default, with = "level", skip_serializing_if = "Option::is_none")]
     pub transactions: Option<Isolation>,
+    /// Whether acknowledged writes survive the loss of unsynced data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub power_loss: Option<PowerLoss>,
+}
+
+/// When a system promises to survive power loss.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "`power_loss` must be a boolean or a table of option values")]
+#[non_exhaustive]
+pub enum PowerLoss {
+    Fixed(bool),
+    /// If the options have all of these values.
+    With(Values),
+}
+
+impl System {
+    /// Checks that `promises.power_loss` fits the model and the options of the system file.
+    pub(super) fn validate_promises(&self) -> Result<(), String> {
+        match &self.promises.power_loss {
+            None | Some(PowerLoss::Fixed(false)) => Ok(()),
+            _ if !self.model.durable => Err("`promises.power_loss` needs `model.durable`".into()),
+            Some(PowerLoss::Fixed(true)) => Ok(()),
+            Some(PowerLoss::With(values)) => Options::of(self, None)
+                .check(values)
+                .map_err(|why| format!("`promises.power_loss`: {why}")),
+        }
+    }
 }
 
 impl Promises {
+    /// Whether nodes with these options promise to survive power loss.
+    pub fn survives_power_loss(&self, options: &Values) -> bool {
+        self.power_loss.as_ref().is_some_and(|promise| match promise {
+            PowerLoss::Fixed(holds) => *holds,
+            PowerLoss::With(all) => {
+                all.iter().all(|(name, value)| options.get(name) == Some(value))
+            }
+        })
+    }
+
     /// The isolation level that transactions are judged by.
     pub fn level(&self) -> Isolation {
         let strongest = match self.reads {
@@ -98,6 +138,19 @@ mod level {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn power_loss_may_depend_on_an_option() {
+        let holds = |text: &str| {
+            let options = Values::from([("sync".into(), "always".into())]);
+            toml::from_str::<Promises>(text).unwrap().survives_power_loss(&options)
+        };
+        assert!(holds("power_loss = true") && holds("power_loss = { sync = 'always' }"));
+        assert!(!holds("") && !holds("power_loss = false") && !holds("power_loss.sync = '2m'"));
+        let promises = toml::from_str("power_loss.snyc = 1").unwrap();
+        let system = System { promises, ..System::load("etcd").unwrap() };
+        assert!(system.validate_promises().unwrap_err().contains("no option called `snyc`"));
+    }
 
     #[test]
     fn promises_are_words_or_a_time() {

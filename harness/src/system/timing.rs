@@ -4,7 +4,10 @@
 //! declared, in the system file or by `describe`. How long a cluster may go without a leader before
 //! anybody is accused is measured by them.
 
+use std::time::Duration;
+
 use protocol::launch::Timing;
+use results::{Resolved, Scenario, Span};
 use serde::{Deserialize, Serialize};
 
 use super::System;
@@ -12,6 +15,14 @@ use super::System;
 /// What a node may have that neither takes its timeouts from the harness nor declares them: the
 /// longest that the Rafts of etcd and HashiCorp draw if nothing is set.
 const USUAL_MS_MAX: u64 = 2_000;
+
+/// The mean duration of faults and their mean interval, in maximum election timeouts.
+const TIMEOUTS_PER_FAULT: u32 = 2;
+/// A run is extended to hold this many faults, up to [`SCALED_RUN_MAX`].
+const FAULTS_PER_RUN: u32 = 15;
+const SCALED_RUN_MAX: Duration = Duration::from_mins(2);
+/// Scaling leaves a run at least this many faults.
+const FAULTS_MIN: u32 = 5;
 
 /// Election timeouts as a system declares them, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +35,23 @@ pub struct ElectionTimeouts {
 }
 
 impl System {
+    /// Lengthens the default pace of an observed system, so that most faults outlast an election.
+    /// `given` holds the settings of the user and of the system file, which are kept.
+    pub fn scale_pace(&self, given: &Scenario, run: &mut Resolved) {
+        let Some(timing) = self.timing.filter(|_| self.is_observed()) else { return };
+        let mean = Duration::from_millis(timing.election_timeout_ms_max).min(SCALED_RUN_MAX)
+            * TIMEOUTS_PER_FAULT;
+        let raise = |given: Option<Span>, value: &mut Span, to: Duration| {
+            *value = given.unwrap_or(Span(value.0.max(to)));
+        };
+        if given.fault_interval.is_none() && given.fault.is_empty() && given.op.is_empty() {
+            raise(given.time_limit, &mut run.time_limit, SCALED_RUN_MAX.min(mean * FAULTS_PER_RUN));
+        }
+        let mean = mean.min(run.time_limit.0 / FAULTS_MIN);
+        raise(given.fault_interval, &mut run.fault_interval, mean);
+        raise(given.fault_duration, &mut run.fault_duration, mean);
+    }
+
     /// The timing that nodes have when they are asked for this one; `described` is what `describe`
     /// says of it.
     pub fn real_timing(&self, asked: Timing, described: Option<ElectionTimeouts>) -> Timing {
@@ -45,6 +73,23 @@ impl System {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_default_pace_of_observed_systems_is_scaled() {
+        let pace = |system: &System, settings: &str| {
+            let given: Scenario = toml::from_str(settings).unwrap();
+            let mut run = given.clone().resolve().unwrap();
+            system.scale_pace(&given, &mut run);
+            [run.fault_interval, run.fault_duration, run.time_limit].map(|span| span.0.as_secs())
+        };
+        let mut system = System::load("etcd").unwrap();
+        system.timing.as_mut().unwrap().election_timeout_ms_max = 3_000;
+        assert_eq!(pace(&system, ""), [6, 6, 90]);
+        assert_eq!(pace(&system, "fault_duration = '1s'"), [6, 1, 90]);
+        assert_eq!(pace(&system, "time_limit = '20s'"), [4, 4, 20]);
+        system.observer = Default::default();
+        assert_eq!(pace(&system, ""), [1, 2, 60]);
+    }
 
     #[test]
     fn what_is_declared_counts_and_what_nobody_declares_is_not_taken_for_short() {

@@ -119,7 +119,7 @@ impl Judge {
             Action::Damage { node, .. } => {
                 assert!(processes.get(node).is_none_or(|process| process.dead), "{node} is up");
             }
-            Action::Mend(_) => {}
+            Action::Mend(_) | Action::PrepareRestart { .. } => {}
             Action::SetClock { .. } => {
                 assert!(self.acting.is_none_or(|(_, flushed)| flushed), "clock before its record");
             }

@@ -166,6 +166,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         start_limit: seconds(60),
         recovery_limit: seconds(20),
         durable: true,
+        membership: None,
         retry_safe: false,
         tells_replicas: false,
         timing: Timing::default(),
@@ -314,6 +315,7 @@ impl World {
                     let damaged = Event::Damaged { node, fault, what };
                     self.later(0, Due::Coordinator(damaged));
                 }
+                Action::PrepareRestart { .. } => unreachable!("the plan has no `membership`"),
                 Action::Mend(node) => {
                     assert!(self.damaged.remove(&node), "{node} was not damaged");
                 }

@@ -351,6 +351,12 @@ impl RealTime {
                 Action::SetClock { node, clock } => {
                     self.command(GuardianCommand::SetClock { node, clock });
                 }
+                Action::PrepareRestart { node, restart } => {
+                    let data = self.launcher.run_dir.node_data(&node);
+                    if let Err(why) = self.launcher.prepare_restart(node, &restart, &data) {
+                        self.fail(why);
+                    }
+                }
                 Action::Damage { node, .. } | Action::Mend(node) => {
                     self.fail(format!("the files of {node} cannot be damaged in real time"));
                 }

@@ -167,6 +167,12 @@ pub(super) trait Driver {
                 return Some(Event::ClockSet { node, clock });
             }
             Action::Damage { node, fault, place } => return Some(sim.damage(node, fault, place)),
+            Action::PrepareRestart { node, restart } => {
+                let data = sim.create_data_dir(&node);
+                let done =
+                    data.and_then(|data| sim.launcher.prepare_restart(node, &restart, &data));
+                return done.err().map(Event::HarnessFailed);
+            }
             Action::Mend(node) => sim.repair(&node),
             Action::Try { client, node, msg_id, request } => {
                 self.begin_try(client, &node, msg_id, request);

@@ -1,0 +1,244 @@
+//! The processes of removed members: expected exits, and replacement by a new member.
+//!
+//! Only the client program knows the configuration, so it directs a replacement. It answers
+//! `change_members` with `stop_node` once a removal is committed, and with `start_node` once it has
+//! added a node that the request listed as `stopped`. A node's data is discarded only after both.
+//! Lost and repeated answers are harmless, because every request carries the current state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::NodeId;
+
+use super::event::{Action, Nanos, nanos};
+use super::limits;
+use super::nodes::{Nodes, Process};
+use crate::host::guardian::ExitStatus;
+use crate::nemesis::Members;
+use crate::system::Membership;
+
+/// `join_errors` are searched in this many lines at the end of a log.
+const LAST_LINES: usize = 3;
+
+/// The nodes that may have left the configuration.
+pub struct Rejoin {
+    pub rules: Membership,
+    states: BTreeMap<NodeId, State>,
+    /// When nodes that exited as expected may start again.
+    retries: BTreeMap<NodeId, Nanos>,
+    /// Nodes that exited as removed members, and stay down until they are needed.
+    exited: BTreeSet<NodeId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// Its removal or demotion was requested.
+    Leaving,
+    /// Its removal is committed; its process may still run.
+    Removed,
+    /// It is no member, and is held down.
+    Stopped,
+    /// It was added while stopped.
+    Added,
+    /// It was restarted as a new member, and is no voter yet.
+    Joining,
+}
+
+impl Rejoin {
+    pub fn new(rules: Membership) -> Self {
+        Rejoin { rules, states: BTreeMap::new(), retries: BTreeMap::new(), exited: BTreeSet::new() }
+    }
+
+    /// Whether removed nodes return as new members.
+    pub fn replaces(&self) -> bool {
+        self.rules.rejoin.is_some()
+    }
+
+    /// The nodes that may be added as new members.
+    pub fn stopped(&self) -> Vec<&NodeId> {
+        self.states.iter().filter(|(_, it)| **it == State::Stopped).map(|(id, _)| id).collect()
+    }
+
+    /// This configuration is requested.
+    pub fn requested(&mut self, now: Nanos, all: &[NodeId], members: &Members) {
+        for node in all.iter().filter(|node| !members.voters.contains(node)) {
+            self.states.entry(node.clone()).or_insert(State::Leaving);
+        }
+        if !self.replaces() {
+            self.recall(now, members);
+        }
+    }
+
+    /// This configuration is committed. `is_final`: no earlier request can still change it.
+    pub fn committed(&mut self, now: Nanos, members: &Members, is_final: bool) {
+        self.recall(now, members);
+        for node in members.voters.iter().filter(|_| is_final) {
+            if self.states.remove(node).is_some() {
+                self.retries.insert(node.clone(), now);
+            }
+        }
+    }
+
+    /// Schedules the start of members that have exited.
+    fn recall(&mut self, now: Nanos, members: &Members) {
+        for node in members.voters.iter().chain(&members.learners) {
+            if self.exited.remove(node) {
+                self.retries.insert(node.clone(), now.saturating_add(nanos(limits::JOIN_RETRY)));
+            }
+        }
+    }
+
+    /// Takes a `stop_node` or `start_node` answer; returns whether the node's state allows it.
+    pub fn direct(&mut self, answer: &str, node: &NodeId) -> bool {
+        let Some(state) = self.states.get_mut(node) else { return false };
+        *state = match (answer, *state) {
+            ("stop_node", _) => State::Removed,
+            ("start_node", State::Stopped) => State::Added,
+            _ => return false,
+        };
+        self.retries.remove(node);
+        self.exited.remove(node);
+        true
+    }
+
+    /// A node exited by itself; returns whether a membership change explains it.
+    pub fn expects_exit(
+        &mut self,
+        now: Nanos,
+        node: &NodeId,
+        status: ExitStatus,
+        log: &[String],
+    ) -> bool {
+        let (Some(state), ExitStatus::Code { code }) = (self.states.get(node), status) else {
+            return false;
+        };
+        let is_join_error = |line: &String| self.rules.join_errors.iter().any(|e| line.contains(e));
+        let failed_to_join = log.iter().rev().take(LAST_LINES).any(is_join_error);
+        let has_left = self.rules.exit_codes.contains(&code);
+        match state {
+            State::Joining if failed_to_join => {
+                self.retries.insert(node.clone(), now.saturating_add(nanos(limits::JOIN_RETRY)));
+                true
+            }
+            State::Leaving | State::Joining if has_left => {
+                self.exited.insert(node.clone());
+                true
+            }
+            State::Removed => has_left || failed_to_join,
+            _ => false,
+        }
+    }
+
+    pub fn next_wakeup(&self) -> Option<Nanos> {
+        self.retries.values().min().copied()
+    }
+
+    /// Stops and starts processes. A node that a fault holds down starts when that is healed.
+    pub fn advance(&mut self, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
+        for (id, state) in &mut self.states {
+            match (*state, &self.rules.rejoin) {
+                (State::Removed, _) => {
+                    nodes.retire(id, out);
+                    if nodes.iter().any(|node| node.id == *id && node.process == Process::None) {
+                        *state = State::Stopped;
+                    }
+                }
+                (State::Added, Some(restart)) => {
+                    out.push(Action::PrepareRestart { node: id.clone(), restart: restart.clone() });
+                    nodes.reinstate(id, out);
+                    *state = State::Joining;
+                }
+                _ => {}
+            }
+        }
+        self.retries.retain(|id, due| {
+            if now >= *due {
+                nodes.reinstate(id, out);
+            }
+            now < *due
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use workloads::random::Stream;
+
+    use super::*;
+    use crate::net::FaultId;
+
+    /// Three running nodes; the removal of the third is requested.
+    fn cluster(rejoin: Option<&str>) -> (Rejoin, Nodes, [NodeId; 3]) {
+        let ids = ["n1", "n2", "n3"].map(NodeId::new);
+        let mut nodes = Nodes::new(&ids);
+        nodes.start_missing(&mut Vec::new());
+        ids.iter().for_each(|id| nodes.started(id, 0));
+        let mut rejoin = Rejoin::new(Membership {
+            exit_codes: vec![0],
+            rejoin: rejoin.map(str::to_owned),
+            join_errors: vec!["no peers".into()],
+            max_non_voters: None,
+        });
+        rejoin.requested(0, &ids, &voters(&ids[..2]));
+        (rejoin, nodes, ids)
+    }
+
+    fn voters(ids: &[NodeId]) -> Members {
+        Members { voters: ids.to_vec(), learners: Vec::new() }
+    }
+
+    #[test]
+    fn data_is_discarded_once_per_removal_and_never_under_a_process() {
+        let mut discarded = 0;
+        for seed in 0..200 {
+            let (mut rejoin, mut nodes, ids) = cluster(Some("join"));
+            let mut draw = Stream::new(seed, "rejoin").at(0);
+            let (node, mut running, mut is_removed) = (&ids[2], Some(0), false);
+            for step in 0..60 {
+                let (now, mut out) = (step * 300_000_000, Vec::new());
+                assert!(!rejoin.direct("stop_node", &ids[0]));
+                match draw.below(6) {
+                    0 => is_removed |= rejoin.direct("stop_node", node),
+                    1 => _ = rejoin.direct("start_node", node),
+                    2 => nodes.kill(node, FaultId(1), &mut out),
+                    3 => _ = nodes.release(FaultId(1), &mut out),
+                    4 => nodes.start_missing(&mut out),
+                    _ => {
+                        let Some(incarnation) = running.take() else { continue };
+                        nodes.exited(node, incarnation);
+                        let status = ExitStatus::Code { code: 1 };
+                        rejoin.expects_exit(now, node, status, &["no peers".into()]);
+                    }
+                }
+                rejoin.advance(now, &mut nodes, &mut out);
+                for action in out {
+                    if let Action::PrepareRestart { .. } = action {
+                        assert!(is_removed && running.is_none(), "seed {seed}");
+                        (is_removed, discarded) = (false, discarded + 1);
+                    } else if let Action::Start { incarnation, .. } = action {
+                        assert!(!is_removed, "seed {seed}");
+                        running = Some(incarnation);
+                    }
+                }
+            }
+        }
+        assert!(discarded > 200, "{discarded}");
+    }
+
+    #[test]
+    fn only_a_removed_member_may_exit_and_it_restarts_when_needed() {
+        let (mut rejoin, mut nodes, ids) = cluster(None);
+        let code = |code| ExitStatus::Code { code };
+        assert!(!rejoin.expects_exit(0, &ids[0], code(0), &[]));
+        assert!(!rejoin.expects_exit(0, &ids[2], code(2), &["no peers".into()]));
+        assert!(rejoin.expects_exit(0, &ids[2], code(0), &[]));
+        let mut out = Vec::new();
+        nodes.exited(&ids[2], 0);
+        nodes.retire(&ids[2], &mut out);
+        assert_eq!(rejoin.next_wakeup(), None);
+        rejoin.requested(0, &ids, &voters(&ids));
+        rejoin.advance(rejoin.next_wakeup().unwrap(), &mut nodes, &mut out);
+        assert!(matches!(out[..], [Action::Start { incarnation: 1, .. }]));
+        rejoin.committed(0, &voters(&ids), true);
+        assert!(!rejoin.expects_exit(0, &ids[2], code(0), &[]));
+    }
+}

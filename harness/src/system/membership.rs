@@ -1,0 +1,59 @@
+//! The tables `[membership]` and `[restart.NAME]` of a system file.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+
+use serde::{Deserialize, Serialize};
+
+use super::System;
+
+/// How membership changes affect the processes of a system.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Membership {
+    /// The exit codes with which a removed member may exit.
+    pub exit_codes: Vec<i32>,
+    /// The `[restart.NAME]` with which a removed node joins as a new member.
+    pub rejoin: Option<String>,
+    /// A joining node that exits with one of these strings at the end of its log is started again.
+    pub join_errors: Vec<String>,
+    /// How many nodes a random fault may remove or demote at once.
+    pub max_non_voters: Option<NonZeroUsize>,
+}
+
+/// Another way to start a node. `args` and `env` also apply to its later incarnations.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Restart {
+    pub data: RestartData,
+    /// Appended to `command`; with placeholders.
+    pub args: Vec<String>,
+    /// Overrides `[env]`.
+    pub env: BTreeMap<String, String>,
+}
+
+/// The data directory that a restarted node finds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RestartData {
+    #[default]
+    Keep,
+    Empty,
+}
+
+impl System {
+    /// Checks that `[membership]` and `[restart]` refer to each other.
+    pub(super) fn validate_membership(&self) -> Result<(), String> {
+        let rejoin = self.membership.as_ref().and_then(|it| it.rejoin.as_ref());
+        if let Some(name) = rejoin.filter(|name| !self.restart.contains_key(*name)) {
+            return Err(format!("`membership.rejoin` needs a table `[restart.{name}]`"));
+        }
+        match self.restart.keys().find(|name| Some(*name) != rejoin) {
+            Some(name) => Err(format!("`[restart.{name}]` is unused: set `membership.rejoin`")),
+            None => Ok(()),
+        }
+    }
+}
