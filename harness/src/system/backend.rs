@@ -34,7 +34,7 @@ pub struct Capabilities {
     pub crash_points: bool,
     /// Syscalls are intercepted: crash points, power loss and `date` need no help from the node.
     pub intercepts_syscalls: bool,
-    /// Random schedules use trace triggers. Scripted faults can on every backend.
+    /// Random schedules use trace triggers. Scripts and observed systems do on every backend.
     pub draws_trace_triggers: bool,
     /// Random schedules use message triggers. Scripted faults can on every backend.
     pub draws_message_triggers: bool,

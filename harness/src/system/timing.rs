@@ -83,6 +83,7 @@ mod tests {
             [run.fault_interval, run.fault_duration, run.time_limit].map(|span| span.0.as_secs())
         };
         let mut system = System::load("etcd").unwrap();
+        system.observer = toml::from_str("log = [{ event = 'snap', regex = 'x' }]").unwrap();
         system.timing.as_mut().unwrap().election_timeout_ms_max = 3_000;
         assert_eq!(pace(&system, ""), [6, 6, 90]);
         assert_eq!(pace(&system, "fault_duration = '1s'"), [6, 1, 90]);
