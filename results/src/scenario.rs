@@ -5,6 +5,7 @@
 //! table below. Unknown keys are refused: a misspelt key would silently test something else.
 
 mod choices;
+mod overrides;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 pub use choices::{Draws, Mark, Mode, TimingKeys};
+pub use overrides::Overrides;
 
 use crate::script::{Expect, FaultScript, OpScript};
 use crate::vacuity::MIN_OK_DEFAULT;
@@ -36,7 +38,7 @@ macro_rules! scenario_keys {
     ($($(#[$doc:meta])* $key:ident: $ty:ty = $default:expr,)*) => {
         /// What somebody said about a run; each key is optional and has a flag of its name.
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-        #[serde(default, deny_unknown_fields)]
+        #[serde(from = "ScenarioFile")]
         pub struct Scenario {
             $($(#[$doc])* #[serde(skip_serializing_if = "Option::is_none")] pub $key: Option<$ty>,)*
             /// The seed of every random choice of workload and schedule; drawn when it is absent.
@@ -68,6 +70,41 @@ macro_rules! scenario_keys {
             /// What the scenario must do as a regression test.
             #[serde(skip_serializing_if = "Option::is_none")]
             pub mark: Option<Mark>,
+        }
+
+        /// The keys of a scenario file: those of [`Scenario`] and of [`Overrides`].
+        #[derive(Default, Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        struct ScenarioFile {
+            $($key: Option<$ty>,)*
+            seed: Option<u64>,
+            rate: Option<f64>,
+            wall_limit: Option<Span>,
+            timing: TimingKeys,
+            options: BTreeMap<String, Json>,
+            fault: Vec<FaultScript>,
+            op: Vec<OpScript>,
+            expect: Option<Expect>,
+            mark: Option<Mark>,
+            binary: Option<String>,
+            env: BTreeMap<String, String>,
+        }
+
+        impl From<ScenarioFile> for Scenario {
+            fn from(file: ScenarioFile) -> Scenario {
+                Scenario {
+                    $($key: file.$key,)*
+                    seed: file.seed,
+                    rate: file.rate,
+                    wall_limit: file.wall_limit,
+                    timing: file.timing,
+                    options: Overrides::new(file.binary, file.env).over(file.options),
+                    fault: file.fault,
+                    op: file.op,
+                    expect: file.expect,
+                    mark: file.mark,
+                }
+            }
         }
 
         /// A scenario with every default filled in. A record from before a key existed gets the
@@ -212,6 +249,16 @@ impl Default for Resolved {
 }
 
 impl Resolved {
+    /// Its keys `binary` and `[env]`.
+    pub fn overrides(&self) -> Overrides {
+        Overrides::of(&self.options)
+    }
+
+    /// Sets `binary` if `overrides` has one, and adds to `[env]`.
+    pub fn apply(&mut self, overrides: &Overrides) {
+        self.options = overrides.over(std::mem::take(&mut self.options));
+    }
+
     /// What an empty scenario of this mode comes to.
     pub fn of_mode(mode: Mode) -> Resolved {
         Scenario { mode: Some(mode), ..Scenario::default() }.suited().fill_in()

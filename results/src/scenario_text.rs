@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value as Json};
 
-use crate::scenario::KEYS;
+use crate::scenario::{KEYS, Overrides};
 use crate::{Resolved, is_control};
 
 /// The scenario as TOML that [`crate::Scenario::read`] reads back to the same. `comments` come
@@ -27,14 +27,21 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
             (key, value) => line(&mut out, key, value),
         }
     }
+    let Overrides { binary, env } = scenario.overrides();
+    line(&mut out, "binary", &binary.into());
     if let Some(mark) = all.get("mark") {
         line(&mut out, "mark", mark);
     }
     if all.get("timing") != defaults.get("timing") {
         table(&mut out, "[timing]", &all["timing"]);
     }
-    if let Some(options) = all.get("options") {
-        table(&mut out, "[options]", options);
+    if !env.is_empty() {
+        table(&mut out, "[env]", &Json::from_iter(env));
+    }
+    let mut options = scenario.options.clone();
+    options.retain(|name, _| !Overrides::is_reserved(name));
+    if !options.is_empty() {
+        table(&mut out, "[options]", &Json::from_iter(options));
     }
     if let Some(expect) = all.get("expect") {
         table(&mut out, "[expect]", expect);
@@ -143,6 +150,7 @@ mod tests {
         };
         scenario.timing.heartbeat_ms = 20;
         scenario.options = [("a b".to_owned(), json!("x")), ("c".to_owned(), json!(5))].into();
+        scenario.apply(&Overrides::new(Some("/a b".into()), [("A.b".into(), "1".into())].into()));
         scenario.expect = Some(crate::script::Expect { violation: "election-safety".into() });
         scenario.mark = Some(crate::scenario::Mark::MustStayFixed);
         scenario.fault = serde_json::from_value(json!([

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use results::exit_code;
+use results::scenario::Overrides;
 
 use super::output::{GREEN, RED};
 use super::verdict_text::{TEXT_AT, plural};
@@ -17,10 +18,11 @@ pub const DEFAULT_CORPUS: &str = "results/corpus";
 pub fn main(
     folder: &Path,
     system: Option<&str>,
+    overrides: &Overrides,
     times: Option<u32>,
     format: Format,
 ) -> anyhow::Result<u8> {
-    let rows = run(folder, system, times, super::runtime()?.handle())?;
+    let rows = run(folder, system, overrides, times, super::runtime()?.handle())?;
     match format {
         Format::Json => output::print_json(&rows),
         Format::Text => print(&rows),

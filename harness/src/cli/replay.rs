@@ -8,6 +8,7 @@ use results::{DEFAULT_OUT, RunVerdict, exit_code};
 use serde_json::{Value as Json, json};
 
 use super::output::{BOLD, GREEN, YELLOW};
+use super::scenario_flags::OverrideFlags;
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime};
@@ -32,6 +33,8 @@ pub struct Arguments {
     /// Override the recorded system, for example if its file has moved.
     #[arg(long)]
     system: Option<String>,
+    #[command(flatten)]
+    overrides: OverrideFlags,
     /// Parent directory for run directories.
     #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT)]
     out: PathBuf,
@@ -45,7 +48,12 @@ pub struct Arguments {
 
 /// Replays, compares, prints; gives the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
-    let replay = Replay::open(&arguments.run, arguments.system.as_deref(), &Terminal)?;
+    let replay = Replay::open(
+        &arguments.run,
+        arguments.system.as_deref(),
+        &arguments.overrides.get(),
+        &Terminal,
+    )?;
     match replay.prepared.backend().is_deterministic() {
         true => same_again(&replay, arguments),
         false => how_often(&replay, arguments),

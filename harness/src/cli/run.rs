@@ -77,7 +77,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     };
     let system = arguments.flags.system.as_deref();
     let times = Some(arguments.repeat).filter(|times| *times > 1);
-    let code = corpus::main(folder, system, times, arguments.format)?;
+    let code =
+        corpus::main(folder, system, &arguments.flags.overrides.get(), times, arguments.format)?;
     let is_all = scenario.is_none() && arguments.seed.is_none();
     match is_all || code == exit_code::USAGE {
         true => Ok(code),

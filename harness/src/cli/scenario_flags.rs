@@ -2,9 +2,29 @@
 
 use clap::Args;
 use protocol::launch::Disk;
-use results::scenario::{Draws, Mode, TimingKeys};
+use results::scenario::{Draws, Mode, Overrides, TimingKeys};
 use results::{BudgetLimits, Date, Scenario, Span};
 use serde_json::Value as Json;
+
+/// Flags that override the system file.
+#[derive(Args)]
+pub struct OverrideFlags {
+    /// Run your own build of the system instead of building it.
+    #[arg(long, value_name = "PATH", help_heading = "System")]
+    binary: Option<String>,
+    /// Set an environment variable of the nodes; it is recorded with the run.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = variable, help_heading = "System")]
+    env: Vec<(String, String)>,
+}
+
+impl OverrideFlags {
+    pub fn get(&self) -> Overrides {
+        crate::run::absolute(Overrides::new(
+            self.binary.clone(),
+            self.env.iter().cloned().collect(),
+        ))
+    }
+}
 
 /// Each key of a scenario file has a flag; flags win.
 #[derive(Args)]
@@ -15,6 +35,8 @@ pub struct ScenarioFlags {
     /// Test a Maelstrom node executable instead of a system.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "system", help_heading = "System")]
     node: Option<String>,
+    #[command(flatten)]
+    pub overrides: OverrideFlags,
     /// Cluster size [default: 5].
     #[arg(long, help_heading = "System")]
     nodes: Option<u32>,
@@ -144,7 +166,7 @@ impl ScenarioFlags {
             budget: self.budget,
             min_ok: self.min_ok,
             seed: None,
-            options: self.option.iter().cloned().collect(),
+            options: self.overrides.get().over(self.option.iter().cloned().collect()),
             timing: TimingKeys {
                 election_timeout_ms_min: self.election_timeout_ms_min,
                 election_timeout_ms_max: self.election_timeout_ms_max,
@@ -160,6 +182,11 @@ fn option(text: &str) -> Result<(String, Json), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
     Ok((name.to_owned(), value))
+}
+
+fn variable(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn disk(text: &str) -> Result<Disk, String> {

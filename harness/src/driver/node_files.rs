@@ -216,7 +216,7 @@ impl Launcher {
             results::write_atomically(&path, text.as_bytes())?;
         }
         let argv = places.fill_all(&self.system.command)?;
-        Ok(StartNode {
+        let mut start = StartNode {
             node: node.clone(),
             incarnation,
             program: argv[0].clone().into(),
@@ -227,7 +227,9 @@ impl Launcher {
             is_piped: false,
             world: None,
             sets_clocks: self.sets_clocks,
-        })
+        };
+        start.env.extend(self.system.scenario_env.clone());
+        Ok(start)
     }
 
     fn node_places(&self, config: &NodeConfig, path: &Path, mode: &str) -> Places {

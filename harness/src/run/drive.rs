@@ -213,7 +213,7 @@ impl Prepared {
             seed,
             scenario: Resolved {
                 seed: Some(seed),
-                options: self.options(seed),
+                options: self.overrides().over(self.options(seed)),
                 ..self.scenario.clone()
             },
             model: WorkloadModel { name: first.model.clone(), init: first.init.clone() },
@@ -298,7 +298,17 @@ impl Prepared {
             // Only the program is looked for in PATH.
             Some(if at == 0 { program(&part) } else { part.into() })
         });
-        own.into_iter().chain(parts).filter(|path| path.is_file()).collect()
+        let mut files: Vec<PathBuf> = own.into_iter().chain(parts).collect();
+        if let Some(binary) = self.overrides().binary.map(PathBuf::from)
+            && !files.contains(&binary)
+        {
+            // It may be a directory, such as one of JAR files.
+            let inside = std::fs::read_dir(&binary).into_iter().flatten().flatten();
+            files.extend(inside.map(|entry| entry.path()).chain([binary]));
+            files.sort();
+        }
+        files.retain(|path| path.is_file());
+        files
     }
 
     /// Digests of the programs that take part, as far as they are files.
@@ -308,7 +318,8 @@ impl Prepared {
             programs.push(("whitewater", exe));
         }
         let command = self.system.command.first();
-        if let Some(Ok(program)) = command.map(|part| system::fill(part, &self.places)) {
+        let program = command.and_then(|part| system::fill(part, &self.places).ok());
+        if let Some(program) = self.overrides().binary.or(program) {
             programs.push(("node", program.into()));
         }
         programs

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use results::manifest::{Manifest, RunOutcome};
-use results::scenario::Mode;
+use results::scenario::{Mode, Overrides};
 use results::{HarnessFailure, Resolved, RunDir, RunVerdict, Scenario, Span};
 use tokio::sync::mpsc;
 
@@ -48,11 +48,20 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
     let only = || system.as_ref()?.only_mode();
     let calm = || workloads::rate(scenario.workload.as_deref()?);
     let (mode, rate) = (scenario.mode.or_else(only), scenario.rate.or_else(calm));
-    let scenario = Scenario { mode, rate, ..scenario };
+    let options = absolute(Overrides::of(&scenario.options)).over(scenario.options);
+    let scenario = Scenario { mode, rate, options, ..scenario };
     match system.is_some_and(|system| system.backend(mode.unwrap_or(Mode::Tcp)).is_traced()) {
         true => completed(scenario, traced_defaults()).resolve(),
         false => scenario.resolve(),
     }
+}
+
+/// Makes the path of `binary` absolute: nodes and replays have other working directories.
+pub fn absolute(mut overrides: Overrides) -> Overrides {
+    if let Some(Ok(path)) = overrides.binary.as_ref().map(std::path::absolute) {
+        overrides.binary = Some(path.display().to_string());
+    }
+    overrides
 }
 
 /// The scenario, with these defaults for what it leaves open.

@@ -10,7 +10,7 @@ use protocol::describe::Describe;
 use protocol::launch::{Disk, Timing};
 use protocol::lockstep::{FEATURE_FORGETFUL_DISK, FEATURE_LATE_SYNC};
 use results::manifest::{Field, Manifest, PeerDelivery};
-use results::scenario::Mode;
+use results::scenario::{Mode, Overrides};
 use results::script::{FaultScript, OpScript};
 use results::{Resolved, RunDir};
 use workloads::{Keys, Operation};
@@ -79,12 +79,13 @@ impl Prepared {
     /// [`UsageError`] as for [`Prepared::new`].
     pub fn new_watched(scenario: Resolved, watch: Watch) -> Result<Prepared, UsageError> {
         let usage = |error: &dyn std::fmt::Display| UsageError(error.to_string());
-        let system = System::load(&scenario.system).map_err(|e| usage(&e))?;
+        let mut system = System::load(&scenario.system).map_err(|e| usage(&e))?;
         check_mode(scenario.mode, &system)?;
-        let places = Places::of_this_binary()
+        let mut places = Places::of_this_binary()
             .map_err(|e| UsageError(format!("cannot find the directory of this executable: {e}")))?
             .of_system(&scenario.system, &system)
             .map_err(|e| usage(&e))?;
+        system.apply(&scenario.overrides(), &mut places).map_err(UsageError)?;
         let workloads = Workloads::new(&scenario, &system)?;
         let operations = faults::operations(&scenario, workloads.has_own())?;
         system::build(&system, &places, watch).map_err(|e| usage(&e))?;
@@ -127,6 +128,11 @@ impl Prepared {
                 self.scenario.system, scenario.system
             )));
         }
+        if scenario.overrides() != self.overrides() {
+            return Err(UsageError(
+                "the system was prepared with another `binary` or `env`".into(),
+            ));
+        }
         check_mode(scenario.mode, &self.system)?;
         check_bugs(&scenario, &self.system, self.describe.as_ref())?;
         self.options.check(&scenario.options).map_err(UsageError)?;
@@ -156,6 +162,11 @@ impl Prepared {
     /// The system as the scenario names it.
     pub fn system_name(&self) -> &str {
         &self.scenario.system
+    }
+
+    /// The scenario's `binary` and `env`.
+    pub fn overrides(&self) -> Overrides {
+        self.scenario.overrides()
     }
 
     /// Lets `latest` link to the first run only. Of runs side by side the newest is any of them: which

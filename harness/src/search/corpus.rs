@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use results::scenario::Mark;
+use results::scenario::{Mark, Overrides};
 use results::{CheckVerdict, Resolved, RunVerdict, Scenario, exit_code};
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -226,12 +226,15 @@ pub fn read(folder: &Path) -> Result<Vec<(String, Resolved)>, UsageError> {
 pub fn run(
     folder: &Path,
     system: Option<&str>,
+    overrides: &Overrides,
     times: Option<u32>,
     runtime: &Handle,
 ) -> Result<Vec<Row>, UsageError> {
     let mut scenarios = read(folder)?;
-    if let Some(system) = system {
-        for (_, scenario) in &mut scenarios {
+    for (_, scenario) in &mut scenarios {
+        scenario.apply(&crate::run::absolute(scenario.overrides()));
+        scenario.apply(overrides);
+        if let Some(system) = system {
             system.clone_into(&mut scenario.system);
         }
     }

@@ -5,6 +5,7 @@
 //! line. The built-in system `raft` is such a file, too.
 
 mod backend;
+mod binary;
 mod build;
 mod cache;
 mod client;
@@ -94,6 +95,12 @@ pub struct System {
     /// The program that this makes. Where it lies, nothing is built.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub builds: String,
+    /// The part of `command` that `--binary` replaces. Default: `builds`, else the program.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub binary: String,
+    /// The scenario's `[env]`: literal values for the nodes alone, which win over `env`.
+    #[serde(skip)]
+    pub scenario_env: BTreeMap<String, String>,
     /// The version of the system, unless `--system` names another one behind an `@`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -322,6 +329,8 @@ impl System {
             defaults: None,
             version: None,
             builds: String::new(),
+            binary: String::new(),
+            scenario_env: BTreeMap::new(),
             files: BTreeMap::new(),
             join: BTreeMap::new(),
             promises: Promises::default(),

@@ -14,6 +14,7 @@ use results::scenario::{Mark, Seeds};
 use results::{Span, exit_code};
 use tokio::runtime::Runtime;
 
+use super::scenario_flags::OverrideFlags;
 use super::terminal::Terminal;
 use super::{Format, help, output, runtime};
 use crate::host::scratch::Scratch;
@@ -54,6 +55,8 @@ pub struct Arguments {
     /// Override the recorded system, for example if its file has moved.
     #[arg(long)]
     system: Option<String>,
+    #[command(flatten)]
+    overrides: OverrideFlags,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -68,6 +71,11 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let mut target = target(&path).map_err(usage)?;
     if let Some(system) = &arguments.system {
         target.scenario.system.clone_from(system);
+    }
+    let overrides = arguments.overrides.get();
+    target.scenario.apply(&overrides);
+    if let Some((_, manifest, _)) = &mut target.run {
+        manifest.scenario.apply(&overrides);
     }
     if let Some(note) = target.run.as_ref().and_then(|(run, ..)| filled_in(run)) {
         output::print_note(&note);

@@ -8,7 +8,7 @@ mod difference;
 use std::path::Path;
 
 use results::manifest::{Manifest, file_digest};
-use results::scenario::{KEYS, Mode};
+use results::scenario::{KEYS, Mode, Overrides};
 use results::{Resolved, RunDir};
 use serde_json::Value as Json;
 use tokio::runtime::Handle;
@@ -33,6 +33,7 @@ impl Replay {
     pub fn open(
         run: &Path,
         system: Option<&str>,
+        overrides: &Overrides,
         frontend: &dyn Frontend,
     ) -> Result<Replay, UsageError> {
         let recorded = RunDir::open(run).map_err(usage)?;
@@ -44,6 +45,14 @@ impl Replay {
             }
         };
         system.unwrap_or(&manifest.scenario.system).clone_into(&mut scenario.system);
+        scenario.apply(overrides);
+        if let Some(path) = scenario.overrides().binary
+            && let Ok(now) = file_digest(Path::new(&path))
+            && manifest.binaries.get("node").is_some_and(|then| *then != now)
+        {
+            frontend
+                .note(&format!("{path} differs from the recorded binary: the replay may diverge"));
+        }
         let prepared = frontend.prepare(scenario.clone())?;
         let prepared = prepared.with_keys_of(&manifest).with_stops_of(&manifest);
         let changes = changes(&manifest, prepared.backend().is_deterministic());

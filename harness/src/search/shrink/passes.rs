@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::link::{Link, LinkMessage};
+use results::scenario::Overrides;
 use results::script::{FaultScript, OpScript, Trigger};
 use results::{Resolved, Span};
 use serde_json::{Map, Value as Json, json};
@@ -264,7 +265,9 @@ pub(super) fn without_nodes_above(scenario: &Resolved, nodes: u32) -> Resolved {
 /// The nodes' options at their defaults: all of them, or one by one.
 pub(super) fn plainer_options(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
     shrinker.show("setting options to their defaults", &best);
-    let is_set = |(name, value): &(&String, &Json)| *value != DEFAULT && *name != STEADY_TIMEOUTS.0;
+    let is_set = |(name, value): &(&String, &Json)| {
+        *value != DEFAULT && *name != STEADY_TIMEOUTS.0 && !Overrides::is_reserved(name)
+    };
     let set: Vec<String> = best.options.iter().filter(is_set).map(|it| it.0.clone()).collect();
     let plain = |scenario: &Resolved, names: &[String]| {
         let mut plain = scenario.clone();

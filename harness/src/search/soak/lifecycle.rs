@@ -51,7 +51,9 @@ pub fn systems(cells: &[Cell], frontend: &dyn Frontend) -> Result<Vec<Prepared>,
     let mut prepared: Vec<Prepared> = Vec::new();
     for cell in cells {
         let scenario = cell.scenario.clone();
-        let same = prepared.iter().find(|other| other.system_name() == scenario.system);
+        let same = prepared.iter().find(|other| {
+            other.system_name() == scenario.system && other.overrides() == scenario.overrides()
+        });
         let next = match same {
             Some(same) => same.for_scenario(scenario).and_then(|next| {
                 // Privileges depend on the system and the mode alone.

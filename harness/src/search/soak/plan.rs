@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use results::scenario::Mode;
+use results::scenario::{Mode, Overrides};
 use results::{Error, Resolved, Scenario, Span, write_atomically};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -117,7 +117,7 @@ const OPTION: &str = "option.";
 /// Keys whose value is a list: `kill+pause` is one value.
 const LISTS: [&str; 2] = ["faults", "bug"];
 /// Keys whose value is a name, even if it looks like a number.
-const NAMES: [&str; 2] = ["system", "workload"];
+const NAMES: [&str; 3] = ["system", "binary", "workload"];
 
 impl Variation {
     /// What this value means, as a scenario that says nothing else.
@@ -126,6 +126,10 @@ impl Variation {
         if let Some(option) = self.key.strip_prefix(OPTION) {
             let options = [(option.to_owned(), plain())].into();
             return Ok(Scenario { options, ..Scenario::default() });
+        }
+        if let Some(name) = self.key.strip_prefix("env.") {
+            let env = Overrides::new(None, [(name.to_owned(), value.to_owned())].into());
+            return Ok(Scenario { options: env.over([].into()), ..Scenario::default() });
         }
         if self.key == "seed" {
             return Err("the seed cannot be varied: --seed sets the first one".to_owned());
@@ -260,7 +264,8 @@ impl Plan {
     /// because the `[defaults]` of a system file supply them.
     pub fn is_asked_for_by(&self, asked: &Plan) -> bool {
         let subject = |Cell { name, scenario }: &Cell| {
-            (name.clone(), scenario.system.clone(), scenario.mode, scenario.bug.clone())
+            let system = (scenario.system.clone(), scenario.overrides());
+            (name.clone(), system, scenario.mode, scenario.bug.clone())
         };
         let is_same_seed = match asked.is_seed_given {
             true => self.first_seed == asked.first_seed,

@@ -277,7 +277,8 @@ impl<D> Scheduler<'_, D> {
         self.systems.clear();
         for prepared in self.setup.prepared {
             let read = || (prepared.system_stamps(), prepared.system_version());
-            self.systems.push(by_name.entry(prepared.system_name()).or_insert_with(read).clone());
+            let name = (prepared.system_name(), prepared.overrides().binary);
+            self.systems.push(by_name.entry(name).or_insert_with(read).clone());
         }
         let current =
             self.systems.iter().zip(self.setup.prepared).map(|((_, version), prepared)| Current {

@@ -1,0 +1,137 @@
+//! Applies `--binary` and `--env` to a system file.
+
+use std::path::Path;
+
+use results::manifest::file_digest;
+use results::scenario::Overrides;
+
+use super::{Places, System, cache, is_program};
+use crate::host::shell::quoted;
+
+/// The placeholder of the user's build. It exists only with `--binary`.
+const OWN_BINARY: &str = "{binary}";
+
+/// Programs that start a product and are not the product.
+const INTERPRETERS: [&str; 8] = ["sh", "bash", "env", "python", "python3", "java", "node", "ruby"];
+
+impl System {
+    /// Sets the nodes' variables, and makes the nodes run the user's build.
+    ///
+    /// # Errors
+    /// An invalid variable, an unusable path, or a command in which the product cannot be found.
+    pub fn apply(&mut self, overrides: &Overrides, places: &mut Places) -> Result<(), String> {
+        overrides.check().map_err(|error| error.to_string())?;
+        self.scenario_env.clone_from(&overrides.env);
+        let Some(path) = &overrides.binary else { return Ok(()) };
+        self.use_binary(path, places).map_err(|why| format!("--binary {}: {why}", quoted(path)))
+    }
+
+    fn use_binary(&mut self, path: &str, places: &mut Places) -> Result<(), String> {
+        let file = std::fs::metadata(path).map_err(|error| error.to_string())?;
+        self.mark_binary()?;
+        for part in self.command.iter().filter(|part| part.contains(OWN_BINARY)) {
+            if part.contains(&format!("{OWN_BINARY}/")) && !file.is_dir() {
+                return Err(format!("system {} needs a directory, for `{part}`", self.name));
+            }
+            if part.contains(char::is_whitespace) && quoted(path) != path {
+                return Err("the command has it in a script, so it must not need quoting".into());
+            }
+        }
+        if self.command[0] == OWN_BINARY && !is_program(Path::new(path)) {
+            return Err("it is not an executable file".to_owned());
+        }
+        places.set("binary", path);
+        // A build that runs the binary to generate other files is repeated for each binary.
+        let generates = !self.builds.is_empty() && self.builds != self.binary;
+        if generates && mark(&mut self.build, &self.binary) {
+            let digest = file_digest(Path::new(path)).map_err(|error| error.to_string())?;
+            let folder = cache::folder(&self.name, &format!("own-{digest:.16}"));
+            places.set("cache_dir", folder.display().to_string());
+        } else {
+            self.build.clear();
+        }
+        Ok(())
+    }
+
+    /// Replaces the product with [`OWN_BINARY`]: `binary`, else `builds`, else the program.
+    fn mark_binary(&mut self) -> Result<(), String> {
+        let product = if self.binary.is_empty() { &self.builds } else { &self.binary };
+        if mark(&mut self.command, product) {
+            mark(&mut self.describe, product);
+            return Ok(());
+        }
+        let program = self.command[0].clone();
+        if !self.binary.is_empty()
+            || INTERPRETERS
+                .contains(&program.trim_start_matches("/usr").trim_start_matches("/bin/"))
+        {
+            return Err(format!(
+                "set `binary` in the file of system {} to the part of `command` to replace",
+                self.name
+            ));
+        }
+        let programs = self.command.first_mut().into_iter().chain(self.describe.first_mut());
+        programs.filter(|it| **it == program).for_each(|it| OWN_BINARY.clone_into(it));
+        Ok(())
+    }
+}
+
+/// Replaces `product` where it is not part of a longer name; returns whether it occurred.
+fn mark(command: &mut [String], product: &str) -> bool {
+    let is_name = |char: char| char.is_alphanumeric() || "-_.".contains(char);
+    let mut is_found = false;
+    for part in command.iter_mut().filter(|_| !product.is_empty()) {
+        let text = part.clone();
+        for (at, _) in text.rmatch_indices(product) {
+            let end = at + product.len();
+            if !text[..at].ends_with(|it| is_name(it) || it == '/')
+                && !text[end..].starts_with(is_name)
+            {
+                part.replace_range(at..end, OWN_BINARY);
+                is_found = true;
+            }
+        }
+    }
+    is_found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_binary(mut system: System, path: &str) -> Result<System, String> {
+        system.use_binary(path, &mut Places::default()).map(|()| system)
+    }
+
+    #[test]
+    fn every_built_in_system_takes_a_binary_and_only_cometbft_still_builds() {
+        for name in super::super::built_in_names() {
+            let path = if name == "zookeeper" { "/bin" } else { "/bin/sh" };
+            let system = with_binary(System::load(name).unwrap(), path).unwrap();
+            assert!(system.command.concat().contains(OWN_BINARY), "{name}");
+            assert_eq!(system.build.is_empty(), name != "cometbft", "{name}");
+        }
+    }
+
+    #[test]
+    fn a_binary_that_would_not_run_is_refused() {
+        let load = |name| System::load(name).unwrap();
+        let odd = tempfile::Builder::new().prefix("a b").tempfile().unwrap();
+        for (system, path, says) in [
+            (load("raft"), "/no/such/file", "No such file"),
+            (load("raft"), "/bin", "not an executable"),
+            (load("zookeeper"), "/bin/sh", "needs a directory"),
+            (load("btcd"), odd.path().to_str().unwrap(), "quoting"),
+            (System { builds: String::new(), ..load("btcd") }, "/bin/sh", "set `binary`"),
+        ] {
+            assert!(with_binary(system, path).unwrap_err().contains(says), "{says}");
+        }
+    }
+
+    #[test]
+    fn longer_names_stay() {
+        let mut command = ["dbctl init; exec db -c db.conf /var/db".to_owned()];
+        assert!(mark(&mut command, "db"));
+        assert_eq!(command, ["dbctl init; exec {binary} -c db.conf /var/db"]);
+    }
+}
