@@ -9,11 +9,14 @@ cat >pom.xml <<POM
   <groupId>whitewater</groupId><artifactId>zookeeper</artifactId><version>1</version>
   <dependencies>
     <dependency><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>$1</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-api</artifactId><version>2.0.13</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>2.0.13</version></dependency>
     <dependency><groupId>io.dropwizard.metrics</groupId><artifactId>metrics-core</artifactId><version>4.1.12.1</version></dependency>
     <dependency><groupId>org.xerial.snappy</groupId><artifactId>snappy-java</artifactId><version>1.1.10.5</version></dependency>
   </dependencies>
 </project>
 POM
 rm -rf new
-mvn -q -B dependency:copy-dependencies -DoutputDirectory=new
-mv new lib
+# Some releases bring no logging backend, so all get the same one.
+mvn -q -B dependency:copy-dependencies -DoutputDirectory=new -DexcludeGroupIds=ch.qos.logback
+mv new jars
