@@ -164,6 +164,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::QuietMachine,
     },
     Meaning {
+        name: "assertions",
+        question: "whether the system's own assertions held",
+        expected: "no `always` assertion fails, and no `unreachable` one is reached",
+        violated: "Assertion failure: a node reported that one of its own assertions failed.",
+        remedy: Remedy::WholeRun,
+    },
+    Meaning {
         name: "log-alarms",
         question: "whether a node logged an alarm",
         expected: "no log line matches the system file's `alarms`",

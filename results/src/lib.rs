@@ -15,9 +15,11 @@
 
 #![forbid(unsafe_code)]
 
+pub mod assertions;
 pub mod carried;
 pub mod checkpoints;
 pub mod compressed;
+pub mod coverage;
 pub mod date;
 pub mod evidence;
 pub mod fault_group;

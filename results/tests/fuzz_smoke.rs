@@ -83,6 +83,11 @@ fn archives_are_unpacked_or_refused() {
 }
 
 #[test]
+fn assertions() {
+    feed("assertions", entries::assertions, 300);
+}
+
+#[test]
 fn trace() {
     feed("trace", entries::trace, 300);
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use results::coverage::Coverage;
 use results::{CheckVerdict, HarnessFailure, Overall, RunDir, RunVerdict, exit_code};
 
 use super::json_array::{ClosedAtEnd, JsonArray};
@@ -232,7 +233,12 @@ impl<'a> Outcomes<'a> {
                 }
                 verdict_text::write(page, verdict, self.style.verbose);
             }
-            _ => self.tally.list(page, &shown(self.out)),
+            _ => {
+                if self.tally.judged() > 0 {
+                    verdict_text::exercised(page, &self.tally.coverage.report(), true);
+                }
+                self.tally.list(page, &shown(self.out));
+            }
         }
         if let (true, None, Some(last)) =
             (self.style.until_violation, &self.first_violation, self.tally.last_seed)
@@ -293,6 +299,7 @@ struct Tally {
     /// Valid, violation, unknown, harness failure.
     counts: [u64; 4],
     never_served: u64,
+    coverage: Coverage,
     failed: Vec<Failed>,
     last_seed: Option<u64>,
     is_repeated: bool,
@@ -315,6 +322,7 @@ impl Tally {
     fn add(&mut self, seed: u64, run: Option<&RunDir>, verdict: &RunVerdict) {
         let kind = KINDS.iter().position(|kind| *kind == verdict.verdict).unwrap_or_default();
         self.counts[kind] += 1;
+        self.coverage.add(Coverage::of(verdict).unwrap_or_default());
         self.is_repeated |= self.last_seed == Some(seed);
         self.last_seed = Some(seed);
         // A seed that was repeated is listed once.

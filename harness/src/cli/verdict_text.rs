@@ -7,6 +7,7 @@ use std::path::Path;
 
 use clap::builder::styling::Style;
 use report::meaning::{self, Remedy};
+use results::coverage::{Coverage, Report};
 use results::{Check, CheckVerdict, Overall, RunVerdict};
 use serde_json::Value as Json;
 
@@ -45,6 +46,10 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
          checked.";
         page.paragraph(TEXT_AT, text);
     }
+    if let Some(coverage) = Coverage::of(verdict).filter(|it| verbose || *it != Coverage::default())
+    {
+        exercised(page, &coverage.report(), verbose);
+    }
     let fact = |name: &str| verdict.stats.get(name).map(text_of);
     for name in ["model", "seed", "digest"] {
         if let Some(value) = fact(name).filter(|_| name != "model" || run.is_none()) {
@@ -59,6 +64,24 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         }
         if verdict.verdict == Overall::Violation {
             next_steps(page, &run);
+        }
+    }
+}
+
+/// Writes what was exercised, and lists or counts the assertions and patterns that never occurred.
+pub fn exercised(page: &mut Page, report: &Report, lists: bool) {
+    page.item(0, (BOLD, "exercised"), TEXT_AT, &report.headline());
+    if lists {
+        report.omissions().for_each(|line| page.paragraph(TEXT_AT, &plain(&line)));
+        return;
+    }
+    for (missed, one, verb) in [
+        (report.sometimes_never.len(), "`sometimes` assertion", "happened"),
+        (report.patterns_never.len(), "log pattern", "matched"),
+    ] {
+        if missed > 0 {
+            let missed = plural(missed as u64, one);
+            page.paragraph(TEXT_AT, &format!("{missed} never {verb} (see --verbose)"));
         }
     }
 }

@@ -3,6 +3,7 @@
 //! `real_time` uses the machine's clock; [`sim`] holds the two virtual-time drivers. All three
 //! share node launching, health checks and [`record`].
 
+mod antithesis;
 mod client_program;
 mod drive_error;
 mod health_check;

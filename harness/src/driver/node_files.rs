@@ -231,6 +231,9 @@ impl Launcher {
             sets_clocks: self.sets_clocks,
         };
         start.env.extend(self.system.scenario_env.clone());
+        if self.system.antithesis {
+            super::antithesis::prepare(&self.run_dir.node_dir(node), &mut start)?;
+        }
         Ok(start)
     }
 

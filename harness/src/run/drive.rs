@@ -268,6 +268,9 @@ impl Prepared {
         if traces && self.system.is_observed() {
             manifest.set(OBSERVED, true);
         }
+        if self.system.antithesis {
+            manifest.set(results::assertions::ANTITHESIS, true);
+        }
         if !self.system.alarms.is_empty() {
             manifest.set(ALARMS, self.system.alarms.clone());
         }

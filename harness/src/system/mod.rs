@@ -99,6 +99,9 @@ pub struct System {
     /// The part of `command` that `--binary` replaces. Default: `builds`, else the program.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub binary: String,
+    /// Whether nodes get files for the assertions of the Antithesis SDK.
+    #[serde(default)]
+    pub antithesis: bool,
     /// The scenario's `[env]`: literal values for the nodes alone, which win over `env`.
     #[serde(skip)]
     pub scenario_env: BTreeMap<String, String>,
@@ -334,6 +337,7 @@ impl System {
             version: None,
             builds: String::new(),
             binary: String::new(),
+            antithesis: false,
             scenario_env: BTreeMap::new(),
             files: BTreeMap::new(),
             join: BTreeMap::new(),

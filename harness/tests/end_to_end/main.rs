@@ -6,6 +6,7 @@ mod scene;
 #[path = "../support/mod.rs"]
 mod support;
 
+mod assertions;
 #[cfg(target_arch = "x86_64")]
 mod backends;
 mod bad_input;

@@ -15,6 +15,7 @@ use checker::verdict::{Method, Verdict};
 use checker::verify::{verify_linearization, verify_violation};
 use protocol::NodeId;
 use protocol::trace::TraceEvent;
+use whitewater_results::assertions::Assertion;
 use whitewater_results::history::{Folder, HistoryReader, unpack};
 
 /// How often a budget's callback is asked before a check has to end.
@@ -23,6 +24,18 @@ const QUESTIONS_MAX: u32 = 30;
 const CHECK_BYTES_MAX: u64 = 64 << 20;
 /// Compressed bytes may stand for many more; only so many events are looked at.
 const EVENTS_MAX: usize = 20_000;
+
+/// Lines of `assert` events or of the Antithesis SDK's output.
+pub fn assertions(bytes: &[u8]) {
+    for json in bytes.split(|byte| *byte == b'\n').flat_map(serde_json::from_slice) {
+        if let Ok(read) = Assertion::of_event(&json) {
+            assert_eq!(read.holds.is_none(), json["hit"] == false);
+        }
+        if let Ok(Some(read)) = Assertion::of_sdk(&json) {
+            assert_eq!(read.holds.is_some(), json["antithesis_assert"]["hit"] == true);
+        }
+    }
+}
 
 /// A history file, of whatever format its content says.
 pub fn history_jsonl(bytes: &[u8]) {

@@ -32,6 +32,8 @@ pub struct Machine {
     kernel: Kernel,
     seed: u64,
     hosts_file: PathBuf,
+    /// Mount points that power loss does not affect.
+    exempt: Vec<PathBuf>,
 }
 
 impl Machine {
@@ -45,13 +47,25 @@ impl Machine {
         let lines = hosts.iter().map(|host| format!("{} {}\n", host.address, host.name));
         let lines: String = ["127.0.0.1 localhost\n".to_owned()].into_iter().chain(lines).collect();
         std::fs::write(&hosts_file, lines)?;
-        Ok(Machine { kernel: Kernel::new(seed, hosts, folder)?, seed, hosts_file })
+        Ok(Machine {
+            kernel: Kernel::new(seed, hosts, folder)?,
+            seed,
+            hosts_file,
+            exempt: Vec::new(),
+        })
     }
 
     /// Sets CLOCK_REALTIME at virtual time 0. Call this before starting any program.
     pub fn begin_at(&mut self, unix_ns: u64) {
         for host in &mut self.kernel.hosts {
             host.clock = HostClock::from(unix_ns);
+        }
+    }
+
+    /// Keeps unsynced writes to one of [`Program::folders`], named as programs see it.
+    pub fn exempt_from_power_loss(&mut self, folder: PathBuf) {
+        if !self.exempt.contains(&folder) {
+            self.exempt.push(folder);
         }
     }
 
@@ -66,10 +80,11 @@ impl Machine {
             let set = fcntl(printed, FcntlArg::F_SETFL(OFlag::O_NONBLOCK));
             set.map_err(|errno| TraceError::Own { what: "make a pipe non-blocking", errno })?;
         }
-        let folders: Vec<PathBuf> = match program.forgets {
+        let mut folders: Vec<PathBuf> = match program.forgets {
             true => program.folders.iter().map(|(_, seen)| seen.clone()).collect(),
             false => Vec::new(),
         };
+        folders.retain(|folder| !self.exempt.contains(folder));
         let forgets = program.forgets;
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let traces_paths = forgets || self.kernel.watch.is_some();

@@ -10,7 +10,7 @@ use results::Span;
 use super::super::Format;
 use super::super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::super::text::{self, Page, plain, shortened};
-use super::super::verdict_text::{TEXT_AT, plural, shown};
+use super::super::verdict_text::{TEXT_AT, exercised, plural, shown};
 use crate::host::shell::quoted;
 use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{frequency, headline, longer, size, versions};
@@ -159,6 +159,9 @@ fn result(summary: &Summary, folder: &Path) -> Page {
             known.reason
         );
         page.item(0, (RED, "known"), TEXT_AT, &text);
+    }
+    if let Some(report) = &summary.exercised {
+        exercised(&mut page, report, true);
     }
     page.item(0, (BOLD, "report"), TEXT_AT, &shown(folder.join("summary.md")));
     page

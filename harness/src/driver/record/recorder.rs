@@ -13,6 +13,7 @@ use checker::history::EventKind;
 use nix::errno::Errno;
 use protocol::NodeId;
 use protocol::message::Status;
+use results::assertions::{ANTITHESIS, sdk_files};
 use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
 use results::history::{HistoryWriter, Process, Record};
@@ -240,9 +241,18 @@ impl Recorder {
 
     /// An incarnation of a node begins, which may write a trace.
     pub fn begin_incarnation(&mut self, node: &NodeId, incarnation: u32) {
-        self.traces.insert(self.run_dir.node_trace(node, incarnation), false);
+        self.track(node, incarnation, false);
         let log = std::fs::metadata(self.run_dir.node_log(node));
         self.logs.entry(node.clone()).or_default().start = log.map_or(0, |log| log.len());
+    }
+
+    /// Includes an incarnation's trace and SDK output in checkpoints.
+    fn track(&mut self, node: &NodeId, incarnation: u32, has_ended: bool) {
+        self.traces.insert(self.run_dir.node_trace(node, incarnation), has_ended);
+        if self.manifest.has(ANTITHESIS) {
+            let files = sdk_files(&self.run_dir.node_dir(node), incarnation);
+            self.traces.extend(files.map(|path| (path, has_ended)));
+        }
     }
 
     /// Includes finished traces in the next checkpoint.
@@ -257,8 +267,8 @@ impl Recorder {
 
     /// An incarnation of a node ended, or the run did.
     pub fn incarnation(&mut self, node: &NodeId, incarnation: u32, sent: bool, killed: bool) {
-        if let Some(has_ended) = self.traces.get_mut(&self.run_dir.node_trace(node, incarnation)) {
-            *has_ended = true;
+        if self.traces.contains_key(&self.run_dir.node_trace(node, incarnation)) {
+            self.track(node, incarnation, true);
         }
         let list = self.manifest.incarnations.entry(node.clone()).or_default();
         let at = incarnation as usize;

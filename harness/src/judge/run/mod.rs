@@ -1,6 +1,7 @@
 //! The verdict on a run, from its directory.
 
 pub(super) mod alarms;
+mod assertions;
 mod log_join;
 mod messages;
 pub(super) mod parts;
@@ -19,7 +20,7 @@ use checker::transactions::Requirement;
 use checker::verdict::Verdict;
 use results::history::{HistoryReader, HistorySource};
 use results::manifest::{Manifest, RunOutcome};
-use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunDir, RunVerdict};
+use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunDir, RunVerdict, coverage};
 
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
@@ -105,6 +106,8 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.extend(unserved::untested(&manifest));
     let (invariants, mut timing) = traces::check(run, &manifest, &losses, limits, options.at_once);
     checks.extend(invariants);
+    let scanned = coverage::scan(run, &manifest);
+    checks.extend(assertions::check(&scanned, &losses));
     checks.push(run_checks::unexpected_exits(&manifest));
     checks.push(unserved::excuse_liveness(&unserved, run_checks::liveness(&manifest)));
     checks.extend(replicas::check(&manifest));
@@ -119,6 +122,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     mark_outside_model(&manifest, &mut checks);
     let mut verdict = RunVerdict::new(run.id(), checks, failures);
     verdict.stats = stats;
+    verdict.stats.insert(coverage::STAT.to_owned(), serde_json::json!(scanned.coverage.report()));
     if !timing.is_null() {
         timing["between_faults_ms"] = run_checks::between_faults_ms(&manifest, &faults).into();
         verdict.stats.insert("timing".to_owned(), timing);

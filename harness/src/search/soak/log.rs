@@ -3,10 +3,12 @@
 //! A line is written at once, when all that belongs to it is in place. Whatever ends the harness, runs
 //! with a whole line are finished, and all others are made again.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
+use results::coverage::Coverage;
 use results::{Error, Overall};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +35,8 @@ pub enum Line {
     },
     /// What became of the first failure of its kind.
     Followed(Followed),
+    /// A `sometimes` assertion or a log pattern: written when first seen, and when it first occurs.
+    Coverage(Coverage),
     /// A line of a later version.
     #[serde(other)]
     Unknown,
@@ -73,6 +77,9 @@ pub struct Record {
     /// Successful operations a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ok_per_second: Option<f64>,
+    /// The counts of its [`Coverage`]; `None` if it was not judged, or by an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exercised: Option<BTreeMap<String, u64>>,
     /// When it ended, in milliseconds since 1970.
     pub ended_unix_ms: u64,
     /// Where its whole record is kept, within the soak's folder.
@@ -253,6 +260,7 @@ pub mod tests {
             outage_ms: None,
             ok_per_second: None,
             ended_unix_ms: 5,
+            exercised: None,
             kept: None,
         }
     }

@@ -88,6 +88,12 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             );
         }
     }
+    if let Some(report) = &summary.exercised {
+        out += "\n## Exercised\n\n";
+        for line in [report.headline()].into_iter().chain(report.omissions()) {
+            let _ = writeln!(out, "- {}", escaped(&line));
+        }
+    }
     out += "\n## Runs\n\n| runs of | runs | violations | undecided |\n|---|---|---|---|\n";
     for cell in summary.cells.iter().take(CELLS_MAX) {
         let _ = writeln!(

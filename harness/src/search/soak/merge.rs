@@ -184,6 +184,7 @@ fn add_up(
                 one.shrunk = one.shrunk.map(|shrunk| folder.join(shrunk));
                 followed.push(one);
             }
+            Line::Coverage(coverage) => tally.add_coverage(coverage),
             Line::Unknown => {}
         })?;
     }

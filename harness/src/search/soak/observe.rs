@@ -1,5 +1,6 @@
 //! What a soak notes of a run, and the limits that a user sets to its performance.
 
+use results::coverage::Coverage;
 use results::{Check, CheckVerdict, Overall, RunVerdict, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -119,6 +120,7 @@ impl Place {
             outage_ms: None,
             ok_per_second: None,
             ended_unix_ms,
+            exercised: None,
             kept: None,
         }
     }
@@ -145,6 +147,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         violated: names(CheckVerdict::Violation),
         undecided: names(CheckVerdict::Unknown),
         ok: verdict.stats.get("ok").and_then(Json::as_u64).unwrap_or(0),
+        exercised: Coverage::of(verdict).map(|coverage| coverage.counts),
         p99_ms: number("latency_ms_p99"),
         outage_ms: number("outage_ms"),
         ok_per_second: number("ok_per_second"),
@@ -198,6 +201,12 @@ pub fn is_cut_short(result: &RunResult) -> bool {
             .any(|check| check.name == "completed" && check.verdict == CheckVerdict::Unknown),
         RunResult::NeverServed(_) | RunResult::Unsupported(_) => true,
     }
+}
+
+/// What a run exercised.
+pub fn coverage(result: &RunResult) -> Option<Coverage> {
+    let RunResult::Judged(verdict) = result else { return None };
+    Coverage::of(verdict)
 }
 
 /// Names of the checks that were made.

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
+use results::coverage::Coverage;
 use results::run_dir::link_latest;
 use results::{
     Error, Overall, RunDir, RunId, RunVerdict, compressed, scenario_text, write_atomically,
@@ -205,6 +206,7 @@ impl Store {
             }
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Followed(followed) => tally.add_followed(followed),
+            Line::Coverage(coverage) => tally.add_coverage(coverage),
             Line::Unknown => {}
         };
         read(&self.folder.join("runs.jsonl"), &mut take)?;
@@ -316,6 +318,18 @@ impl Store {
             violated: record.violated,
             record: self.folder.join(kept),
         }))
+    }
+
+    /// Logs the `sometimes` assertions and log patterns of a run, as far as they are new.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub fn cover(&mut self, coverage: Coverage) -> Result<(), Error> {
+        for news in coverage.news(self.tally.coverage.get_or_insert_default()) {
+            self.log.add(&Line::Coverage(news.clone()))?;
+            self.tally.add_coverage(news);
+        }
+        Ok(())
     }
 
     /// Notes what became of a first failure.
@@ -476,8 +490,9 @@ fn lock(folder: &Path) -> Result<Option<File>, Error> {
 /// Traces are most of a record. One that cannot be compressed stays as it is.
 fn compress_traces(run: &RunDir) {
     let files = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    let nodes = files(&run.nodes_dir());
-    let traces = nodes.flat_map(|node| files(&node.path())).filter(|file| {
+    let dirs =
+        files(&run.nodes_dir()).flat_map(|node| files(&node.path().join("groups")).chain([node]));
+    let traces = dirs.flat_map(|dir| files(&dir.path())).filter(|file| {
         let name = file.file_name();
         name.to_str().is_some_and(|name| name.starts_with("trace.") && name.ends_with(".jsonl"))
     });

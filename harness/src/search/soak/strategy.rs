@@ -311,7 +311,10 @@ impl<D> Scheduler<'_, D> {
         if !is_discarded {
             let is_current = self.store.tally().versions.is_current(&record);
             let kinds = self.store.tally().groups.len();
-            match self.store.take(record, checks, finished.as_ref().map(|it| &it.run_dir)) {
+            let coverage = finished.as_ref().and_then(|it| observe::coverage(&it.result));
+            let covered = coverage.map_or(Ok(()), |coverage| self.store.cover(coverage));
+            let run_dir = finished.as_ref().map(|it| &it.run_dir);
+            match covered.and_then(|()| self.store.take(record, checks, run_dir)) {
                 Ok(first) => self.failures.extend(first),
                 Err(error) => self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error)),
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use results::coverage::{Coverage, Report};
 use results::exit_code;
 use serde::Serialize;
 
@@ -70,6 +71,8 @@ pub struct Summary {
     pub cells_undecided: usize,
     /// Runs of each version of the system under test.
     pub systems: BTreeMap<String, SystemSummary>,
+    /// What the runs exercised; `None` if none recorded it.
+    pub exercised: Option<Report>,
 }
 
 /// Why a soak cannot go on.
@@ -239,6 +242,7 @@ impl Summary {
             cells_undecided: tally.cells_undecided(),
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
+            exercised: tally.coverage.as_ref().map(Coverage::report),
         }
     }
 

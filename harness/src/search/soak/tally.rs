@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use results::coverage::Coverage;
 use results::{Overall, exit_code};
 
 use super::known::{Day, Known};
@@ -143,6 +144,8 @@ pub struct Tally {
     pub last_unix_ms: u64,
     /// Runs with a known failure in which another check is undecided.
     pub known_undecided: u64,
+    /// `None` if no run recorded it.
+    pub coverage: Option<Coverage>,
     pub versions: Versions,
     known: Known,
 }
@@ -204,6 +207,7 @@ impl Tally {
             last_unix_ms: 0,
             known,
             known_undecided: 0,
+            coverage: None,
             versions: Versions::default(),
         }
     }
@@ -217,6 +221,9 @@ impl Tally {
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
         self.versions.add(record);
+        if let Some(counts) = &record.exercised {
+            self.coverage.get_or_insert_default().add_counts(counts);
+        }
         self.systems.entry(record.system.clone()).or_default().add(record.verdict);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
         if let Some(cell) = self.cells.get_mut(record.cell) {
@@ -301,6 +308,11 @@ impl Tally {
         {
             group.kept = Some((record.run, kept.clone()));
         }
+    }
+
+    /// Adds `sometimes` assertions and log patterns.
+    pub fn add_coverage(&mut self, coverage: Coverage) {
+        self.coverage.get_or_insert_default().add(coverage);
     }
 
     /// Adds checks that runs of a cell have.

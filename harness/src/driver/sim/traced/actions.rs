@@ -124,7 +124,12 @@ impl Driver for Traced {
         if let Some(observer) = self.sim.observer() {
             observer.read_files(id, &data);
         }
-        let folders = vec![(node_dir, folder.to_owned()), (data, folder.join("data"))];
+        let mut folders = vec![(node_dir, folder.to_owned()), (data, folder.join("data"))];
+        if self.sim.launcher.system.antithesis {
+            let name = results::assertions::SDK_DIR;
+            folders.push((self.sim.launcher.run_dir.node_dir(id).join(name), folder.join(name)));
+            self.machine.exempt_from_power_loss(folder.join(name));
+        }
         let program = start.program.to_string_lossy().into_owned();
         let program = Program {
             command: [program].into_iter().chain(start.args).collect(),

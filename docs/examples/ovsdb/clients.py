@@ -1,0 +1,1 @@
+../../../node/adapters/clients.py

@@ -1,0 +1,41 @@
+//! `assertions`: the system's own `always` and `unreachable` assertions.
+
+use results::assertions::{Failure, Kind};
+use results::coverage::Scanned;
+use results::{Check, CheckVerdict};
+use serde_json::json;
+
+use super::whole_files::Losses;
+use crate::host::words::plural;
+
+/// The check's name.
+pub const ASSERTIONS: &str = "assertions";
+
+/// `None` if the run has no source of assertions.
+pub fn check(scanned: &Scanned, losses: &Losses) -> Option<Check> {
+    if !scanned.has_assertions {
+        return None;
+    }
+    let check = |verdict, reason: &str| Check::new(ASSERTIONS, verdict, reason);
+    let failures = &scanned.assertions.failures;
+    let lost = || scanned.files.iter().find_map(|path| losses.of_file(path));
+    Some(match (scanned.gap.as_deref().or_else(lost), scanned.assertions.known.len()) {
+        _ if !failures.is_empty() => {
+            let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
+            check(CheckVerdict::Violation, &reason).with_evidence(json!({ "failures": failures }))
+        }
+        (Some(gap), _) => check(CheckVerdict::Unknown, gap),
+        (None, 0) => check(
+            CheckVerdict::Skipped,
+            "no node reported an assertion: none was reached, or the build has them disabled",
+        ),
+        (None, known) => check(CheckVerdict::Valid, &plural(known as u64, "assertion")),
+    })
+}
+
+fn describe(Failure { node, group, assertion, .. }: &Failure) -> String {
+    let what = if assertion.kind == Kind::Always { "failed always" } else { "reached unreachable" };
+    let group = group.as_ref().map_or(String::new(), |group| format!(" in group {group}"));
+    let place = assertion.location.as_ref().map_or(String::new(), |place| format!(" at {place}"));
+    format!("{node} {what} \"{}\"{group}{place}", assertion.message)
+}

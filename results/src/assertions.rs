@@ -1,0 +1,185 @@
+//! A system's own assertions: `assert` trace events, and the Antithesis SDK's local output.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use protocol::NodeId;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use crate::manifest::Field;
+
+/// Present if the nodes were given files for the SDK's output.
+pub const ANTITHESIS: Field<bool> = Field::new("antithesis");
+/// The directory of these files, within a node's directory.
+pub const SDK_DIR: &str = "antithesis";
+/// Most failed assertions that are kept as evidence.
+const FAILURES_MAX: usize = 20;
+/// Longer names are cut, in bytes.
+const NAME_BYTES_MAX: usize = 1_000;
+
+/// An incarnation's `$ANTITHESIS_SDK_LOCAL_OUTPUT` and `$ANTITHESIS_OUTPUT_DIR/sdk.jsonl`. They
+/// differ because an SDK may truncate its file, and write without `O_APPEND`.
+pub fn sdk_files(node_dir: &Path, incarnation: u32) -> [PathBuf; 2] {
+    ["local", "sdk"].map(|name| node_dir.join(format!("{SDK_DIR}/{incarnation}/{name}.jsonl")))
+}
+
+/// What an assertion demands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Kind {
+    /// It holds at every evaluation.
+    Always,
+    /// It holds at least once.
+    Sometimes,
+    /// It is never evaluated.
+    Unreachable,
+}
+
+/// An evaluation or a declaration.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Assertion {
+    /// What it demands.
+    pub kind: Kind,
+    /// Its message, which identifies it.
+    pub message: String,
+    /// `None` for a declaration.
+    #[serde(skip)]
+    pub holds: Option<bool>,
+    /// Its place in the source code.
+    pub location: Option<String>,
+    /// Data from the system.
+    pub details: Json,
+}
+
+impl Assertion {
+    /// Reads an `assert` trace event.
+    ///
+    /// # Errors
+    /// A field is missing or invalid.
+    pub fn of_event(event: &Json) -> Result<Assertion, String> {
+        let kind = field(event, "kind")?;
+        let holds = match (field::<Option<bool>>(event, "hit")?, kind) {
+            (Some(false), _) => None,
+            (_, Kind::Always) => Some(field(event, "holds")?),
+            (_, Kind::Sometimes) => field::<Option<bool>>(event, "holds")?.or(Some(true)),
+            (_, Kind::Unreachable) => Some(false),
+        };
+        Ok(Assertion::new(kind, field(event, "name")?, holds, event))
+    }
+
+    /// Reads a record of the SDK; `None` for other records, such as lifecycle events.
+    ///
+    /// # Errors
+    /// A field is missing or invalid.
+    pub fn of_sdk(record: &Json) -> Result<Option<Assertion>, String> {
+        let record = record.as_object().ok_or("not a JSON object")?;
+        let Some(body) = record.get("antithesis_assert") else { return Ok(None) };
+        let (kind, holds) = match field::<&str>(body, "assert_type")? {
+            "always" => (Kind::Always, field(body, "condition")),
+            "sometimes" => (Kind::Sometimes, field(body, "condition")),
+            "reachability" if field(body, "must_hit")? => (Kind::Sometimes, Ok(true)),
+            "reachability" => (Kind::Unreachable, Ok(false)),
+            _ => return Err("unknown `assert_type`".to_owned()),
+        };
+        let holds = field::<bool>(body, "hit")?.then_some(holds).transpose()?;
+        Ok(Some(Assertion::new(kind, field(body, "message")?, holds, body)))
+    }
+
+    fn new(kind: Kind, message: &str, holds: Option<bool>, body: &Json) -> Assertion {
+        let place = &body["location"];
+        let file = place["file"].as_str().or(place.as_str()).filter(|file| !file.is_empty());
+        let line = place["begin_line"].as_u64().map_or(String::new(), |line| format!(":{line}"));
+        Assertion {
+            kind,
+            message: message[..message.floor_char_boundary(NAME_BYTES_MAX)].to_owned(),
+            holds,
+            location: file.map(|file| format!("{file}{line}")),
+            details: body["details"].clone(),
+        }
+    }
+}
+
+fn field<'a, T: Deserialize<'a>>(body: &'a Json, name: &str) -> Result<T, String> {
+    T::deserialize(&body[name])
+        .map_err(|_| format!("the assertion's `{name}` is missing or invalid"))
+}
+
+/// A failed `always` or a reached `unreachable`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Failure {
+    /// The node that reported it.
+    pub node: NodeId,
+    /// Its incarnation.
+    pub incarnation: u32,
+    /// The Raft group, if the trace has one.
+    pub group: Option<String>,
+    /// The evaluation.
+    #[serde(flatten)]
+    pub assertion: Assertion,
+}
+
+/// All assertions of a run.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Assertions {
+    /// The messages of all that were declared or evaluated.
+    pub known: BTreeSet<String>,
+    /// Whether each `sometimes` ever held.
+    pub sometimes: BTreeMap<String, bool>,
+    /// One failure per message, for at most 20 messages.
+    pub failures: Vec<Failure>,
+}
+
+impl Assertions {
+    pub(crate) fn push(
+        &mut self,
+        node: &NodeId,
+        incarnation: u32,
+        group: Option<&str>,
+        assertion: Assertion,
+    ) {
+        self.known.insert(assertion.message.clone());
+        if assertion.kind == Kind::Sometimes {
+            *self.sometimes.entry(assertion.message).or_default() |= assertion.holds == Some(true);
+        } else if assertion.holds == Some(false)
+            && self.failures.len() < FAILURES_MAX
+            && self.failures.iter().all(|it| it.assertion.message != assertion.message)
+        {
+            let (node, group) = (node.clone(), group.map(str::to_owned));
+            self.failures.push(Failure { node, incarnation, group, assertion });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn sdk_records_map_to_kinds_and_declarations_never_fail() {
+        for (name, must_hit, condition, kind, holds) in [
+            ("always", true, false, Kind::Always, false),
+            ("always", false, true, Kind::Always, true),
+            ("sometimes", true, false, Kind::Sometimes, false),
+            ("reachability", true, true, Kind::Sometimes, true),
+            ("reachability", false, true, Kind::Unreachable, false),
+        ] {
+            for hit in [false, true] {
+                let record = json!({ "antithesis_assert": {
+                    "assert_type": name, "must_hit": must_hit, "condition": condition, "hit": hit, "message": "m",
+                } });
+                let read = Assertion::of_sdk(&record).unwrap().unwrap();
+                assert_eq!((read.kind, read.holds), (kind, hit.then_some(holds)), "{record}");
+            }
+        }
+        assert_eq!(Assertion::of_sdk(&json!({ "antithesis_setup": {} })), Ok(None));
+        assert!(Assertion::of_sdk(&json!({ "antithesis_assert": 1 })).is_err());
+        assert!(Assertion::of_event(&json!({ "kind": "always", "name": "m" })).is_err());
+    }
+}

@@ -1,0 +1,139 @@
+//! What runs exercised, and what never happened in them.
+
+mod counter;
+mod scan;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::RunVerdict;
+pub use scan::{Scanned, scan};
+
+const ELECTIONS: &str = "elections";
+const TRUNCATIONS: &str = "truncations";
+const SNAPSHOTS_TAKEN: &str = "snapshots_taken";
+const SNAPSHOTS_INSTALLED: &str = "snapshots_installed";
+const MEMBERSHIP_CHANGES: &str = "membership_changes";
+
+/// The name of each count, its trace event, and the event's `op`.
+const KINDS: [(&str, &str, Option<&str>); 5] = [
+    (ELECTIONS, "leader", None),
+    (TRUNCATIONS, "trunc", None),
+    (SNAPSHOTS_TAKEN, "snap", Some("take")),
+    (SNAPSHOTS_INSTALLED, "snap", Some("install")),
+    (MEMBERSHIP_CHANGES, "cfg", None),
+];
+
+/// The field of a verdict's `stats` that holds a [`Report`].
+pub const STAT: &str = "exercised";
+
+/// What one or more runs exercised.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// Events by kind. A kind that was not observable is absent.
+    pub counts: BTreeMap<String, u64>,
+    /// Whether each `sometimes` assertion ever held.
+    pub sometimes: BTreeMap<String, bool>,
+    /// Whether each log pattern ever matched.
+    pub patterns: BTreeMap<String, bool>,
+}
+
+/// A [`Coverage`] with lists of its omissions.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The data.
+    #[serde(flatten)]
+    pub coverage: Coverage,
+    /// Observable kinds without an event.
+    pub never: Vec<String>,
+    /// Kinds that no trace or observer could show.
+    pub not_observable: Vec<String>,
+    /// `sometimes` assertions that never held.
+    pub sometimes_never: Vec<String>,
+    /// Log patterns that never matched.
+    pub patterns_never: Vec<String>,
+}
+
+impl Coverage {
+    /// The coverage in a run's verdict; `None` for a history or an older verdict.
+    pub fn of(verdict: &RunVerdict) -> Option<Coverage> {
+        Coverage::deserialize(verdict.stats.get(STAT)?).ok()
+    }
+
+    /// Adds the coverage of other runs. The order does not matter.
+    pub fn add(&mut self, other: Coverage) {
+        self.add_counts(&other.counts);
+        for (own, other) in
+            [(&mut self.sometimes, other.sometimes), (&mut self.patterns, other.patterns)]
+        {
+            for (name, happened) in other {
+                *own.entry(name).or_default() |= happened;
+            }
+        }
+    }
+
+    /// Adds the counts of other runs.
+    pub fn add_counts(&mut self, counts: &BTreeMap<String, u64>) {
+        for (kind, count) in counts {
+            let sum = self.counts.entry(kind.clone()).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+    }
+
+    /// The assertions and patterns that would change `known`, one per item.
+    pub fn news(self, known: &Coverage) -> Vec<Coverage> {
+        let sometimes =
+            self.sometimes.into_iter().filter(|(name, it)| known.sometimes.get(name) < Some(it));
+        let patterns =
+            self.patterns.into_iter().filter(|(name, it)| known.patterns.get(name) < Some(it));
+        sometimes
+            .map(|it| Coverage { sometimes: [it].into(), ..Coverage::default() })
+            .chain(patterns.map(|it| Coverage { patterns: [it].into(), ..Coverage::default() }))
+            .collect()
+    }
+
+    /// Lists the omissions.
+    pub fn report(&self) -> Report {
+        let kinds = |count: Option<&u64>| {
+            let names = KINDS.iter().map(|kind| kind.0.to_owned());
+            names.filter(|name| self.counts.get(name) == count).collect()
+        };
+        let missed = |all: &BTreeMap<String, bool>| {
+            all.iter().filter(|(_, happened)| !**happened).map(|(name, _)| name.clone()).collect()
+        };
+        Report {
+            coverage: self.clone(),
+            never: kinds(Some(&0)),
+            not_observable: kinds(None),
+            sometimes_never: missed(&self.sometimes),
+            patterns_never: missed(&self.patterns),
+        }
+    }
+}
+
+impl Report {
+    /// The counts, then the kinds that never happened or were not observable.
+    pub fn headline(&self) -> String {
+        let count = |name: &str| {
+            let count = self.coverage.counts.get(name).filter(|count| **count > 0)?;
+            Some(format!("{name} {count}"))
+        };
+        let counts: Vec<String> = KINDS.iter().filter_map(|kind| count(kind.0)).collect();
+        let parts =
+            [("", &counts), ("never: ", &self.never), ("not observable: ", &self.not_observable)];
+        let parts = parts.iter().filter(|(_, items)| !items.is_empty());
+        let parts = parts.map(|(label, items)| format!("{label}{}", items.join(", ")));
+        parts.collect::<Vec<_>>().join("; ").replace('_', " ")
+    }
+
+    /// A line for each `sometimes` that never held and each pattern that never matched, unescaped.
+    pub fn omissions(&self) -> impl Iterator<Item = String> {
+        let sometimes =
+            self.sometimes_never.iter().map(|it| format!("never happened: sometimes \"{it}\""));
+        sometimes.chain(self.patterns_never.iter().map(|it| format!("never matched: {it}")))
+    }
+}

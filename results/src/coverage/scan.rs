@@ -1,0 +1,278 @@
+//! Reads a run's coverage and assertions from its traces and SDK output.
+//!
+//! The events of interest are rare, so other lines are skipped without being parsed.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use memchr::memmem::Finder;
+use protocol::NodeId;
+use serde_json::Value as Json;
+
+use super::counter::Counter;
+use super::{Coverage, KINDS};
+use crate::assertions::{ANTITHESIS, Assertion, Assertions, sdk_files};
+use crate::checkpoints::name_within;
+use crate::lines::{self, Lines};
+use crate::observers::Observed;
+use crate::run_dir::incarnation_of;
+use crate::trace_file::TRACE_LINE_BYTES_MAX;
+use crate::{Error, Manifest, RunDir, compressed};
+
+const WANTED: [&[u8]; 5] = [b"leader\"", b"trunc\"", b"snap\"", b"cfg\"", b"assert\""];
+
+/// The result of [`scan`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Scanned {
+    /// What the run exercised.
+    pub coverage: Coverage,
+    /// Its assertions.
+    pub assertions: Assertions,
+    /// Whether the run has a source of assertions.
+    pub has_assertions: bool,
+    /// The first reason why assertions may be missing.
+    pub gap: Option<String>,
+    /// The files that were read or expected.
+    pub files: Vec<PathBuf>,
+}
+
+/// Reads the traces of all groups and the SDK output of all incarnations.
+pub fn scan(run: &RunDir, manifest: &Manifest) -> Scanned {
+    let mut scanned = Scanned::default();
+    match Observed::read(run, manifest) {
+        Ok(Some(observed)) => {
+            scanned.declare(&observed);
+            scanned.read_group(run, manifest, None);
+            for (at, name) in observed.groups.iter().enumerate() {
+                scanned.read_group(&run.of_group(at), manifest, Some(name));
+            }
+        }
+        Ok(None) if manifest.traces => {
+            if scanned.read_group(run, manifest, None) {
+                scanned.coverage.add_counts(&KINDS.map(|kind| (kind.0.to_owned(), 0)).into());
+            }
+        }
+        Ok(None) => {}
+        Err(error) => scanned.gap = Some(error.to_string()),
+    }
+    if !scanned.has_assertions {
+        // Gaps in traces without assertions concern only the invariants.
+        (scanned.gap, scanned.files) = (None, Vec::new());
+    }
+    if manifest.has(ANTITHESIS) {
+        scanned.has_assertions = true;
+        manifest.nodes.iter().for_each(|node| scanned.read_sdk(run, manifest, node));
+    }
+    scanned.coverage.sometimes.clone_from(&scanned.assertions.sometimes);
+    scanned
+}
+
+impl Scanned {
+    /// Records what the observers can show.
+    fn declare(&mut self, observed: &Observed) {
+        self.gap = observed.gap();
+        self.has_assertions = observed.supplies.contains_key("assert");
+        for pattern in &observed.patterns {
+            let name = format!("{} /{}/", pattern.event, pattern.pattern);
+            *self.coverage.patterns.entry(name).or_default() |= pattern.matches > 0;
+        }
+        // After a failure, the absence of an event shows nothing.
+        for (name, event, op) in KINDS.into_iter().filter(|_| self.gap.is_none()) {
+            let mut patterns = observed.patterns.iter().filter(|it| it.event == event).peekable();
+            let is_observable = match patterns.peek() {
+                Some(_) => {
+                    patterns.any(|it| it.fields.get("op").zip(op).is_none_or(|(own, op)| own == op))
+                }
+                None => {
+                    observed.supplies.contains_key(event) || observed.supplies.contains_key("start")
+                }
+            };
+            self.coverage.counts.extend(is_observable.then(|| (name.to_owned(), 0)));
+        }
+    }
+
+    /// Returns whether the group has a trace.
+    fn read_group(&mut self, run: &RunDir, manifest: &Manifest, group: Option<&str>) -> bool {
+        let (mut counter, mut has_trace) = (Counter::default(), false);
+        let key = Finder::new(b"\"ev\"");
+        for node in &manifest.nodes {
+            self.files.extend((0..started(manifest, node)).map(|it| run.node_trace(node, it)));
+            for incarnation in self.traced(&run.trace_dir(node)) {
+                has_trace = true;
+                let path = run.node_trace(node, incarnation);
+                self.read(
+                    run,
+                    &path,
+                    |line| is_wanted(&key, line),
+                    |scanned, event| {
+                        counter.push(event);
+                        if event["ev"] == "assert" {
+                            scanned.has_assertions = true;
+                            scanned.assertions.push(
+                                node,
+                                incarnation,
+                                group,
+                                Assertion::of_event(event)?,
+                            );
+                        }
+                        Ok(())
+                    },
+                );
+            }
+        }
+        let voters = group.is_none().then_some(manifest.nodes.len());
+        self.coverage.add_counts(&counter.finish(manifest.times.ready.unwrap_or(u64::MAX), voters));
+        has_trace
+    }
+
+    /// The incarnations with a trace in a directory.
+    fn traced(&mut self, dir: &Path) -> std::collections::BTreeSet<u32> {
+        let entries = std::fs::read_dir(dir).inspect_err(|error| {
+            if error.kind() != ErrorKind::NotFound {
+                self.gap.get_or_insert(format!("{}: {error}", crate::shown(dir)));
+            }
+        });
+        entries
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|it| incarnation_of(it.file_name().to_str()?))
+            .collect()
+    }
+
+    fn read_sdk(&mut self, run: &RunDir, manifest: &Manifest, node: &NodeId) {
+        for incarnation in 0..u32::MAX {
+            let files = sdk_files(&run.node_dir(node), incarnation);
+            // The manifest of a killed run lacks the latest incarnations.
+            if incarnation >= started(manifest, node) && !files[0].exists() {
+                return;
+            }
+            for path in files {
+                self.read(
+                    run,
+                    &path,
+                    |line| !line.trim_ascii().is_empty(),
+                    |scanned, record| {
+                        if let Some(assertion) = Assertion::of_sdk(record)? {
+                            scanned.assertions.push(node, incarnation, None, assertion);
+                        }
+                        Ok(())
+                    },
+                );
+                self.files.push(path);
+            }
+        }
+    }
+
+    /// Parses the wanted lines of a file. A defect is a gap, except for a torn last line.
+    fn read(
+        &mut self,
+        run: &RunDir,
+        path: &Path,
+        is_wanted: impl Fn(&[u8]) -> bool,
+        mut take: impl FnMut(&mut Scanned, &Json) -> Result<(), String>,
+    ) {
+        let mut read = || -> Result<(), Error> {
+            let source = lines::open(&compressed::find(path))?.source;
+            let mut lines = Lines::with_limit(source, TRACE_LINE_BYTES_MAX);
+            while let Some(line) = lines.next(path)? {
+                let taken = match is_wanted(line.bytes).then(|| serde_json::from_slice(line.bytes))
+                {
+                    None => Ok(()),
+                    Some(Ok(json)) => take(self, &json),
+                    Some(Err(error)) if error.is_eof() && !line.is_whole => Ok(()),
+                    Some(Err(_)) => Err("invalid JSON".to_owned()),
+                };
+                if let Err(why) = taken {
+                    self.gap.get_or_insert_with(|| {
+                        format!("{}:{}: {why}", name_within(run, path), line.number)
+                    });
+                }
+            }
+            Ok(())
+        };
+        if let Err(error) = read() {
+            self.gap.get_or_insert(error.to_string());
+        }
+    }
+}
+
+fn started(manifest: &Manifest, node: &NodeId) -> u32 {
+    manifest.incarnations.get(node).map_or(0, |all| all.len() as u32)
+}
+
+/// False only if the line is certainly an event of another type.
+fn is_wanted(key: &Finder<'_>, line: &[u8]) -> bool {
+    let event = key.find(line).and_then(|at| {
+        // The key may belong to a nested object.
+        let is_outermost = memchr::memrchr(b'{', &line[..at]) == Some(0);
+        let value = line[at + key.needle().len()..].strip_prefix(b":").filter(|_| is_outermost)?;
+        value.trim_ascii_start().strip_prefix(b"\"")
+    });
+    event.is_none_or(|event| WANTED.iter().any(|name| event.starts_with(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::manifest::OBSERVED;
+
+    fn scanned(
+        observed: Option<&Observed>,
+        path: impl Fn(&RunDir, &NodeId) -> PathBuf,
+        text: &[u8],
+    ) -> Scanned {
+        let temp = tempfile::tempdir().unwrap();
+        let run = RunDir::create(temp.path(), 0, || 1).unwrap();
+        let mut manifest = Manifest { traces: true, ..crate::manifest::tests::sample() };
+        if let Some(observed) = observed {
+            manifest.set(OBSERVED, true);
+            observed.write(&run).unwrap();
+        }
+        let path = path(&run, &manifest.nodes[0]);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+        scan(&run, &manifest)
+    }
+
+    const FAILS: &str =
+        r#"{"details":{"ev":"é"}, "ev" : "assert","kind":"always","name":"x","holds":false}"#;
+
+    #[test]
+    fn a_line_cut_at_any_byte_is_a_gap_unless_it_is_the_last() {
+        let own = |parts: &[&[u8]]| {
+            scanned(None, |run, node| run.node_trace(node, 0), &parts.join(&b'\n'))
+        };
+        let line = FAILS.as_bytes();
+        for cut in 1..line.len() {
+            let (last, first) = (own(&[line, &line[..cut]]), own(&[&line[..cut], line]));
+            assert_eq!((last.gap, last.assertions.failures.len()), (None, 1), "{cut}");
+            assert!(first.gap.is_some() && first.assertions.failures.len() == 1, "{cut}");
+        }
+    }
+
+    #[test]
+    fn groups_are_read_and_patterns_limit_what_is_observable() {
+        let observed = serde_json::from_value(json!({
+            "format": 1, "complete": true, "ordered": false, "not_covered": {}, "groups": ["meta"],
+            "supplies": { "leader": "early", "snap": "early" },
+            "patterns": [{ "event": "snap", "pattern": "saved", "fields": { "op": "take" }, "required": false, "matches": 0 }],
+        }));
+        let text = format!("{FAILS}\n{}\n", json!({ "ev": "leader", "term": 3 }));
+        let found = scanned(
+            Some(&observed.unwrap()),
+            |run, node| run.of_group(0).node_trace(node, 2),
+            text.as_bytes(),
+        );
+        let report = found.coverage.report();
+        assert_eq!(
+            report.headline(),
+            "elections 1; never: snapshots taken; not observable: truncations, snapshots installed, membership changes"
+        );
+        assert_eq!(report.patterns_never, ["snap /saved/"]);
+        assert_eq!(found.assertions.failures[0].group.as_deref(), Some("meta"));
+    }
+}
