@@ -239,7 +239,7 @@ impl Launcher {
             argv.extend(places.fill_all(&restart.args)?);
             env.extend(restart.env.clone());
         }
-        Ok(StartNode {
+        let mut start = StartNode {
             node: node.clone(),
             incarnation,
             program: argv[0].clone().into(),
@@ -250,7 +250,12 @@ impl Launcher {
             is_piped: false,
             world: None,
             sets_clocks: self.sets_clocks,
-        })
+        };
+        start.env.extend(self.system.scenario_env.clone());
+        if self.system.antithesis {
+            super::antithesis::prepare(&self.run_dir.node_dir(node), &mut start)?;
+        }
+        Ok(start)
     }
 
     fn node_places(&self, config: &NodeConfig, path: &Path, mode: &str) -> Places {
