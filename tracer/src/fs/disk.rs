@@ -14,6 +14,7 @@ use rustix::fs::{AtFlags, StatxFlags, statx};
 
 use crate::fs::directory::Change;
 use crate::random::Random;
+use crate::time::Nanos;
 
 /// A file with unsynced changes.
 #[derive(Debug)]
@@ -132,6 +133,13 @@ impl Disk {
         }
         Ok(())
     }
+}
+
+/// Draws the duration of an fsync. The slow ones outlast the 20 ms after which Go's runtime
+/// hands the processor of a blocked thread to another.
+pub(crate) fn sync_latency(random: &mut Random) -> Nanos {
+    let longest = if random.below(16) == 0 { 30_000_000 } else { 1_000_000 };
+    1 + random.below(longest) as Nanos
 }
 
 fn mount_of(descriptor: &OwnedFd) -> Option<u64> {

@@ -44,6 +44,7 @@ pub(crate) struct Kernel {
     pub(crate) watchdog: Watchdog,
     pub(crate) outputs: Vec<Output>,
     pub(crate) watch: Option<Watch>,
+    pub(crate) delays_syncs: bool,
     /// Stops that waitpid reported while another thread was awaited.
     pub(super) pending_stops: BTreeMap<Pid, Stop>,
     page: SharedPage,
@@ -67,6 +68,7 @@ impl Kernel {
             watchdog: Watchdog::new()?,
             outputs: Vec::new(),
             watch: None,
+            delays_syncs: false,
             pending_stops: BTreeMap::new(),
             page,
             patched_calls: 0,

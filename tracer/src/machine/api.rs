@@ -118,6 +118,11 @@ impl Machine {
         self.kernel.kill_program(program)
     }
 
+    /// Makes `fsync` and `fdatasync` take virtual time. They take effect when they return.
+    pub fn delay_syncs(&mut self) {
+        self.kernel.delays_syncs = true;
+    }
+
     /// Reports operations on the files below `dir` that `filter` selects, and all renames there.
     /// Call this before starting the programs to watch.
     pub fn watch_files(&mut self, dir: PathBuf, filter: FileFilter) {

@@ -88,6 +88,8 @@ pub(crate) enum Condition {
     Child,
     /// A signal arrives.
     Signal,
+    /// Disk I/O, which signals do not interrupt.
+    Disk,
     /// A delay imposed by the scheduler.
     Descheduled,
 }

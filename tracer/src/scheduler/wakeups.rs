@@ -110,6 +110,7 @@ impl Scheduler {
             let State::Blocked(wait) = &thread.state else { continue };
             match wait.on {
                 Condition::Descheduled => thread.state = State::Runnable,
+                Condition::Disk => {}
                 Condition::Connection(_) => thread.wake(-(Errno::EINTR as i64)),
                 Condition::Signal | Condition::Child => thread.retry(),
                 // The kernel must deliver the signal under the temporary mask.

@@ -13,7 +13,7 @@ use rustix::net::sockopt::{Timeout, socket_timeout, socket_type};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
-use crate::fs::disk::Disk;
+use crate::fs::disk::{Disk, sync_latency};
 use crate::fs::procfs;
 use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
@@ -218,6 +218,11 @@ pub(super) fn change_file(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
+    let is_sync = matches!(r.number(), libc::SYS_fsync | libc::SYS_fdatasync);
+    if is_sync && kernel.delays_syncs && kernel.scheduler[at].deadline.is_none() {
+        let done = kernel.scheduler.now() + sync_latency(kernel.random_of(at));
+        return Ok(Action::Block(Some(done), Condition::Disk));
+    }
     if kernel.crash_if_due(at)? {
         return Ok(Action::Exited);
     }

@@ -148,6 +148,9 @@ impl Traced {
             machine.keep_journal();
         }
         let client = start_client(&mut machine, launcher, launcher.nodes.len())?;
+        if launcher.system.observer.decoder.is_some() {
+            machine.delay_syncs();
+        }
         if let Some(settings) = &launcher.observe {
             super::observe::watch_files(&mut machine, settings);
         }
