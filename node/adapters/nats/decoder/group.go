@@ -1,0 +1,315 @@
+// Elections, commits and configurations of a Raft group, as its messages show them.
+
+package main
+
+import (
+	"fmt"
+	"maps"
+)
+
+const metaGroup = "_meta_"
+
+type group struct {
+	decoder    *decoder
+	name       string
+	generation int // How often the name was used before.
+
+	replicas    map[string]*replica // The latest incarnation of each node.
+	stored      map[string]bool     // False once a node has deleted its replica.
+	candidacies map[nodeTerm]*candidacy
+	leading     map[string]*candidacy // The latest that each node won.
+	leaderTerm  uint64                // The highest term with a known leader.
+	entries     map[position]entry    // As the leaders created them.
+
+	seen    map[string]bool // Every node that ever took part.
+	members map[string]bool // The latest announced configuration.
+	shrunk  bool            // Some member was removed, and may have deleted its log.
+}
+
+type nodeTerm struct {
+	node string
+	term uint64
+}
+
+// candidacy is a node's campaign in one term, and its leadership if it won.
+type candidacy struct {
+	last      *position // The end of its log, from its vote request.
+	grantedBy map[string]bool
+
+	match   map[string]uint64 // Upper bounds. Nil until the node leads.
+	commit  uint64
+	sent    uint64 // The index of its latest entry.
+	minSize int    // A lower bound on the cluster size in this term; 0 if unknown.
+}
+
+// replica is a node's part in a group, during one incarnation.
+type replica struct {
+	group *group
+	node  string
+	term  uint64
+	role  string
+
+	reported map[entry]bool    // Already in an append event.
+	offered  map[position]bool // Snapshots that were sent to it.
+	acked    position
+	ackedTo  string
+	store
+}
+
+func (d *decoder) group(name string) *group {
+	if d.groups[name] == nil {
+		d.groups[name] = d.newGroup(name, 0)
+	}
+	return d.groups[name]
+}
+
+func (d *decoder) newGroup(name string, generation int) *group {
+	return &group{
+		decoder:     d,
+		name:        name,
+		generation:  generation,
+		replicas:    map[string]*replica{},
+		stored:      map[string]bool{},
+		candidacies: map[nodeTerm]*candidacy{},
+		leading:     map[string]*candidacy{},
+		entries:     map[position]entry{},
+		seen:        map[string]bool{},
+		members:     map[string]bool{},
+	}
+}
+
+func (g *group) replica(node string) *replica {
+	if g.replicas[node] == nil {
+		g.seen[node] = true
+		g.replicas[node] = &replica{
+			group: g, node: node, role: "follower",
+			reported: map[entry]bool{}, offered: map[position]bool{}, store: newStore(),
+		}
+	}
+	return g.replicas[node]
+}
+
+func (g *group) candidacy(node string, term uint64) *candidacy {
+	key := nodeTerm{node, term}
+	if g.candidacies[key] == nil {
+		g.candidacies[key] = &candidacy{grantedBy: map[string]bool{node: true}}
+	}
+	return g.candidacies[key]
+}
+
+func (r *replica) emit(ev string, term uint64, fields Fields) {
+	g := r.group
+	fields["term"], fields["group"] = term, g.name
+	if g.generation > 0 {
+		fields["group"] = fmt.Sprintf("%s#%d", g.name, g.generation+1)
+	}
+	r.term = max(r.term, term)
+	g.decoder.out.Event(r.node, ev, fields)
+}
+
+func (r *replica) emitSnap(op string, at position) {
+	r.emit("snap", max(r.term, at.term), Fields{"op": op, "idx": at.index, "snap_term": at.term})
+}
+
+func (r *replica) step(role string, term uint64) {
+	if role != r.role || role != "follower" {
+		r.role = role
+		r.emit("step", term, Fields{"role": role})
+	}
+}
+
+// holds reports that an entry is or was in the log.
+func (r *replica) holds(e entry) {
+	if _, known := r.group.entries[e.position]; !known {
+		r.group.entries[e.position] = e
+	}
+	if !r.reported[e] {
+		r.reported[e] = true
+		r.emit("append", max(r.term, e.term), Fields{"ents": [][]any{{e.index, e.term, e.kind, e.ch()}}})
+	}
+}
+
+func (r *replica) campaign(term uint64, last position) {
+	c := r.group.candidacy(r.node, term)
+	if c.last == nil || *c.last != last {
+		c.last = &last
+		r.step("candidate", term)
+		r.vote(term, r.node, true)
+	}
+}
+
+func (r *replica) vote(term uint64, candidate string, granted bool) {
+	g, fields := r.group, Fields{"cand": candidate, "granted": granted}
+	// A refusal carries the voter's term, which need not be the request's.
+	if granted {
+		if last := g.candidacy(candidate, term).last; last != nil {
+			fields["cand_last_term"], fields["cand_last_idx"] = last.term, last.index
+		}
+		last, stored := r.ballots[ballot{term, peerID(candidate)}]
+		if stored && term >= r.hardTerm {
+			r.emit("hard", term, Fields{"vote": candidate})
+		}
+		// Only a later leader can have truncated an acknowledged entry.
+		if !stored && !g.shrunk && r.acked.term == g.leaderTerm && r.acked.term < term {
+			last = r.acked
+		}
+		if candidate != r.node {
+			r.step("follower", term)
+			fields["last_term"], fields["last"] = last.term, last.index
+		}
+	}
+	r.emit("vote", term, fields)
+}
+
+func (r *replica) acknowledge(last position, leader string) {
+	if last == r.acked && leader == r.ackedTo {
+		return
+	}
+	r.acked, r.ackedTo = last, leader
+	term := max(r.term, last.term)
+	r.step("follower", term)
+	// Messages wait in a send queue, so the entry may have been durable and then truncated.
+	if last.index > r.synced && r.wasDurable[last] {
+		return
+	}
+	r.emit("ack", term, Fields{"idx": last.index, "to": leader})
+}
+
+func (g *group) acknowledged(leader, follower string, index uint64) {
+	if c := g.leading[leader]; c != nil {
+		c.match[follower] = max(c.match[follower], index)
+	}
+}
+
+// lead handles a broadcast append entry, which is seen once for each follower.
+func (r *replica) lead(ae *appendEntry) error {
+	g := r.group
+	c := g.candidacy(r.node, ae.term)
+	elected, isNew := c.match == nil, len(ae.items) > 0 && ae.prev.index >= c.sent
+	if elected {
+		c.match, c.commit = map[string]uint64{}, ae.commit
+		g.leading[r.node], g.leaderTerm = c, max(g.leaderTerm, ae.term)
+		r.step("leader", ae.term)
+	}
+	if isNew {
+		c.sent = ae.prev.index + 1
+		if err := r.configure(c, ae); err != nil {
+			return err
+		}
+	}
+	// The term's first entry is the peer state that the election was counted in. A heartbeat may precede it.
+	if elected || isNew && ae.prev.term < ae.term {
+		r.emitLeader(c, ae)
+	}
+	if len(ae.items) > 0 {
+		r.holds(ae.entry())
+	}
+	if ae.commit > c.commit || elected && ae.commit > 0 {
+		r.emitCommit(c, ae)
+	}
+	return nil
+}
+
+func (r *replica) emitLeader(c *candidacy, ae *appendEntry) {
+	fields, last := Fields{}, c.last
+	if ae.prev.term < ae.term {
+		last = &ae.prev
+		if voters := r.group.voters(c); voters != nil {
+			fields["voters"], fields["granted_by"] = voters, sortedKeys(c.grantedBy)
+		}
+	}
+	if last != nil {
+		fields["last_term"], fields["last"] = last.term, last.index
+	}
+	r.emit("leader", ae.term, fields)
+}
+
+func (r *replica) emitCommit(c *candidacy, ae *appendEntry) {
+	g, fields := r.group, Fields{"idx": ae.commit, "src": r.node}
+	e, known := g.entries[position{ae.term, ae.commit}]
+	if !known {
+		for e, known = g.entries[ae.prev]; known && e.index > ae.commit; {
+			e, known = g.entries[position{e.prevTerm, e.index - 1}]
+		}
+	}
+	if known && e.index == ae.commit {
+		fields["entry_term"], fields["ch"] = e.term, e.ch()
+	}
+	// The first commit index of a term is inherited. The leader computed each later one.
+	if voters := g.voters(c); ae.commit > c.commit && voters != nil {
+		match := map[string]uint64{}
+		for _, voter := range voters {
+			match[voter] = c.match[voter]
+		}
+		match[r.node] = ae.prev.index
+		if g.decoder.traced {
+			match[r.node] = r.maxSynced
+		}
+		fields["match"], fields["voters"] = match, voters
+	}
+	c.commit = ae.commit
+	r.emit("commit", ae.term, fields)
+}
+
+// voters returns nodes of which every quorum of this term is a majority, or nil. The moment at which
+// a configuration takes effect is not visible, and NATS also counts the responses of non-members.
+func (g *group) voters(c *candidacy) []string {
+	if c.minSize == 0 || c.minSize/2 < len(g.seen)/2 {
+		return nil
+	}
+	return sortedKeys(g.seen)
+}
+
+// configure handles the membership items of a new entry.
+func (r *replica) configure(c *candidacy, ae *appendEntry) error {
+	g := r.group
+	for _, item := range ae.items {
+		state := peerState{size: c.minSize, known: []string{string(item.data)}}
+		members := map[string]bool{}
+		switch item.kind {
+		case entryPeerState:
+			var err error
+			if state, err = parsePeerState(item.data); err != nil {
+				return err
+			}
+			if c.minSize == 0 {
+				c.minSize = state.size
+			}
+		case entryAddPeer, entryRemovePeer:
+			maps.Copy(members, g.members)
+		default:
+			continue
+		}
+		for _, id := range state.known {
+			node, known := g.decoder.nodes[id]
+			if !known {
+				return fmt.Errorf("unknown peer id %.16q", id)
+			}
+			g.seen[node], members[node] = true, true
+			if item.kind == entryRemovePeer {
+				delete(members, node)
+			}
+		}
+		// Applying any addition resets the size to the number of known peers, which is then at least 2.
+		known := max(len(members), 2)
+		if item.kind == entryRemovePeer {
+			known = len(members)
+		}
+		c.minSize = min(c.minSize, state.size, known)
+		r.changeMembers(members, ae)
+	}
+	return nil
+}
+
+func (r *replica) changeMembers(members map[string]bool, ae *appendEntry) {
+	g := r.group
+	for node := range g.members {
+		g.shrunk = g.shrunk || !members[node] && g.name != metaGroup
+	}
+	// The meta group's discovery of its servers is no membership change.
+	discovery := g.name == metaGroup && ae.items[0].kind != entryRemovePeer
+	if len(g.members) > 0 && !discovery && !maps.Equal(members, g.members) {
+		r.emit("cfg", ae.term, Fields{"idx": ae.prev.index + 1, "voters": sortedKeys(members)})
+	}
+	g.members = members
+}
