@@ -168,10 +168,6 @@ func (r *replica) acknowledge(last position, leader string) {
 	r.acked, r.ackedTo = last, leader
 	term := max(r.term, last.term)
 	r.step("follower", term)
-	// Messages wait in a send queue, so the entry may have been durable and then truncated.
-	if last.index > r.synced && r.wasDurable[last] {
-		return
-	}
 	r.emit("ack", term, Fields{"idx": last.index, "to": leader})
 }
 

@@ -19,11 +19,10 @@ type store struct {
 	unlinkedFrom    uint64 // The first index beyond the snapshot in unlinked blocks, or 0.
 
 	synced, maxSynced uint64
-	wasDurable        map[position]bool
 }
 
 func newStore() store {
-	return store{ballots: map[ballot]position{}, wasDurable: map[position]bool{}}
+	return store{ballots: map[ballot]position{}}
 }
 
 // block is a file of the log.
@@ -116,7 +115,7 @@ func (r *replica) changed(f *file, unchanged int) error {
 func (s *store) setSnapshot(f *file) {
 	s.snapshot = *f.snapshot
 	if f.durable == len(f.data) {
-		s.durableSnapshot, s.wasDurable[s.snapshot] = s.snapshot.index, true
+		s.durableSnapshot = s.snapshot.index
 	}
 }
 
@@ -139,6 +138,12 @@ func (r *replica) cut(b *block, offset int) {
 func (r *replica) emitTrunc(from uint64) {
 	r.unlinkedFrom, r.synced = 0, min(r.synced, from-1)
 	r.emit("trunc", r.term, Fields{"from_idx": from})
+	// Partial traces have no rule for this, since they do not order commits and truncations.
+	r.emit("assert", r.term, Fields{
+		"kind": "always", "name": "A truncation keeps committed entries", "holds": from > r.commit,
+		"details": Fields{"from_idx": from, "commit": r.commit},
+	})
+	r.commit = min(r.commit, from-1)
 }
 
 // parse reads a block's new records.
@@ -175,9 +180,9 @@ func (r *replica) appended(e entry, ae *appendEntry) {
 		r.emitTrunc(r.unlinkedFrom)
 	}
 	r.holds(e)
-	if leader := r.group.decoder.nodes[ae.leader]; ae.commit > r.commit && leader != r.node {
+	if leader := r.group.decoder.nodes[ae.leader]; ae.commit > r.commit {
 		r.commit = ae.commit
-		if own, known := r.lookup(ae.commit); known && own.index > r.snapshot.index {
+		if own, known := r.lookup(ae.commit); known && own.index > r.snapshot.index && leader != r.node {
 			r.emit("commit", r.term, Fields{"idx": own.index, "src": leader, "entry_term": own.term, "ch": own.ch()})
 		}
 	}
@@ -187,8 +192,8 @@ func (r *replica) appended(e entry, ae *appendEntry) {
 func (s *store) updateSynced() bool {
 	synced, contiguous := s.durableSnapshot, true
 	for _, b := range s.blocks {
-		for ; b.durable < len(b.entries) && b.entries[b.durable].end <= b.file.durable; b.durable++ {
-			s.wasDurable[b.entries[b.durable].position] = true
+		for b.durable < len(b.entries) && b.entries[b.durable].end <= b.file.durable {
+			b.durable++
 		}
 		if contiguous && b.durable > 0 {
 			synced = max(synced, b.entries[b.durable-1].index)
@@ -218,7 +223,9 @@ func (r *replica) removed(f *file) {
 			r.snapshot, r.durableSnapshot = position{}, 0
 		}
 	default:
-		r.group.stored[r.node], r.group.shrunk, r.unlinkedFrom = false, true, 0
+		r.group.stored[r.node], r.group.shrunk = false, true
+		r.unlinkedFrom, r.commit = 0, 0
+		r.emit("fresh", r.term, Fields{})
 	}
 }
 
