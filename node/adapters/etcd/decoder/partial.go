@@ -21,6 +21,8 @@ type partial struct {
 	ballots   map[ballotKey]*ballot
 	// The lowest index and the lowest term of any membership change. Earlier quorums are the founders'.
 	firstChange position
+	// By leader, the index of the change that it will apply next. The log line has no index.
+	proposed map[string]uint64
 }
 
 // campaign is what is known of one member's candidacy and leadership in one term.
@@ -62,6 +64,7 @@ func newPartial(members *members, out *Outputs) *partial {
 	return &partial{
 		out: out, members: members, ids: map[string][]uint64{}, campaigns: map[candidacy]*campaign{},
 		ballots: map[ballotKey]*ballot{}, firstChange: position{math.MaxUint64, math.MaxUint64},
+		proposed: map[string]uint64{},
 	}
 }
 
@@ -197,6 +200,9 @@ func (p *partial) traceEntries(c *campaign, message *raftpb.Message) {
 		}
 		if it.kind == "cfg" && it.term > bootstrapTerm {
 			p.firstChange = position{min(p.firstChange.index, it.index), min(p.firstChange.term, it.term)}
+			if it.index > max(c.commit, message.Commit) {
+				p.proposed[c.leader] = it.index
+			}
 			// Only names in `cfg` events, which are not judged, depend on the result.
 			_, _ = p.members.decodeChange(&message.Entries[i])
 		}
@@ -237,14 +243,18 @@ func (p *partial) logged(node string, line logLine) {
 		p.out.Event(node, "snap", Fields{"op": "install", "idx": decimal(found[1]), "snap_term": decimal(found[2])})
 	} else if strings.HasPrefix(line.Msg, "saved snapshot") {
 		p.out.Event(node, "snap", Fields{"op": "take", "idx": line.SnapshotIndex})
-	} else if found := switchedLine.FindStringSubmatch(line.Msg); found != nil && p.firstChange.index < math.MaxUint64 {
+	} else if found := switchedLine.FindStringSubmatch(line.Msg); found != nil && p.proposed[node] > 0 {
 		names := p.members.sortedNames
-		p.out.Event(node, "cfg", Fields{"voters": names(decimals(found[1])), "learners": names(decimals(found[2]))})
+		p.out.Event(node, "cfg", Fields{"idx": p.proposed[node], "voters": names(decimals(found[1])), "learners": names(decimals(found[2]))})
+		delete(p.proposed, node)
 	}
 }
 
 // record counts quorums at the end, when every response that a leader can have received is known.
 func (p *partial) record(record *Record) error {
+	if record.Type == "exit" {
+		delete(p.proposed, record.Node)
+	}
 	voters := p.members.founders
 	if record.Type != "end" || len(voters) < 2 {
 		return nil

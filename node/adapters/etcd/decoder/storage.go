@@ -152,7 +152,7 @@ func (n *node) append(entries []*raftpb.Entry, hard raftpb.HardState) error {
 			return err
 		}
 		if previous := parent.config.index; n.lead != nil && linked.kind == "cfg" {
-			n.always(oneChange, previous <= hard.Commit, "changes at %d and %d; commit index %d", previous, raw.Index, hard.Commit)
+			n.always(oneChange, previous <= max(hard.Commit, n.commit), "changes at %d and %d; commit index %d", previous, raw.Index, hard.Commit)
 		}
 		added, parent = append(added, linked), linked
 	}
