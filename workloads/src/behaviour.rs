@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use checker::value::Value;
 use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
+use serde_json::Value as Json;
 
 use crate::live_keys::Names;
 use crate::{Meaning, Operation, Outcome, Settings, Workload};
@@ -34,6 +35,16 @@ pub trait Behaviour: Send {
     /// the last looks are still to come.
     fn stays(&self, _is_last: bool) -> bool {
         false
+    }
+
+    /// The only node at which the operation may be tried, if it names one.
+    fn node<'a>(&self, _operation: &'a Operation) -> Option<&'a str> {
+        None
+    }
+
+    /// Keys for the final comparison of replicas by `local-read`, besides those of operations.
+    fn replica_keys(&self) -> Vec<Json> {
+        Vec::new()
     }
 
     /// A request that changes nothing that counts: its answer shows whether a node serves.
@@ -218,6 +229,16 @@ impl Behaviours {
     /// workload reach all nodes.
     pub fn home(&self, client: usize, nodes: usize, is_last: bool) -> Option<usize> {
         self.part_of(client).stays(is_last).then(|| client / self.parts.len() % nodes)
+    }
+
+    /// [`Behaviour::node`].
+    pub fn node<'a>(&self, client: usize, operation: &'a Operation) -> Option<&'a str> {
+        self.part_of(client).node(operation)
+    }
+
+    /// [`Behaviour::replica_keys`] of all workloads.
+    pub fn replica_keys(&self) -> Vec<Json> {
+        self.parts.iter().flat_map(|(_, part)| part.replica_keys()).collect()
     }
 
     /// [`Behaviour::probe`].

@@ -14,6 +14,7 @@ use crate::log::Log;
 use crate::object::{Object, Objects};
 use crate::pn_counter::{GCounter, PnCounter};
 use crate::queue::Queue;
+use crate::revisioned::Revisioned;
 use crate::set::{EventualSet, Set};
 use crate::unique_ids::UniqueIds;
 use crate::watch::Watched;
@@ -182,6 +183,14 @@ pub const CATALOGUE: &[Entry] = &[
             Need::Acknowledged,
         )
     },
+    entry(
+        checker::revisioned::NAME,
+        checker::revisioned::NAME,
+        "puts, deletes, ranges, transactions, compactions, leases and watches, as in etcd",
+        Need::FreshReads,
+        "/",
+        Revisioned::begin,
+    ),
 ];
 
 /// Other names, as Maelstrom's users know them.

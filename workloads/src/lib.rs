@@ -29,6 +29,7 @@ mod queue;
 pub mod random;
 mod read_write;
 mod register;
+mod revisioned;
 mod rw_register;
 mod set;
 mod transactions;

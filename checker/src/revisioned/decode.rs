@@ -2,12 +2,12 @@
 //! undecodable; an unknown response field is only reported as not covered.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::object::Object;
 use super::request::{
-    Call, Compare, Data, Delivery, End, Key, Kv, Refusal, Request, Requests, Response, Span, Step,
-    StepResult, Target, Txn, Watch, WatchEvent,
+    Call, Compare, Data, Delivery, End, Key, Kv, Poll, Refusal, Request, Requests, Response, Span,
+    Step, StepResult, Target, Txn, Watch, WatchEvent,
 };
 use super::{Judgement, OMITTED, OPERATIONS};
 use crate::budget::{Exhausted, Meter};
@@ -26,8 +26,11 @@ pub(super) fn all(
     judgement: &mut Judgement,
     meter: &mut Meter<'_>,
 ) -> Result<Requests, Exhausted> {
-    let mut decoder =
-        Decoder { requests: Requests::default(), not_covered: &mut judgement.not_covered };
+    let mut decoder = Decoder {
+        requests: Requests::default(),
+        connections: BTreeMap::new(),
+        not_covered: &mut judgement.not_covered,
+    };
     for (index, operation) in operations.iter().enumerate() {
         meter.step()?;
         if let Err(problem) = decoder.operation(index, operation) {
@@ -41,6 +44,8 @@ pub(super) fn all(
 
 struct Decoder<'a> {
     requests: Requests,
+    /// The index of the watch that each `(connection, poll)` would continue.
+    connections: BTreeMap<(i64, i64), usize>,
     not_covered: &'a mut BTreeSet<String>,
 }
 
@@ -61,9 +66,17 @@ impl Decoder<'_> {
         };
         let mut input = input?;
         let mut output = output.map(Object::of).transpose()?;
+        input.text("node")?;
+        let invoked = operation.invoked.position;
+        let call = |request, response| Call { operation: index, invoked, request, response };
+        if let Some(output) = &mut output
+            && let Some(revision) = output.positive("external_compaction")?
+        {
+            self.requests.calls.push(call(Request::Compact(revision), None));
+        }
         let mut expiry = None;
         let request = match f {
-            "watch" => return self.watch(index, input, output),
+            "watch" => return self.watch(index, operation, input, output),
             "compact" => Request::Compact(input.int("revision")?.ok_or("no `revision`")?),
             "lease-revoke" => Request::Revoke(input.int("lease")?.ok_or("no `lease`")?),
             "lease-grant" => {
@@ -79,8 +92,6 @@ impl Decoder<'_> {
         };
         deny_rest(&input)?;
         let response = output.map(|it| self.response(operation, &request, it)).transpose()?;
-        let invoked = operation.invoked.position;
-        let call = |request, response| Call { operation: index, invoked, request, response };
         self.requests.calls.push(call(request, response));
         self.requests.calls.extend(expiry.map(|revoke| call(revoke, None)));
         Ok(())
@@ -155,7 +166,8 @@ impl Decoder<'_> {
 
     fn watch(
         &mut self,
-        operation: usize,
+        index: usize,
+        operation: &Operation,
         mut input: Object,
         output: Option<Object>,
     ) -> Result<(), String> {
@@ -164,7 +176,9 @@ impl Decoder<'_> {
             return Ok(());
         };
         let mut watch = Watch {
-            operation,
+            operation: index,
+            polls: Vec::new(),
+            created: output.positive("created")?,
             span: span(&mut input)?,
             from: input.positive("revision")?,
             is_untimed: input.flag("untimed")?,
@@ -173,6 +187,11 @@ impl Decoder<'_> {
             events: Vec::new(),
             deliveries: Vec::new(),
         };
+        // These only steer the client.
+        input.flag("prev_kv")?;
+        input.int("stream")?;
+        input.flag("progress")?;
+        output.flag("closed")?;
         deny_rest(&input)?;
         require(&output, "responses")?;
         for mut response in output.objects("responses")? {
@@ -186,9 +205,46 @@ impl Decoder<'_> {
             watch.deliveries.extend(response.positive("progress")?.map(Delivery::Progress));
             self.note_rest(&response);
         }
+        let is_compacted = output.positive("compacted")?.is_some();
+        let watch = self.add_poll(watch, output.int("connection")?, output.positive("poll")?);
+        let next = watch.events.last().map(|event| event.revision.saturating_add(1)).or(watch.from);
+        if is_compacted && next.is_some() {
+            // The cancellation claims the same as the refusal of a local read of that revision.
+            self.requests.calls.push(Call {
+                operation: index,
+                invoked: operation.invoked.position,
+                request: Request::Txn(Txn { at: next, is_serializable: true, ..Txn::default() }),
+                response: Some(Response {
+                    completed: operation.completed.map_or(u64::MAX, |point| point.position),
+                    revision: None,
+                    refusal: Some(Refusal::Compacted),
+                    succeeded: true,
+                    results: Vec::new(),
+                }),
+            });
+        }
         self.note_rest(&output);
-        self.requests.watches.push(watch);
         Ok(())
+    }
+
+    /// Joins a poll to the preceding one of its connection. If that one's reply was lost, a new
+    /// watch begins, which is accountable from its first delivery on. `poll` is `None` for the first.
+    fn add_poll(&mut self, part: Watch, connection: Option<i64>, poll: Option<i64>) -> &Watch {
+        let watches = &mut self.requests.watches;
+        let (operation, count) = (part.operation, part.events.len());
+        let continued = connection.zip(poll).and_then(|place| self.connections.remove(&place));
+        let at = continued.unwrap_or(watches.len());
+        match (continued, poll) {
+            (Some(_), _) => watches[at].extend(part),
+            (None, Some(_)) => watches.push(Watch { from: None, created: None, ..part }),
+            (None, None) => watches.push(part),
+        }
+        let next = poll.unwrap_or(0).saturating_add(1);
+        self.connections.extend(connection.map(|connection| ((connection, next), at)));
+        let watch = &mut watches[at];
+        let events = watch.events.len() - count..watch.events.len();
+        watch.polls.push(Poll { operation, events, reached: watch.last() });
+        watch
     }
 
     fn event(&mut self, mut event: Object) -> Result<WatchEvent, String> {

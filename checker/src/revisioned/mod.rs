@@ -96,6 +96,8 @@ pub struct Violation {
     pub why: String,
     /// The evidence, as indices into [`History::operations`].
     pub operations: Vec<usize>,
+    /// Those of them whose responses show the violation; the others are context.
+    pub observers: Vec<usize>,
 }
 
 /// A guarantee of the store.
@@ -154,7 +156,14 @@ impl Guarantee {
     }
 
     fn broken(self, revision: i64, why: impl Into<String>) -> Violation {
-        Violation { guarantee: self, revision, key: None, why: why.into(), operations: Vec::new() }
+        Violation {
+            guarantee: self,
+            revision,
+            key: None,
+            why: why.into(),
+            operations: Vec::new(),
+            observers: Vec::new(),
+        }
     }
 }
 
@@ -163,8 +172,12 @@ impl Violation {
         Violation { key: Some(key.to_string()), ..self }
     }
 
+    /// Cites operations. The first call names the observers.
     fn by(mut self, operations: impl IntoIterator<Item = usize>) -> Violation {
         self.operations.extend(operations);
+        if self.observers.is_empty() {
+            self.observers.clone_from(&self.operations);
+        }
         self
     }
 }
@@ -209,7 +222,25 @@ fn check(
     judgement: &mut Judgement,
     meter: &mut Meter<'_>,
 ) -> Result<(), Stop> {
-    let Requests { mut calls, watches } = decode::all(operations, judgement, meter)?;
+    let Requests { calls, watches } = decode::all(operations, judgement, meter)?;
+    let mut result = check_requests(operations, calls, &watches, judgement, meter);
+    if let Err(Stop::Violation(violation)) = &mut result {
+        for watch in &watches {
+            if violation.operations.contains(&watch.operation) {
+                violation.operations.extend(watch.polls_showing(violation.revision));
+            }
+        }
+    }
+    result
+}
+
+fn check_requests(
+    operations: &[Operation],
+    mut calls: Vec<request::Call>,
+    watches: &[request::Watch],
+    judgement: &mut Judgement,
+    meter: &mut Meter<'_>,
+) -> Result<(), Stop> {
     judgement.keys =
         calls.iter().flat_map(|it| it.request.keys_put()).collect::<BTreeSet<_>>().len();
     judgement.watches = watches.len();
@@ -231,13 +262,14 @@ fn check(
             "revisions up to {start}, which precede the history (the store was not empty)"
         ));
     }
-    let watched = watches.iter().filter(|watch| !watch.is_untimed).filter_map(|watch| {
-        Some((operations[watch.operation].completed?.position, watch.last(), watch.operation))
+    let polls = watches.iter().filter(|watch| !watch.is_untimed).flat_map(|watch| &watch.polls);
+    let watched = polls.filter_map(|poll| {
+        Some((operations[poll.operation].completed?.position, poll.reached, poll.operation))
     });
     order::revisions(&calls, watched.collect())?;
     order::compactions(&calls, is_complete && start == 1)?;
     watches.iter().try_for_each(watch::check_stream)?;
-    let log = Log::new(&calls, &watches, &deadlines, start, is_complete, meter)?;
+    let log = Log::new(&calls, watches, &deadlines, start, is_complete, meter)?;
     let result = Replay::new(&log, meter)?.decide(meter);
     if matches!(result, Err(Stop::Violation(_))) && !watches.is_empty() {
         // A lost write also contradicts the watches; the cause is the better finding.

@@ -250,7 +250,11 @@ impl Call {
 }
 
 pub(super) struct Watch {
+    /// The first operation that polled it.
     pub operation: usize,
+    pub polls: Vec<Poll>,
+    /// The store's revision when it confirmed the watch.
+    pub created: Option<i64>,
     pub span: Span,
     /// The requested start revision.
     pub from: Option<i64>,
@@ -260,6 +264,15 @@ pub(super) struct Watch {
     pub no_delete: bool,
     pub events: Vec<WatchEvent>,
     pub deliveries: Vec<Delivery>,
+}
+
+/// One operation's share of a watch.
+pub(super) struct Poll {
+    pub operation: usize,
+    /// A range of [`Watch::events`].
+    pub events: Range<usize>,
+    /// [`Watch::last`] after this poll.
+    pub reached: i64,
 }
 
 pub(super) enum Delivery {
@@ -278,13 +291,34 @@ pub(super) struct WatchEvent {
 }
 
 impl Watch {
+    /// Appends the deliveries of a later poll.
+    pub fn extend(&mut self, later: Watch) {
+        let offset = self.events.len();
+        self.events.extend(later.events);
+        self.deliveries.extend(later.deliveries.into_iter().map(|delivery| match delivery {
+            Delivery::Events(range) => Delivery::Events(range.start + offset..range.end + offset),
+            progress @ Delivery::Progress(_) => progress,
+        }));
+    }
+
     /// The first revision for which the watch is accountable.
     pub fn first(&self) -> i64 {
-        self.from.unwrap_or(match self.deliveries.first() {
+        let delivered = match self.deliveries.first() {
             Some(Delivery::Events(_)) => self.events[0].revision,
             Some(Delivery::Progress(revision)) => revision.saturating_add(1),
             None => i64::MAX,
-        })
+        };
+        let promised = self.created.map_or(i64::MAX, |created| created.saturating_add(1));
+        self.from.unwrap_or(delivered.min(promised))
+    }
+
+    /// The operation that first reached a revision, and the last that delivered an event of it.
+    pub fn polls_showing(&self, revision: i64) -> impl Iterator<Item = usize> {
+        let reached = self.polls.iter().find(|poll| poll.reached >= revision);
+        let delivered = self.polls.iter().rfind(|poll| {
+            self.events[poll.events.clone()].iter().any(|event| event.revision == revision)
+        });
+        reached.into_iter().chain(delivered).map(|poll| poll.operation)
     }
 
     /// The last such revision.

@@ -329,7 +329,7 @@ impl Clients {
     ) {
         let Next { operation, at: due, node } = next;
         let nodes = self.nodes.len() as u64;
-        let home = self.home(at, workload);
+        let home = self.home(at, &operation, workload);
         let client = &mut self.clients[at];
         client.begin_draws(due);
         let mut draw = client.next_draw();
@@ -460,9 +460,15 @@ impl Clients {
         }
     }
 
-    /// The node with which the client stays, if it does.
-    fn home(&self, at: ClientIndex, workload: &Behaviours) -> Option<usize> {
-        workload.home(at, self.nodes.len(), self.mode == Mode::Finishing)
+    /// The node to which the operation or its client is bound, if any.
+    fn home(&self, at: ClientIndex, operation: &Operation, workload: &Behaviours) -> Option<usize> {
+        let position = |name| self.nodes.iter().position(|id| id.as_str() == name);
+        let named = workload.node(at, operation).and_then(position);
+        named.or_else(|| workload.home(at, self.nodes.len(), self.mode == Mode::Finishing))
+    }
+
+    fn current_home(&self, at: ClientIndex, workload: &Behaviours) -> Option<usize> {
+        self.home(at, &self.clients[at].current.as_ref()?.operation, workload)
     }
 
     /// Repeats the request that got no answer, if the client is to do that now.
@@ -474,7 +480,7 @@ impl Clients {
         out: &mut Vec<Action>,
     ) -> bool {
         let may = self.retry_safe && self.mode == Mode::Working;
-        let home = self.home(at, workload);
+        let home = self.current_home(at, workload);
         let client = &mut self.clients[at];
         let wants = client.next_draw().chance(ASK_AGAIN);
         let Some(current) = client.current.as_mut().filter(|current| !current.asks_again) else {
@@ -511,7 +517,7 @@ impl Clients {
         out: &mut Vec<Action>,
     ) {
         let nodes = self.nodes.len() as u64;
-        let home = self.home(at, workload);
+        let home = self.current_home(at, workload);
         let client = &mut self.clients[at];
         let mut draw = client.next_draw();
         let Some(current) = &mut client.current else { return };

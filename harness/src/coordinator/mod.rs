@@ -168,7 +168,11 @@ pub struct Snapshot {
 impl Coordinator {
     /// A run that has not begun.
     pub fn new(plan: Plan) -> Self {
-        let replicas = plan.tells_replicas.then(|| Replicas::new(plan.clients, plan.nodes.clone()));
+        let replicas = plan.tells_replicas.then(|| {
+            let mut replicas = Replicas::new(plan.clients, plan.nodes.clone());
+            plan.workload.replica_keys().iter().for_each(|key| replicas.used(key));
+            replicas
+        });
         Coordinator {
             replicas,
             support: Some(Support::new(&plan.workload, plan.clients, plan.nodes.len())),

@@ -42,7 +42,10 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
     let system = System::load(&name).ok();
     let defaults = system.as_ref().and_then(|system| system.scenario(&name));
     let scenario = match defaults {
-        Some(defaults) => completed(scenario, defaults),
+        Some(mut defaults) => {
+            defaults.workload.take_if(|name| !workloads::suits(name, &scenario.op));
+            completed(scenario, defaults)
+        }
         None => scenario,
     };
     let only = || system.as_ref()?.only_mode();
@@ -50,7 +53,10 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
     let (mode, rate) = (scenario.mode.or_else(only), scenario.rate.or_else(calm));
     let scenario = Scenario { mode, rate, ..scenario };
     match system.is_some_and(|system| system.backend(mode.unwrap_or(Mode::Tcp)).is_traced()) {
-        true => completed(scenario, traced_defaults()).resolve(),
+        true => {
+            let rate = rate.or_else(|| workloads::traced_rate(scenario.workload.as_deref()?));
+            completed(Scenario { rate, ..scenario }, traced_defaults()).resolve()
+        }
         false => scenario.resolve(),
     }
 }

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use checker::revisioned;
 use checker::transactions::{Isolation, Level};
 use checker::value::Value;
 use protocol::NodeId;
 use results::manifest::{Manifest, WorkloadModel};
+use results::script::OpScript;
 use results::{Resolved, RunDir};
 use workloads::behaviour::{Behaviours, JudgedBy};
 use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
@@ -57,6 +59,20 @@ pub fn rate(names: &str) -> Option<f64> {
     names.split(',').any(is_copied).then_some(COPIES_RATE)
 }
 
+/// Operations a second of `revisioned-kv` under the tracer: enough for each kind to meet each fault.
+const REVISIONED_TRACED_RATE: f64 = 40.0;
+
+/// The default rate under the tracer, if the workload has its own.
+pub fn traced_rate(name: &str) -> Option<f64> {
+    (name.trim() == revisioned::NAME).then_some(REVISIONED_TRACED_RATE)
+}
+
+/// Whether a system's default workload applies to a script. One of register operations needs no
+/// `workload`, even where the default is `revisioned-kv`.
+pub fn suits(name: &str, script: &[OpScript]) -> bool {
+    name != revisioned::NAME || script.iter().all(|op| revisioned::OPERATIONS.contains(&&*op.f))
+}
+
 impl Workloads {
     /// Those that the scenario names, with commas between them.
     ///
@@ -73,6 +89,13 @@ impl Workloads {
                 return Err(UsageError(format!("workload `{}` is named twice", chosen.name())));
             }
             all.push(chosen);
+        }
+        let is_revisioned = |entry: &Entry| entry.description.name == revisioned::NAME;
+        if all.len() > 1 && all.iter().filter_map(Chosen::entry).any(is_revisioned) {
+            return Err(UsageError(format!(
+                "workload `{}` must run alone: it accounts for every revision of the store",
+                revisioned::NAME
+            )));
         }
         if all.len() > scenario.clients as usize {
             return Err(UsageError(format!(
@@ -214,6 +237,10 @@ fn known(name: &str, system: &System) -> Result<&'static Entry, UsageError> {
 /// What the workload relies on and the system does not promise.
 fn lacking(entry: &Entry, promises: &Promises) -> Option<&'static str> {
     match entry.need {
+        // Its model has no bounded staleness.
+        Need::FreshReads if entry.description.name == revisioned::NAME => {
+            matches!(promises.reads, Reads::Eventual | Reads::Within(_)).then(|| entry.need.name())
+        }
         Need::FreshReads => {
             let is_judged = promises.reads != Reads::Eventual || entry.bears_stale_reads();
             (!is_judged).then(|| entry.need.name())
@@ -284,6 +311,8 @@ mod tests {
     fn what_relies_on_more_is_refused_with_what_does_not() {
         for (workload, promises, expected) in [
             ("fly", "", "no workload called `fly`"),
+            ("register,revisioned-kv", "", "must run alone"),
+            ("revisioned-kv", "reads = \"5s\"", "needs linearizable reads"),
             ("set,set", "", "named twice"),
             ("counter", "reads = \"eventual\"", "needs linearizable reads"),
             (

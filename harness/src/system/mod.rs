@@ -61,7 +61,7 @@ macro_rules! included {
 /// The built-in systems: name and text of the file, and the files beside it.
 const BUILT_IN: [(&str, &str, &[File]); 7] = [
     ("raft", include_str!("../../systems/raft.toml"), &[]),
-    included!("etcd", "client.py", "clients.py", "build.sh"),
+    included!("etcd", "client.py", "revisioned.py", "clients.py", "build.sh"),
     included!("nats", "client.py", "clients.py", "build.sh"),
     included!("zookeeper", "client.py", "clients.py", "fetch.sh"),
     included!("consul", "client.py", "clients.py", "build.sh"),

@@ -4,22 +4,17 @@
 import base64
 import json
 
-from clients import REGISTER, exchange, refusal, serve
+import revisioned
+from clients import REGISTER, refusal, serve
+from revisioned import EtcdError, call, encode
 
 
-def encode(value):
-    return base64.b64encode(json.dumps(value).encode()).decode()
-
-
-def call(node, path, **body):
-    status, content = exchange(node, 2379, "POST", "/v3/" + path, json.dumps(body))
-    if status != 200:
-        raise OSError(f"HTTP {status}: {content[:200]!r}")
-    return json.loads(content)
-
-
-def answer(node, request):
+def execute(node, request):
     kind, key = request["type"], encode(request.get("key"))
+    if kind in revisioned.SUPPORTED:
+        return revisioned.answer(node, request)
+    if kind == "local-read" and isinstance(request["key"], dict) and "store" in request["key"]:
+        return {"value": revisioned.replica(node, request["key"]["store"])}
     if kind in ("read", "local-read"):
         kvs = call(node, "kv/range", key=key, serializable=kind != "read").get("kvs")
         return {"value": json.loads(base64.b64decode(kvs[0]["value"])) if kvs else None}
@@ -38,9 +33,14 @@ def answer(node, request):
     if kind == "status":
         leads = status.get("leader") == status["header"]["member_id"]
         return {"role": "leader" if leads else "follower", "term": int(status["raftTerm"])}
-    if kind == "defragment":
-        return call(node, "maintenance/defragment") and {} or {}
-    return call(node, "kv/compaction", revision=status["header"]["revision"]) and {}
+    return call(node, "maintenance/defragment") and {} or {}
 
 
-serve(answer, {**REGISTER, "status": [], "defragment": [], "compact": []})
+def answer(node, request):
+    try:
+        return execute(node, request)
+    except EtcdError as error:
+        return refusal(error.code, str(error))
+
+
+serve(answer, {**REGISTER, **revisioned.SUPPORTED, "status": [], "defragment": []})

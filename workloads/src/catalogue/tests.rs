@@ -178,7 +178,8 @@ fn carry_out(
 
 #[test]
 fn a_perfect_store_answers_every_workload_and_each_comes_to_an_end() {
-    for entry in CATALOGUE {
+    // This store has no revisions; that workload has its own tests.
+    for entry in CATALOGUE.iter().filter(|it| it.description.name != "revisioned-kv") {
         let name = entry.description.name;
         let mut all = one(entry);
         let is_counter = entry.description.model == "pn-counter";
@@ -240,7 +241,7 @@ fn each_is_judged_by_something_that_exists() {
     let is_known = |name: &str| {
         name.parse::<ModelKind>().is_ok()
             || name.parse::<Question>().is_ok()
-            || ["list-append", "rw-register"].contains(&name)
+            || ["list-append", "rw-register", "revisioned-kv"].contains(&name)
     };
     for entry in CATALOGUE {
         let Description { name, model, .. } = entry.description;

@@ -49,7 +49,7 @@ impl By {
     pub fn operations() -> impl Iterator<Item = &'static str> {
         let of_objects = ModelKind::ALL.into_iter().flat_map(ModelKind::operations);
         let asked = Question::ALL.into_iter().filter_map(Question::operations).flatten().copied();
-        let all: BTreeSet<&str> = of_objects.chain(asked).collect();
+        let all: BTreeSet<&str> = of_objects.chain(asked).chain(revisioned::OPERATIONS).collect();
         all.into_iter()
     }
 

@@ -1,5 +1,7 @@
 //! The check `revisioned-kv`: a key-value store with revisions and watches, such as etcd.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use checker::budget::Budget;
@@ -7,7 +9,8 @@ use checker::history::{Event, History, HistoryBuilder, HistoryError, Operation};
 use checker::model::ModelKind;
 use checker::revisioned::{self, Judgement, NAME, OPERATIONS, Violation};
 use checker::value::Value;
-use results::history::{HistoryReader, HistorySource};
+use protocol::NodeId;
+use results::history::{HistoryReader, HistorySource, read_messages};
 use results::{Check, CheckVerdict, evidence, shown};
 
 use super::events::{self, Take};
@@ -103,7 +106,7 @@ pub fn judge(
                  explain them"
                     .to_owned(),
             ),
-            Some(violation) => finding(violation, &history, source),
+            Some(violation) => finding(violation, &history, source, origin),
             None => without_violation(&judgement, tally.invoked, watch),
         };
         not_covered = listed(&judgement);
@@ -157,18 +160,52 @@ fn without_violation(judgement: &Judgement, operations: u64, watch: &Watch) -> C
     Check::new(NAME, CheckVerdict::Valid, reason)
 }
 
-fn finding(violation: &Violation, history: &History, source: &HistorySource) -> Check {
+fn finding(
+    violation: &Violation,
+    history: &History,
+    source: &HistorySource,
+    origin: Origin,
+) -> Check {
     let Violation { guarantee, revision, key, why, .. } = violation;
     let on_key = key.as_ref().map_or_else(String::new, |key| format!(", key {}", Value::text(key)));
-    let reason = format!("{} violated at revision {revision}{on_key}: {why}", guarantee.name());
     let operations = violation.operations.iter().map(|at| &history.operations()[*at]);
     let lines: Vec<Vec<u64>> = operations.clone().map(findings::lines).collect();
-    let sentences = operations.map(|operation| sentence(operation, source)).collect();
+    let nodes = match origin {
+        Origin::Run { .. } => nodes(source, &lines.concat()),
+        Origin::File => BTreeMap::new(),
+    };
+    let node_of = |it: &Operation| nodes.get(&it.completed.unwrap_or(it.invoked).line);
+    let observers = violation.observers.iter().filter_map(|at| node_of(&history.operations()[*at]));
+    let observers = Vec::from_iter(observers.map(NodeId::as_str).collect::<BTreeSet<_>>());
+    let on_nodes = match observers.is_empty() {
+        true => String::new(),
+        false => format!(" on {}", observers.join(" and ")),
+    };
+    let reason =
+        format!("{} violated{on_nodes} at revision {revision}{on_key}: {why}", guarantee.name());
+    let placed = |operation| match node_of(operation) {
+        Some(node) => format!("{} [at {node}]", sentence(operation, source)),
+        None => sentence(operation, source),
+    };
+    let sentences = operations.map(placed).collect();
     let mut evidence = evidence::of_operations(sentences, &lines);
     evidence["guarantee"] = guarantee.name().into();
     evidence["revision"] = (*revision).into();
     evidence["key"] = key.clone().into();
+    if !observers.is_empty() {
+        evidence["nodes"] = observers.into();
+    }
     Check::new(NAME, CheckVerdict::Violation, abridged(&reason)).with_evidence(evidence)
+}
+
+/// The nodes that these lines of a run's history name. A finding stands without them.
+fn nodes(source: &HistorySource, lines: &[u64]) -> BTreeMap<u64, NodeId> {
+    let mut nodes = BTreeMap::new();
+    let read = read_messages(source.name(), &mut |line, messages| {
+        nodes.extend(messages.node.filter(|_| lines.contains(&line)).map(|node| (line, node)));
+        ControlFlow::Continue(())
+    });
+    read.map(|()| nodes).unwrap_or_default()
 }
 
 /// An operation, located in its own file if the history consists of several.

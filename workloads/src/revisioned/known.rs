@@ -1,0 +1,73 @@
+//! What responses have shown of the store. It only aims requests, and may be stale.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
+
+use super::items;
+use crate::random::Draw;
+use crate::{Operation, Outcome};
+
+/// How far back reads and watches start. This bounds the size of a response.
+const REVISIONS_BACK: u64 = 500;
+
+#[derive(Default)]
+pub(super) struct Known {
+    revision: u64,
+    compacted: u64,
+    /// The revision of the latest delete.
+    deleted: u64,
+    /// The attributes last read of each key.
+    pub kvs: BTreeMap<String, Json>,
+    /// Leases that were granted and are not known to have ended.
+    pub leases: Vec<u64>,
+}
+
+impl Known {
+    pub fn learn(&mut self, operation: &Operation, outcome: &Outcome) {
+        let request = &operation.value;
+        let lease = request["lease"].as_u64();
+        let response = match outcome {
+            Outcome::Ok(response) => response,
+            Outcome::Fail(_) => return self.leases.retain(|it| Some(*it) != lease),
+            Outcome::Info(_) => return,
+        };
+        let number = |field: &Json| field.as_u64().unwrap_or(0);
+        self.revision = self.revision.max(number(&response["revision"]));
+        self.compacted = self.compacted.max(number(&response["compacted"]));
+        match operation.f {
+            "compact" if response["error"] != "future-revision" => {
+                self.compacted = self.compacted.max(number(&request["revision"]));
+            }
+            "delete" if number(&response["deleted"]) > 0 => {
+                self.deleted = number(&response["revision"]);
+            }
+            "lease-grant" => self.leases.extend(lease),
+            "lease-revoke" => self.leases.retain(|it| Some(*it) != lease),
+            "range" if request["revision"].is_null() => {
+                let keyed = |kv: &Json| Some((kv["key"].as_str()?.to_owned(), kv.clone()));
+                self.kvs.extend(items(&response["kvs"]).filter_map(keyed));
+            }
+            _ => {}
+        }
+    }
+
+    /// The oldest revision that is worth requesting.
+    pub fn oldest(&self) -> u64 {
+        self.compacted.max(self.revision.saturating_sub(REVISIONS_BACK)).max(1)
+    }
+
+    /// A revision, biased to the boundaries: the compaction, a tombstone, the present, the future.
+    pub fn any_revision(&self, draw: &mut Draw) -> u64 {
+        let oldest = self.oldest();
+        let newest = self.revision.max(oldest);
+        match draw.below(10) {
+            0 => (oldest - 1).max(1),
+            1 | 2 => oldest,
+            3 | 4 => self.deleted.max(oldest),
+            5 => newest,
+            6 => newest.saturating_add(draw.range(1..30)),
+            _ => oldest + draw.below(newest - oldest + 1),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! `revisioned-kv`: requests, watches and leases of a store such as etcd (`docs/ETCD.md`).
+//!
+//! An operation's value is its whole request, so any subset of a run's operations is a valid script.
+
+mod known;
+mod requests;
+mod watches;
+
+use checker::revisioned::NAME;
+use protocol::NodeId;
+use protocol::any::{AnyReply, AnyRequest};
+use serde_json::{Value as Json, json};
+
+use crate::behaviour::{Behaviour, JudgedBy, Start};
+use crate::random::Stream;
+use crate::turns::Turns;
+use crate::{Meaning, Operation, Outcome, meaning};
+use known::Known;
+use requests::{Keyspace, everything};
+use watches::Watches;
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Put,
+    Delete,
+    Txn,
+    Range,
+    OldRange,
+    LocalRange,
+    Compact,
+    Lease,
+    Watch,
+}
+
+/// Each run draws one weight for each kind. Some runs omit a kind that can mask bugs, as in swarm
+/// testing (Groce et al., 2012).
+const WEIGHTS: [(Kind, [usize; 4]); 9] = [
+    (Kind::Put, [10, 20, 20, 40]),
+    (Kind::Delete, [2, 5, 10, 20]),
+    (Kind::Txn, [5, 15, 15, 30]),
+    (Kind::Range, [20, 20, 30, 40]),
+    (Kind::OldRange, [3, 3, 6, 10]),
+    (Kind::LocalRange, [3, 3, 6, 10]),
+    (Kind::Compact, [0, 2, 3, 6]),
+    (Kind::Lease, [0, 8, 12, 20]),
+    (Kind::Watch, [12, 15, 15, 25]),
+];
+
+/// A final observation that is still to be made.
+#[derive(Clone)]
+enum Final {
+    Read(NodeId),
+    Watch(NodeId),
+    OldRead(NodeId),
+    Repeat(Operation),
+}
+
+pub(crate) struct Revisioned {
+    turns: Turns,
+    /// Each kind, repeated by its weight.
+    mix: Vec<Kind>,
+    keys: Keyspace,
+    nodes: Vec<NodeId>,
+    known: Known,
+    watches: Watches,
+    /// The next one last; `None` before the final phase.
+    finals: Option<Vec<Final>>,
+}
+
+fn operation(f: &'static str, value: Json) -> Operation {
+    Operation { f, key: None, value }
+}
+
+fn with(mut object: Json, field: &str, value: impl Into<Json>) -> Json {
+    object[field] = value.into();
+    object
+}
+
+fn items(list: &Json) -> impl Iterator<Item = &Json> {
+    list.as_array().into_iter().flatten()
+}
+
+impl Revisioned {
+    pub fn begin(start: &Start<'_>) -> Box<dyn Behaviour> {
+        let mut draw = Stream::new(start.settings.seed, "revisioned-mix").at(0);
+        let mix = WEIGHTS.map(|(kind, weights)| vec![kind; weights[draw.below(4) as usize]]);
+        Box::new(Revisioned {
+            turns: Turns::new(start.settings),
+            mix: mix.concat(),
+            keys: Keyspace::new(start.settings.keys),
+            nodes: start.nodes.to_vec(),
+            known: Known::default(),
+            watches: Watches::default(),
+            finals: None,
+        })
+    }
+}
+
+impl Behaviour for Revisioned {
+    fn judged_by(&self) -> JudgedBy {
+        JudgedBy::model(NAME)
+    }
+
+    fn next(&mut self, client: usize) -> Operation {
+        let mut turn = self.turns.take(client);
+        let (keys, known, fresh, draw) = (self.keys, &self.known, turn.fresh, &mut turn.draw);
+        match *draw.pick(&self.mix).expect("some weights are never 0") {
+            Kind::Put => operation("put", keys.put(fresh, draw)),
+            Kind::Delete => operation("delete", keys.delete(draw)),
+            Kind::Txn => operation("txn", keys.txn(known, fresh, draw)),
+            Kind::Range => operation("range", keys.range(draw)),
+            Kind::OldRange => {
+                operation("range", with(keys.range(draw), "revision", known.any_revision(draw)))
+            }
+            Kind::LocalRange => operation("range", with(everything(), "serializable", true)),
+            Kind::Compact => operation("compact", json!({ "revision": known.any_revision(draw) })),
+            Kind::Lease => keys.lease(known, fresh, draw),
+            Kind::Watch => match self.watches.next(keys, known, &self.nodes, draw) {
+                Some(watch) => operation("watch", watch),
+                None => self.quiet(client),
+            },
+        }
+    }
+
+    fn request(&self, _: usize, operation: &Operation) -> AnyRequest {
+        let fields = match &operation.key {
+            Some(key) => json!({ "key": key, "value": operation.value }),
+            None => operation.value.clone(),
+        };
+        AnyRequest::new(operation.f, fields)
+    }
+
+    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
+        let meaning = meaning::of_reply(reply, &format!("{}_ok", operation.f), |body| {
+            let mut response = body.clone();
+            response.retain(|field, _| !matches!(&**field, "type" | "msg_id" | "in_reply_to"));
+            Some(response.into())
+        });
+        match meaning {
+            // Retries at a node that is down would keep the client from testing the others.
+            Meaning::Retry(why) if self.node(operation).is_some() => {
+                Meaning::Done(Outcome::Fail(why))
+            }
+            other => other,
+        }
+    }
+
+    fn completed(&mut self, _: usize, operation: &Operation, outcome: &Outcome) {
+        self.known.learn(operation, outcome);
+        self.watches.completed(&operation.value, outcome);
+        let Some(finals) = &mut self.finals else { return };
+        let request = &operation.value;
+        match (outcome, request["node"].as_str()) {
+            (Outcome::Ok(response), Some(node)) => {
+                // The cancellation has revealed the oldest revision that can be watched.
+                let is_cancelled = response["compacted"].as_u64() > request["revision"].as_u64();
+                if is_cancelled && request["stream"].is_null() {
+                    finals.push(Final::Watch(NodeId::new(node)));
+                }
+            }
+            (Outcome::Ok(_), None) => {}
+            _ => finals.insert(0, Final::Repeat(operation.clone())),
+        }
+    }
+
+    fn node<'a>(&self, operation: &'a Operation) -> Option<&'a str> {
+        operation.value["node"].as_str().filter(|_| operation.key.is_none())
+    }
+
+    fn replica_keys(&self) -> Vec<Json> {
+        ["revision", "kvs", "leases"].map(|part| json!({ "store": part })).to_vec()
+    }
+
+    fn probe(&self) -> AnyRequest {
+        AnyRequest::new("range", everything())
+    }
+
+    fn quiet(&mut self, _: usize) -> Operation {
+        operation("range", everything())
+    }
+
+    fn last(&mut self, _: usize) -> Option<Operation> {
+        let finals = self.finals.get_or_insert_with(|| {
+            let polls = self.watches.open().map(|it| Final::Repeat(operation("watch", it.clone())));
+            let kinds = [Final::OldRead, Final::Watch, Final::Read].into_iter();
+            polls.chain(kinds.flat_map(|kind| self.nodes.iter().cloned().map(kind))).collect()
+        });
+        let at = |node: NodeId| with(everything(), "node", node.as_str());
+        let old = |node| with(at(node), "revision", self.known.oldest());
+        Some(match finals.pop()? {
+            Final::Read(node) => operation("range", at(node)),
+            Final::Watch(node) => operation("watch", with(old(node), "prev_kv", true)),
+            Final::OldRead(node) => operation("range", old(node)),
+            Final::Repeat(operation) => operation,
+        })
+    }
+
+    fn look(&self, touched: &Operation) -> Option<Operation> {
+        let read = self.node(touched).map_or_else(everything, |it| with(everything(), "node", it));
+        Some(operation("range", read))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,66 @@
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::behaviour::Behaviours;
+use crate::catalogue::{self, Common};
+use crate::{Keys, Settings};
+
+fn workload(seed: u64) -> Behaviours {
+    let settings = &Settings { seed, clients: 1, keys: 3, ops_per_key: 9, unknowns_per_key: 9 };
+    let nodes = &["n1", "n2", "n3"].map(NodeId::new);
+    let common = Common { settings, keys: Keys::Text, nodes, has_stale_reads: false };
+    catalogue::begin(&[catalogue::named(NAME).unwrap()], &common)
+}
+
+/// The operations of a run in which each gets this response.
+fn drawn(seed: u64, response: &Json) -> Vec<Operation> {
+    let mut workload = workload(seed);
+    let next = |_| {
+        let operation = workload.next(0);
+        workload.completed(0, &operation, &Outcome::Ok(response.clone()));
+        operation
+    };
+    (0..500).map(next).collect()
+}
+
+#[test]
+fn puts_are_unique_and_the_mix_depends_on_the_seed() {
+    let mut kinds_per_run = BTreeSet::new();
+    for seed in 0..20 {
+        let operations = drawn(seed, &json!({ "revision": 9 }));
+        let mut puts = BTreeSet::new();
+        for Operation { value, .. } in &operations {
+            let steps = items(&value["success"]).chain(items(&value["failure"])).chain([value]);
+            for put in steps.filter(|step| !step["value"].is_null()) {
+                assert!(puts.insert(format!("{} {}", put["key"], put["value"])), "{put}");
+            }
+        }
+        kinds_per_run.insert(operations.iter().map(|it| it.f).collect::<BTreeSet<_>>().len());
+    }
+    assert!(kinds_per_run.contains(&8) && kinds_per_run.len() > 1, "{kinds_per_run:?}");
+}
+
+#[test]
+fn a_closed_watch_resumes_after_its_last_event_on_any_node() {
+    let closed = json!({ "closed": true, "responses": [{ "events": [{ "mod_revision": 7 }] }] });
+    let operations = drawn(1, &closed);
+    let resumed = operations.iter().filter(|it| it.value["stream"] == 0).skip(1);
+    assert!(resumed.clone().all(|it| it.value["revision"] == 8));
+    assert!(resumed.map(|it| it.value["node"].as_str()).collect::<BTreeSet<_>>().len() > 1);
+}
+
+#[test]
+fn every_node_is_read_and_watched_in_the_end_despite_timeouts() {
+    let mut workload = workload(1);
+    let (mut answered, mut times_out) = (Vec::new(), false);
+    while let Some(operation) = workload.last(0) {
+        times_out = !times_out;
+        if times_out {
+            workload.completed(0, &operation, &Outcome::Info("timeout".into()));
+        } else {
+            workload.completed(0, &operation, &Outcome::Ok(json!({})));
+            answered.push((operation.f, workload.node(0, &operation).unwrap().to_owned()));
+        }
+    }
+    assert_eq!((answered.len(), BTreeSet::from_iter(&answered).len()), (9, 6));
+}

@@ -1,0 +1,94 @@
+//! Watch streams. The client program keeps them open between operations, which poll them.
+
+use protocol::NodeId;
+use serde_json::Value as Json;
+
+use super::known::Known;
+use super::requests::{Keyspace, everything};
+use super::{items, with};
+use crate::Outcome;
+use crate::random::Draw;
+
+/// For each stream, the probability that it is replaced after a poll. Some must outlive faults.
+const TURNOVER: [f64; 5] = [0.02, 0.15, 0.05, 0.3, 0.7];
+
+/// The first streams watch all keys and always resume. They reveal the indeterminate writes.
+const TAILS: usize = 2;
+
+#[derive(Default)]
+pub(super) struct Watches([Slot; TURNOVER.len()]);
+
+#[derive(Default)]
+struct Slot {
+    /// The latest request.
+    request: Json,
+    is_open: bool,
+    is_busy: bool,
+    /// Whether the stream is replaced after the latest request.
+    retires: bool,
+    /// The first revision that the stream has not delivered.
+    resume_at: Option<u64>,
+}
+
+impl Watches {
+    /// A request that polls, resumes or replaces a stream; `None` if all are being polled.
+    pub fn next(
+        &mut self,
+        keys: Keyspace,
+        known: &Known,
+        nodes: &[NodeId],
+        draw: &mut Draw,
+    ) -> Option<Json> {
+        let idle: Vec<usize> = (0..self.0.len()).filter(|at| !self.0[*at].is_busy).collect();
+        let at = *draw.pick(&idle)?;
+        let slot = &mut self.0[at];
+        let polls = slot.is_open && !slot.retires;
+        (slot.is_busy, slot.retires) = (true, polls && draw.chance(TURNOVER[at]));
+        if !polls {
+            let mut request = match slot.resume_at {
+                _ if at < TAILS => with(everything(), "revision", slot.resume_at.unwrap_or(1)),
+                Some(next) if draw.chance(0.25) => with(slot.request.take(), "revision", next),
+                _ => fresh(keys, known, draw),
+            };
+            request["stream"] = at.into();
+            request["prev_kv"] = draw.chance(0.5).into();
+            request["progress"] = draw.chance(0.6).into();
+            if let Some(node) = draw.pick(nodes) {
+                request["node"] = node.as_str().into();
+            }
+            (slot.resume_at, slot.request) = (request["revision"].as_u64(), request);
+        }
+        Some(slot.request.clone())
+    }
+
+    pub fn completed(&mut self, request: &Json, outcome: &Outcome) {
+        let Some(slot) = self.0.iter_mut().find(|it| it.is_busy && it.request == *request) else {
+            return;
+        };
+        (slot.is_busy, slot.is_open) = (false, false);
+        let Outcome::Ok(reply) = outcome else { return };
+        slot.is_open = reply["closed"] != true;
+        let delivered = items(&reply["responses"]).flat_map(|response| {
+            items(&response["events"]).map(|it| &it["mod_revision"]).chain([&response["progress"]])
+        });
+        let next = delivered.filter_map(Json::as_u64).max().map(|last| last.saturating_add(1));
+        slot.resume_at = slot.resume_at.max(next).max(reply["compacted"].as_u64());
+    }
+
+    /// The requests that poll the open streams.
+    pub fn open(&self) -> impl Iterator<Item = &Json> {
+        self.0.iter().filter(|slot| slot.is_open).map(|slot| &slot.request)
+    }
+}
+
+fn fresh(keys: Keyspace, known: &Known, draw: &mut Draw) -> Json {
+    let mut request = keys.span(draw);
+    if draw.chance(0.7) {
+        request["revision"] = known.any_revision(draw).into();
+    }
+    match draw.below(10) {
+        0 => with(request, "no_put", true),
+        1 => with(request, "no_delete", true),
+        _ => request,
+    }
+}
