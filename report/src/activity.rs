@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use protocol::trace::Fact;
 use results::fault_group::FaultGroup;
-use results::manifest::Manifest;
+use results::manifest::{Manifest, OBSERVED};
 use results::status_log::StatusRecord;
 use results::timeline::describe_fault;
 use results::{FaultEvent, FaultOp, RunDir, compressed};
@@ -137,9 +138,49 @@ fn leaders(run: &RunDir, manifest: &Manifest, end: u64) -> BTreeMap<String, Vec<
     for (id, path) in traces {
         let spans = leads.entry(id.as_str().to_owned()).or_default();
         let text = compressed::read(&path).unwrap_or_default();
-        of_trace(&text, end, spans);
+        match manifest.has(OBSERVED) {
+            true => spans.extend(of_observed(&text)),
+            false => of_trace(&text, end, spans),
+        }
+    }
+    // Log lines show when a leadership began, and `status` how long it lasted. It knows no groups.
+    if manifest.has(OBSERVED)
+        && manifest.nodes.iter().all(|id| run.trace_dir(id) == run.node_dir(id))
+    {
+        for (node, sampled) in asked(run, end) {
+            let spans = leads.entry(node).or_default();
+            for sample in sampled {
+                match spans.iter_mut().rfind(|span| span.what == sample.what) {
+                    Some(span) => span.to = span.to.max(sample.to),
+                    None => spans.push(sample),
+                }
+            }
+        }
     }
     leads
+}
+
+/// An observer may miss the end of a leadership, so a span ends at the last event of its term.
+fn of_observed(text: &[u8]) -> impl Iterator<Item = Span> {
+    let mut terms: BTreeMap<u64, (Span, bool)> = BTreeMap::new();
+    for (event, fact) in text.split(|&byte| byte == b'\n').filter_map(|line| Fact::parse(line).ok())
+    {
+        let (term, time) = (event.head.term, event.head.t_ns.max(0) as u64 / 1_000);
+        match terms.get_mut(&term) {
+            Some((span, is_open)) if *is_open => {
+                span.to = span.to.max(time);
+                *is_open = fact.role.as_deref() != Some("follower");
+            }
+            None if fact.ev == "leader" => {
+                terms.insert(
+                    term,
+                    (Span { from: time, to: time, what: format!("term {term}") }, true),
+                );
+            }
+            _ => {}
+        }
+    }
+    terms.into_values().map(|(span, _)| span)
 }
 
 /// When the node led, by what one incarnation of it traced.

@@ -172,6 +172,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::WholeRun,
     },
     Meaning {
+        name: "observers",
+        question: "whether the invariants held: an observer missed part of the run",
+        expected: "",
+        violated: "",
+        remedy: Remedy::Traces,
+    },
+    Meaning {
         name: "node-contract",
         question: "how the system behaves: a node violated the protocol",
         expected: "",

@@ -42,6 +42,8 @@ pub struct Parts<'a> {
     /// Why there is none.
     without_overview: String,
     pub activity: Activity,
+    /// The Raft group whose leaders and events are shown.
+    group: Option<&'a str>,
     pub run: Option<(&'a RunDir, &'a Manifest)>,
     /// The diagram of messages; `None` if there is nothing to show in it.
     sequence: Option<Markup>,
@@ -74,6 +76,9 @@ pub fn of_run(
     let overview = overview::read(&source, &wanted, should_stop);
     let end = manifest.times.end.map(|end| end / 1_000);
     let end = end.or(overview.as_ref().ok().map(|it| it.span[1])).unwrap_or(0);
+    let findings =
+        if should_stop() { violations(verdict).collect() } else { in_time(run, verdict) };
+    let (run, group) = &results::trace_file::shown_group(run, findings.iter().copied());
     let activity =
         if should_stop() { Activity::default() } else { activity::of_run(run, manifest, end) };
     let records = if should_stop() { Vec::new() } else { records(run, &lines) };
@@ -89,7 +94,8 @@ pub fn of_run(
         missing: Missing::of_run(run, is_running(verdict)),
         next,
         records,
-        findings: if is_partial { violations(verdict).collect() } else { in_time(run, verdict) },
+        findings,
+        group: group.as_deref(),
         is_partial,
         by_place: false,
     };
@@ -129,6 +135,7 @@ pub fn of_history(
         without_overview: String::new(),
         activity: Activity::default(),
         run: None,
+        group: None,
         sequence: None,
         missing: Missing::default(),
         next: &[],
@@ -257,6 +264,7 @@ impl Parts<'_> {
                 (self.missing.list())
                 dl .facts {
                     @for (name, value) in self.facts() { div { dt { (name) } dd { (Shown(&value)) } } }
+                    @if let Some(group) = self.group { div { dt { "Raft group shown" } dd { (Shown(group)) } } }
                 }
                 @if !self.next.is_empty() {
                     dl .commands {
@@ -374,8 +382,12 @@ impl Parts<'_> {
             self.overview.as_ref()?.picked.get(events.get(at as usize)?.first()?)
         });
         let (cycle, around) = (texts("cycle"), texts("around"));
-        let story = self.run.and_then(|(run, _)| story::list(run, check, &picked, &self.activity));
-        let around = self.run.map(|(run, _)| story::around(run, &around));
+        let run = self.run.map(|(run, _)| evidence::in_group(run, &check.evidence));
+        // The leaders of another group do not belong in this story.
+        let none = Activity::default();
+        let activity = if run.as_ref() == self.run.map(|it| it.0) { &self.activity } else { &none };
+        let story = run.as_ref().and_then(|run| story::list(run, check, &picked, activity));
+        let around = run.map(|run| story::around(&run, &around));
         let words = headline(check);
         // The first one stands at the top of the page.
         let words = words.filter(|words| *words != self.headline());

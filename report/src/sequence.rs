@@ -127,7 +127,7 @@ fn of_message(message: &MessageRecord, column: &dyn Fn(&str) -> usize, clients: 
 
 /// Messages that say little where they arrive: answers, and what leaders send all the time.
 fn is_quiet(message: &MessageRecord) -> bool {
-    let kind = message.kind.as_str();
+    let kind = message.kind.to_lowercase();
     let is_refusal = ["conflict", "reject", "error", "fail"].iter().any(|word| kind.contains(word));
     let is_usual =
         ["_ok", "response", "append", "heartbeat"].iter().any(|word| kind.contains(word));
@@ -177,25 +177,34 @@ fn states(run: &RunDir, nodes: &[&str], from: u64, until: u64) -> Vec<(u64, usiz
         let Some(at) = column(event["node"].as_str().unwrap_or_default()) else { continue };
         let state = known.entry(at).or_default();
         let old = words(state);
-        state.insert("2", format!("term {}", event["term"]));
+        let before = state.insert("2", format!("term {}", event["term"]));
+        let before = before.and_then(|it| it.strip_prefix("term ")?.parse::<u64>().ok());
+        // A partial trace may not show that a leader steps down.
+        if event["term"].as_u64() > before && state.get("1").is_some_and(|role| role == "leader") {
+            state.remove("1");
+        }
         match event["ev"].as_str() {
             Some("start") => {
                 state.insert("1", "follower".to_owned());
-                state.insert("3", format!("log to {}", event["last"]));
+                state.remove("3");
+                state.extend(event["last"].as_u64().map(|last| ("3", format!("log to {last}"))));
+            }
+            Some("leader") => {
+                state.insert("1", "leader".to_owned());
             }
             Some("step") => {
                 state.insert("1", event["role"].as_str().unwrap_or_default().to_owned());
             }
-            Some("append") => {
+            Some("append") if event["ents"][0].is_array() => {
                 let last = event["ents"].as_array().and_then(|entries| entries.last());
                 let last = last.map_or(Json::Null, |entry| entry[0].clone());
                 state.insert("3", format!("log to {last}"));
             }
-            Some("trunc") => {
+            Some("trunc") if event["from_idx"].is_u64() => {
                 let last = event["from_idx"].as_u64().unwrap_or(1).saturating_sub(1);
                 state.insert("3", format!("log to {last}"));
             }
-            Some("commit") => {
+            Some("commit") if event["idx"].is_u64() => {
                 state.insert("4", format!("commit {}", event["idx"]));
             }
             _ => {}

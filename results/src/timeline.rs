@@ -13,6 +13,8 @@ pub use crate::window::traces_between;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
+use protocol::trace::Fact;
+use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::carried::{Carried, called};
@@ -274,11 +276,27 @@ fn tell_traces(events: &[Json], carried: &Carried, steps: &mut Vec<Step>) {
     let mut written: BTreeMap<String, (usize, u64, u64)> = BTreeMap::new();
     let mut applied: HashSet<(u64, String)> = HashSet::new();
     let mut committed: HashSet<(u64, u64)> = HashSet::new();
+    let mut led = HashSet::new();
     let previous = Previous::of(events);
     for event in events {
         let (node, term) = (text(event, "node"), number(event, "term"));
         let time = event.get("t_ns").and_then(Json::as_i64).unwrap_or(0).max(0) as u64;
         let told = match text(event, "ev") {
+            "start" if number(event, "inc") > 0 && event["last"].is_null() => {
+                format!("{node} starts again")
+            }
+            // Partial traces may repeat an event, and lack any field.
+            "leader" if !led.insert((node, number(event, "inc"), term)) => continue,
+            "leader" if event["granted_by"][0].is_null() => format!("{node} leads term {term}"),
+            "commit"
+                if event["src"].is_null() && !committed.insert((term, number(event, "idx"))) =>
+            {
+                continue;
+            }
+            _ if is_fact(event) => {
+                let Ok(fact) = Fact::deserialize(event) else { continue };
+                format!("{node} {fact}")
+            }
             "start" if number(event, "inc") > 0 => {
                 let vote = event.get("vote").and_then(Json::as_str).unwrap_or("none");
                 let last = number(event, "last");
@@ -367,6 +385,18 @@ fn tell_traces(events: &[Json], carried: &Carried, steps: &mut Vec<Step>) {
             written.insert(node.to_owned(), (steps.len(), number(event, "inc"), time));
         }
         steps.push(Step::new(time, node, told));
+    }
+}
+
+/// Whether an event is described by the fields that it has, for lack of those of a complete trace.
+fn is_fact(event: &Json) -> bool {
+    match text(event, "ev") {
+        "ack" | "fresh" => true,
+        "append" | "commit" => event["src"].is_null(),
+        "trunc" => event["from_idx"].is_null(),
+        "synced" => event["idx"].is_null(),
+        "apply" => event["entry_term"].is_null(),
+        _ => false,
     }
 }
 

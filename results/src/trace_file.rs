@@ -16,6 +16,7 @@
 mod assessment;
 mod compat;
 mod node_trace;
+mod shown;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -37,6 +38,7 @@ use node_trace::NodeTrace;
 
 pub use assessment::{Assessment, GroupFinding, assess};
 pub use compat::{Judged, judge, judge_until};
+pub use shown::shown_group;
 
 /// Longest line of a trace, in bytes. A `start` lists every entry that a node has kept.
 pub const TRACE_LINE_BYTES_MAX: usize = 1 << 30;
@@ -221,7 +223,7 @@ fn has_no_traces(run: &RunDir, nodes: &[NodeId]) -> Result<bool, Error> {
 }
 
 /// The incarnations of a node that have a trace file.
-fn traced_incarnations(dir: &Path) -> Result<BTreeSet<u32>, Error> {
+pub(crate) fn traced_incarnations(dir: &Path) -> Result<BTreeSet<u32>, Error> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
         entries => entries.map_err(Error::io("read the directory", dir))?,
@@ -397,8 +399,9 @@ mod tests {
                 std::slice::from_ref(&node),
                 &BTreeMap::new(),
                 &ends,
+                false,
                 &should_stop,
-                &mut |item| match item {
+                &mut |item, _| match item {
                     TraceItem::Event(_) => read_events += 1,
                     item => last.push(item),
                 },

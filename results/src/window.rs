@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value as Json;
 
+use crate::trace_file::traced_incarnations;
 use crate::{RunDir, compressed};
 
 /// Files up to this size are read from the beginning.
@@ -101,11 +102,13 @@ pub fn traces_between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Json> {
 pub(crate) fn trace_files(run: &RunDir) -> Vec<PathBuf> {
     let mut files = Vec::new();
     let Ok(nodes) = std::fs::read_dir(run.nodes_dir()) else { return files };
-    let mut nodes: Vec<_> = nodes.flatten().map(|entry| entry.path()).collect();
+    let mut nodes: Vec<_> =
+        nodes.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
     nodes.sort();
     for node in nodes {
-        let of_node = (0..).map(|incarnation| node.join(format!("trace.{incarnation}.jsonl")));
-        files.extend(of_node.take_while(|path| compressed::find(path).exists()));
+        let node = node.as_str().into();
+        let incarnations = traced_incarnations(&run.trace_dir(&node)).unwrap_or_default();
+        files.extend(incarnations.into_iter().map(|it| run.node_trace(&node, it)));
     }
     files
 }

@@ -119,6 +119,9 @@ impl Rule for MembershipSafety {
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
         let AllTraces { cluster, gaps, .. } = all;
+        if !cluster.supply.has("cfg") {
+            return Outcome::Skipped { why: "no observer supplies `cfg`".to_owned() };
+        }
         let mut gaps = gaps.clone();
         let at_founding = self.at_founding.iter().filter(|(term, _)| cluster.is_led(**term));
         let found = at_founding.map(|(_, overlap)| overlap).chain([&self.overlap]);

@@ -314,9 +314,7 @@ impl Monotonicity {
                     Some(Back { why, before: before.place, to: term, focus: Focus::term(term) })
                 }
                 Some(Hard { term: before, vote: Some(old), place: at, .. })
-                    if cluster.has_several_leaders
-                        && *before == term
-                        && vote.as_ref().is_some_and(|vote| rank(vote) < rank(old)) =>
+                    if *before == term && is_withdrawn(old, vote.as_ref(), cluster) =>
                 {
                     let new = vote.as_ref().map_or("nobody", NodeId::as_str);
                     let why = format!(
@@ -385,6 +383,15 @@ impl Monotonicity {
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
         self.found.outcome(&gaps)
+    }
+}
+
+/// Whether replacing the durable vote `old` within its term is a violation. Observers report what
+/// is on disk; a node's own `hard` may report a term and its vote separately.
+fn is_withdrawn(old: &NodeId, new: Option<&NodeId>, cluster: &Cluster) -> bool {
+    match cluster.has_several_leaders {
+        true => new.is_some_and(|new| rank(new) < rank(old)),
+        false => cluster.supply.is_observed() && new != Some(old),
     }
 }
 

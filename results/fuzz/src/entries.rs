@@ -123,6 +123,21 @@ pub fn trace(bytes: &[u8]) {
         invariants.push(TraceItem::Event(event));
     }
     assert!(!invariants.finish().is_empty(), "every invariant has an outcome");
+    partial_trace(bytes);
+}
+
+/// The same lines as a partial trace.
+fn partial_trace(bytes: &[u8]) {
+    let lines = bytes.split(|&byte| byte == b'\n');
+    let facts: Vec<_> = lines.filter_map(|line| protocol::trace::Fact::parse(line).ok()).collect();
+    let mut supply = checker::invariants::Supply::default();
+    let names = facts.iter().map(|(_, fact)| fact.ev.clone());
+    supply.events = Some(names.filter(|name| name != "start").collect());
+    let mut invariants = Invariants::expecting([NodeId::new("n1")]).supplied(supply);
+    for (event, fact) in facts {
+        invariants.push_with(TraceItem::Event(event), Some(&fact));
+    }
+    assert!(!invariants.finish().is_empty(), "every invariant has an outcome");
 }
 
 /// A history made by a program in bytes.

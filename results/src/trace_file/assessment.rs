@@ -213,3 +213,60 @@ pub(super) fn supply(observed: Option<&Observed>) -> Supply {
     supply.gap = observed.gap();
     supply
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::manifest::OBSERVED;
+    use crate::timeline::{self, Detail};
+    use crate::trace_file::shown_group;
+
+    #[test]
+    fn groups_are_judged_separately_and_gaps_withdraw_only_valid() {
+        let temp = tempfile::tempdir().unwrap();
+        let run = RunDir::create(temp.path(), 0, || 1).unwrap();
+        let mut manifest = crate::manifest::tests::sample();
+        manifest.nodes = vec!["n1".into(), "n2".into()];
+        manifest.traces = true;
+        manifest.outcome = crate::manifest::RunOutcome::Completed;
+        manifest.set(OBSERVED, true);
+        manifest.write(&run.manifest()).unwrap();
+        let lead = |group, node: &str| {
+            let event = json!({"v": 1, "node": node, "inc": 2, "seq": 0, "t_ns": 0, "term": 7, "ev": "leader"});
+            let (run, node) = (run.of_group(group), node.into());
+            fs::create_dir_all(run.trace_dir(&node)).unwrap();
+            fs::write(run.node_trace(&node, 2), format!("{event}\n")).unwrap();
+        };
+        let assessed = || assess(&run, &manifest, &|| false).unwrap();
+        let election = || assessed().findings.remove(0).finding.outcome;
+        assert!(matches!(election(), Outcome::Unknown { .. }), "observers.json is missing");
+
+        let mut observed = Observed {
+            complete: true,
+            supplies: [("leader".to_owned(), Durability::Early)].into(),
+            groups: ["meta", "stream", "idle"].map(str::to_owned).into(),
+            ..Observed::default()
+        };
+        observed.write(&run).unwrap();
+        assert_eq!(election(), Outcome::Unknown { gaps: vec!["no election was observed".into()] });
+        lead(0, "n1");
+        lead(1, "n2");
+        assert_eq!(election(), Outcome::Valid);
+        assert!(assessed().not_covered[0].starts_with("election-safety: double votes"));
+
+        observed.failure = Some("the decoder exited".to_owned());
+        observed.write(&run).unwrap();
+        assert_eq!(election(), Outcome::Unknown { gaps: vec!["the decoder exited".into()] });
+        lead(1, "n1");
+        let Outcome::Violation { why, .. } = election() else { panic!("{:?}", election()) };
+        assert!(why.starts_with("group stream: term 7 is led by n1 and n2"), "{why}");
+        assert_eq!(assessed().stories(&run, &manifest, &|| false).unwrap()[0].len(), 2);
+        let steps = timeline::of_run(&shown_group(&run, []).0, Detail::Outline);
+        let steps: Vec<_> = steps.into_iter().map(|step| step.text).collect();
+        assert_eq!(steps, ["n1 leads term 7", "n2 leads term 7"]);
+    }
+}

@@ -6,6 +6,7 @@
 //! | [`generate`], [`correct_runs`] | random correct clusters and their traces |
 //! | [`mutations`], [`odd_events`] | correct traces with one thing made wrong |
 //! | [`trace_dialects`], [`foreign`], [`libraries`] | correct traces as other systems write them |
+//! | [`observed`] | traces that observers write, partial and complete |
 //! | [`needed_events`], [`all_invariants`] | what holds of every invariant |
 
 mod all_invariants;
@@ -15,6 +16,7 @@ pub(super) mod generate;
 mod libraries;
 mod mutations;
 mod needed_events;
+mod observed;
 mod odd_events;
 pub(super) mod testing;
 pub(super) mod trace_dialects;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 
-use results::manifest::Manifest;
+use results::manifest::{Manifest, OBSERVED};
 use results::message_log::{Fate, MessageRecord};
-use results::{FaultOp, RunDir, compressed};
+use results::{FaultOp, RunDir, RunVerdict, compressed, trace_file};
 use serde_json::{Value as Json, json};
 
 /// How long the slice of a message is, in microseconds: it has no length of its own, and slices of one row must not
@@ -66,12 +66,15 @@ fn us(ns: u64) -> f64 {
 pub fn write(run: &RunDir, manifest: &Manifest, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[")?;
     let mut trace = Trace { out, is_first: true };
+    let checks = RunVerdict::read(&run.verdict()).map(|it| it.checks).unwrap_or_default();
+    let (run, group) = &trace_file::shown_group(run, &checks);
+    let role = group.as_ref().map_or("role".to_owned(), |group| format!("role in {group}"));
     // Processes count from 1: nodes, then clients, then faults.
     let nodes: HashMap<&str, usize> =
         manifest.nodes.iter().map(|id| id.as_str()).zip(1..).collect();
     let (clients, faults) = (nodes.len() + 1, nodes.len() + 2);
     for id in &manifest.nodes {
-        trace.name(nodes[id.as_str()], id.as_str(), &[(ROLE, "role"), (MESSAGES, "messages")])?;
+        trace.name(nodes[id.as_str()], id.as_str(), &[(ROLE, &role), (MESSAGES, "messages")])?;
     }
     trace.name(clients, "clients", &[(MESSAGES_OF_CLIENTS, "messages")])?;
     trace.name(faults, "faults", &[])?;
@@ -163,16 +166,20 @@ fn write_roles(
             for line in text.split(|&byte| byte == b'\n') {
                 let Ok(event) = serde_json::from_slice::<Json>(line) else { continue };
                 last = event["t_ns"].as_u64().unwrap_or(last);
-                let is_start = event["ev"] == "start";
-                if !is_start && event["ev"] != "step" {
-                    continue;
-                }
+                let (leads, term, since) =
+                    (role.0 == "leader", event["term"].as_u64(), role.2.as_u64());
+                let next = match event["ev"].as_str() {
+                    Some("start" | "step") => event["role"].as_str().unwrap_or("follower"),
+                    // Observed traces may have no `step`.
+                    Some("leader") if !leads && term >= since || term > since => "leader",
+                    _ if leads && term > since && manifest.has(OBSERVED) => "follower",
+                    _ => continue,
+                };
                 if let (name, Some(began), term) = &role {
                     let args = json!({"term": term, "incarnation": incarnation});
                     trace.slice(place, name, us(*began), us(last.saturating_sub(*began)), &args)?;
                 }
-                let name = event["role"].as_str().unwrap_or("follower").to_owned();
-                role = (name, Some(last), event["term"].clone());
+                role = (next.to_owned(), Some(last), event["term"].clone());
             }
             if let (name, Some(began), term) = role {
                 let is_last = incarnation + 1 == incarnations;

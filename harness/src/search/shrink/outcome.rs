@@ -82,8 +82,8 @@ pub fn once_more(
         if let Some(violation) = verdict.checks.iter().find(is_it) {
             let line =
                 |step: timeline::Step| format!("{:9.3} ms  {}", step.time as f64 / 1e6, step.text);
-            confirmed.steps =
-                timeline::of_run(&finished.run_dir, detail).into_iter().map(line).collect();
+            let (shown, _) = results::trace_file::shown_group(&finished.run_dir, [violation]);
+            confirmed.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
             confirmed.steps.push(format!("{check}: {}", violation.reason));
             if detail == Detail::Outline {
                 // The outline leaves out what the finding rests on.

@@ -1,0 +1,290 @@
+//! Traces that observers write: projections of correct runs, and one planted mistake per clause.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proptest::prelude::*;
+use protocol::trace::{Fact, TraceEvent};
+use serde_json::{Value as Json, json};
+
+use super::correct_runs::correct_run;
+use super::generate::Raft;
+use super::testing::{cases, is_violation, name};
+use super::{Finding, Invariants, Outcome, Supply, TraceItem};
+
+const EVENTS: [&str; 12] = [
+    "leader", "vote", "append", "commit", "read", "hard", "synced", "ack", "snap", "trunc", "cfg",
+    "step",
+];
+const OPTIONAL: [&str; 10] = [
+    "last",
+    "last_term",
+    "granted_by",
+    "cand_last_idx",
+    "cand_last_term",
+    "entry_term",
+    "ch",
+    "match",
+    "voters",
+    "acks",
+];
+
+fn subset(names: &[&str], bits: u16) -> BTreeSet<String> {
+    (0..).zip(names).filter(|(at, _)| bits >> at & 1 == 1).map(|(_, it)| (*it).to_owned()).collect()
+}
+
+fn partial() -> Supply {
+    Supply { events: Some(subset(&EVENTS, u16::MAX)), ..Supply::default() }
+}
+
+fn complete() -> Supply {
+    let mut supply = partial();
+    supply.events.get_or_insert_default().insert("start".to_owned());
+    supply
+}
+
+/// Numbers the events, and judges them as the reader of trace files would.
+fn judge(events: &[Json], nodes: usize, supply: &Supply) -> Vec<Finding> {
+    let mut invariants = Invariants::expecting((1..=nodes).map(name)).supplied(supply.clone());
+    let mut seqs = BTreeMap::new();
+    for mut event in events.iter().cloned() {
+        let seq = seqs.entry(format!("{}{}", event["node"], event["inc"])).or_insert(0_u64..);
+        event["seq"] = seq.next().into();
+        let line = event.to_string().into_bytes();
+        let (event, fact) = if supply.is_partial() {
+            Fact::parse(&line).map(|(event, fact)| (event, Some(fact))).unwrap()
+        } else {
+            let event = TraceEvent::parse(&line).unwrap();
+            let fact = Fact::supplementing(&event, &line);
+            (event, fact)
+        };
+        invariants.push_with(TraceItem::Event(event), fact.as_ref());
+    }
+    invariants.finish()
+}
+
+fn violated(events: &[Json], supply: &Supply) -> Vec<&'static str> {
+    let findings = judge(events, 5, supply);
+    findings.iter().filter(|it| is_violation(&it.outcome)).map(|it| it.invariant.name()).collect()
+}
+
+/// A node's trace, with everything that a decoder could add.
+fn decoded(items: &[TraceItem]) -> Vec<Json> {
+    let (mut events, mut log) = (Vec::new(), BTreeMap::new());
+    let mut voters = (Json::Null, Json::Null);
+    for item in items {
+        let TraceItem::Event(traced) = item else { continue };
+        let mut event: Json = serde_json::from_str(&traced.to_line()).unwrap();
+        let entries = ["tail", "ents"].into_iter().filter_map(|it| event[it].as_array()).flatten();
+        log.extend(entries.map(|entry| (entry[0].as_u64(), entry.clone())));
+        let mut added = Vec::new();
+        match traced.kind.name() {
+            "start" => {
+                voters = (event["cfg"].clone(), Json::Null);
+                added = vec![
+                    json!({"ev": "hard", "vote": event["vote"]}),
+                    json!({"ev": "synced", "idx": event["last"]}),
+                ];
+            }
+            "cfg" => voters = (event["voters"].clone(), event["voters_old"].clone()),
+            "snap" if event["op"] == "install" => log.clear(),
+            "synced" => added.push(json!({"ev": "ack", "idx": event["idx"], "to": "n1"})),
+            "leader" | "commit" | "read" => {
+                (event["voters"], event["voters_old"]) = voters.clone();
+                if let Some(entry) = log.get(&event["idx"].as_u64()) {
+                    (event["entry_term"], event["ch"]) = (entry[1].clone(), entry[3].clone());
+                }
+            }
+            _ => {}
+        }
+        for field in ["v", "node", "inc", "t_ns", "term"] {
+            added.iter_mut().for_each(|it| it[field] = event[field].clone());
+        }
+        events.push(event);
+        events.extend(added);
+    }
+    events
+}
+
+fn prefixes(raft: &Raft, lengths: Option<[usize; 5]>) -> Vec<Json> {
+    let traces = raft.items().into_iter().zip(lengths.unwrap_or([usize::MAX; 5]));
+    traces.flat_map(|(items, length)| decoded(&items).into_iter().take(length)).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases(100)))]
+
+    #[test]
+    fn no_projection_of_a_correct_run_is_accused(
+        raft in correct_run(),
+        (supplied, early, dropped) in any::<(Option<u16>, Option<u16>, Option<u16>)>(),
+        lengths in prop::option::of([0..150_usize, 0..150, 0..150, 0..150, 0..150]),
+        shuffle in prop::option::of(1..97_u64),
+    ) {
+        let mut events = prefixes(&raft, lengths);
+        let gap = lengths.map(|_| "cut".to_owned());
+        let mut supply = Supply { gap, early: subset(&EVENTS, early.unwrap_or(0)), ..complete() };
+        let durable = Supply { early: BTreeSet::new(), ..supply.clone() };
+        let mut findings = judge(&events, raft.items().len(), &durable);
+
+        supply.events = Some(subset(&EVENTS, supplied.unwrap_or(u16::MAX)));
+        for field in subset(&OPTIONAL, dropped.unwrap_or(0)) {
+            events.iter_mut().for_each(|event| event[&field] = Json::Null);
+        }
+        if let Some(factor) = shuffle {
+            supply.unordered = subset(&EVENTS, u16::MAX);
+            let rank = |event: &Json| event["seq"].as_u64().unwrap_or(0) * factor % 97;
+            events.retain(|event| rank(event) < 80);
+            events.sort_by_cached_key(|event| (event["inc"].as_u64(), rank(event)));
+        }
+        let of_facts = judge(&events, 5, &supply);
+        let is_unknown = |it: &Finding| matches!(it.outcome, Outcome::Unknown { .. });
+        prop_assert!(lengths.is_some() || !of_facts.iter().any(is_unknown), "{of_facts:?}");
+        findings.extend(of_facts);
+        for finding in findings {
+            prop_assert!(!is_violation(&finding.outcome), "{finding:?}");
+            prop_assert!(lengths.is_none() || finding.outcome != Outcome::Valid, "{finding:?}");
+        }
+    }
+
+    #[test]
+    fn a_mutated_copy_of_any_fact_is_caught(raft in correct_run(), at: prop::sample::Index) {
+        let mut events = prefixes(&raft, None);
+        let mutation = |event: &Json| Some(match event["ev"].as_str()? {
+            "append" if event["ents"][0].is_array() => ("/ents/0/3", json!("bad"), "log-matching"),
+            "commit" if event["ch"].is_string() => ("/ch", json!("bad"), "state-machine-safety"),
+            "ack" => ("/idx", json!(1_000_000), "durable-before-sent"),
+            "hard" if event["term"] != 0 => ("/term", json!(0), "monotonicity"),
+            "vote" if event["granted"] == true && event["pre"] == false => {
+                let other = if event["cand"] == "n1" { "n2" } else { "n1" };
+                ("/cand", json!(other), "election-safety")
+            }
+            _ => return None,
+        });
+        let sites: Vec<_> = (0..).zip(&events).filter_map(|(at, it)| Some((at, mutation(it)?))).collect();
+        let (at, (field, value, invariant)): (usize, _) = at.get(&sites).clone();
+        events.insert(at, events[at].clone());
+        *events[at + 1].pointer_mut(field).unwrap() = value;
+        prop_assert!(violated(&events, &partial()).contains(&invariant), "{}", events[at + 1]);
+    }
+}
+
+/// Events separated by `;`, each as `node incarnation term event field=JSON…`. Quotes are `'`.
+fn script(text: &str) -> Vec<Json> {
+    let text = text
+        .replace("EMPTY", "first=1 last=0 last_term=0 cfg=ALL")
+        .replace("ALL", "['n1','n2','n3']")
+        .replace("FOR", "granted=true cand_last_term=1 cand_last_idx=1 cand")
+        .replace('\'', "\"");
+    let parse = |text: &str| text.parse::<Json>().unwrap();
+    let event = |line: &str| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let mut event = json!({"v": 1, "t_ns": 0, "node": words[0], "ev": words[3]});
+        (event["inc"], event["term"]) = (parse(words[1]), parse(words[2]));
+        for (field, value) in words.iter().filter_map(|word| word.split_once('=')) {
+            event[field] = parse(value);
+        }
+        event
+    };
+    text.split(';').map(event).collect()
+}
+
+/// Each row is `invariant | script | wrong | right`. The last two take the place of `?`.
+fn check_table(table: &str, supply: &Supply) {
+    for row in table.trim().split("\n\n") {
+        let [invariant, text, wrong, right] = row.split('|').map(str::trim).collect::<Vec<_>>()[..]
+        else {
+            panic!("{row}")
+        };
+        assert_eq!(violated(&script(&text.replace('?', wrong)), supply), [invariant], "{row}");
+        assert_eq!(violated(&script(&text.replace('?', right)), supply), [""; 0], "{row}");
+    }
+}
+
+#[test]
+fn each_clause_of_unordered_facts_has_its_boundary() {
+    let table = "
+        election-safety | n1 0 2 leader; ? 0 2 leader | n2 | n1
+
+        election-safety | n1 0 2 leader voters=ALL granted_by=[?] | 'n1' | 'n2'
+
+        election-safety | n1 0 2 vote FOR='n2'; n1 1 2 vote FOR='n3'; n1 1 0 ? | step | fresh
+
+        election-safety | n1 0 2 vote FOR=7; n1 0 2 vote FOR=? | 8 | 'n2'
+
+        leader-completeness | n1 0 2 commit idx=5; n2 0 3 leader last=? | 4 | 5
+
+        leader-completeness | n1 0 ? commit idx=5; n2 0 3 leader last=4 | 2 | 4
+
+        leader-completeness | n1 0 2 commit idx=5 entry_term=2; n2 0 3 leader last_term=? | 1 | 2
+
+        leader-completeness | n1 0 2 commit idx=5; n2 0 3 append ents=[[?,3,'cmd','a']] | 5 | 6
+
+        leader-completeness | n1 0 3 vote FOR='n2' last_term=1 last=? | 2 | 1
+
+        state-machine-safety | n1 0 3 commit idx=5 entry_term=3;
+            n2 0 3 commit idx=? entry_term=2 | 6 | 4
+
+        commit-safety | n1 0 2 commit idx=5 voters=ALL match={'n2':?} | 4 | 5
+
+        commit-safety | n2 0 2 commit idx=?;
+            n1 0 3 commit idx=5 entry_term=2 voters=ALL match={'n2':5} | 4 | 5
+
+        read-safety | n1 0 2 read voters=ALL acks=[?] | 'n1' | 'n2'
+
+        read-safety | n1 0 2 commit idx=5; n2 0 3 read idx=? | 4 | 5";
+    check_table(table, &Supply { unordered: subset(&EVENTS, u16::MAX), ..partial() });
+}
+
+#[test]
+fn ordered_facts_show_what_was_durable() {
+    let table = "
+        durable-before-sent | n1 0 2 synced idx=?; n1 0 2 ack idx=5; n1 0 2 synced idx=5 | 4 | 5
+
+        durable-before-sent | n1 0 ? hard; n1 0 2 vote FOR='n2' | 2 | 3
+
+        monotonicity | n1 0 2 hard vote='n2'; n1 1 0 ?; n1 1 2 hard | start | fresh";
+    check_table(table, &partial());
+}
+
+#[test]
+fn a_crash_undoes_early_events() {
+    let table = "
+        election-safety | n1 0 2 vote FOR='n2'; n1 ? 2 vote FOR='n3' | 0 | 1
+
+        election-safety | n1 0 2 vote FOR='n2'; n1 1 2 vote FOR='n3'; n1 ? 2 vote FOR='n2' | 1 | 2
+
+        election-safety | n1 0 2 leader voters=?; n1 1 0 start; n2 0 2 leader | null | ['n1']
+
+        leader-completeness | n1 0 2 commit idx=5; n1 ? 3 leader last=4 | 0 | 1
+
+        log-matching | n1 0 2 append ents=[[1,2,'cmd','a']];
+            n1 ? 2 append ents=[[1,2,'cmd','b']] | 0 | 1";
+    check_table(table, &Supply { early: subset(&EVENTS, u16::MAX), ..partial() });
+}
+
+#[test]
+fn complete_traces_judge_acks_commits_and_replaced_members() {
+    let table = "
+        durable-before-sent | n1 0 1 start EMPTY; n1 0 1 ack idx=? | 1 | 0
+
+        durable-before-sent | n1 0 1 start EMPTY; n1 0 1 append src='n2' ents=[[1,1,'cmd','a']];
+            n1 0 1 synced idx=1; n1 0 2 append src='n3' ents=[[1,2,'cmd','b']];
+            n1 0 ? ack idx=1 | 2 | 1
+
+        state-machine-safety | n1 0 2 start EMPTY; n1 0 2 append src='n3' ents=[[1,1,'cmd','a']];
+            n2 0 2 start EMPTY; n2 0 2 append src='n3' ents=[[1,2,'cmd','b']];
+            n1 0 2 commit src='n3' idx=1; n2 0 2 commit src='n3' idx=? | 1 | 0
+
+        monotonicity | n1 0 2 start EMPTY vote='n2'; n1 0 ? hard | 2 | 3
+
+        monotonicity | n1 0 2 start EMPTY; n1 0 2 hard; n1 1 0 start EMPTY fresh=? | false | true";
+    check_table(table, &complete());
+}
+
+#[test]
+fn leaders_alone_decide_only_election_safety() {
+    let supply = Supply { events: Some(["leader".to_owned()].into()), ..Supply::default() };
+    let findings = judge(&script("n1 0 1 commit idx=5; n2 0 2 leader last=0"), 3, &supply);
+    assert_eq!(findings[0].outcome, Outcome::Valid);
+    assert!(findings[1..].iter().all(|it| matches!(it.outcome, Outcome::Skipped { .. })));
+}

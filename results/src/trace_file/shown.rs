@@ -1,0 +1,24 @@
+//! Selects the Raft group that timelines, reports and exports show.
+
+use crate::manifest::Manifest;
+use crate::observers::Observed;
+use crate::window::trace_files;
+use crate::{Check, RunDir, compressed, evidence};
+
+/// The run with the traces of one group, and that group's name: the first that one of `checks`
+/// accuses, else the one with the largest traces. A run without groups is returned as it is.
+pub fn shown_group<'a>(
+    run: &RunDir,
+    checks: impl IntoIterator<Item = &'a Check>,
+) -> (RunDir, Option<String>) {
+    let observed = Manifest::read(&run.manifest()).and_then(|it| Observed::read(run, &it));
+    let groups = observed.ok().flatten().unwrap_or_default().groups;
+    let bytes = |group: &usize| -> u64 {
+        trace_files(&run.of_group(*group)).iter().filter_map(|it| compressed::length(it).ok()).sum()
+    };
+    let accused = checks.into_iter().find_map(|check| evidence::group(&check.evidence));
+    match accused.or_else(|| (0..groups.len()).max_by_key(bytes)) {
+        Some(group) => (run.of_group(group), groups.get(group).cloned()),
+        None => (run.clone(), None),
+    }
+}
