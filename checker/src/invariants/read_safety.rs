@@ -77,7 +77,10 @@ impl Rule for ReadSafety {
                 list(&read.acks)
             );
             let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
-            let why = format!("{} releases a read {broken}", event.head.node);
+            let mut why = format!("{} releases a read {broken}", event.head.node);
+            if cluster.supply.is_observed() {
+                why += &format!(" (term {term}, index {})", read.idx);
+            }
             Outcome::Violation { why, events, focus: Focus::idx(read.idx).and_term(term) }
         });
     }
@@ -179,7 +182,7 @@ fn broken(node: NodeIndex, read: &Read, term: u64, cluster: &Cluster) -> Option<
     let is_confirmed = cluster.in_force_since(node, read.idx).any(|it| it.is_quorum(acks));
     (read.mode == "index" && !read.acks.is_empty() && !is_confirmed).then(|| {
         format!(
-            "that {} confirmed, which is no quorum of {}, in term {term}",
+            "that {} confirmed, which is no quorum of {}",
             list(&read.acks),
             configuration.describe(&cluster.names)
         )

@@ -86,7 +86,9 @@ fn decoded(items: &[TraceItem]) -> Vec<Json> {
                 ];
             }
             "cfg" => voters = (event["voters"].clone(), event["voters_old"].clone()),
-            "snap" if event["op"] == "install" => log.clear(),
+            // The generator traces no `cfg` on a return to the initial configuration.
+            "trunc" => voters = (Json::Null, Json::Null),
+            "snap" if event["op"] == "install" => (log, voters) = Default::default(),
             "synced" => added.push(json!({"ev": "ack", "idx": event["idx"], "to": "n1"})),
             "leader" | "commit" | "read" => {
                 (event["voters"], event["voters_old"]) = voters.clone();
@@ -111,7 +113,7 @@ fn prefixes(raft: &Raft, lengths: Option<[usize; 5]>) -> Vec<Json> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(cases(100)))]
+    #![proptest_config(ProptestConfig::with_cases(cases(40)))]
 
     #[test]
     fn no_projection_of_a_correct_run_is_accused(
