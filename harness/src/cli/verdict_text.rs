@@ -76,8 +76,8 @@ pub fn exercised(page: &mut Page, report: &Report, lists: bool) {
         return;
     }
     for (missed, one, verb) in [
-        (report.sometimes_never.len(), "`sometimes` assertion", "happened"),
-        (report.patterns_never.len(), "log pattern", "matched"),
+        (report.sometimes_never.len(), "assertion of kind `sometimes`", "happened"),
+        (report.patterns_never.len(), "pattern", "matched"),
     ] {
         if missed > 0 {
             let missed = plural(missed as u64, one);
