@@ -5,12 +5,15 @@
 //! line. The built-in system `raft` is such a file, too.
 
 mod backend;
+mod binary;
 mod build;
 mod cache;
 mod client;
 mod error;
 mod http;
+mod membership;
 pub mod model;
+pub mod observer;
 pub mod options;
 mod placeholder;
 mod ports;
@@ -36,10 +39,11 @@ use workloads::Keys;
 use crate::host::command::run_within;
 
 pub use backend::Backend;
-pub use build::build;
+pub use build::{build, build_decoder};
 pub use client::{Action, Client};
 pub use error::SystemError;
 pub use http::{Exchange, Http};
+pub use membership::{Membership, Restart, RestartData};
 pub use options::Options;
 pub use placeholder::{Places, fill};
 pub use ports::{Ports, Protocol};
@@ -61,7 +65,32 @@ macro_rules! included {
 /// The built-in systems: name and text of the file, and the files beside it.
 const BUILT_IN: [(&str, &str, &[File]); 7] = [
     ("raft", include_str!("../../systems/raft.toml"), &[]),
-    included!("etcd", "client.py", "revisioned.py", "clients.py", "build.sh"),
+    included!(
+        "etcd",
+        "client.py",
+        "clients.py",
+        "build.sh",
+        "admin.py",
+        "revisioned.py",
+        "build-decoder.sh",
+        "decoder/go.mod",
+        "decoder/go.sum",
+        "decoder/cluster.go",
+        "decoder/entries.go",
+        "decoder/http.go",
+        "decoder/leader.go",
+        "decoder/loglines.go",
+        "decoder/main.go",
+        "decoder/members.go",
+        "decoder/messages.go",
+        "decoder/node.go",
+        "decoder/partial.go",
+        "decoder/rafthttp.go",
+        "decoder/restart.go",
+        "decoder/storage.go",
+        "decoder/stream.go",
+        "decoder/wal.go"
+    ),
     included!("nats", "client.py", "clients.py", "build.sh"),
     included!("zookeeper", "client.py", "clients.py", "fetch.sh"),
     included!("consul", "client.py", "clients.py", "build.sh"),
@@ -94,6 +123,15 @@ pub struct System {
     /// The program that this makes. Where it lies, nothing is built.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub builds: String,
+    /// The part of `command` that `--binary` replaces. Default: `builds`, else the program.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub binary: String,
+    /// Whether nodes get files for the assertions of the Antithesis SDK.
+    #[serde(default)]
+    pub antithesis: bool,
+    /// The scenario's `[env]`: literal values for the nodes alone, which win over `env`.
+    #[serde(skip)]
+    pub scenario_env: BTreeMap<String, String>,
     /// The version of the system, unless `--system` names another one behind an `@`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -152,6 +190,15 @@ pub struct System {
     /// Lists of all nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub join: BTreeMap<String, Join>,
+    /// What derives trace events from unmodified nodes.
+    #[serde(default, skip_serializing_if = "observer::Observers::is_empty")]
+    pub observer: observer::Observers,
+    /// How membership changes affect processes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub membership: Option<Membership>,
+    /// Other ways to start a node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restart: BTreeMap<String, Restart>,
     /// What clients may rely on.
     #[serde(default)]
     pub promises: Promises,
@@ -322,8 +369,14 @@ impl System {
             defaults: None,
             version: None,
             builds: String::new(),
+            binary: String::new(),
+            antithesis: false,
+            scenario_env: BTreeMap::new(),
             files: BTreeMap::new(),
             join: BTreeMap::new(),
+            observer: observer::Observers::default(),
+            membership: None,
+            restart: BTreeMap::new(),
             promises: Promises::default(),
             model: SystemModel {
                 family: "none".to_owned(),
@@ -353,6 +406,12 @@ impl System {
                  [\"./my-node\", \"--config\", \"{{config}}\"]"
             )));
         }
+        let observers = system.observer.validate(&system.ports);
+        observers.map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
+        system
+            .validate_membership()
+            .and_then(|()| system.validate_promises())
+            .map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         let wrong = match &system.client {
             Some(_) if system.ports.is_empty() => {
                 Some("`client` needs `ports`, the ports that nodes listen on")
@@ -423,7 +482,23 @@ impl System {
     /// Whether nodes write traces when asked to. A system that declares nothing is assumed to.
     pub fn writes_traces(&self, describe: Option<&Describe>) -> bool {
         let is_undeclared = describe.is_none() && self.features.is_none() && self.client.is_none();
-        is_undeclared || self.offers(describe, "trace")
+        is_undeclared || self.offers(describe, "trace") || self.is_observed()
+    }
+
+    /// Whether observers write the traces, instead of the nodes.
+    pub fn is_observed(&self) -> bool {
+        !self.observer.is_empty()
+    }
+
+    /// Whether an observer may emit this trace event.
+    pub fn observes(&self, event: &str) -> bool {
+        self.observer.decoder.is_some()
+            || self.observer.log.iter().any(|pattern| pattern.event == event || event == "start")
+    }
+
+    /// Whether a decoder splits TCP streams into messages.
+    pub fn decodes(&self) -> bool {
+        self.observer.decoder.as_ref().is_some_and(|decoder| !decoder.ports.is_empty())
     }
 
     /// Whether nodes offer an optional part of the node contract, by what the system file and the

@@ -4,6 +4,7 @@
 import base64
 import json
 
+import admin
 import revisioned
 from clients import REGISTER, refusal, serve
 from revisioned import EtcdError, call, encode
@@ -11,6 +12,8 @@ from revisioned import EtcdError, call, encode
 
 def execute(node, request):
     kind, key = request["type"], encode(request.get("key"))
+    if kind in admin.SUPPORTED:
+        return admin.answer(node, request)
     if kind in revisioned.SUPPORTED:
         return revisioned.answer(node, request)
     if kind == "local-read" and isinstance(request["key"], dict) and "store" in request["key"]:
@@ -29,10 +32,6 @@ def execute(node, request):
         if call(node, "kv/txn", compare=[same], success=[put]).get("succeeded"):
             return {}
         return refusal(30, "it was written meanwhile")
-    status = call(node, "maintenance/status")
-    if kind == "status":
-        leads = status.get("leader") == status["header"]["member_id"]
-        return {"role": "leader" if leads else "follower", "term": int(status["raftTerm"])}
     return call(node, "maintenance/defragment") and {} or {}
 
 
@@ -43,4 +42,4 @@ def answer(node, request):
         return refusal(error.code, str(error))
 
 
-serve(answer, {**REGISTER, **revisioned.SUPPORTED, "status": [], "defragment": []})
+serve(answer, {**REGISTER, **revisioned.SUPPORTED, **admin.SUPPORTED, "defragment": []})
