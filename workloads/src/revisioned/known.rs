@@ -1,6 +1,6 @@
 //! What responses have shown of the store. It only aims requests, and may be stale.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 
@@ -17,6 +17,10 @@ pub(super) struct Known {
     compacted: u64,
     /// The revision of the latest delete.
     deleted: u64,
+    /// All revisions up to this one were acknowledged, watched or compacted.
+    explained: u64,
+    /// Later revisions that were acknowledged.
+    acknowledged: BTreeSet<u64>,
     /// The attributes last read of each key.
     pub kvs: BTreeMap<String, Json>,
     /// Leases that were granted and are not known to have ended.
@@ -50,6 +54,27 @@ impl Known {
             }
             _ => {}
         }
+        let branch = if response["succeeded"] == true { "success" } else { "failure" };
+        let puts = operation.f == "put" || items(&request[branch]).any(|step| step["f"] == "put");
+        if puts || number(&response["deleted"]) > 0 {
+            self.acknowledged.insert(number(&response["revision"]));
+        }
+    }
+
+    /// Notes that watches on all keys have passed this revision.
+    pub fn watched(&mut self, revision: u64) {
+        self.explained = self.explained.max(revision).max(1);
+        while let Some(&next) = self.acknowledged.first()
+            && next.saturating_sub(1) <= self.explained
+        {
+            self.explained = self.explained.max(next);
+            self.acknowledged.pop_first();
+        }
+    }
+
+    /// A compaction that keeps the events of indeterminate writes until a watch has seen them.
+    pub fn compaction(&self, draw: &mut Draw) -> u64 {
+        self.any_revision(draw).min(self.explained.saturating_add(1))
     }
 
     /// The oldest revision that is worth requesting.

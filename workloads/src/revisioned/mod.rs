@@ -90,7 +90,7 @@ impl Revisioned {
             keys: Keyspace::new(start.settings.keys),
             nodes: start.nodes.to_vec(),
             known: Known::default(),
-            watches: Watches::default(),
+            watches: Watches::new(draw.chance(0.5)),
             finals: None,
         })
     }
@@ -113,7 +113,7 @@ impl Behaviour for Revisioned {
                 operation("range", with(keys.range(draw), "revision", known.any_revision(draw)))
             }
             Kind::LocalRange => operation("range", with(everything(), "serializable", true)),
-            Kind::Compact => operation("compact", json!({ "revision": known.any_revision(draw) })),
+            Kind::Compact => operation("compact", json!({ "revision": known.compaction(draw) })),
             Kind::Lease => keys.lease(known, fresh, draw),
             Kind::Watch => match self.watches.next(keys, known, &self.nodes, draw) {
                 Some(watch) => operation("watch", watch),
@@ -148,6 +148,7 @@ impl Behaviour for Revisioned {
     fn completed(&mut self, _: usize, operation: &Operation, outcome: &Outcome) {
         self.known.learn(operation, outcome);
         self.watches.completed(&operation.value, outcome);
+        self.known.watched(self.watches.passed());
         let Some(finals) = &mut self.finals else { return };
         let request = &operation.value;
         match (outcome, request["node"].as_str()) {

@@ -64,3 +64,16 @@ fn every_node_is_read_and_watched_in_the_end_despite_timeouts() {
     }
     assert_eq!((answered.len(), BTreeSet::from_iter(&answered).len()), (9, 6));
 }
+
+#[test]
+fn compactions_wait_until_a_gap_has_been_watched() {
+    let mut known = Known::default();
+    for revision in [2, 3, 5, 6] {
+        known.learn(&operation("put", json!({})), &Outcome::Ok(json!({ "revision": revision })));
+    }
+    let mut draw = Stream::new(1, "test").at(0);
+    for (watched, highest) in [(0, 4), (4, 7)] {
+        known.watched(watched);
+        assert_eq!((0..200).map(|_| known.compaction(&mut draw)).max(), Some(highest));
+    }
+}

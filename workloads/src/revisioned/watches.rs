@@ -15,8 +15,11 @@ const TURNOVER: [f64; 5] = [0.02, 0.15, 0.05, 0.3, 0.7];
 /// The first streams watch all keys and always resume. They reveal the indeterminate writes.
 const TAILS: usize = 2;
 
-#[derive(Default)]
-pub(super) struct Watches([Slot; TURNOVER.len()]);
+pub(super) struct Watches {
+    slots: [Slot; TURNOVER.len()],
+    /// Off in some runs: a bug in progress notifications would be the first finding of every seed.
+    wants_progress: bool,
+}
 
 #[derive(Default)]
 struct Slot {
@@ -31,6 +34,16 @@ struct Slot {
 }
 
 impl Watches {
+    pub fn new(wants_progress: bool) -> Watches {
+        Watches { slots: Default::default(), wants_progress }
+    }
+
+    /// The last revision that a watch on all keys has passed.
+    pub fn passed(&self) -> u64 {
+        let next = self.slots[..TAILS].iter().filter_map(|slot| slot.resume_at).max();
+        next.unwrap_or(0).saturating_sub(1)
+    }
+
     /// A request that polls, resumes or replaces a stream; `None` if all are being polled.
     pub fn next(
         &mut self,
@@ -39,9 +52,10 @@ impl Watches {
         nodes: &[NodeId],
         draw: &mut Draw,
     ) -> Option<Json> {
-        let idle: Vec<usize> = (0..self.0.len()).filter(|at| !self.0[*at].is_busy).collect();
+        let idle: Vec<usize> =
+            (0..self.slots.len()).filter(|at| !self.slots[*at].is_busy).collect();
         let at = *draw.pick(&idle)?;
-        let slot = &mut self.0[at];
+        let slot = &mut self.slots[at];
         let polls = slot.is_open && !slot.retires;
         (slot.is_busy, slot.retires) = (true, polls && draw.chance(TURNOVER[at]));
         if !polls {
@@ -52,7 +66,7 @@ impl Watches {
             };
             request["stream"] = at.into();
             request["prev_kv"] = draw.chance(0.5).into();
-            request["progress"] = draw.chance(0.6).into();
+            request["progress"] = (self.wants_progress && draw.chance(0.8)).into();
             if let Some(node) = draw.pick(nodes) {
                 request["node"] = node.as_str().into();
             }
@@ -62,7 +76,8 @@ impl Watches {
     }
 
     pub fn completed(&mut self, request: &Json, outcome: &Outcome) {
-        let Some(slot) = self.0.iter_mut().find(|it| it.is_busy && it.request == *request) else {
+        let Some(slot) = self.slots.iter_mut().find(|it| it.is_busy && it.request == *request)
+        else {
             return;
         };
         (slot.is_busy, slot.is_open) = (false, false);
@@ -77,7 +92,7 @@ impl Watches {
 
     /// The requests that poll the open streams.
     pub fn open(&self) -> impl Iterator<Item = &Json> {
-        self.0.iter().filter(|slot| slot.is_open).map(|slot| &slot.request)
+        self.slots.iter().filter(|slot| slot.is_open).map(|slot| &slot.request)
     }
 }
 
