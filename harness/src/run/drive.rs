@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use protocol::NodeId;
 use results::manifest::{
-    ALARMS, BACKEND, Formats, HINTS_ONLY, Manifest, RUN_FORMAT, RunOutcome, TOLERATED_FAILURES,
-    TimeMarks, UNSUPPORTED_TRIGGERS, Versions, WorkloadModel, file_digest,
+    ALARMS, BACKEND, Formats, HINTS_ONLY, Manifest, OBSERVED, RUN_FORMAT, RunOutcome,
+    TOLERATED_FAILURES, TimeMarks, UNSUPPORTED_TRIGGERS, Versions, WorkloadModel, file_digest,
 };
 use results::{Resolved, RunDir};
 use tokio::sync::mpsc;
@@ -28,6 +28,7 @@ use crate::host::machine;
 use crate::judge::note_parts;
 use crate::nemesis::schedule::Pace;
 use crate::net::Subnet;
+use crate::observe;
 use crate::system::{self, Backend};
 
 /// Size and time of files; `None` for one that cannot be read.
@@ -69,7 +70,8 @@ impl Prepared {
         let plan = self.plan(seed, nodes, workload);
         let launcher = Launcher {
             run_dir: run_dir.clone(),
-            system: self.system.clone(),
+            system: self.system.with_options(&self.options(seed)),
+            restarts: BTreeMap::new(),
             nodes: plan.nodes.clone(),
             places: self.places.clone(),
             timing: scenario.timing,
@@ -79,7 +81,8 @@ impl Prepared {
             begins_ns: u64::from(scenario.date.days()) * DAY_NS + tracer::EPOCH_NS % DAY_NS,
             bugs: scenario.bug.clone(),
             options: self.options(seed),
-            trace: scenario.trace,
+            trace: scenario.trace && !self.system.is_observed(),
+            observe: self.observe(seed).map_err(|e| fail(&e))?,
             sets_clocks: self.sets_clocks(),
         };
         let transport = match backend {
@@ -106,7 +109,7 @@ impl Prepared {
                     launcher,
                     recorder,
                     peers: self.peers(),
-                    disk: self.disk(),
+                    disk: self.disk(seed),
                     draws: scenario.draws,
                     can_halt: self.can_halt(),
                     transcript: repeatable.transcript.take(),
@@ -147,6 +150,26 @@ impl Prepared {
         Ok(ending)
     }
 
+    fn observe(&self, seed: u64) -> Result<Option<observe::Settings>, system::SystemError> {
+        if !self.scenario.trace || !self.system.is_observed() {
+            return Ok(None);
+        }
+        let (mut observers, mut ports) = (self.system.observer.clone(), BTreeMap::new());
+        if let Some(decoder) = &mut observers.decoder {
+            decoder.command = self.places.fill_all(&decoder.command)?;
+            let port = |name: &String| Some((self.system.ports.number(name)?, name.clone()));
+            ports.extend(decoder.ports.iter().filter_map(port));
+        }
+        Ok(Some(observe::Settings {
+            observers,
+            ports,
+            version: self.system.version.clone(),
+            options: self.options(seed),
+            is_traced: self.backend().is_traced(),
+            power_loss: self.promises_power_loss(seed),
+        }))
+    }
+
     fn workload(&self, seed: u64, nodes: &[NodeId]) -> Result<Behaviours, String> {
         let settings = Settings {
             seed,
@@ -184,6 +207,7 @@ impl Prepared {
             start_limit: scenario.start_limit.0,
             recovery_limit: self.recovery_limit(),
             durable: self.system.model.durable,
+            membership: self.system.membership.clone(),
             retry_safe: self.system.model.retry_safe,
             timing: self.timing(),
             tells_replicas: self.system.client.as_ref().is_some_and(|it| it.offers("local-read")),
@@ -213,7 +237,7 @@ impl Prepared {
             seed,
             scenario: Resolved {
                 seed: Some(seed),
-                options: self.options(seed),
+                options: self.overrides().over(self.options(seed)),
                 ..self.scenario.clone()
             },
             model: WorkloadModel { name: first.model.clone(), init: first.init.clone() },
@@ -242,6 +266,12 @@ impl Prepared {
         manifest.set(KEYS, self.system.keys());
         if is_foreign && self.system.model.family != "raft" {
             manifest.set(HINTS_ONLY, true);
+        }
+        if traces && self.system.is_observed() {
+            manifest.set(OBSERVED, true);
+        }
+        if self.system.antithesis {
+            manifest.set(results::assertions::ANTITHESIS, true);
         }
         if !self.system.alarms.is_empty() {
             manifest.set(ALARMS, self.system.alarms.clone());
@@ -298,7 +328,17 @@ impl Prepared {
             // Only the program is looked for in PATH.
             Some(if at == 0 { program(&part) } else { part.into() })
         });
-        own.into_iter().chain(parts).filter(|path| path.is_file()).collect()
+        let mut files: Vec<PathBuf> = own.into_iter().chain(parts).collect();
+        if let Some(binary) = self.overrides().binary.map(PathBuf::from)
+            && !files.contains(&binary)
+        {
+            // It may be a directory, such as one of JAR files.
+            let inside = std::fs::read_dir(&binary).into_iter().flatten().flatten();
+            files.extend(inside.map(|entry| entry.path()).chain([binary]));
+            files.sort();
+        }
+        files.retain(|path| path.is_file());
+        files
     }
 
     /// Digests of the programs that take part, as far as they are files.
@@ -308,7 +348,8 @@ impl Prepared {
             programs.push(("whitewater", exe));
         }
         let command = self.system.command.first();
-        if let Some(Ok(program)) = command.map(|part| system::fill(part, &self.places)) {
+        let program = command.and_then(|part| system::fill(part, &self.places).ok());
+        if let Some(program) = self.overrides().binary.or(program) {
             programs.push(("node", program.into()));
         }
         programs

@@ -10,7 +10,7 @@ use protocol::describe::Describe;
 use protocol::launch::{Disk, Timing};
 use protocol::lockstep::{FEATURE_FORGETFUL_DISK, FEATURE_LATE_SYNC};
 use results::manifest::{Field, Manifest, PeerDelivery};
-use results::scenario::Mode;
+use results::scenario::{Mode, Overrides};
 use results::script::{FaultScript, OpScript};
 use results::{Resolved, RunDir};
 use workloads::{Keys, Operation};
@@ -79,20 +79,27 @@ impl Prepared {
     /// [`UsageError`] as for [`Prepared::new`].
     pub fn new_watched(scenario: Resolved, watch: Watch) -> Result<Prepared, UsageError> {
         let usage = |error: &dyn std::fmt::Display| UsageError(error.to_string());
-        let system = System::load(&scenario.system).map_err(|e| usage(&e))?;
+        let mut system = System::load(&scenario.system).map_err(|e| usage(&e))?;
         check_mode(scenario.mode, &system)?;
-        let places = Places::of_this_binary()
+        let mut places = Places::of_this_binary()
             .map_err(|e| UsageError(format!("cannot find the directory of this executable: {e}")))?
             .of_system(&scenario.system, &system)
             .map_err(|e| usage(&e))?;
+        system.apply(&scenario.overrides(), &mut places).map_err(UsageError)?;
         let workloads = Workloads::new(&scenario, &system)?;
         let operations = faults::operations(&scenario, workloads.has_own())?;
         system::build(&system, &places, watch).map_err(|e| usage(&e))?;
+        if scenario.trace {
+            system::build_decoder(&system, &places, watch).map_err(|e| usage(&e))?;
+        }
         let description = system.description(&places).map_err(|e| usage(&e))?;
         let described_timeouts = description.as_ref().and_then(|description| description.timing);
         let describe = description.map(|description| description.describe);
         let options = Options::of(&system, describe.as_ref());
         places.with_a_node(&system, &options).fill_all(&system.command).map_err(|e| usage(&e))?;
+        for restart in system.restart.values() {
+            places.with_a_node(&system, &options).fill_all(&restart.args).map_err(|e| usage(&e))?;
+        }
         check_bugs(&scenario, &system, describe.as_ref())?;
         options.check(&scenario.options).map_err(UsageError)?;
         let Faults { chosen: faults, script, outside: outside_model, left_out } =
@@ -127,6 +134,11 @@ impl Prepared {
                 self.scenario.system, scenario.system
             )));
         }
+        if scenario.overrides() != self.overrides() {
+            return Err(UsageError(
+                "the system was prepared with another `binary` or `env`".into(),
+            ));
+        }
         check_mode(scenario.mode, &self.system)?;
         check_bugs(&scenario, &self.system, self.describe.as_ref())?;
         self.options.check(&scenario.options).map_err(UsageError)?;
@@ -156,6 +168,11 @@ impl Prepared {
     /// The system as the scenario names it.
     pub fn system_name(&self) -> &str {
         &self.scenario.system
+    }
+
+    /// The scenario's `binary` and `env`.
+    pub fn overrides(&self) -> Overrides {
+        self.scenario.overrides()
     }
 
     /// Lets `latest` link to the first run only. Of runs side by side the newest is any of them: which
@@ -191,11 +208,15 @@ impl Prepared {
         self
     }
 
-    /// The same, but clients call their keys as they did in a recorded run.
+    /// The same, but clients call their keys as they did in a recorded run, and options that a
+    /// product has gained since keep their defaults.
     #[must_use]
     pub fn with_keys_of(mut self, recorded: &Manifest) -> Prepared {
         let keys = recorded.get(KEYS);
         self.system.keys = Some(keys.unwrap_or(Keys::Text));
+        if self.system.client.is_some() {
+            self.options.draw_only(&recorded.scenario.options);
+        }
         self
     }
 
@@ -256,7 +277,8 @@ impl Prepared {
         self.backend().capabilities().disk_faults
             && self.system.model.durable
             && self.scenario.disk != Disk::Real
-            && self.disk() == Disk::Real
+            && !(self.backend().is_traced() && self.system.promises.power_loss.is_some())
+            && self.disk(self.scenario.seed.unwrap_or_default()) == Disk::Real
     }
 
     /// Whether the scenario sets a date that no program sees.
@@ -335,6 +357,14 @@ impl Prepared {
     /// The triggers that random schedules draw from.
     pub(super) fn moments(&self) -> Vec<&'static Moment> {
         let can = self.backend().capabilities();
+        if self.system.is_observed() {
+            // The table's message types are not those of the product.
+            let is_observed = |moment: &&Moment| {
+                self.scenario.trace
+                    && moment.trigger().trace.is_some_and(|ev| self.system.observes(&ev))
+            };
+            return moments::all().iter().filter(is_observed).collect();
+        }
         // Stdio nodes may trace without declaring it; a drawn trigger that never fires expires.
         let has_traces = (self.scenario.trace && self.offers("trace"))
             || self.backend() == Backend::RealTimeStdio;
@@ -353,15 +383,24 @@ impl Prepared {
         }
     }
 
+    /// Whether the system promises to survive power loss, with the options of this seed.
+    pub fn promises_power_loss(&self, seed: u64) -> bool {
+        self.offers(FEATURE_FORGETFUL_DISK)
+            || self.system.promises.survives_power_loss(&self.options(seed))
+    }
+
     /// Whether a sync takes time, and a kill loses what was not synced: as far as nodes can do
     /// that, because a system that survives a crash of its machine must bear it.
-    pub(super) fn disk(&self) -> Disk {
+    pub(super) fn disk(&self, seed: u64) -> Disk {
         match self.scenario.disk {
             Disk::Real => Disk::Real,
             // Asked for, it goes beyond what the system promises.
             Disk::ForgetUnsynced if self.backend().is_traced() => Disk::ForgetUnsynced,
             Disk::LateSync if self.offers(FEATURE_LATE_SYNC) => Disk::LateSync,
             _ if self.offers(FEATURE_FORGETFUL_DISK) => Disk::ForgetUnsynced,
+            _ if self.backend().is_traced() && self.promises_power_loss(seed) => {
+                Disk::ForgetUnsynced
+            }
             _ => Disk::Real,
         }
     }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use protocol::describe::{Describe, NodeOption};
+use results::scenario::Overrides;
 use serde_json::Value as Json;
 use workloads::random::Stream;
 
@@ -51,7 +52,7 @@ impl Options {
     /// # Errors
     /// A sentence that names the first that cannot, and what would be right.
     pub fn check(&self, given: &Values) -> Result<(), String> {
-        for (name, value) in given {
+        for (name, value) in given.iter().filter(|(name, _)| !Overrides::is_reserved(name)) {
             let Some(option) = self.0.get(name) else {
                 let known: Vec<&str> = self.0.keys().map(String::as_str).collect();
                 return Err(match known.is_empty() {
@@ -89,6 +90,13 @@ impl Options {
             (name.clone(), value.unwrap_or(&option.default).clone())
         };
         self.0.iter().map(settle).collect()
+    }
+
+    /// Stops drawing the options that a recorded run did not have.
+    pub fn draw_only(&mut self, recorded: &Values) {
+        for (_, option) in self.0.iter_mut().filter(|(name, _)| !recorded.contains_key(*name)) {
+            option.draw.clear();
+        }
     }
 
     /// Whether nodes with these values trust each other's clocks.

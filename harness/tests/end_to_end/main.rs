@@ -6,6 +6,7 @@ mod scene;
 #[path = "../support/mod.rs"]
 mod support;
 
+mod assertions;
 #[cfg(target_arch = "x86_64")]
 mod backends;
 mod bad_input;
@@ -27,6 +28,7 @@ mod isolation_levels;
 mod lockstep;
 mod maelstrom;
 mod members;
+mod observers;
 mod own_networks;
 mod platforms;
 mod replay;

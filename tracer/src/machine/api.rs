@@ -10,13 +10,14 @@ use crate::clock::host::HostClock;
 use crate::error::TraceError;
 use crate::fs::directory::{open_dir_in, root_of};
 use crate::fs::disk::Disk;
+use crate::fs::watch::{FileEvent, FileFilter, Watch};
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
 use crate::launch::helper::launch;
 use crate::launch::open_files;
 use crate::launch::spawn::block_spawns;
 use crate::machine::slice::run_thread;
-use crate::network::packet::{Packet, PacketKind};
+use crate::network::packet::{ConnectionId, Packet, PacketKind, Side};
 use crate::network::udp::Datagram;
 use crate::process::instance::Instance;
 use crate::process::program::{Host, Output, ProcessId, Program};
@@ -31,6 +32,8 @@ pub struct Machine {
     kernel: Kernel,
     seed: u64,
     hosts_file: PathBuf,
+    /// Mount points that power loss does not affect.
+    exempt: Vec<PathBuf>,
 }
 
 impl Machine {
@@ -44,13 +47,25 @@ impl Machine {
         let lines = hosts.iter().map(|host| format!("{} {}\n", host.address, host.name));
         let lines: String = ["127.0.0.1 localhost\n".to_owned()].into_iter().chain(lines).collect();
         std::fs::write(&hosts_file, lines)?;
-        Ok(Machine { kernel: Kernel::new(seed, hosts, folder)?, seed, hosts_file })
+        Ok(Machine {
+            kernel: Kernel::new(seed, hosts, folder)?,
+            seed,
+            hosts_file,
+            exempt: Vec::new(),
+        })
     }
 
     /// Sets CLOCK_REALTIME at virtual time 0. Call this before starting any program.
     pub fn begin_at(&mut self, unix_ns: u64) {
         for host in &mut self.kernel.hosts {
             host.clock = HostClock::from(unix_ns);
+        }
+    }
+
+    /// Keeps unsynced writes to one of [`Program::folders`], named as programs see it.
+    pub fn exempt_from_power_loss(&mut self, folder: PathBuf) {
+        if !self.exempt.contains(&folder) {
+            self.exempt.push(folder);
         }
     }
 
@@ -65,13 +80,15 @@ impl Machine {
             let set = fcntl(printed, FcntlArg::F_SETFL(OFlag::O_NONBLOCK));
             set.map_err(|errno| TraceError::Own { what: "make a pipe non-blocking", errno })?;
         }
-        let folders: Vec<PathBuf> = match program.forgets {
+        let mut folders: Vec<PathBuf> = match program.forgets {
             true => program.folders.iter().map(|(_, seen)| seen.clone()).collect(),
             false => Vec::new(),
         };
+        folders.retain(|folder| !self.exempt.contains(folder));
         let forgets = program.forgets;
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
-        let launched = launch(hostname, *address, &self.hosts_file, program)?;
+        let traces_paths = forgets || self.kernel.watch.is_some();
+        let launched = launch(hostname, *address, &self.hosts_file, program, traces_paths)?;
         let disk = forgets.then(|| disk_with(launched.program, &folders)).transpose()?;
         let id = self.kernel.programs.len();
         // Seeded by host and process count, independently of other hosts.
@@ -99,6 +116,32 @@ impl Machine {
     pub fn kill(&mut self, program: ProcessId) -> Result<(), TraceError> {
         let _guard = block_spawns();
         self.kernel.kill_program(program)
+    }
+
+    /// Makes `fsync` and `fdatasync` take virtual time. They take effect when they return.
+    pub fn delay_syncs(&mut self) {
+        self.kernel.delays_syncs = true;
+    }
+
+    /// Reports operations on the files below `dir` that `filter` selects, and all renames there.
+    /// Call this before starting the programs to watch.
+    pub fn watch_files(&mut self, dir: PathBuf, filter: FileFilter) {
+        self.kernel.watch = Some(Watch::new(dir, filter));
+    }
+
+    /// The file events of the latest [`Machine::run`]. They must be taken before the next.
+    pub fn take_file_events(&mut self) -> Vec<FileEvent> {
+        self.kernel.watch.as_mut().map(|it| std::mem::take(&mut it.events)).unwrap_or_default()
+    }
+
+    /// The destination port of a connection's SYN; `None` once the connection is closed.
+    pub fn dialled_port(&self, connection: ConnectionId) -> Option<u16> {
+        Some(self.kernel.network.address(connection, Side::Listener)?.port())
+    }
+
+    /// Whether this end of a connection can still produce data.
+    pub fn may_send(&self, connection: ConnectionId, side: Side) -> bool {
+        self.kernel.network.may_send(connection, side)
     }
 
     /// Virtual time.
@@ -213,7 +256,12 @@ impl Machine {
             if has_run {
                 self.read_stdout();
             }
-            if !self.kernel.outputs.is_empty() || self.kernel.scheduler.now() >= until {
+            let has_file_events =
+                self.kernel.watch.as_ref().is_some_and(|it| !it.events.is_empty());
+            if has_file_events
+                || !self.kernel.outputs.is_empty()
+                || self.kernel.scheduler.now() >= until
+            {
                 return Ok(std::mem::take(&mut self.kernel.outputs));
             }
             if self.kernel.scheduler.wake_by_descriptors() {
@@ -279,7 +327,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{Side, launch::spawn::lock_for_spawn};
+    use crate::launch::spawn::lock_for_spawn;
 
     #[test]
     fn a_machine_closes_nothing_while_a_process_is_started() {
