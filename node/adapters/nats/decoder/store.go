@@ -86,6 +86,7 @@ func (r *replica) changed(f *file, unchanged int) error {
 			return err
 		}
 	case len(f.data) == 0:
+	case f.snapshot != nil && f.snapshot.index < r.snapshot.index: // Taken in the background, and overtaken.
 	case f.snapshot != nil:
 		if at := *f.snapshot; at != r.snapshot {
 			op := "take"
