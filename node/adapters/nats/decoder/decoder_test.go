@@ -162,6 +162,7 @@ func TestAVoteHasTheLogEndAtWhichItWasStored(t *testing.T) {
 	c := newCluster(t, true)
 	c.write("n2", firstBlock, record(1, 1, 0, 0))
 	c.replace("tav.idx", append(numbers(2), peerID("n1")...))
+	c.expect("hard", "term") // Power loss can still undo the rename.
 	c.write("n2", firstBlock, record(2, 2, 1, 0))
 	c.vote(2)
 	c.vote(3)

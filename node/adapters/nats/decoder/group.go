@@ -147,6 +147,7 @@ func (r *replica) vote(term uint64, candidate string, granted bool) {
 		}
 		last, stored := r.ballots[ballot{term, peerID(candidate)}]
 		if stored && term >= r.hardTerm {
+			r.hardTerm = term
 			r.emit("hard", term, Fields{"vote": candidate})
 		}
 		// Only a later leader can have truncated an acknowledged entry.

@@ -9,8 +9,9 @@ import (
 )
 
 type store struct {
-	hardTerm uint64
-	ballots  map[ballot]position // Each that was durable, with the end of the log at that time.
+	storedTerm uint64
+	hardTerm   uint64              // Of the latest hard event.
+	ballots    map[ballot]position // Each that was durable, with the end of the log at that time.
 
 	blocks          []*block // Ordered by number.
 	snapshot        position
@@ -101,16 +102,23 @@ func (r *replica) changed(f *file, unchanged int) error {
 		if _, known := r.ballots[b]; !known {
 			r.ballots[b] = r.last()
 		}
-		// A new candidate first stores its previous vote under the new term, so only replica.vote reports votes.
-		if b.term != r.hardTerm {
-			r.hardTerm = b.term
-			r.emit("hard", b.term, Fields{"vote": nil})
+		// Power loss can undo the rename until the directory's fsync, which precedes the next vote or entry.
+		if r.storedTerm = b.term; !r.group.decoder.powerLoss {
+			r.emitTerm()
 		}
 	}
 	if r.updateSynced() {
 		r.emit("synced", r.term, Fields{"idx": r.synced})
 	}
 	return nil
+}
+
+// emitTerm omits the vote, because a new candidate first stores its previous vote under the new term.
+func (r *replica) emitTerm() {
+	if r.storedTerm != r.hardTerm {
+		r.hardTerm = r.storedTerm
+		r.emit("hard", r.hardTerm, Fields{"vote": nil})
+	}
 }
 
 func (s *store) setSnapshot(f *file) {
@@ -177,6 +185,7 @@ func (r *replica) parse(b *block, recovering bool) error {
 }
 
 func (r *replica) appended(e entry, ae *appendEntry) {
+	r.emitTerm()
 	if r.unlinkedFrom > r.snapshot.index {
 		r.emitTrunc(r.unlinkedFrom)
 	}
@@ -243,7 +252,7 @@ func (r *replica) recoverFrom(files []*file) {
 			r.setSnapshot(f)
 		}
 	}
-	r.hardTerm, r.ballots[stored] = stored.term, position{}
+	r.storedTerm, r.hardTerm, r.ballots[stored] = stored.term, stored.term, position{}
 	fields := Fields{"vote": nil}
 	if node, voted := r.group.decoder.nodes[stored.candidate]; voted {
 		fields["vote"] = node
