@@ -146,18 +146,25 @@ impl Launcher {
     }
 
     /// Applies the system's `[restart.NAME]` to a node that is down and has its files in `data`.
+    /// Returns whether they were removed.
     ///
     /// # Errors
     /// The directory cannot be emptied.
-    pub fn prepare_restart(&mut self, node: NodeId, name: &str, data: &Path) -> Result<(), String> {
+    pub fn prepare_restart(
+        &mut self,
+        node: &NodeId,
+        name: &str,
+        data: &Path,
+    ) -> Result<bool, String> {
         let restart = self.system.restart[name].clone();
-        if restart.data == RestartData::Empty {
+        let wipes = restart.data == RestartData::Empty;
+        if wipes {
             std::fs::remove_dir_all(data)
                 .and_then(|()| std::fs::create_dir(data))
                 .map_err(|error| format!("cannot empty {}: {error}", data.display()))?;
         }
-        self.restarts.insert(node, restart);
-        Ok(())
+        self.restarts.insert(node.clone(), restart);
+        Ok(wipes)
     }
 
     /// A configuration without addresses.

@@ -1,6 +1,6 @@
 //! Runs a system's log patterns and decoder over one ordered input.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use serde_json::{Map, Value as Json, json};
 use super::log_tail::LogTail;
 use super::patterns::Line;
 use super::record::{Base64, Direction, Output, Record, Timed};
-use super::traces::Traces;
+use super::traces::{TraceId, Traces};
 use super::{files, limits};
 use crate::net::{MessageRecord, netns};
 use crate::programs::Conversation;
@@ -65,6 +65,8 @@ pub struct Observer {
     is_awaited: bool,
     incarnations: BTreeMap<NodeId, u32>,
     groups: BTreeMap<String, usize>,
+    /// The groups and nodes whose next trace begins with `fresh`.
+    wiped: BTreeSet<(Option<usize>, NodeId)>,
     traces: Traces,
     /// Events for triggers.
     seen: Vec<(NodeId, u64, Json)>,
@@ -93,6 +95,7 @@ impl Observer {
             is_awaited: false,
             incarnations: BTreeMap::new(),
             groups: BTreeMap::new(),
+            wiped: BTreeSet::new(),
             traces: Traces::new(run.clone()),
             seen: Vec::new(),
             segments: VecDeque::new(),
@@ -271,6 +274,16 @@ impl Observer {
         self.record(&Record::Exit { node: &self.nodes[at].clone() });
     }
 
+    /// The data directory of a stopped node was emptied.
+    pub fn wiped(&mut self, node: &NodeId) {
+        self.record(&Record::Wipe { node });
+        if self.decoder.is_none() {
+            self.sync();
+            let groups = (0..self.groups.len()).map(Some).chain([None]);
+            self.wiped.extend(groups.map(|group| (group, node.clone())));
+        }
+    }
+
     pub fn reads_logs(&self) -> bool {
         !self.logs.is_empty()
     }
@@ -335,7 +348,7 @@ impl Observer {
                 Pending::Start(node, inc) => {
                     self.incarnations.insert(node.clone(), inc);
                     if self.is_partial() {
-                        let event = self.traces.push((None, node.clone(), inc), time, bare_start());
+                        let event = self.begin_trace((None, node.clone(), inc), time);
                         self.seen.extend(is_armed.then_some((node, time, event)));
                     }
                 }
@@ -397,11 +410,21 @@ impl Observer {
             _ => {}
         }
         if previous.is_none() && self.is_partial() {
-            self.traces.push(id.clone(), time, bare_start());
+            self.begin_trace(id.clone(), time);
         }
         let event = self.traces.push(id, time, event);
         self.seen.extend(is_armed.then_some((node, time, event)));
         Ok(())
+    }
+
+    /// Writes the first events of a partial trace, and returns its `start`.
+    fn begin_trace(&mut self, id: TraceId, time: u64) -> Json {
+        let bare = |name: &str| Map::from_iter([("ev".to_owned(), name.into())]);
+        let start = self.traces.push(id.clone(), time, bare("start"));
+        if self.wiped.remove(&(id.0, id.1.clone())) {
+            self.traces.push(id, time, bare("fresh"));
+        }
+        start
     }
 
     fn group(&mut self, name: &str) -> Result<usize, String> {
@@ -468,10 +491,6 @@ impl Observer {
         self.state.write(&self.run)?;
         Ok(self.traces.paths())
     }
-}
-
-fn bare_start() -> Map<String, Json> {
-    Map::from_iter([("ev".to_owned(), "start".into())])
 }
 
 /// Reads the decoder's next answer.

@@ -39,6 +39,9 @@ pub enum Record<'a> {
     Exit {
         node: &'a NodeId,
     },
+    Wipe {
+        node: &'a NodeId,
+    },
     Log {
         node: &'a NodeId,
         line: &'a str,

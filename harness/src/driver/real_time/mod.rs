@@ -353,8 +353,10 @@ impl RealTime {
                 }
                 Action::PrepareRestart { node, restart } => {
                     let data = self.launcher.run_dir.node_data(&node);
-                    if let Err(why) = self.launcher.prepare_restart(node, &restart, &data) {
-                        self.fail(why);
+                    match (self.launcher.prepare_restart(&node, &restart, &data), &self.observing) {
+                        (Err(why), _) => self.fail(why),
+                        (Ok(true), Some(observing)) => observing.feed.wiped(node),
+                        _ => {}
                     }
                 }
                 Action::Damage { node, .. } | Action::Mend(node) => {

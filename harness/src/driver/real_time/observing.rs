@@ -25,6 +25,7 @@ enum Input {
     Start(usize, u32),
     /// With the length of the node's log.
     Exit(usize, u64),
+    Wipe(NodeId),
     Open(Direction, String),
     Send(Direction, Vec<u8>, MessageRecord),
     Close(Direction),
@@ -79,6 +80,10 @@ impl Feed {
         if let Some(at) = self.logs.iter().position(|(id, _)| id == node) {
             self.push(Input::Start(at, incarnation));
         }
+    }
+
+    pub fn wiped(&self, node: NodeId) {
+        self.push(Input::Wipe(node));
     }
 
     pub fn exited(&self, node: &NodeId) {
@@ -213,6 +218,7 @@ fn apply(observer: &mut Observer, input: Input) {
     match input {
         Input::Start(at, incarnation) => observer.started(at, incarnation),
         Input::Exit(at, log_end) => observer.exited(at, log_end),
+        Input::Wipe(node) => observer.wiped(&node),
         Input::Open(direction, port) => {
             observer.record(&Record::Open { direction: &direction, port: &port })
         }

@@ -170,7 +170,10 @@ pub(super) trait Driver {
             Action::PrepareRestart { node, restart } => {
                 let data = sim.create_data_dir(&node);
                 let done =
-                    data.and_then(|data| sim.launcher.prepare_restart(node, &restart, &data));
+                    data.and_then(|data| sim.launcher.prepare_restart(&node, &restart, &data));
+                if let (Ok(true), Some(observer)) = (&done, sim.observer()) {
+                    observer.wiped(&node);
+                }
                 return done.err().map(Event::HarnessFailed);
             }
             Action::Mend(node) => sim.repair(&node),

@@ -106,6 +106,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.extend(unserved::untested(&manifest));
     let (invariants, mut timing) = traces::check(run, &manifest, &losses, limits, options.at_once);
     checks.extend(invariants);
+    let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
+    let uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
+    checks.extend(Check::not_covered(&uncovered));
     let scanned = coverage::scan(run, &manifest);
     checks.extend(assertions::check(&scanned, &losses));
     checks.push(run_checks::unexpected_exits(&manifest));
