@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use protocol::NodeId;
 use results::observers::{Durability, Observed, PatternMatches};
@@ -18,7 +19,7 @@ use super::traces::{TraceId, Traces};
 use super::{files, limits};
 use crate::net::{MessageRecord, netns};
 use crate::programs::Conversation;
-use crate::system::observer::{Decoder, LogPattern, Observers};
+use crate::system::observer::{Decoder, LogPattern, Observers, check_event};
 use crate::system::options::Values;
 
 /// What a run observes.
@@ -48,6 +49,14 @@ enum Pending {
     Start(NodeId, u32),
 }
 
+/// What a working decoder must have seen or emitted by the end, and has not yet.
+#[derive(Default)]
+struct Missing {
+    sends: bool,
+    writes: bool,
+    events: bool,
+}
+
 pub struct Observer {
     run: RunDir,
     nodes: Vec<NodeId>,
@@ -73,6 +82,8 @@ pub struct Observer {
     segments: VecDeque<(Decoded, MessageRecord)>,
     state: Observed,
     is_saved: bool,
+    missing: Missing,
+    cancelled: Arc<OnceLock<String>>,
 }
 
 impl Observer {
@@ -101,6 +112,8 @@ impl Observer {
             segments: VecDeque::new(),
             state: Observed::default(),
             is_saved: false,
+            missing: Missing::default(),
+            cancelled: Arc::default(),
         };
         if let Some(decoder) = decoder {
             let path = run.decoder_log();
@@ -140,6 +153,12 @@ impl Observer {
         program.tell(&json!(Timed { record: &Record::Init(&init), time: 0 }))?;
         match outputs(&mut program, decoder)?.as_mut_slice() {
             [Output::Supplies { events, not_covered }] => {
+                events.keys().try_for_each(|event| check_event(event))?;
+                self.missing = Missing {
+                    sends: !decoder.ports.is_empty() && self.nodes.len() > 1,
+                    writes: decoder.files.is_some() && settings.is_traced,
+                    events: events.keys().any(|event| event != "assert"),
+                };
                 self.state.supplies = std::mem::take(events);
                 self.state.not_covered = not_covered.take().unwrap_or_default();
             }
@@ -163,12 +182,12 @@ impl Observer {
             matches.fields.clone_from(&pattern.fields);
             matches.required = pattern.required.unwrap_or(pattern.event == "leader");
             self.state.patterns.push(matches);
-            if is_partial {
+            // Log lines are read late, so they must not enter the rules that rely on order.
+            let needs_order = matches!(&*pattern.event, "snap" | "synced" | "hard" | "fresh");
+            if is_partial && !(needs_order && self.state.ordered) {
                 let own = if pattern.durable { Durability::Durable } else { Durability::Early };
                 let all = self.state.supplies.entry(pattern.event.clone()).or_insert(own);
                 *all = own.min(*all);
-                // Log lines are read after the syscalls that followed them.
-                self.state.ordered &= matches!(&*pattern.event, "assert" | "step");
             }
         }
     }
@@ -184,7 +203,7 @@ impl Observer {
     }
 
     /// Stops observing. Pending input is dropped, so all traces end at the same point.
-    pub fn fail(&mut self, why: String) {
+    fn fail(&mut self, why: String) {
         tracing::warn!(why, "observation stopped");
         self.state.failure.get_or_insert(why);
         self.is_saved = false;
@@ -192,6 +211,11 @@ impl Observer {
         self.logs.clear();
         self.pending.clear();
         self.segments.retain(|(decoded, _)| decoded.get().is_some());
+    }
+
+    /// Lets another thread stop the observation, by setting the reason.
+    pub fn canceller(&self) -> Arc<OnceLock<String>> {
+        Arc::clone(&self.cancelled)
     }
 
     fn fail_decoder(&mut self, why: &str) {
@@ -221,6 +245,8 @@ impl Observer {
         if self.decoder.is_none() {
             return;
         }
+        self.missing.sends &= !matches!(record, Record::Send { .. });
+        self.missing.writes &= !matches!(record, Record::Write { .. });
         let record = Timed { record, time: self.now };
         serde_json::to_writer(&mut self.batch, &record).expect("a record is JSON");
         self.batch.push(b'\n');
@@ -329,6 +355,10 @@ impl Observer {
 
     /// Processes all input so far. Blocks until the decoder has answered it, or has timed out.
     pub fn sync(&mut self) {
+        if let Some(why) = self.cancelled.get().filter(|_| self.state.failure.is_none()) {
+            return self.fail(why.clone());
+        }
+        let began = Instant::now();
         if let Some((_, program)) = self.decoder.as_mut().filter(|_| !self.batch.is_empty()) {
             // If the decoder has exited, reading its answer says so.
             let _ = program.write(std::mem::take(&mut self.batch));
@@ -336,7 +366,7 @@ impl Observer {
         while let Some((time, is_armed, pending)) = self.pending.pop_front() {
             match pending {
                 Pending::Answer(decoded) => {
-                    if let Err(why) = self.take_answer(time, is_armed, decoded) {
+                    if let Err(why) = self.take_answer(time, is_armed, decoded, began) {
                         self.fail_decoder(&format!("at {:.3} s: {why}", time as f64 / 1e9));
                     }
                 }
@@ -361,8 +391,12 @@ impl Observer {
         time: u64,
         is_armed: bool,
         decoded: Option<Decoded>,
+        began: Instant,
     ) -> Result<(), String> {
         let Some((decoder, program)) = &mut self.decoder else { return Ok(()) };
+        if began.elapsed() > decoder.timeout.0 {
+            return Err(format!("it did not answer a batch of records within {}", decoder.timeout));
+        }
         let outputs = outputs(program, decoder)?;
         // Nothing in an answer with an error is trusted.
         if let Some(Output::Error { what }) =
@@ -373,7 +407,11 @@ impl Observer {
         let mut messages = Vec::new();
         for output in outputs {
             match output {
-                Output::Event(event) => self.emit(time, is_armed, event)?,
+                Output::Event(event) => {
+                    let name = event.get("ev").and_then(Json::as_str).unwrap_or_default();
+                    self.missing.events &= !self.state.supplies.contains_key(name);
+                    self.emit(time, is_armed, event)?;
+                }
                 Output::Message { kind, bytes } if decoded.is_some() => {
                     messages.push((kind.into(), bytes))
                 }
@@ -395,6 +433,7 @@ impl Observer {
         let node = NodeId::new(event.get("node").and_then(Json::as_str).unwrap_or_default());
         let inc = *self.incarnations.get(&node).ok_or_else(|| invalid("of no started node"))?;
         let name = event.get("ev").and_then(Json::as_str).ok_or_else(|| invalid("without `ev`"))?;
+        check_event(name)?;
         let group = match event.get("group") {
             None | Some(Json::Null) => None,
             Some(Json::String(name)) => Some(self.group(name)?),
@@ -485,6 +524,18 @@ impl Observer {
         self.sync();
         if self.decoder.take().is_some_and(|(_, program)| program.has_surplus_output()) {
             self.fail_decoder("it printed more lines than it read");
+        }
+        match self.missing {
+            Missing { sends: true, .. } => self.fail_decoder("its `ports` carried no data"),
+            Missing { writes: true, .. } => {
+                // Without the files, every acknowledgement would seem to precede its fsync.
+                self.state.ordered = false;
+                self.fail_decoder("no written file matched `files`");
+            }
+            Missing { events: true, .. } => {
+                self.fail_decoder("it emitted no event that it supplies")
+            }
+            _ => {}
         }
         self.flush()?;
         self.state.complete = true;

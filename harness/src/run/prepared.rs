@@ -95,6 +95,11 @@ impl Prepared {
         let description = system.description(&places).map_err(|e| usage(&e))?;
         let described_timeouts = description.as_ref().and_then(|description| description.timing);
         let describe = description.map(|description| description.describe);
+        if system.is_observed() && system.offers(describe.as_ref(), "trace") {
+            return Err(usage(
+                &"`observer` would replace the nodes' own traces: remove it, or the feature `trace`",
+            ));
+        }
         let options = Options::of(&system, describe.as_ref());
         places.with_a_node(&system, &options).fill_all(&system.command).map_err(|e| usage(&e))?;
         for restart in system.restart.values() {

@@ -57,6 +57,15 @@ pub struct Decoder {
     pub timeout: Span,
 }
 
+/// Refuses a misspelt event type, which no invariant would judge.
+pub fn check_event(event: &str) -> Result<(), String> {
+    const KNOWN: &str = "start, hard, vote, step, leader, append, trunc, synced, ack, commit, apply, read, snap, cfg, fresh, assert";
+    match event.starts_with("x-") || KNOWN.split(", ").any(|known| known == event) {
+        true => Ok(()),
+        false => Err(format!("unknown event `{event}`: there are {KNOWN}, and custom `x-NAME`")),
+    }
+}
+
 fn half_a_minute() -> Span {
     Span(Duration::from_secs(30))
 }
@@ -98,6 +107,7 @@ impl Observers {
     pub(super) fn validate(&self, ports: &Ports) -> Result<(), String> {
         for (number, pattern) in (1..).zip(&self.log) {
             let event = &pattern.event;
+            check_event(event)?;
             pattern.validate().map_err(|why| format!("log pattern {number} (`{event}`) {why}"))?;
         }
         let Some(decoder) = &self.decoder else { return Ok(()) };

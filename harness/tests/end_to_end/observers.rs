@@ -73,7 +73,7 @@ fn a_log_pattern_gives_election_safety_and_triggers_on_every_backend() {
 #[test]
 fn a_decoder_sees_a_send_that_precedes_an_fsync_in_one_time_slice() {
     let Some(scene) = scene() else { return };
-    let system = system(&scene, TRACED, &decoder(""));
+    let system = system(&scene, TRACED, &(decoder("") + LEADER));
     let durability =
         |flags| check(&run(&scene, &system, flags), "durable-before-sent")["verdict"].clone();
     assert_eq!(durability("--env MISTAKE=ack-first"), "violation");
@@ -103,6 +103,7 @@ fn a_failed_observer_makes_the_run_unknown() {
     let Some(scene) = scene() else { return };
     for (observers, invariant, why) in [
         (decoder("crash"), "durable-before-sent", "the decoder failed"),
+        (decoder("").replace("^wal$", "^wall$"), "durable-before-sent", "matched `files`"),
         (LEADER.replace("leading", "ruling"), "election-safety", "no log line matched"),
     ] {
         let verdict = run(&scene, &system(&scene, TRACED, &observers), "");
@@ -119,6 +120,7 @@ fn a_failed_observer_makes_the_run_unknown() {
 fn a_wrong_observer_is_refused_with_its_cause() {
     let scene = Scene::new("observers");
     for (observers, why) in [
+        (LEADER.replace("'leader'", "'Leader'"), "unknown event `Leader`"),
         (LEADER.replace("?<term>", ""), "must capture the term"),
         (LEADER.replace("+)", "+"), "invalid regular expression"),
         (LEADER.replace("'leader'", "'vote'"), "needs `cand`"),

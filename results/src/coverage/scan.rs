@@ -73,7 +73,7 @@ impl Scanned {
     fn declare(&mut self, observed: &Observed) {
         self.gap = observed.gap();
         self.has_assertions = observed.supplies.contains_key("assert");
-        for pattern in &observed.patterns {
+        for pattern in observed.patterns.iter().filter(|_| observed.complete) {
             let name = format!("{} /{}/", pattern.event, pattern.pattern);
             *self.coverage.patterns.entry(name).or_default() |= pattern.matches > 0;
         }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use protocol::NodeId;
 use tokio::sync::mpsc;
@@ -21,6 +21,9 @@ use crate::observe::{CLIENT, Direction, Observer, Record, Settings};
 /// Observation fails when the decoder is this many bytes behind.
 const BACKLOG_BYTES_MAX: usize = 256 << 20;
 
+/// And when it is still behind this long after the run.
+const DRAIN_MAX: Duration = Duration::from_secs(30);
+
 enum Input {
     Start(usize, u32),
     /// With the length of the node's log.
@@ -29,7 +32,6 @@ enum Input {
     Open(Direction, String),
     Send(Direction, Vec<u8>, MessageRecord),
     Close(Direction),
-    Overflow,
     Finish,
 }
 
@@ -43,7 +45,7 @@ impl Input {
 pub(super) struct Feed {
     inputs: Sender<(Nanos, Input)>,
     backlog: AtomicUsize,
-    has_overflowed: AtomicBool,
+    cancelled: Arc<OnceLock<String>>,
     next_conn: AtomicU64,
     ports: BTreeMap<u16, String>,
     logs: Vec<(NodeId, PathBuf)>,
@@ -55,15 +57,14 @@ impl Feed {
         self.began.elapsed().as_nanos() as Nanos
     }
 
-    fn push(&self, mut input: Input) {
-        if self.has_overflowed.load(SeqCst) {
-            return;
-        }
+    fn push(&self, input: Input) {
         if self.backlog.load(SeqCst) > BACKLOG_BYTES_MAX {
-            self.has_overflowed.store(true, SeqCst);
-            input = Input::Overflow;
+            let mib = BACKLOG_BYTES_MAX >> 20;
+            self.cancelled.get_or_init(|| format!("the decoder fell {mib} MiB behind"));
         }
-        self.enqueue(input);
+        if self.cancelled.get().is_none() {
+            self.enqueue(input);
+        }
     }
 
     fn enqueue(&self, input: Input) {
@@ -145,7 +146,7 @@ impl Observing {
         let feed = Arc::new(Feed {
             inputs,
             backlog: AtomicUsize::new(0),
-            has_overflowed: AtomicBool::new(false),
+            cancelled: observer.canceller(),
             next_conn: AtomicU64::new(0),
             ports: settings.ports.clone(),
             logs: nodes.iter().map(|node| (node.clone(), run_dir.node_log(node))).collect(),
@@ -164,8 +165,15 @@ impl Observing {
 
     /// Waits for the queued input, and returns the trace files.
     pub fn finish(mut self) -> Result<Vec<PathBuf>, String> {
-        let thread = self.thread.take();
-        drop(self);
+        self.feed.enqueue(Input::Finish);
+        let (thread, began) = (self.thread.take(), Instant::now());
+        while thread.as_ref().is_some_and(|thread| !thread.is_finished()) {
+            if began.elapsed() > DRAIN_MAX {
+                let why = || format!("the decoder was still behind {DRAIN_MAX:?} after the run");
+                self.feed.cancelled.get_or_init(why);
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
         thread.and_then(|it| it.join().ok()).unwrap_or(Err("the observer panicked".to_owned()))
     }
 }
@@ -230,9 +238,6 @@ fn apply(observer: &mut Observer, input: Input) {
             );
         }
         Input::Close(direction) => observer.record(&Record::Close(&direction)),
-        Input::Overflow => {
-            observer.fail(format!("the decoder fell {} MiB behind", BACKLOG_BYTES_MAX >> 20))
-        }
         Input::Finish => {}
     }
 }

@@ -63,7 +63,7 @@ fn observers(run: &RunDir, manifest: &Manifest) -> Option<Check> {
         Ok(observed) => observed?,
         Err(error) => return Some(check(CheckVerdict::Unknown, error.to_string())),
     };
-    let unmatched = observed.patterns.iter().filter(|it| it.matches == 0);
+    let unmatched = observed.patterns.iter().filter(|it| observed.complete && it.matches == 0);
     let unmatched: Vec<String> =
         unmatched.map(|it| format!("`{}` ({})", it.event, it.pattern)).collect();
     let check = match observed.gap() {
