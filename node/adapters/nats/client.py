@@ -100,16 +100,20 @@ def status(node: str) -> Json:
     return {**state, "applied": meta["applied"]}
 
 
-def transfer_leader(node: str, to: str) -> Json:
-    """Moves the leaders of the current stream and of the meta group. Before 2.11, NATS picks the successors."""
-    placement = {"placement": {"preferred": to}}
-    # A refused connection must not escape as a definite error: a leader may have stepped down by then.
+def step_down(node: str, subject: str, to: str, system: bool = False) -> None:
+    """Asks a leader to step down. If the server rejects the preferred successor, it picks one itself."""
     with contextlib.suppress(OSError):
-        for stream in list(STREAMS)[-1:]:
-            if "error" in ask(node, "$JS.API.STREAM.LEADER.STEPDOWN." + stream, placement):
-                ask(node, "$JS.API.STREAM.LEADER.STEPDOWN." + stream)
-        if "error" in ask(node, "$JS.API.META.LEADER.STEPDOWN", placement, system=True):
-            ask(node, "$JS.API.META.LEADER.STEPDOWN", system=True)
+        if "error" in ask(node, subject, {"placement": {"preferred": to}}, system=system):
+            ask(node, subject, system=system)
+
+
+def transfer_leader(node: str, to: str) -> Json:
+    """Moves the leaders of the current stream and of the meta group, and waits for the latter."""
+    for stream in list(STREAMS)[-1:]:
+        threading.Thread(target=step_down, args=(node, "$JS.API.STREAM.LEADER.STEPDOWN." + stream, to)).start()
+    step_down(node, "$JS.API.META.LEADER.STEPDOWN", to, system=True)
+    # A refused connection must not escape as a definite error: the leader may have stepped down.
+    with contextlib.suppress(OSError):
         deadline = time.monotonic() + TRANSFER_SECONDS
         while time.monotonic() < deadline:
             if status(to)["role"] == "leader":

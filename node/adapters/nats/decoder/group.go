@@ -305,7 +305,7 @@ func (r *replica) changeMembers(members map[string]bool, ae *appendEntry) {
 	}
 	// The meta group's discovery of its servers is no membership change.
 	discovery := g.name == metaGroup && ae.items[0].kind != entryRemovePeer
-	if len(g.members) > 0 && !discovery && !maps.Equal(members, g.members) {
+	if !discovery && !maps.Equal(members, g.members) {
 		r.emit("cfg", ae.term, Fields{"idx": ae.prev.index + 1, "voters": sortedKeys(members)})
 	}
 	g.members = members

@@ -59,13 +59,14 @@ func (d *decoder) init(record *Record) {
 		d.nodes[peerID(node.ID)] = node.ID
 		d.disks[node.ID] = disk{}
 	}
-	events := map[string]string{"leader": "durable", "vote": "durable", "append": "early", "commit": "early"}
+	events := map[string]string{"leader": "durable", "vote": "durable", "append": "early", "commit": "early", "cfg": "early"}
 	notCovered := map[string]string{
 		"commit-safety":        "commits that no append entry announces, and quorums while their size changes",
 		"state-machine-safety": "how committed entries are applied to streams",
 	}
 	if d.traced {
-		events["hard"], events["synced"], events["ack"], events["trunc"] = "durable", "durable", "durable", "early"
+		events["hard"], events["synced"], events["ack"] = "durable", "durable", "durable"
+		events["trunc"], events["snap"] = "early", "early"
 		if !d.powerLoss {
 			notCovered["durable-before-sent"] = "fsync, which NATS promises only with sync_interval: always"
 		}
