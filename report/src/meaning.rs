@@ -231,7 +231,8 @@ impl Remedy {
         match self {
             Remedy::Budget => "Give the check more time and memory (--budget 10m,8GiB).",
             Remedy::Traces => {
-                "Inspect the named trace: its sequence numbers must have no gaps. With \
+                "Inspect the named trace: its sequence numbers must have no gaps. If an observer \
+                 wrote it, see observers.json and decoder.log in the run directory. With \
                  --no-trace only the client history is checked."
             }
             Remedy::QuietMachine => {

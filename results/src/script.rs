@@ -16,6 +16,9 @@ use crate::fault_log::{FaultEvent, FaultOp};
 use crate::link::Link;
 use crate::{Error, Span};
 
+/// Ids of scripted faults that bear none count from here, beyond those that are drawn.
+pub const SCRIPT_IDS: u32 = 1_000;
+
 /// A fault to inject at a given time or moment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -161,7 +161,7 @@ fn notes(prepared: &Prepared, verbose: bool) {
     if prepared.syncs_go_unseen() {
         output::print_note(
             "kills do not lose unsynced writes: the node supports neither `late-sync` nor \
-             `forgetful-disk` (docs/LOCKSTEP.md)",
+             `forgetful-disk`, and has no `promises.power_loss` (docs/LOCKSTEP.md)",
         );
     }
     if prepared.ignores_date() {

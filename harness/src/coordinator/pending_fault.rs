@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::Span;
-use results::script::{FaultScript, Roles, Trigger};
+use results::script::{FaultScript, Roles, SCRIPT_IDS, Trigger};
 use serde_json::{Map, Value as Json, json};
 
 use super::event::{Armed, Nanos, nanos};
@@ -14,9 +14,6 @@ use crate::nemesis::roles::RoleMap;
 use crate::nemesis::schedule::{Due, Turn};
 use crate::nemesis::{FaultKind, NodeView};
 use crate::net::FaultId;
-
-/// Ids of scripted faults that bear none count from here, beyond those that are drawn.
-pub const SCRIPT_IDS: u32 = 1_000;
 
 /// A fault to come.
 #[derive(Clone, Debug)]

@@ -96,6 +96,11 @@ fn decoded_messages_are_logged_and_fire_triggers_that_replay() {
     }
     let replayed = scene.whitewater("replay out/latest --out again");
     assert!(replayed.words().contains("identical"), "{replayed}");
+    let misspelt =
+        scene.file("misspelt.toml", "[[fault]]\nkind = 'kill-one'\nwhen = { message = 'Pnig' }");
+    let verdict = run(&scene, &system(&scene, TRACED, &decoder("")), &misspelt);
+    let uncovered = check(&verdict, "not-covered")["reason"].as_str().unwrap();
+    assert!(uncovered.contains("fault 1 (kill-one) was not injected"), "{uncovered}");
 }
 
 #[test]

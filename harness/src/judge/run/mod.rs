@@ -107,7 +107,8 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let (invariants, mut timing) = traces::check(run, &manifest, &losses, limits, options.at_once);
     checks.extend(invariants);
     let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
-    let uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
+    let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
+    uncovered.extend(run_checks::skipped_faults(&manifest, &faults));
     checks.extend(Check::not_covered(&uncovered));
     let scanned = coverage::scan(run, &manifest);
     checks.extend(assertions::check(&scanned, &losses));

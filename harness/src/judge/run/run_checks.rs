@@ -117,6 +117,18 @@ pub fn vacuity(
     check
 }
 
+/// The scripted faults that were not injected, in words.
+pub fn skipped_faults(manifest: &Manifest, faults: &[FaultEvent]) -> Vec<String> {
+    let skips: std::collections::BTreeMap<u64, &FaultEvent> =
+        faults.iter().filter(|it| it.op == results::FaultOp::Skip).map(|it| (it.id, it)).collect();
+    let skipped = (0..).zip(&manifest.scenario.fault).filter_map(|(place, script)| {
+        let skip = skips.get(&script.id.unwrap_or(results::script::SCRIPT_IDS + place).into())?;
+        let reason = skip.evidence["reason"].as_str().unwrap_or_default();
+        Some(format!("scripted fault {} ({}) was not injected: {reason}", place + 1, script.kind))
+    });
+    skipped.collect()
+}
+
 /// The time from one fault to the next on average; `None` if there were none.
 pub fn between_faults_ms(manifest: &Manifest, faults: &[FaultEvent]) -> Option<u64> {
     let injected = faults.iter().filter(|event| event.op == FaultOp::Inject).count() as u64;
