@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use protocol::trace::Fact;
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use results::manifest::{Manifest, OBSERVED};
 use results::status_log::StatusRecord;
 use results::timeline::describe_fault;
@@ -71,9 +71,9 @@ pub fn of_run(run: &RunDir, manifest: &Manifest, end: u64) -> Activity {
     let mut leads = leaders(run, manifest, end);
     let nodes = manifest.nodes.iter().map(|id| {
         let away = |fault: &Fault| {
-            let what = match FaultGroup::of_fault(&fault.name)? {
-                FaultGroup::Kill | FaultGroup::Damage => "killed",
-                FaultGroup::Pause => "stopped",
+            let what = match Group::of_fault(&fault.name)? {
+                Group::Kill | Group::Damage => "killed",
+                Group::Pause => "stopped",
                 _ => return None,
             };
             let is_hit = fault.effective && fault.targets.iter().any(|node| node == id.as_str());

@@ -1,9 +1,14 @@
 //! The groups of faults, by what they do. Records name a fault by its group and its shape:
 //! `partition-bridge` is a partition.
 
+mod compat;
+
+pub use compat::FaultGroup;
+
 /// A group of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum FaultGroup {
+#[non_exhaustive]
+pub enum Group {
     /// Nodes are killed and restarted.
     Kill,
     /// A bit of a node's files flips while the node is down.
@@ -30,70 +35,90 @@ pub enum FaultGroup {
     Transfer,
     /// The members of the cluster change.
     Membership,
+    /// Writes and syncs fail or stall.
+    Disk,
+    /// Connections between nodes are reset, half-open, throttled, fragmented or corrupted.
+    Tcp,
+    /// Nodes restart after SIGTERM, or with another data directory.
+    Restart,
+    /// Nodes restart with another version.
+    Upgrade,
 }
 
-impl FaultGroup {
+impl Group {
     /// All groups, in the order in which lists show them.
-    pub const ALL: [FaultGroup; 13] = [
-        FaultGroup::Kill,
-        FaultGroup::Damage,
-        FaultGroup::Pause,
-        FaultGroup::Partition,
-        FaultGroup::Drop,
-        FaultGroup::Delay,
-        FaultGroup::Duplicate,
-        FaultGroup::Reorder,
-        FaultGroup::Replay,
-        FaultGroup::ClientLinks,
-        FaultGroup::Clock,
-        FaultGroup::Transfer,
-        FaultGroup::Membership,
+    pub const ALL: &[Group] = &[
+        Group::Kill,
+        Group::Damage,
+        Group::Pause,
+        Group::Partition,
+        Group::Drop,
+        Group::Delay,
+        Group::Duplicate,
+        Group::Reorder,
+        Group::Replay,
+        Group::ClientLinks,
+        Group::Clock,
+        Group::Transfer,
+        Group::Membership,
+        Group::Disk,
+        Group::Tcp,
+        Group::Restart,
+        Group::Upgrade,
     ];
 
     /// The name that `--faults` takes and that the names of its faults begin with.
     pub const fn name(self) -> &'static str {
         match self {
-            FaultGroup::Kill => "kill",
-            FaultGroup::Damage => "damage",
-            FaultGroup::Pause => "pause",
-            FaultGroup::Partition => "partition",
-            FaultGroup::Drop => "drop",
-            FaultGroup::Delay => "delay",
-            FaultGroup::Duplicate => "duplicate",
-            FaultGroup::Reorder => "reorder",
-            FaultGroup::Replay => "replay",
-            FaultGroup::ClientLinks => "client-links",
-            FaultGroup::Clock => "clock",
-            FaultGroup::Transfer => "transfer",
-            FaultGroup::Membership => "membership",
+            Group::Kill => "kill",
+            Group::Damage => "damage",
+            Group::Pause => "pause",
+            Group::Partition => "partition",
+            Group::Drop => "drop",
+            Group::Delay => "delay",
+            Group::Duplicate => "duplicate",
+            Group::Reorder => "reorder",
+            Group::Replay => "replay",
+            Group::ClientLinks => "client-links",
+            Group::Clock => "clock",
+            Group::Transfer => "transfer",
+            Group::Membership => "membership",
+            Group::Disk => "disk",
+            Group::Tcp => "tcp",
+            Group::Restart => "restart",
+            Group::Upgrade => "upgrade",
         }
     }
 
     /// The group of a fault by the fault's name; `None` for a name of another version.
-    pub fn of_fault(fault: &str) -> Option<FaultGroup> {
-        let is_of = |group: &FaultGroup| {
+    pub fn of_fault(fault: &str) -> Option<Group> {
+        let is_of = |group: &Group| {
             let shape = fault.strip_prefix(group.name());
             shape.is_some_and(|shape| shape.is_empty() || shape.starts_with('-'))
         };
-        FaultGroup::ALL.into_iter().find(is_of)
+        Group::ALL.iter().copied().find(is_of)
     }
 
     /// Whether its faults act on messages between nodes.
     pub const fn acts_on_peer_messages(self) -> bool {
         match self {
-            FaultGroup::Partition
-            | FaultGroup::Drop
-            | FaultGroup::Delay
-            | FaultGroup::Duplicate
-            | FaultGroup::Reorder
-            | FaultGroup::Replay => true,
-            FaultGroup::Kill
-            | FaultGroup::Damage
-            | FaultGroup::Pause
-            | FaultGroup::ClientLinks
-            | FaultGroup::Clock
-            | FaultGroup::Transfer
-            | FaultGroup::Membership => false,
+            Group::Partition
+            | Group::Drop
+            | Group::Delay
+            | Group::Duplicate
+            | Group::Reorder
+            | Group::Replay
+            | Group::Tcp => true,
+            Group::Kill
+            | Group::Damage
+            | Group::Pause
+            | Group::ClientLinks
+            | Group::Clock
+            | Group::Transfer
+            | Group::Membership
+            | Group::Disk
+            | Group::Restart
+            | Group::Upgrade => false,
         }
     }
 }
@@ -104,12 +129,16 @@ mod tests {
 
     #[test]
     fn a_fault_is_of_the_group_that_its_name_begins_with() {
-        for group in FaultGroup::ALL {
-            assert_eq!(FaultGroup::of_fault(group.name()), Some(group));
-            assert_eq!(FaultGroup::of_fault(&format!("{}-all", group.name())), Some(group));
+        for old in FaultGroup::ALL {
+            assert_eq!(format!("{:?}", Group::of_fault(old.name()).unwrap()), format!("{old:?}"));
+            assert_eq!(FaultGroup::of_fault(old.name()), Some(old));
+        }
+        for &group in Group::ALL {
+            assert_eq!(Group::of_fault(group.name()), Some(group));
+            assert_eq!(Group::of_fault(&format!("{}-all", group.name())), Some(group));
         }
         for other in ["", "killer", "client", "earthquake-one"] {
-            assert_eq!(FaultGroup::of_fault(other), None, "{other}");
+            assert_eq!(Group::of_fault(other), None, "{other}");
         }
     }
 }

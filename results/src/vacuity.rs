@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::fault_group::FaultGroup;
+use crate::fault_group::Group;
 use crate::{Check, CheckVerdict, FaultCount, FaultEvent, FaultOp};
 
 /// Fewest `ok` operations for a run to mean something, unless the scenario says otherwise.
@@ -54,7 +54,7 @@ pub fn vacuous(activity: &Activity, min_ok: u64) -> Vec<String> {
 /// Whether faults between nodes were injected and none of them took effect.
 fn met_no_peer_message(activity: &Activity) -> bool {
     let acts_on_peers = |fault: &&FaultCount| {
-        FaultGroup::of_fault(&fault.fault).is_some_and(FaultGroup::acts_on_peer_messages)
+        Group::of_fault(&fault.fault).is_some_and(Group::acts_on_peer_messages)
     };
     let between_nodes = || activity.faults.iter().filter(acts_on_peers);
     between_nodes().any(|fault| fault.injected > 0) && between_nodes().all(|it| it.effective == 0)
@@ -67,7 +67,7 @@ const TO_DO_WITHOUT_PEERS: &str = "If your nodes do not talk to each other (yet)
 /// The name of a fault's group. A fault that this version does not know is grouped by its name up to the
 /// first hyphen.
 pub fn kind_of(fault: &str) -> &str {
-    match FaultGroup::of_fault(fault) {
+    match Group::of_fault(fault) {
         Some(group) => group.name(),
         None => fault.split('-').next().unwrap_or(fault),
     }

@@ -1,7 +1,7 @@
 //! What a fault does to the cluster, and the parameters that records and scenarios spell it out by.
 
 use protocol::NodeId;
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
 
 use super::effects::{self, LinkEffects};
@@ -64,7 +64,7 @@ impl FaultAction {
     /// # Errors
     /// A sentence that says which parameter is wrong.
     pub fn read(
-        group: Option<FaultGroup>,
+        group: Option<Group>,
         targets: &[NodeId],
         params: &Map<String, Json>,
     ) -> Result<Option<FaultAction>, String> {
@@ -75,26 +75,25 @@ impl FaultAction {
         };
         Ok(match group {
             _ if targets.is_empty() && !names_messages => None,
-            FaultGroup::Kill => Some(match kill::read(params)? {
+            Group::Kill => Some(match kill::read(params)? {
                 None => FaultAction::Kill(nodes()),
                 Some(point) => FaultAction::Halt(nodes(), point),
             }),
-            FaultGroup::Damage => {
-                damage::read(params)?.map(|place| FaultAction::Damage(nodes(), place))
-            }
-            FaultGroup::Pause => Some(FaultAction::Pause(nodes())),
-            FaultGroup::Transfer => targets.first().cloned().map(FaultAction::Transfer),
-            FaultGroup::Membership => membership::read(params)?.map(FaultAction::Members),
-            FaultGroup::Clock => {
+            Group::Damage => damage::read(params)?.map(|place| FaultAction::Damage(nodes(), place)),
+            Group::Pause => Some(FaultAction::Pause(nodes())),
+            Group::Transfer => targets.first().cloned().map(FaultAction::Transfer),
+            Group::Membership => membership::read(params)?.map(FaultAction::Members),
+            Group::Clock => {
                 clock::read(params)?.map(|setting| FaultAction::Clock(nodes(), setting))
             }
-            FaultGroup::Partition
-            | FaultGroup::Drop
-            | FaultGroup::Delay
-            | FaultGroup::Duplicate
-            | FaultGroup::Reorder
-            | FaultGroup::Replay
-            | FaultGroup::ClientLinks => effects::read(params)?.map(FaultAction::Links),
+            Group::Partition
+            | Group::Drop
+            | Group::Delay
+            | Group::Duplicate
+            | Group::Reorder
+            | Group::Replay
+            | Group::ClientLinks => effects::read(params)?.map(FaultAction::Links),
+            _ => None,
         })
     }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use protocol::NodeId;
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use workloads::random::Draw;
 
 use super::messages::delay;
@@ -24,7 +24,7 @@ const REPLAY_MS: std::ops::Range<u64> = 100..3_000;
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "client-links-delay",
-        group: Some(FaultGroup::ClientLinks),
+        group: Some(Group::ClientLinks),
         summary: "delay all client requests and replies",
         assumes: None,
         needs: None,
@@ -32,7 +32,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "client-links-block",
-        group: Some(FaultGroup::ClientLinks),
+        group: Some(Group::ClientLinks),
         summary: "partition one node from all clients, but not from its peers",
         assumes: None,
         needs: None,
@@ -44,7 +44,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "client-links-drop",
-        group: Some(FaultGroup::ClientLinks),
+        group: Some(Group::ClientLinks),
         summary: "drop random client requests and replies",
         assumes: None,
         needs: Some(Need::RoutedClients),
@@ -52,7 +52,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "client-links-replay",
-        group: Some(FaultGroup::ClientLinks),
+        group: Some(Group::ClientLinks),
         summary: "redeliver random client requests and replies, up to seconds later",
         assumes: Some(Assumption::RetrySafe),
         needs: Some(Need::RoutedClients),

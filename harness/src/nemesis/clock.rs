@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
@@ -29,7 +29,7 @@ const ERROR_MAX: &str = "error_max_ns";
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "clock-jump",
-        group: Some(FaultGroup::Clock),
+        group: Some(Group::Clock),
         summary: "the clocks of a minority jump ahead",
         assumes: Some(Assumption::ClockBound),
         needs: Some(Need::OwnedClocks),
@@ -40,7 +40,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "clock-drift",
-        group: Some(FaultGroup::Clock),
+        group: Some(Group::Clock),
         summary: "the clocks of a minority run fast or slow",
         assumes: Some(Assumption::ClockBound),
         needs: Some(Need::OwnedClocks),

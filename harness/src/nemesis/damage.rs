@@ -4,7 +4,7 @@
 //! held against it: then the bit is put right, and the node started once more. What it must not do is use
 //! data that was never written. Only for systems that promise as much (`notices_damage`).
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
@@ -14,7 +14,7 @@ use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
 /// One node's disk.
 pub const KINDS: &[&FaultKind] = &[&FaultKind {
     name: "damage-one",
-    group: Some(FaultGroup::Damage),
+    group: Some(Group::Damage),
     summary: "SIGKILL one node, flip a bit in its data files, restart it later",
     assumes: Some(Assumption::NoticesDamage),
     needs: Some(Need::OwnedDisks),

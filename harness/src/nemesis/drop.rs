@@ -1,6 +1,6 @@
 //! `drop`: each message on a set of links between nodes is lost with a probability.
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde_json::Map;
 use workloads::random::Draw;
 
@@ -15,7 +15,7 @@ const PERCENT: std::ops::Range<u64> = 10..60;
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "drop-all",
-        group: Some(FaultGroup::Drop),
+        group: Some(Group::Drop),
         summary: "drop random messages on all links between nodes",
         assumes: Some(Assumption::LossyPeers),
         needs: None,
@@ -27,7 +27,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "drop-node",
-        group: Some(FaultGroup::Drop),
+        group: Some(Group::Drop),
         summary: "drop random messages on the links of one node",
         assumes: Some(Assumption::LossyPeers),
         needs: None,
@@ -41,7 +41,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "drop-half",
-        group: Some(FaultGroup::Drop),
+        group: Some(Group::Drop),
         summary: "drop random messages on a random half of all directed links",
         assumes: Some(Assumption::LossyPeers),
         needs: None,

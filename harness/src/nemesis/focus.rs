@@ -5,7 +5,7 @@
 //! moments; both are drawn by the seed, so that over many runs every combination comes up, and comes
 //! up again and again within its run. (Swarm testing: Groce et al., ISSTA 2012.)
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use workloads::random::Stream;
 
 use super::FaultKind;
@@ -17,11 +17,10 @@ const UNFOCUSED_SHARE: f64 = 0.2;
 /// Groups of faults that a run keeps to.
 const GROUPS: std::ops::Range<u64> = 2..6;
 /// One of these groups is always among them: without any, one node leads all the time.
-const OUTAGES: &[FaultGroup] =
-    &[FaultGroup::Kill, FaultGroup::Partition, FaultGroup::Pause, FaultGroup::Transfer];
+const OUTAGES: &[Group] = &[Group::Kill, Group::Partition, Group::Pause, Group::Transfer];
 /// In this share of runs one of these is among them as well. Few other faults coincide with a change that
 /// the cluster makes to itself.
-const CHANGES: &[FaultGroup] = &[FaultGroup::Membership, FaultGroup::Transfer];
+const CHANGES: &[Group] = &[Group::Membership, Group::Transfer];
 const CHANGE_SHARE: f64 = 0.4;
 /// Each of these groups has as many turns as it has kinds, and no fewer than this.
 const TURNS_MIN: usize = 3;
@@ -50,12 +49,12 @@ pub fn focus(
         return Focus { kinds, moments };
     }
     let (groups_kept, moments_kept) = (draw.range(GROUPS) as usize, draw.range(MOMENTS) as usize);
-    let mut groups: Vec<Option<FaultGroup>> = kinds.iter().map(|kind| kind.group).collect();
+    let mut groups: Vec<Option<Group>> = kinds.iter().map(|kind| kind.group).collect();
     // In the order of their names: it decides what a seed draws.
-    groups.sort_unstable_by_key(|group| group.map(FaultGroup::name));
+    groups.sort_unstable_by_key(|group| group.map(Group::name));
     groups.dedup();
     draw.shuffle(&mut groups);
-    let mut move_up = |to: usize, any_of: &[FaultGroup]| {
+    let mut move_up = |to: usize, any_of: &[Group]| {
         let found = groups
             .iter()
             .skip(to)
@@ -94,7 +93,7 @@ mod tests {
         Pace { length: Duration::from_secs(length_s), interval, duration: interval }
     }
 
-    fn groups(focus: &Focus) -> BTreeSet<FaultGroup> {
+    fn groups(focus: &Focus) -> BTreeSet<Group> {
         focus.kinds.iter().filter_map(|kind| kind.group).collect()
     }
 

@@ -3,7 +3,7 @@
 //! Where nodes offer it a kill often strikes within a step, between two of its effects, or when one of
 //! the node's syncs is done and the next is not: that is where bugs of persistence live.
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
@@ -14,7 +14,7 @@ use super::{Assumption, FaultAction, FaultKind, HaltPoint, Plan, Skip, View};
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "kill-one",
-        group: Some(FaultGroup::Kill),
+        group: Some(Group::Kill),
         summary: "SIGKILL one node, restart it later",
         assumes: Some(Assumption::Durable),
         needs: None,
@@ -22,7 +22,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "kill-minority",
-        group: Some(FaultGroup::Kill),
+        group: Some(Group::Kill),
         summary: "SIGKILL the largest minority at once, restart them later",
         assumes: Some(Assumption::Durable),
         needs: None,
@@ -30,7 +30,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "kill-majority",
-        group: Some(FaultGroup::Kill),
+        group: Some(Group::Kill),
         summary: "SIGKILL the smallest majority at once, restart them later",
         assumes: Some(Assumption::Durable),
         needs: None,
@@ -38,7 +38,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "kill-all",
-        group: Some(FaultGroup::Kill),
+        group: Some(Group::Kill),
         summary: "SIGKILL every node at once, restart them later",
         assumes: Some(Assumption::Durable),
         needs: None,

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use protocol::NodeId;
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 use workloads::random::Draw;
@@ -68,7 +68,7 @@ pub const KINDS: &[&FaultKind] = &[
 /// What they have in common.
 const KIND: FaultKind = FaultKind {
     name: "",
-    group: Some(FaultGroup::Membership),
+    group: Some(Group::Membership),
     summary: "",
     assumes: None,
     needs: Some(Need::Membership),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde_json::Map;
 use workloads::random::Draw;
 
@@ -25,7 +25,7 @@ const REPLAY_MS: std::ops::Range<u64> = 100..4_000;
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "delay-all",
-        group: Some(FaultGroup::Delay),
+        group: Some(Group::Delay),
         summary: "delay messages on all peer links, in order",
         assumes: None,
         needs: None,
@@ -33,7 +33,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "delay-node",
-        group: Some(FaultGroup::Delay),
+        group: Some(Group::Delay),
         summary: "delay messages on one node's peer links, in order",
         assumes: None,
         needs: None,
@@ -41,7 +41,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "delay-one-way",
-        group: Some(FaultGroup::Delay),
+        group: Some(Group::Delay),
         summary: "delay one node's inbound or outbound peer messages, in order",
         assumes: None,
         needs: None,
@@ -54,7 +54,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "duplicate-all",
-        group: Some(FaultGroup::Duplicate),
+        group: Some(Group::Duplicate),
         summary: "duplicate random peer messages",
         assumes: Some(Assumption::RepeatedPeers),
         needs: None,
@@ -64,7 +64,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "reorder-all",
-        group: Some(FaultGroup::Reorder),
+        group: Some(Group::Reorder),
         summary: "reorder random peer messages",
         assumes: Some(Assumption::LossyPeers),
         needs: None,
@@ -77,7 +77,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "replay-all",
-        group: Some(FaultGroup::Replay),
+        group: Some(Group::Replay),
         summary: "redeliver random peer messages, up to seconds later",
         assumes: Some(Assumption::RepeatedPeers),
         needs: None,

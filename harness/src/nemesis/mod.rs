@@ -28,7 +28,7 @@ pub mod targets;
 mod transfer;
 
 use protocol::NodeId;
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
@@ -43,7 +43,7 @@ pub struct FaultKind {
     /// Kebab-case name, as `--faults` and records have it.
     pub name: &'static str,
     /// The group it belongs to, whose name `--faults` takes, too; `None`: what operators do.
-    pub group: Option<FaultGroup>,
+    pub group: Option<Group>,
     /// What it does, in a sentence.
     pub summary: &'static str,
     /// What a system must promise for the fault to be fair.
@@ -71,6 +71,8 @@ pub enum Assumption {
     ClockBound,
     /// Damaged files are not believed (`notices_damage`).
     NoticesDamage,
+    /// The system lists the fault, or its group, in `promises.faults`.
+    Listed,
 }
 
 /// What a fault cannot do without. Where it is missing the fault is not offered.
@@ -119,6 +121,7 @@ impl Assumption {
             Assumption::RepeatedPeers | Assumption::RetrySafe => "retry_safe",
             Assumption::ClockBound => "clock_bound",
             Assumption::NoticesDamage => "notices_damage",
+            Assumption::Listed => "promises.faults",
         }
     }
 }
@@ -229,7 +232,7 @@ pub fn all() -> Vec<&'static FaultKind> {
 impl FaultKind {
     /// The name of its group.
     pub fn group_name(&self) -> &'static str {
-        self.group.map_or("action", FaultGroup::name)
+        self.group.map_or("action", Group::name)
     }
 }
 
@@ -302,7 +305,7 @@ mod tests {
                 assert_ne!(kind.name, other.name);
                 assert!(kind.name != other.group_name() || kind.group == other.group);
             }
-            assert_eq!(FaultGroup::of_fault(kind.name), kind.group);
+            assert_eq!(Group::of_fault(kind.name), kind.group);
         }
     }
 
@@ -311,8 +314,7 @@ mod tests {
         let error = select(&["kil".into()]).unwrap_err();
         assert!(error.contains("`kil`") && error.contains("kill-majority"), "{error}");
         assert!(select(&["none".into()]).unwrap().is_empty());
-        let of_group =
-            all().into_iter().filter(|kind| kind.group == Some(FaultGroup::Pause)).count();
+        let of_group = all().into_iter().filter(|kind| kind.group == Some(Group::Pause)).count();
         assert_eq!(select(&["pause".into(), "pause-one".into()]).unwrap().len(), of_group);
     }
 

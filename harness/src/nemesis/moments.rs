@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use protocol::NodeId;
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use results::link::Link;
 use results::script::{Point, Trigger};
 use serde_json::{Map, Value as Json, json};
@@ -108,58 +108,41 @@ pub fn all() -> &'static [Moment] {
 
 /// Moments that a fault of this group leads to in a correct cluster. A fault at such a moment interrupts
 /// what the cluster does about the first one.
-pub fn led_to_by(group: Option<FaultGroup>) -> &'static [&'static str] {
+pub fn led_to_by(group: Option<Group>) -> &'static [&'static str] {
     let Some(group) = group else { return &[] };
     match group {
-        FaultGroup::Membership => {
+        Group::Membership => {
             &["members-changed", "members-changed", "leader-elected", "stepped-down"]
         }
-        FaultGroup::Transfer => &["handed-over", "leader-elected", "stepped-down"],
+        Group::Transfer => &["handed-over", "leader-elected", "stepped-down"],
         // A node that was cut off has missed entries, and holds some that no other node has.
-        FaultGroup::Partition | FaultGroup::Pause | FaultGroup::Drop => &[
+        Group::Partition | Group::Pause | Group::Drop => &[
             "catching-up",
             "snapshot-arrives",
             "snapshot-installed",
             "truncated",
             "leader-elected",
         ],
-        FaultGroup::Kill => {
+        Group::Kill => {
             &["catching-up", "snapshot-arrives", "snapshot-installed", "candidate", "vote-durable"]
         }
-        FaultGroup::Damage
-        | FaultGroup::Delay
-        | FaultGroup::Duplicate
-        | FaultGroup::Reorder
-        | FaultGroup::Replay
-        | FaultGroup::ClientLinks
-        | FaultGroup::Clock => &[],
+        _ => &[],
     }
 }
 
 /// The moment for a fault that joins one of this group; `None`: at once. The fault then hits the other end of
 /// the message: a leader that is cut off just as it hands over goes on leading.
-pub fn joined_at(group: Option<FaultGroup>) -> Option<&'static str> {
-    (group == Some(FaultGroup::Transfer)).then_some("handed-over")
+pub fn joined_at(group: Option<Group>) -> Option<&'static str> {
+    (group == Some(Group::Transfer)).then_some("handed-over")
 }
 
 /// Moments at which a fault of this group may end: the node that was away comes back when the others have
 /// only just gone on without it.
-pub fn ended_by(group: Option<FaultGroup>) -> &'static [&'static str] {
+pub fn ended_by(group: Option<Group>) -> &'static [&'static str] {
     let Some(group) = group else { return &[] };
     match group {
-        FaultGroup::Partition | FaultGroup::Pause | FaultGroup::Kill => {
-            &["leader-elected", "snapshot-taken"]
-        }
-        FaultGroup::Damage
-        | FaultGroup::Drop
-        | FaultGroup::Delay
-        | FaultGroup::Duplicate
-        | FaultGroup::Reorder
-        | FaultGroup::Replay
-        | FaultGroup::ClientLinks
-        | FaultGroup::Clock
-        | FaultGroup::Transfer
-        | FaultGroup::Membership => &[],
+        Group::Partition | Group::Pause | Group::Kill => &["leader-elected", "snapshot-taken"],
+        _ => &[],
     }
 }
 

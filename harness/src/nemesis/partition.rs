@@ -5,7 +5,7 @@
 //! Clients keep reaching every node: a node cut off from its peers that still answers clients is
 //! what a partition test is after.
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use serde_json::{Map, Value as Json, json};
 use workloads::random::Draw;
 
@@ -20,7 +20,7 @@ const CUT_SHARE: f64 = 0.3;
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "partition-one",
-        group: Some(FaultGroup::Partition),
+        group: Some(Group::Partition),
         summary: "isolate one random node",
         assumes: None,
         needs: None,
@@ -32,7 +32,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "partition-leader",
-        group: Some(FaultGroup::Partition),
+        group: Some(Group::Partition),
         summary: "isolate the leader",
         assumes: None,
         needs: None,
@@ -47,7 +47,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "partition-halves",
-        group: Some(FaultGroup::Partition),
+        group: Some(Group::Partition),
         summary: "split the nodes into two random halves",
         assumes: None,
         needs: None,
@@ -60,7 +60,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "partition-minority",
-        group: Some(FaultGroup::Partition),
+        group: Some(Group::Partition),
         summary: "isolate the largest minority, including the leader if known",
         assumes: None,
         needs: None,
@@ -77,7 +77,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "partition-bridge",
-        group: Some(FaultGroup::Partition),
+        group: Some(Group::Partition),
         summary: "split the nodes into two groups, with one bridge node that reaches both",
         assumes: None,
         needs: None,
@@ -85,7 +85,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "partition-one-way",
-        group: Some(FaultGroup::Partition),
+        group: Some(Group::Partition),
         summary: "asymmetric partition: block one node's inbound or outbound links",
         assumes: None,
         needs: None,

@@ -3,7 +3,7 @@
 //! A paused node keeps its connections and its belief that it leads, which is what makes it
 //! dangerous when it wakes.
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use workloads::random::Draw;
 
 use super::targets::{choose, majority, minority, names};
@@ -13,7 +13,7 @@ use super::{FaultAction, FaultKind, Plan, Skip, View};
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: "pause-one",
-        group: Some(FaultGroup::Pause),
+        group: Some(Group::Pause),
         summary: "SIGSTOP one node, SIGCONT it later",
         assumes: None,
         needs: None,
@@ -21,7 +21,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "pause-minority",
-        group: Some(FaultGroup::Pause),
+        group: Some(Group::Pause),
         summary: "SIGSTOP the largest minority, SIGCONT them later",
         assumes: None,
         needs: None,
@@ -29,7 +29,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "pause-majority",
-        group: Some(FaultGroup::Pause),
+        group: Some(Group::Pause),
         summary: "SIGSTOP the smallest majority, SIGCONT them later",
         assumes: None,
         needs: None,

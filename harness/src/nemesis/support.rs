@@ -1,6 +1,6 @@
 //! Which backend supports which fault, derived from the capability table.
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 
 use super::{Assumption, FaultKind, Need};
 use crate::system::Backend;
@@ -16,7 +16,7 @@ impl FaultKind {
             // Actions run in a client program, which needs sockets.
             (Some(Need::Action), _) => !can.routes_messages,
             (_, Some(Assumption::LossyPeers | Assumption::RepeatedPeers)) => can.message_faults,
-            _ => self.group != Some(FaultGroup::ClientLinks) || can.client_links,
+            _ => self.group != Some(Group::ClientLinks) || can.client_links,
         }
     }
 

@@ -3,7 +3,7 @@
 //! Often to the node that is furthest behind: the leader must first bring that node's log up to its own, and
 //! takes no commands meanwhile. Or back to the previous leader, which may remember things that hold no more.
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use workloads::random::Draw;
 
 use super::targets::is_awake;
@@ -17,7 +17,7 @@ const BACK_SHARE: f64 = 0.5;
 /// To another node.
 pub const KINDS: &[&FaultKind] = &[&FaultKind {
     name: "transfer-leader",
-    group: Some(FaultGroup::Transfer),
+    group: Some(Group::Transfer),
     summary: "transfer leadership to a random node, the most lagging one, or the previous leader",
     assumes: None,
     needs: Some(Need::Transfer),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::describe::Describe;
 use protocol::framing::Framing;
 use results::Resolved;
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use results::manifest::PeerDelivery;
 use results::scenario::Mode;
 use results::script::{FaultScript, OpScript};
@@ -44,6 +44,13 @@ pub fn choose(
 ) -> Result<Faults, UsageError> {
     for (name, action) in &system.action {
         operators::declare(name, &action.summary);
+    }
+    let is_fault =
+        |name: &String| nemesis::all().iter().any(|it| it.name == name || it.group_name() == name);
+    if let Some(name) = system.promises.faults.iter().find(|name| !is_fault(name)) {
+        return Err(UsageError(format!(
+            "`promises.faults`: no fault or group called `{name}` (whitewater list faults)"
+        )));
     }
     let kinds = nemesis::select(&scenario.faults).map_err(UsageError)?;
     if !system.backend(scenario.mode).capabilities().virtual_time && clocks_are_asked_for(scenario)
@@ -174,7 +181,7 @@ pub fn check_fault(
             )));
         }
     }
-    let own_clients = (kind.group == Some(FaultGroup::ClientLinks)).then_some(Need::OwnClients);
+    let own_clients = (kind.group == Some(Group::ClientLinks)).then_some(Need::OwnClients);
     let missing = own_clients.into_iter().chain(kind.needs).find(|need| match need {
         Need::Action => !system.action.contains_key(operators::request(kind)),
         _ => !offers(*need, scenario, system, describe),
@@ -299,6 +306,11 @@ fn broken(
             None => trusts_clocks,
         },
         Assumption::NoticesDamage => !system.model.notices_damage,
+        Assumption::Listed => !system
+            .promises
+            .faults
+            .iter()
+            .any(|name| name == kind.name || name == kind.group_name()),
     })
 }
 

@@ -24,6 +24,9 @@ pub struct Promises {
     /// Whether acknowledged writes survive the loss of unsynced data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub power_loss: Option<PowerLoss>,
+    /// The opt-in faults that it tolerates, by name or group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub faults: Vec<String>,
 }
 
 /// When a system promises to survive power loss.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value as Json;
 
 use super::{Step, listed};
-use crate::fault_group::FaultGroup;
+use crate::fault_group::Group;
 use crate::{FaultEvent, FaultOp, Span};
 
 /// Links named at most; more are counted.
@@ -13,7 +13,7 @@ const LINKS_TOLD: usize = 8;
 
 pub(super) fn tell_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
     for event in faults {
-        let group = FaultGroup::of_fault(&event.fault);
+        let group = Group::of_fault(&event.fault);
         let text = match event.op {
             FaultOp::Inject => Some(injected(event, group)),
             FaultOp::Heal => healed(event, group),
@@ -25,15 +25,15 @@ pub(super) fn tell_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
 
 /// What an injected fault does.
 pub fn describe_fault(event: &FaultEvent) -> String {
-    injected(event, FaultGroup::of_fault(&event.fault))
+    injected(event, Group::of_fault(&event.fault))
 }
 
 /// `group` is `None` for a fault that this version does not know.
-fn injected(event: &FaultEvent, group: Option<FaultGroup>) -> String {
+fn injected(event: &FaultEvent, group: Option<Group>) -> String {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     let are = if event.targets.len() == 1 { "is" } else { "are" };
     match group {
-        Some(FaultGroup::Kill) => match event.params.get("halt_after") {
+        Some(Group::Kill) => match event.params.get("halt_after") {
             Some(after) => {
                 format!("{targets} {are} killed within the next step, after {after} effects")
             }
@@ -42,23 +42,24 @@ fn injected(event: &FaultEvent, group: Option<FaultGroup>) -> String {
             }
             None => format!("{targets} {are} killed"),
         },
-        Some(FaultGroup::Damage) => format!("{targets} {are} killed, and a bit on disk flips"),
-        Some(FaultGroup::Pause) => format!("{targets} {are} stopped"),
-        Some(FaultGroup::Clock) => format!("the clock of {targets} {}", clock(event)),
-        Some(FaultGroup::Transfer) => format!("the leader is asked to hand over to {targets}"),
-        Some(FaultGroup::Membership) => {
+        Some(Group::Damage) => format!("{targets} {are} killed, and a bit on disk flips"),
+        Some(Group::Pause) => format!("{targets} {are} stopped"),
+        Some(Group::Clock) => format!("the clock of {targets} {}", clock(event)),
+        Some(Group::Transfer) => format!("the leader is asked to hand over to {targets}"),
+        Some(Group::Membership) => {
             let members = members(event).unwrap_or_else(|| params(event));
             format!("a membership change is requested: {members}")
         }
         Some(
-            FaultGroup::Partition
-            | FaultGroup::Drop
-            | FaultGroup::Delay
-            | FaultGroup::Duplicate
-            | FaultGroup::Reorder
-            | FaultGroup::Replay
-            | FaultGroup::ClientLinks,
+            Group::Partition
+            | Group::Drop
+            | Group::Delay
+            | Group::Duplicate
+            | Group::Reorder
+            | Group::Replay
+            | Group::ClientLinks,
         )
+        | Some(Group::Disk | Group::Tcp | Group::Restart | Group::Upgrade)
         | None => injected_on_links(event),
     }
 }
@@ -120,24 +121,25 @@ fn members(event: &FaultEvent) -> Option<String> {
     Some(voters.collect::<Option<Vec<String>>>()?.join("; then "))
 }
 
-fn healed(event: &FaultEvent, group: Option<FaultGroup>) -> Option<String> {
+fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     Some(match group {
-        Some(FaultGroup::Kill | FaultGroup::Damage) => format!("{targets} may restart"),
-        Some(FaultGroup::Pause) => format!("{targets} may resume (SIGCONT)"),
-        Some(FaultGroup::Clock) => format!("the clock of {targets} is restored"),
-        Some(FaultGroup::Membership) => "the original membership is requested".to_owned(),
+        Some(Group::Kill | Group::Damage) => format!("{targets} may restart"),
+        Some(Group::Pause) => format!("{targets} may resume (SIGCONT)"),
+        Some(Group::Clock) => format!("the clock of {targets} is restored"),
+        Some(Group::Membership) => "the original membership is requested".to_owned(),
         // Nothing is undone.
-        Some(FaultGroup::Transfer) => return None,
+        Some(Group::Transfer) => return None,
         Some(
-            FaultGroup::Partition
-            | FaultGroup::Drop
-            | FaultGroup::Delay
-            | FaultGroup::Duplicate
-            | FaultGroup::Reorder
-            | FaultGroup::Replay
-            | FaultGroup::ClientLinks,
+            Group::Partition
+            | Group::Drop
+            | Group::Delay
+            | Group::Duplicate
+            | Group::Reorder
+            | Group::Replay
+            | Group::ClientLinks,
         )
+        | Some(Group::Disk | Group::Tcp | Group::Restart | Group::Upgrade)
         | None => match targets.as_str() {
             "" => format!("{} is over", crate::vacuity::kind_of(&event.fault)),
             _ => format!("{} of {targets} is over", crate::vacuity::kind_of(&event.fault)),

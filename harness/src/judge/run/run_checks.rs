@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use results::fault_group::FaultGroup;
+use results::fault_group::Group;
 use results::fault_log::read_fault_log;
 use results::manifest::{Manifest, Recovery, RunOutcome};
 use results::scenario::Mode;
@@ -93,7 +93,7 @@ pub fn vacuity(
     if are_silent {
         // There was nothing for these to meet.
         let acts_on_peers = |fault: &FaultCount| {
-            FaultGroup::of_fault(&fault.fault).is_some_and(FaultGroup::acts_on_peer_messages)
+            Group::of_fault(&fault.fault).is_some_and(Group::acts_on_peer_messages)
         };
         faults.retain(|fault| !acts_on_peers(fault));
     }
