@@ -16,7 +16,7 @@ use crate::host::guardian::ExitStatus;
 use crate::nemesis::Members;
 use crate::system::Membership;
 
-/// `join_errors` are searched in this many lines at the end of a log.
+/// `join_errors` and `exit_errors` are searched in this many lines at the end of a log.
 const LAST_LINES: usize = 3;
 
 /// The nodes that may have left the configuration.
@@ -111,9 +111,11 @@ impl Rejoin {
         let (Some(state), ExitStatus::Code { code }) = (self.states.get(node), status) else {
             return false;
         };
-        let is_join_error = |line: &String| self.rules.join_errors.iter().any(|e| line.contains(e));
-        let failed_to_join = log.iter().rev().take(LAST_LINES).any(is_join_error);
-        let has_left = self.rules.exit_codes.contains(&code);
+        let ends_with = |texts: &[String]| {
+            log.iter().rev().take(LAST_LINES).any(|line| texts.iter().any(|it| line.contains(it)))
+        };
+        let failed_to_join = ends_with(&self.rules.join_errors);
+        let has_left = self.rules.exit_codes.contains(&code) || ends_with(&self.rules.exit_errors);
         match state {
             State::Joining if failed_to_join => {
                 self.retries.insert(node.clone(), now.saturating_add(nanos(limits::JOIN_RETRY)));
@@ -173,6 +175,7 @@ mod tests {
         nodes.start_missing(&mut Vec::new());
         ids.iter().for_each(|id| nodes.started(id, 0));
         let mut rejoin = Rejoin::new(Membership {
+            exit_errors: vec!["stopping".into()],
             exit_codes: vec![0],
             rejoin: rejoin.map(str::to_owned),
             join_errors: vec!["no peers".into()],
@@ -184,6 +187,15 @@ mod tests {
 
     fn voters(ids: &[NodeId]) -> Members {
         Members { voters: ids.to_vec(), learners: Vec::new() }
+    }
+
+    #[test]
+    fn a_listed_error_excuses_the_exit_of_a_leaving_node_only() {
+        let (mut rejoin, _, ids) = cluster(None);
+        let mut expects = |node: usize, line: &str| {
+            rejoin.expects_exit(0, &ids[node], ExitStatus::Code { code: 1 }, &[line.to_owned()])
+        };
+        assert!(!expects(0, "stopping") && !expects(2, "corrupt") && expects(2, "stopping"));
     }
 
     #[test]
