@@ -30,6 +30,7 @@ pub mod link;
 pub mod manifest;
 pub mod message_log;
 pub mod observers;
+pub mod power_loss;
 mod previous;
 pub mod run_dir;
 pub mod run_id;

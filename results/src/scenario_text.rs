@@ -27,7 +27,8 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
             (key, value) => line(&mut out, key, value),
         }
     }
-    let Overrides { binary, env } = scenario.overrides();
+    let Overrides { binary, env, disk_model } = scenario.overrides();
+    line(&mut out, "disk_model", &disk_model.map(|it| it.to_string()).into());
     line(&mut out, "binary", &binary.into());
     if let Some(mark) = all.get("mark") {
         line(&mut out, "mark", mark);

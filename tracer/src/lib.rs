@@ -63,6 +63,7 @@ pub use time::{EPOCH_NS, Nanos};
 pub use {
     clock::host::HostClock,
     error::TraceError,
+    fs::loss::{FileLoss, PowerLoss},
     fs::watch::{FileEvent, FileFilter, FileOp},
     kernel::journal::Journal,
     launch::{helper::run_if_asked, spawn::spawn},

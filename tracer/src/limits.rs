@@ -37,3 +37,13 @@ pub const WINDOW_BYTES: usize = 4 << 20;
 pub const READ_BYTES: usize = 64 << 10;
 /// The first ephemeral port.
 pub const PORT_FIRST: u16 = 40_000;
+/// Virtual duration of an AIO request that does not sync.
+pub const AIO_NS: u64 = 50_000;
+/// Size of a file's undo records beyond which power loss leaves the file intact.
+pub const UNSYNCED_BYTES_MAX: u64 = 256 << 20;
+/// The same limit for the data in a file with a writable shared mapping, which each sync compares.
+pub const MAPPED_BYTES_MAX: u64 = 64 << 20;
+/// Files with unsynced data or shared mappings per program. Each holds a descriptor open.
+pub const UNSYNCED_FILES_MAX: usize = 1_000;
+/// Unsynced directory operations per program. Each holds descriptors open; older ones persist.
+pub const ENTRY_CHANGES_MAX: usize = 200;

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use protocol::launch::Disk;
+use results::power_loss::DiskModel;
 use results::scenario::{Draws, Mode, Overrides, TimingKeys};
 use results::{BudgetLimits, Date, Scenario, Span};
 use serde_json::Value as Json;
@@ -15,6 +16,10 @@ pub struct OverrideFlags {
     /// Set an environment variable of the nodes; it is recorded with the run.
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable, help_heading = "System")]
     env: Vec<(String, String)>,
+    /// Outcomes of power loss in traced lockstep: `ext4-xfs` or the stricter `posix` [default:
+    /// ext4-xfs].
+    #[arg(long, value_name = "MODEL", help_heading = "System", hide_short_help = true)]
+    disk_model: Option<DiskModel>,
 }
 
 impl OverrideFlags {
@@ -23,6 +28,7 @@ impl OverrideFlags {
             self.binary.clone(),
             self.env.iter().cloned().collect(),
         ))
+        .with_disk_model(self.disk_model)
     }
 }
 

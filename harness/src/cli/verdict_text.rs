@@ -33,7 +33,10 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     let run = verdict.stats.get("directory").and_then(Json::as_str).map(shown);
     match verdict.verdict {
         Overall::Valid => valid(page, verdict),
-        Overall::Violation => violations(page, verdict, verbose),
+        Overall::Violation => {
+            violations(page, verdict, verbose);
+            lost_writes(page, verdict);
+        }
         Overall::Unknown => unknown(page, verdict, run.as_deref()),
         Overall::HarnessFailure => {}
     }
@@ -199,6 +202,22 @@ fn finding(page: &mut Page, check: &Check, verbose: bool) {
         page.gap();
     }
     evidence(page, check, verbose);
+}
+
+/// The writes that power loss discarded before the first violation.
+fn lost_writes(page: &mut Page, verdict: &RunVerdict) {
+    let Some(summary) = verdict.stats.get(results::power_loss::KEY) else { return };
+    page.line(format!("{BOLD}Writes lost to power loss{BOLD:#} (the latest; see faults.jsonl)"));
+    outline(page, &summary["lost"], "", 2);
+    let model = match summary["model"] == "posix" {
+        true => {
+            "Disk model: posix. Some losses go beyond ext4 and XFS; run with `--disk-model \
+                 ext4-xfs` to see whether the violation needs them."
+        }
+        false => "Disk model: ext4-xfs. These losses are possible on ext4 or XFS.",
+    };
+    page.paragraph(2, model);
+    page.gap();
 }
 
 /// Characters of a long operation that are shown of its beginning and of its end.

@@ -110,6 +110,7 @@ impl Prepared {
                     recorder,
                     peers: self.peers(),
                     disk: self.disk(seed),
+                    disk_model: self.overrides().disk_model.unwrap_or_default(),
                     draws: scenario.draws,
                     can_halt: self.can_halt(),
                     transcript: repeatable.transcript.take(),

@@ -252,6 +252,11 @@ impl Prepared {
             }
         }
         warnings.extend(faults::unsupported_triggers(scenario, system, describe.as_ref()));
+        if self.overrides().disk_model.is_some()
+            && (!self.backend().is_traced() || scenario.disk == Disk::Real)
+        {
+            warnings.push("`disk_model` is ignored: it needs power loss in traced lockstep".into());
+        }
         warnings
     }
 
@@ -401,6 +406,9 @@ impl Prepared {
             Disk::Real => Disk::Real,
             // Asked for, it goes beyond what the system promises.
             Disk::ForgetUnsynced if self.backend().is_traced() => Disk::ForgetUnsynced,
+            _ if self.backend().is_traced() && self.overrides().disk_model.is_some() => {
+                Disk::ForgetUnsynced
+            }
             Disk::LateSync if self.offers(FEATURE_LATE_SYNC) => Disk::LateSync,
             _ if self.offers(FEATURE_FORGETFUL_DISK) => Disk::ForgetUnsynced,
             _ if self.backend().is_traced() && self.promises_power_loss(seed) => {

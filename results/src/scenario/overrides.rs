@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use serde_json::Value as Json;
 
 use crate::Error;
+use crate::power_loss::DiskModel;
 
 const BINARY: &str = "@binary";
+const DISK_MODEL: &str = "@disk_model";
 const ENV: &str = "@env.";
 
 /// A scenario's overrides of its system file.
@@ -20,12 +22,20 @@ pub struct Overrides {
     pub binary: Option<String>,
     /// Additional environment variables of the nodes.
     pub env: BTreeMap<String, String>,
+    /// The states that power loss can leave in traced lockstep.
+    pub disk_model: Option<DiskModel>,
 }
 
 impl Overrides {
     /// The values of both keys.
     pub fn new(binary: Option<String>, env: BTreeMap<String, String>) -> Overrides {
-        Overrides { binary, env }
+        Overrides { binary, env, ..Overrides::default() }
+    }
+
+    /// Sets `disk_model`.
+    #[must_use]
+    pub fn with_disk_model(self, disk_model: Option<DiskModel>) -> Overrides {
+        Overrides { disk_model, ..self }
     }
 
     /// Reads the overrides from a scenario's `options`.
@@ -35,6 +45,7 @@ impl Overrides {
             Some((name.strip_prefix(ENV)?.to_owned(), text(value)))
         };
         Overrides::new(options.get(BINARY).map(text), options.iter().filter_map(variable).collect())
+            .with_disk_model(options.get(DISK_MODEL).and_then(|it| it.as_str()?.parse().ok()))
     }
 
     /// A scenario's `options` with these overrides, which win over those that it has.
@@ -43,12 +54,13 @@ impl Overrides {
         for (name, value) in &self.env {
             options.insert(format!("{ENV}{name}"), value.as_str().into());
         }
+        options.extend(self.disk_model.map(|it| (DISK_MODEL.to_owned(), it.to_string().into())));
         options
     }
 
     /// Whether an entry of `options` is an override rather than a node option.
     pub fn is_reserved(name: &str) -> bool {
-        name == BINARY || name.starts_with(ENV)
+        name == BINARY || name == DISK_MODEL || name.starts_with(ENV)
     }
 
     /// Checks that execve(2) can pass the variables.

@@ -1,12 +1,10 @@
 //! Undo records for unsynced directory operations.
-//!
-//! The model is a journaling file system (ext4, XFS): metadata operations commit in order, and any
-//! fsync commits all earlier ones. Power loss therefore discards a suffix, of random length.
 
 use std::ffi::OsString;
+use std::fmt;
 use std::fs::{File, Permissions};
 use std::io::{self, Seek as _};
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -18,6 +16,9 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+
+/// Device and inode number.
+pub(crate) type Inode = (u64, u64);
 
 /// A directory entry. It stays valid if the directory is renamed.
 #[derive(Debug)]
@@ -159,12 +160,59 @@ impl Change {
 
     /// The affected directories.
     pub(crate) fn dirs(&self) -> impl Iterator<Item = &OwnedFd> {
-        let entries = match self {
-            Change::Created(entry) | Change::Removed(entry, _) => std::slice::from_ref(entry),
-            Change::Renamed(entries, _) | Change::Exchanged(entries) => &entries[..],
-        };
-        entries.iter().map(|entry| &entry.dir)
+        self.entries().iter().map(|entry| &entry.dir)
     }
+
+    /// The affected entries, by directory and name.
+    pub(crate) fn names(&self) -> impl Iterator<Item = (Inode, OsString)> {
+        self.entries().iter().filter_map(|it| Some((inode_of(&it.dir).ok()?, it.name.clone())))
+    }
+
+    pub(crate) fn paths(&self) -> impl Iterator<Item = PathBuf> {
+        self.entries().iter().filter_map(|entry| entry.path().ok())
+    }
+
+    /// The files that gained or lost a name through the completed operation.
+    pub(crate) fn targets(&self) -> impl Iterator<Item = Inode> {
+        let unlinked = match self {
+            Change::Removed(_, Saved::File(file)) | Change::Renamed(_, Saved::File(file)) => {
+                inode_of(file).ok()
+            }
+            _ => None,
+        };
+        let named = self.entries().iter().filter_map(|entry| entry.stat().ok()?);
+        named.map(|stat| (stat.st_dev, stat.st_ino)).chain(unlinked)
+    }
+
+    fn entries(&self) -> &[DirEntry] {
+        match self {
+            Change::Created(entry) | Change::Removed(entry, _) => std::slice::from_ref(entry),
+            Change::Renamed(entries, _) | Change::Exchanged(entries) => entries,
+        }
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let paths: Vec<String> = self.paths().map(|path| path.display().to_string()).collect();
+        match self {
+            Change::Created(_) => write!(f, "create {}", paths.concat()),
+            Change::Removed(..) => write!(f, "unlink {}", paths.concat()),
+            Change::Renamed(..) => write!(f, "rename {}", paths.join(" to ")),
+            Change::Exchanged(_) => write!(f, "exchange {}", paths.join(" with ")),
+        }
+    }
+}
+
+pub(crate) fn inode_of(file: &impl AsFd) -> io::Result<Inode> {
+    let stat = rustix::fs::fstat(file)?;
+    Ok((stat.st_dev, stat.st_ino))
+}
+
+/// Resolves a path as if chrooted to `root`, following symlinks.
+pub(crate) fn open_path_in(root: &OwnedFd, path: &Path) -> io::Result<OwnedFd> {
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    Ok(openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT)?)
 }
 
 /// Opens the root directory of a process.

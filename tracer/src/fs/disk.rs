@@ -1,185 +1,240 @@
-//! The power-loss model: an undo log of unsynced writes.
-//!
-//! Overwritten data is saved until the file is synced. Writes through `mmap` are not tracked.
+//! The power-loss model of one program: its tracked files and its metadata journal.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
-use std::fs::File;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::ops::Range;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
-use nix::libc;
 use rustix::fs::{AtFlags, StatxFlags, statx};
 
-use crate::fs::directory::Change;
+use crate::fs::directory::{Change, Inode, inode_of};
+use crate::fs::file::{Edit, TrackedFile, WHOLE, path_of};
+use crate::fs::journal::Journal;
+use crate::fs::loss::PowerLoss;
+use crate::fs::mappings::Mapping;
+use crate::fs::unsynced::Seq;
+use crate::limits;
 use crate::random::Random;
-use crate::time::Nanos;
-
-/// A file with unsynced changes.
-#[derive(Debug)]
-struct Unsynced {
-    file: File,
-    /// Its length at the last sync.
-    length: u64,
-    /// Offsets and overwritten data, oldest first.
-    undo_log: Vec<(u64, Vec<u8>)>,
-}
 
 /// The unsynced state of a program's bind mounts. Other files are not tracked.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Disk {
     /// Mount IDs.
     mounts: Vec<u64>,
-    /// By device and inode.
-    unsynced: BTreeMap<(u64, u64), Unsynced>,
-    /// Directory operations since the last sync, oldest first.
-    entry_changes: VecDeque<Change>,
+    /// Files and directories that power loss does not affect.
+    exempt: Vec<PathBuf>,
+    files: BTreeMap<Inode, TrackedFile>,
+    /// Changed files that are not in `files`, with the reason.
+    untracked: BTreeMap<PathBuf, &'static str>,
+    journal: Journal,
+    seq: Seq,
 }
 
-/// Each record holds descriptors open, so older operations count as synced.
-const ENTRY_CHANGES_MAX: usize = 200;
+/// The changes that a sync makes durable when it completes.
+#[derive(Debug)]
+pub(crate) struct Barrier {
+    start: Seq,
+    /// `None`: all files and directories.
+    ranges: Option<Vec<(Inode, Range<u64>)>>,
+    is_data_only: bool,
+}
 
 impl Disk {
-    pub(crate) fn new(folders: &[OwnedFd]) -> Disk {
+    pub(crate) fn new(folders: &[OwnedFd], exempt: Vec<PathBuf>, is_posix: bool) -> Disk {
         let mounts = folders.iter().filter_map(mount_of).collect();
-        Disk { mounts, unsynced: BTreeMap::new(), entry_changes: VecDeque::new() }
+        let mut disk = Disk { mounts, exempt, ..Disk::default() };
+        disk.journal.is_posix = is_posix;
+        disk
     }
 
-    /// Whether a file is on a tracked mount.
+    /// Whether power loss affects a file.
     pub(crate) fn contains(&self, descriptor: &OwnedFd) -> bool {
         mount_of(descriptor).is_some_and(|mount| self.mounts.contains(&mount))
+            && !self.is_exempt(&path_of(descriptor))
     }
 
-    /// Saves a range that is about to change. Without `end`, it extends to EOF.
-    pub(crate) fn before_write(
-        &mut self,
-        descriptor: &OwnedFd,
-        from: u64,
-        end: Option<u64>,
-    ) -> io::Result<()> {
-        if !self.contains(descriptor) {
-            return Ok(());
-        }
-        // Reopen the file: the tracee's descriptor may be write-only.
-        let path = format!("/proc/self/fd/{}", descriptor.as_raw_fd());
-        let stat = std::fs::metadata(&path)?;
-        let name = (stat.dev(), stat.ino());
-        let unsynced = match self.unsynced.entry(name) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(fresh) => {
-                let file = match File::options().read(true).write(true).open(&path) {
-                    // A file that cannot be reopened keeps its writes.
-                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(()),
-                    file => file?,
-                };
-                fresh.insert(Unsynced { file, length: stat.len(), undo_log: Vec::new() })
+    fn is_exempt(&self, path: &Path) -> bool {
+        self.exempt.iter().any(|exempt| path.starts_with(exempt))
+    }
+
+    fn next_seq(&mut self) -> Seq {
+        self.seq += 1;
+        self.seq
+    }
+
+    fn track(&mut self, descriptor: &OwnedFd) -> io::Result<Option<&mut TrackedFile>> {
+        let inode = inode_of(descriptor)?;
+        if !self.files.contains_key(&inode) {
+            if !self.contains(descriptor) {
+                return Ok(None);
             }
-        };
-        // Data past the synced length is undone by truncation.
-        let end = end.unwrap_or(u64::MAX).min(unsynced.length).min(stat.len());
-        if from < end {
-            let mut bytes = vec![0; (end - from) as usize];
-            unsynced.file.read_exact_at(&mut bytes, from)?;
-            unsynced.undo_log.push((from, bytes));
+            match TrackedFile::open(descriptor) {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    self.untracked.insert(path_of(descriptor), "the tracer cannot open it");
+                    self.journal.touch(self.seq, inode, true);
+                    return Ok(None);
+                }
+                file => {
+                    self.make_room();
+                    self.files.insert(inode, file?);
+                }
+            }
+        }
+        let seq = self.next_seq();
+        let file = self.files.get_mut(&inode).expect("it is tracked");
+        file.changed = seq;
+        Ok(Some(file))
+    }
+
+    /// At the limit, writes back the least recently changed file, preferably an unmapped one.
+    fn make_room(&mut self) {
+        if self.files.len() < limits::UNSYNCED_FILES_MAX {
+            return;
+        }
+        let oldest = self.files.iter().min_by_key(|(_, it)| (it.is_mapped, it.changed));
+        let oldest = oldest.map(|(inode, _)| *inode);
+        let Some(file) = oldest.and_then(|inode| self.files.remove(&inode)) else { return };
+        self.journal.commit_all(file.changed + 1);
+        if file.file.metadata().is_ok_and(|it| it.nlink() > 0) {
+            self.untracked.insert(path_of(&file.file), "too many unsynced files");
+        }
+    }
+
+    /// Records a pending change to a regular file.
+    pub(crate) fn before(&mut self, descriptor: &OwnedFd, edit: Edit) -> io::Result<()> {
+        let Some(file) = self.track(descriptor)? else { return Ok(()) };
+        let is_structural = file.before(file.changed, edit)?;
+        self.journal.touch(self.seq, inode_of(descriptor)?, is_structural);
+        Ok(())
+    }
+
+    /// Records a pending shared mapping of a regular file.
+    pub(crate) fn before_map(&mut self, descriptor: &OwnedFd, is_writable: bool) -> io::Result<()> {
+        let Some(file) = self.track(descriptor)? else { return Ok(()) };
+        file.is_mapped = true;
+        if is_writable { file.create_shadow() } else { Ok(()) }
+    }
+
+    /// Excludes a regular file from power loss, because the model cannot follow a change.
+    pub(crate) fn leave_intact(&mut self, file: &OwnedFd, why: &'static str) -> io::Result<()> {
+        if let Some(file) = self.track(file)? {
+            file.leave_intact(why);
         }
         Ok(())
     }
 
     pub(crate) fn record_entry_change(&mut self, change: Change) {
-        if change.is_irreversible() {
-            // This commits all earlier operations.
-            self.entry_changes.clear();
-            return;
-        }
-        if self.entry_changes.len() == ENTRY_CHANGES_MAX {
-            self.entry_changes.pop_front();
-        }
-        self.entry_changes.push_back(change);
-    }
-
-    /// Commits a file's data and all directory operations.
-    pub(crate) fn sync(&mut self, descriptor: &OwnedFd) {
-        let Ok(stat) = nix::sys::stat::fstat(descriptor) else { return };
-        if matches!(stat.st_mode & libc::S_IFMT, libc::S_IFREG | libc::S_IFDIR) {
-            self.unsynced.remove(&(stat.st_dev, stat.st_ino));
-            self.entry_changes.clear();
+        if !change.paths().any(|path| self.is_exempt(&path)) {
+            let seq = self.next_seq();
+            self.journal.record(seq, change);
         }
     }
 
-    pub(crate) fn sync_all(&mut self) {
-        self.unsynced.clear();
-        self.entry_changes.clear();
-    }
-
-    /// Simulates power loss: undoes all unsynced writes and a random suffix of directory
-    /// operations.
-    pub(crate) fn roll_back(&mut self, random: &mut Random) -> io::Result<()> {
-        for (_, Unsynced { file, length, undo_log }) in std::mem::take(&mut self.unsynced) {
-            for (at, bytes) in undo_log.iter().rev() {
-                file.write_all_at(bytes, *at)?;
-            }
-            file.set_len(length)?;
-        }
-        let entry_changes = std::mem::take(&mut self.entry_changes);
-        let lost = random.below(entry_changes.len() + 1);
-        for change in entry_changes.into_iter().rev().take(lost) {
-            match change.undo() {
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => return Err(error),
-                // An untraced change conflicts: this and all earlier operations persist.
-                Err(_) => break,
-                Ok(()) => {}
+    /// After a failed fsync, as on ext4: the file's dirty pages stay readable, but no sync makes
+    /// them durable unless they are written again.
+    pub(crate) fn drop_dirty(&mut self, descriptor: &OwnedFd) {
+        let seq = self.next_seq();
+        if let Some(file) = inode_of(descriptor).ok().and_then(|it| self.files.get_mut(&it)) {
+            match file.scan(seq, &WHOLE) {
+                Ok(()) => file.unsynced.drop_dirty(),
+                Err(_) => file.leave_intact("the tracer cannot read it"),
             }
         }
-        Ok(())
     }
-}
 
-/// Draws the duration of an fsync. The slow ones outlast the 20 ms after which Go's runtime
-/// hands the processor of a blocked thread to another.
-pub(crate) fn sync_latency(random: &mut Random) -> Nanos {
-    let longest = if random.below(16) == 0 { 30_000_000 } else { 1_000_000 };
-    1 + random.below(longest) as Nanos
+    /// Begins a sync of ranges of files or directories; with `None`, of everything.
+    pub(crate) fn begin_sync(
+        &mut self,
+        ranges: Option<Vec<(Inode, Range<u64>)>>,
+        is_data_only: bool,
+    ) -> io::Result<Barrier> {
+        let seq = self.next_seq();
+        for (inode, bytes) in ranges.clone().unwrap_or_else(|| self.whole_files()) {
+            let Some(file) = self.files.get_mut(&inode) else { continue };
+            file.scan(seq, &bytes)?;
+            if file.has_shadow() || file.not_covered.is_some() {
+                // Unseen writes may have allocated blocks.
+                self.journal.touch(seq, inode, true);
+            }
+        }
+        Ok(Barrier { start: self.next_seq(), ranges, is_data_only })
+    }
+
+    /// Extends a sync to all changes to its files so far.
+    pub(crate) fn widen(&mut self, mut barrier: Barrier) -> io::Result<Barrier> {
+        barrier.ranges.iter_mut().flatten().for_each(|(_, bytes)| *bytes = WHOLE);
+        self.begin_sync(barrier.ranges, barrier.is_data_only)
+    }
+
+    pub(crate) fn finish_sync(&mut self, Barrier { start, ranges, is_data_only }: Barrier) {
+        if ranges.is_none() {
+            self.journal.commit_all(start);
+        }
+        for (inode, bytes) in ranges.unwrap_or_else(|| self.whole_files()) {
+            self.journal.sync(start, inode, is_data_only);
+            let Some(file) = self.files.get_mut(&inode) else { continue };
+            file.unsynced.sync(start, &bytes);
+            if file.is_idle() {
+                self.files.remove(&inode);
+            }
+        }
+    }
+
+    fn whole_files(&self) -> Vec<(Inode, Range<u64>)> {
+        self.files.keys().map(|inode| (*inode, WHOLE)).collect()
+    }
+
+    /// The ranges of tracked files that are mapped at these addresses. Also detects mappings that
+    /// became writable.
+    pub(crate) fn resolve(
+        &mut self,
+        mappings: &[Mapping],
+        addresses: &Range<u64>,
+    ) -> Vec<(Inode, Range<u64>)> {
+        let resolve = |mapping: &Mapping| {
+            let bytes = mapping.bytes_at(addresses)?;
+            // On btrfs and overlayfs, stat(2) reports another device than /proc does.
+            let (inode, file) = self.files.iter_mut().find(|(inode, it)| {
+                inode.1 == mapping.inode.1
+                    && (inode.0 == mapping.inode.0 || path_of(&it.file) == mapping.path)
+            })?;
+            if mapping.is_writable && !file.has_shadow() {
+                file.leave_intact("a mapping was made writable with mprotect");
+            }
+            Some((*inode, bytes))
+        };
+        mappings.iter().filter_map(resolve).collect()
+    }
+
+    /// Simulates power loss.
+    pub(crate) fn roll_back(&mut self, random: &mut Random) -> io::Result<PowerLoss> {
+        let mut loss = PowerLoss::default();
+        loss.not_covered.extend(std::mem::take(&mut self.untracked));
+        let mut files: Vec<TrackedFile> = std::mem::take(&mut self.files).into_values().collect();
+        files.sort_by_key(|file| Reverse(file.changed));
+        let is_posix = self.journal.is_posix && random.below(4) > 0;
+        let end =
+            self.journal.draw_end(files.iter().flat_map(|it| it.unsynced.journaled()), random);
+        for mut file in files {
+            file.scan(self.next_seq(), &WHOLE)?;
+            // POSIX does not order a truncation with operations on other files.
+            let reordered = file
+                .unsynced
+                .journaled()
+                .find(|seq| is_posix && *seq < end && random.below(2) == 0);
+            let reported = loss.files.len();
+            file.roll_back(reordered.unwrap_or(end), is_posix, random, &mut loss)?;
+            loss.needs_posix |= reordered.is_some() && loss.files.len() > reported;
+        }
+        self.journal.roll_back(end, is_posix, random, &mut loss)?;
+        Ok(loss)
+    }
 }
 
 fn mount_of(descriptor: &OwnedFd) -> Option<u64> {
     let stat = statx(descriptor, c"", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID).ok()?;
     (stat.stx_mask & StatxFlags::MNT_ID.bits() != 0).then_some(stat.stx_mnt_id)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Write as _;
-
-    use super::*;
-
-    #[test]
-    fn power_loss_discards_only_unsynced_writes() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("file");
-        std::fs::write(&path, "0123456789").unwrap();
-        let file = File::options().write(true).open(&path).unwrap();
-        let descriptor = OwnedFd::from(file.try_clone().unwrap());
-        let own = File::open(folder.path()).unwrap().into();
-        let mut disk = Disk::new(&[own]);
-        let write = |disk: &mut Disk, at: u64, text: &str| {
-            disk.before_write(&descriptor, at, Some(at + text.len() as u64)).unwrap();
-            file.write_all_at(text.as_bytes(), at).unwrap();
-        };
-        write(&mut disk, 2, "abc");
-        disk.sync(&descriptor);
-        write(&mut disk, 3, "XYZ");
-        write(&mut disk, 4, "more than there was");
-        disk.before_write(&descriptor, 1, None).unwrap();
-        file.set_len(1).unwrap();
-        disk.roll_back(&mut Random::new(1)).unwrap();
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), "01abc56789");
-        // A file that was never synced is empty.
-        let fresh = folder.path().join("fresh");
-        let mut file = File::create(&fresh).unwrap();
-        disk.before_write(&OwnedFd::from(file.try_clone().unwrap()), 0, Some(4)).unwrap();
-        file.write_all(b"text").unwrap();
-        disk.roll_back(&mut Random::new(1)).unwrap();
-        assert_eq!(std::fs::read(&fresh).unwrap(), b"");
-    }
 }

@@ -2,5 +2,14 @@
 
 pub(crate) mod directory;
 pub(crate) mod disk;
+pub(crate) mod file;
+pub(crate) mod in_flight;
+mod journal;
+pub(crate) mod loss;
+pub(crate) mod mappings;
 pub(crate) mod procfs;
+pub(crate) mod unsynced;
 pub(crate) mod watch;
+
+#[cfg(test)]
+mod tests;

@@ -6,6 +6,7 @@ use nix::unistd::Pid;
 
 use crate::arch::registers::SyscallAbi as _;
 use crate::error::TraceError;
+use crate::fs::mappings::Mapping;
 use crate::kernel::state::Kernel;
 use crate::process::program::{Exit, Output, ProcessId};
 use crate::process::table::{Process, ProcessIndex};
@@ -98,6 +99,12 @@ impl Kernel {
         if !self.programs[program].mark_exited() {
             return Ok(());
         }
+        if let Some(disk) = self.programs[program].disk() {
+            // The last chance to see mappings that became writable.
+            for process in self.processes.live(program) {
+                disk.resolve(&Mapping::shared_of(self.processes[process].id), &(0..u64::MAX));
+            }
+        }
         self.kill_processes(program);
         let lost = self.programs[program].lose_power();
         lost.map_err(|error| TraceError::own("roll back unsynced writes", &error))
@@ -133,6 +140,7 @@ impl Kernel {
                 self.digest.mix(status as u64);
 
                 self.kill_processes(program);
+                self.programs[program].write_back();
                 self.outputs.push(Output::Exited(program, exit));
             }
             None => {}
@@ -161,6 +169,7 @@ impl Kernel {
         for thread in self.scheduler.threads_of(process) {
             // This also drops the duplicates of the descriptors that it was polling.
             thread.mark_exited();
+            self.in_flight.syncs.remove(&thread.number);
             if thread.id != leader {
                 tracee::reap(thread.id);
             }

@@ -12,6 +12,7 @@ use crate::clock::host::{ClockKind, HostClock};
 use crate::clock::shared_page::SharedPage;
 use crate::error::TraceError;
 use crate::fs::disk::Disk;
+use crate::fs::in_flight::InFlight;
 use crate::fs::watch::{FileEvent, FileOp, Watch};
 use crate::kernel::journal::Digest;
 use crate::network::tcp::Network;
@@ -44,7 +45,7 @@ pub(crate) struct Kernel {
     pub(crate) watchdog: Watchdog,
     pub(crate) outputs: Vec<Output>,
     pub(crate) watch: Option<Watch>,
-    pub(crate) delays_syncs: bool,
+    pub(crate) in_flight: InFlight,
     /// Stops that waitpid reported while another thread was awaited.
     pub(super) pending_stops: BTreeMap<Pid, Stop>,
     page: SharedPage,
@@ -68,7 +69,7 @@ impl Kernel {
             watchdog: Watchdog::new()?,
             outputs: Vec::new(),
             watch: None,
-            delays_syncs: false,
+            in_flight: InFlight::default(),
             pending_stops: BTreeMap::new(),
             page,
             patched_calls: 0,
@@ -96,9 +97,13 @@ impl Kernel {
 
     /// Reports a file event, after all packets that were sent before it.
     pub(crate) fn report_file(&mut self, at: usize, path: PathBuf, op: FileOp) {
+        self.report_file_of(self.scheduler[at].host, path, op);
+    }
+
+    pub(crate) fn report_file_of(&mut self, host: usize, path: PathBuf, op: FileOp) {
         let Some(watch) = &mut self.watch else { return };
         self.outputs.extend(self.network.drain().into_iter().map(Output::Packet));
-        let (position, host) = (self.outputs.len(), self.scheduler[at].host);
+        let position = self.outputs.len();
         watch.events.push(FileEvent { position, host, path, op });
     }
 

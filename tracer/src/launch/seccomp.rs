@@ -6,10 +6,10 @@ use seccompiler::{
     SeccompRule, TargetArch,
 };
 
-use crate::arch::syscall_table::{FD_CHANGES, PATH_CHANGES, TRACED};
+use crate::arch::syscall_table::{DATA_CHANGES, FD_CHANGES, PATH_CHANGES, TRACED};
 use crate::arch::trampoline;
 
-/// Installs the filter in this process. `forgets` adds the directory operations.
+/// Installs the filter in this process. `forgets` adds [`PATH_CHANGES`] and [`DATA_CHANGES`].
 pub(crate) fn install_filter(forgets: bool) -> Result<(), String> {
     // Do not trap zero-timeout poll and epoll_wait.
     let waits = |argument| {
@@ -22,11 +22,22 @@ pub(crate) fn install_filter(forgets: bool) -> Result<(), String> {
         call @ libc::SYS_poll => Ok((call, waits(2)?)),
         call => Ok((call, Vec::new())),
     };
-    let naming = PATH_CHANGES.iter().filter(|_| forgets).map(|call| {
+    let naming = PATH_CHANGES.iter().chain(DATA_CHANGES).filter(|_| forgets).map(|call| {
         // Trap `open` only with O_CREAT or O_TRUNC.
         let flags = match *call {
             libc::SYS_open => 1,
             libc::SYS_openat => 2,
+            // Trap only shared file mappings.
+            libc::SYS_mmap => {
+                let kind = SeccompCmpOp::MaskedEq((libc::MAP_SHARED | libc::MAP_ANONYMOUS) as u64);
+                let is_shared = SeccompCondition::new(
+                    3,
+                    SeccompCmpArgLen::Dword,
+                    kind,
+                    libc::MAP_SHARED as u64,
+                )?;
+                return Ok((*call, vec![SeccompRule::new(vec![is_shared])?]));
+            }
             _ => return Ok((*call, Vec::new())),
         };
         let changes = [libc::O_CREAT, libc::O_TRUNC].map(|flag| {

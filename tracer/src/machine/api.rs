@@ -1,5 +1,6 @@
 //! The public interface and the main loop.
 
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -10,6 +11,7 @@ use crate::clock::host::HostClock;
 use crate::error::TraceError;
 use crate::fs::directory::{open_dir_in, root_of};
 use crate::fs::disk::Disk;
+use crate::fs::loss::PowerLoss;
 use crate::fs::watch::{FileEvent, FileFilter, Watch};
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
@@ -24,6 +26,7 @@ use crate::process::program::{Host, Output, ProcessId, Program};
 use crate::process::table::Process;
 use crate::random::Random;
 use crate::skew::ClockError;
+use crate::syscalls::aio;
 use crate::time::Nanos;
 
 /// Simulated hosts and their programs. Tracees are attached to the calling thread, and are killed
@@ -32,8 +35,9 @@ pub struct Machine {
     kernel: Kernel,
     seed: u64,
     hosts_file: PathBuf,
-    /// Mount points that power loss does not affect.
+    /// Files and directories that power loss does not affect.
     exempt: Vec<PathBuf>,
+    is_posix: bool,
 }
 
 impl Machine {
@@ -52,6 +56,7 @@ impl Machine {
             seed,
             hosts_file,
             exempt: Vec::new(),
+            is_posix: false,
         })
     }
 
@@ -62,7 +67,7 @@ impl Machine {
         }
     }
 
-    /// Keeps unsynced writes to one of [`Program::folders`], named as programs see it.
+    /// Keeps unsynced writes to a file or below a directory, named as programs see it.
     pub fn exempt_from_power_loss(&mut self, folder: PathBuf) {
         if !self.exempt.contains(&folder) {
             self.exempt.push(folder);
@@ -89,7 +94,8 @@ impl Machine {
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let traces_paths = forgets || self.kernel.watch.is_some();
         let launched = launch(hostname, *address, &self.hosts_file, program, traces_paths)?;
-        let disk = forgets.then(|| disk_with(launched.program, &folders)).transpose()?;
+        let disk = forgets.then(|| open_folders(launched.program, &folders)).transpose()?;
+        let disk = disk.map(|folders| Disk::new(&folders, self.exempt.clone(), self.is_posix));
         let id = self.kernel.programs.len();
         // Seeded by host and process count, independently of other hosts.
         let starts = self.kernel.processes.on_host(host).count() as u64;
@@ -118,9 +124,19 @@ impl Machine {
         self.kernel.kill_program(program)
     }
 
-    /// Makes `fsync` and `fdatasync` take virtual time. They take effect when they return.
+    /// Makes syncs take virtual time, at a speed drawn per host. They take effect when they return.
     pub fn delay_syncs(&mut self) {
-        self.kernel.delays_syncs = true;
+        self.kernel.in_flight.speed_seed = Some(self.seed);
+    }
+
+    /// Lets power loss go beyond ext4 and XFS, for programs that start from now on.
+    pub fn assume_only_posix(&mut self) {
+        self.is_posix = true;
+    }
+
+    /// Takes the report of the power loss that ended a program.
+    pub fn take_power_loss(&mut self, program: ProcessId) -> Option<PowerLoss> {
+        self.kernel.programs[program].take_power_loss()
     }
 
     /// Reports operations on the files below `dir` that `filter` selects, and all renames there.
@@ -236,6 +252,7 @@ impl Machine {
     pub fn run(&mut self, until: Nanos) -> Result<Vec<Output>, TraceError> {
         let _guard = block_spawns();
         loop {
+            aio::complete_due(&mut self.kernel)?;
             let mut has_run = false;
             while let Some(at) = self.kernel.scheduler.next_thread() {
                 has_run = true;
@@ -267,7 +284,9 @@ impl Machine {
             if self.kernel.scheduler.wake_by_descriptors() {
                 continue;
             }
-            match self.kernel.scheduler.next_deadline().filter(|at| *at < until) {
+            let deadlines =
+                [self.kernel.scheduler.next_deadline(), self.kernel.in_flight.next_completion()];
+            match deadlines.into_iter().flatten().min().filter(|at| *at < until) {
                 Some(at) => {
                     self.kernel.scheduler.advance_to(at);
                     self.kernel.scheduler.wake_by_time();
@@ -311,14 +330,12 @@ impl Drop for Machine {
     }
 }
 
-/// Creates the power-loss model for these directories of a new process.
-fn disk_with(process: Pid, folders: &[PathBuf]) -> Result<Disk, TraceError> {
+/// Opens these directories of a new process.
+fn open_folders(process: Pid, folders: &[PathBuf]) -> Result<Vec<OwnedFd>, TraceError> {
     let folders = root_of(process).and_then(|root| {
         folders.iter().map(|folder| open_dir_in(&root, folder)).collect::<std::io::Result<Vec<_>>>()
     });
-    let folders =
-        folders.map_err(|error| TraceError::own("open the program's directories", &error))?;
-    Ok(Disk::new(&folders))
+    folders.map_err(|error| TraceError::own("open the program's directories", &error))
 }
 
 #[cfg(test)]

@@ -11,11 +11,15 @@ use crate::limits;
 use crate::scheduler::spin::{Loop, LoopFinder, first_instruction};
 use crate::scheduler::watchdog::INTERRUPT;
 use crate::syscalls::dispatch::{handle_syscall, invalidate_fds};
+use crate::syscalls::sync;
 use crate::syscalls::time::emulate_rdtsc;
 use crate::tracee::{CloneKind, Stop, Until};
 
 /// Runs a thread until it blocks, is preempted or exits.
 pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceError> {
+    if !sync::resume(kernel, at)? {
+        return Ok(());
+    }
     match (kernel.scheduler[at].result.take(), kernel.scheduler[at].at_syscall_entry) {
         (Some(result), true) => kernel.skip_syscall(at, result)?,
         (Some(result), false) => kernel.override_result(at, result)?,

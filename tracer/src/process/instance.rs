@@ -6,6 +6,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::fs::disk::Disk;
+use crate::fs::loss::PowerLoss;
 use crate::network::udp::UdpInjector;
 use crate::random::Random;
 use crate::tracee;
@@ -23,6 +24,7 @@ pub(crate) struct Instance {
     unread: Vec<u8>,
     /// Present if a kill simulates power loss.
     disk: Option<Disk>,
+    power_loss: Option<PowerLoss>,
     random: Random,
 }
 
@@ -45,6 +47,7 @@ impl Instance {
             stdout,
             unread,
             disk,
+            power_loss: None,
             random,
         }
     }
@@ -76,7 +79,23 @@ impl Instance {
     }
 
     pub(crate) fn lose_power(&mut self) -> std::io::Result<()> {
-        self.disk.as_mut().map_or(Ok(()), |disk| disk.roll_back(&mut self.random))
+        self.power_loss =
+            self.disk.take().map(|mut it| it.roll_back(&mut self.random)).transpose()?;
+        Ok(())
+    }
+
+    /// After an exit without power loss, all data persists.
+    pub(crate) fn write_back(&mut self) {
+        self.disk = None;
+    }
+
+    pub(crate) fn take_power_loss(&mut self) -> Option<PowerLoss> {
+        self.power_loss.take()
+    }
+
+    /// Whether the next file operation crashes the program.
+    pub(crate) fn is_at_crash_point(&self) -> bool {
+        self.crash_countdown == Some(0)
     }
 
     pub(crate) fn crash_after(&mut self, changes: u64) {
@@ -85,7 +104,7 @@ impl Instance {
 
     /// Counts a file operation. Returns whether the program must crash before it.
     pub(crate) fn reaches_crash_point(&mut self) -> bool {
-        let is_due = self.crash_countdown == Some(0);
+        let is_due = self.is_at_crash_point();
         self.crash_countdown = self.crash_countdown.map(|left| left.saturating_sub(1));
         is_due
     }

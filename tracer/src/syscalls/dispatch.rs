@@ -3,10 +3,8 @@
 use nix::libc;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
-use crate::arch::syscall_table::{PATH_CHANGES, changes_fds};
+use crate::arch::syscall_table::{IO_PGETEVENTS, PATH_CHANGES, changes_fds};
 use crate::error::TraceError;
-use crate::fs::disk::Disk;
-use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::patching::patcher::is_patchable;
@@ -14,7 +12,7 @@ use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::futex::sys_futex;
 use crate::syscalls::io::{change_file, sys_read, sys_write};
-use crate::syscalls::paths::change_path;
+use crate::syscalls::paths::{change_path, sys_truncate};
 use crate::syscalls::poll::sys_poll;
 use crate::syscalls::signals::{sys_exit, sys_kill, sys_sigsuspend, sys_sigtimedwait, sys_wait};
 use crate::syscalls::system::{sys_statfs, system_info};
@@ -24,6 +22,7 @@ use crate::syscalls::tcp::{
 use crate::syscalls::time::{
     sys_clock_gettime, sys_clock_nanosleep, sys_gettimeofday, sys_nanosleep, sys_time,
 };
+use crate::syscalls::{aio, files, sync};
 
 /// Handles a syscall entry. Returns whether the thread keeps running.
 pub(crate) fn handle_syscall(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
@@ -79,7 +78,6 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         | libc::SYS_pwritev2
         | libc::SYS_fsync
         | libc::SYS_fdatasync
-        | libc::SYS_msync
         | libc::SYS_sync_file_range
         | libc::SYS_ftruncate
         | libc::SYS_fallocate => return change_file(kernel, at, &r),
@@ -89,11 +87,16 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         | libc::SYS_unlink
         | libc::SYS_unlinkat => return change_path(kernel, at, r),
         call if PATH_CHANGES.contains(&call) => return change_path(kernel, at, r),
-        libc::SYS_sync | libc::SYS_syncfs => {
-            kernel.disk_of(at).into_iter().for_each(Disk::sync_all);
-            kernel.report_file(at, std::path::PathBuf::new(), FileOp::SyncAll);
-            Action::Passthrough
+        libc::SYS_truncate => return sys_truncate(kernel, at, &r),
+        libc::SYS_copy_file_range | libc::SYS_sendfile | libc::SYS_splice => {
+            return files::sys_copy(kernel, at, &r);
         }
+        libc::SYS_mmap => return files::sys_mmap(kernel, at, &r),
+        libc::SYS_msync => return sync::sys_msync(kernel, at, &r),
+        libc::SYS_sync | libc::SYS_syncfs => return sync::sys_sync(kernel, at, &r),
+        libc::SYS_io_submit => return aio::sys_submit(kernel, at, &r),
+        libc::SYS_io_getevents | IO_PGETEVENTS => return aio::sys_getevents(kernel, at, &r),
+        libc::SYS_io_destroy => return aio::sys_destroy(kernel, at, &r),
         libc::SYS_statfs | libc::SYS_fstatfs => return sys_statfs(kernel, at, r),
         libc::SYS_socket => return sys_socket(kernel, at, r),
         libc::SYS_bind => return sys_bind(kernel, at, r),

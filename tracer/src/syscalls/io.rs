@@ -1,30 +1,27 @@
 //! Read, write and sync syscalls: blocking I/O and crash points.
 
-use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use nix::poll::PollFlags;
 use nix::sys::stat::{SFlag, fstat};
-use nix::unistd::{Pid, Whence, ftruncate, lseek};
+use nix::unistd::{Pid, Whence, lseek};
 use rustix::net::SocketType;
 use rustix::net::sockopt::{Timeout, socket_timeout, socket_type};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
-use crate::fs::disk::{Disk, sync_latency};
 use crate::fs::procfs;
-use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::network::socket::{is_nonblocking, socket_cookie};
 use crate::scheduler::thread::{Condition, Sink};
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
+use crate::syscalls::files;
 use crate::syscalls::poll::ERR_OR_HUP;
 use crate::syscalls::time::relative_deadline;
 use crate::syscalls::udp::send_datagrams;
-use crate::syscalls::watch::{self, Pending};
 use crate::tracee;
 
 /// Device numbers of `/dev/random` and `/dev/urandom`.
@@ -176,6 +173,10 @@ pub(super) fn sys_write(
     match kind {
         // stdout and stderr are logs, not data files.
         SFlag::S_IFREG if r.arg(0) > 2 => return change_file(kernel, at, r),
+        SFlag::S_IFREG => {
+            files::leave_intact(kernel, at, &descriptor, "written through stdout or stderr")?;
+            return Ok(Action::Passthrough);
+        }
         SFlag::S_IFIFO | SFlag::S_IFSOCK => {}
         _ => return Ok(Action::Passthrough),
     }
@@ -218,127 +219,11 @@ pub(super) fn change_file(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
-    let is_sync = matches!(r.number(), libc::SYS_fsync | libc::SYS_fdatasync);
-    if is_sync && kernel.delays_syncs && kernel.scheduler[at].deadline.is_none() {
-        let done = kernel.scheduler.now() + sync_latency(kernel.random_of(at));
-        return Ok(Action::Block(Some(done), Condition::Disk));
-    }
-    if kernel.crash_if_due(at)? {
-        return Ok(Action::Exited);
-    }
-    if r.number() == libc::SYS_msync {
-        // Conservatively syncs all files instead of resolving the mapping.
-        let syncs = r.arg(2) as i32 & libc::MS_SYNC != 0;
-        kernel.disk_of(at).filter(|_| syncs).into_iter().for_each(Disk::sync_all);
-        return Ok(Action::Passthrough);
-    }
-    let process = kernel.process(at);
-    let descriptor = process.dup_fd(r.arg(0));
-    let id = kernel.scheduler[at].id;
-    let Some(descriptor) = descriptor else { return Ok(Action::Passthrough) };
-    if let Some(disk) = kernel.disk_of(at) {
-        note_change(id, r, &descriptor, disk)
-            .map_err(|error| TraceError::own("save overwritten data", &error))?;
-    }
-    let action = match r.number() {
-        libc::SYS_fallocate => allocate(r, &descriptor),
-        _ => Action::Passthrough,
-    };
-    let path = watch::watched_path(kernel, &descriptor);
-    let watched = path.and_then(|path| Some((path, pending_change(id, r, descriptor)?)));
-    watch::complete(kernel, at, r, action, watched)
-}
-
-fn pending_change(thread: Pid, r: &Registers, file: OwnedFd) -> Option<Pending> {
-    Some(match r.number() {
-        libc::SYS_fsync | libc::SYS_fdatasync => Pending::Other(FileOp::Sync),
-        libc::SYS_ftruncate | libc::SYS_fallocate => Pending::Resize(file),
-        _ => {
-            let (offset, _) = written(thread, r, &file)?;
-            Pending::Write { offset, is_synchronous: is_synchronous(r, &file), file }
-        }
-    })
-}
-
-/// Updates the undo log before a write, sync or resize.
-fn note_change(
-    thread: Pid,
-    r: &Registers,
-    descriptor: &OwnedFd,
-    disk: &mut Disk,
-) -> std::io::Result<()> {
-    match r.number() {
-        libc::SYS_fsync | libc::SYS_fdatasync => {
-            disk.sync(descriptor);
-            Ok(())
-        }
-        libc::SYS_ftruncate => disk.before_write(descriptor, r.arg(1), None),
-        libc::SYS_fallocate => {
-            disk.before_write(descriptor, r.arg(2), Some(r.arg(2).saturating_add(r.arg(3))))
-        }
-        libc::SYS_write
-        | libc::SYS_writev
-        | libc::SYS_pwrite64
-        | libc::SYS_pwritev
-        | libc::SYS_pwritev2 => {
-            if is_synchronous(r, descriptor) {
-                disk.sync(descriptor);
-                return Ok(());
-            }
-            match written(thread, r, descriptor) {
-                Some((from, bytes)) => {
-                    disk.before_write(descriptor, from, Some(from.saturating_add(bytes)))
-                }
-                None => Ok(()),
-            }
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Emulates `fallocate` with a sparse file: data directories are in memory, and many products
-/// preallocate far more than they use.
-fn allocate(r: &Registers, descriptor: &OwnedFd) -> Action {
-    let end = r.arg(2).saturating_add(r.arg(3));
-    match (r.arg(1) as i32, fstat(descriptor), i64::try_from(end)) {
-        (0, Ok(file), Ok(end)) if r.arg(3) > 0 => {
-            // Fails, like fallocate, on a read-only descriptor.
-            match ftruncate(descriptor, end.max(file.st_size)) {
-                Ok(()) => Action::Return(0),
-                Err(_) => Action::Passthrough,
-            }
-        }
-        _ => Action::Passthrough,
-    }
-}
-
-/// Whether a write has `O_DSYNC` semantics. Earlier writes then also count as synced.
-fn is_synchronous(r: &Registers, descriptor: &OwnedFd) -> bool {
-    let by_call = r.number() == libc::SYS_pwritev2
-        && r.arg(5) as i32 & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0;
-    let flags = || fcntl(descriptor.as_fd(), FcntlArg::F_GETFL).unwrap_or(0);
-    by_call || flags() & libc::O_DSYNC != 0
-}
-
-/// The offset and length of a pending write.
-fn written(thread: Pid, r: &Registers, descriptor: &OwnedFd) -> Option<(u64, u64)> {
-    let flags = fcntl(descriptor.as_fd(), FcntlArg::F_GETFL).ok()?;
-    let bytes = length(thread, r)?;
-    let is_placed =
-        !matches!(r.number(), libc::SYS_write | libc::SYS_writev) && r.arg(3) != u64::MAX;
-    // On Linux, pwrite(2) appends too.
-    let appends = flags & libc::O_APPEND != 0
-        || (r.number() == libc::SYS_pwritev2 && r.arg(5) as i32 & libc::RWF_APPEND != 0);
-    let from = match is_placed {
-        _ if appends => fstat(descriptor).ok()?.st_size.cast_unsigned(),
-        true => r.arg(3),
-        false => lseek(descriptor, 0, Whence::SeekCur).ok()?.cast_unsigned(),
-    };
-    Some((from, bytes))
+    files::apply(kernel, at, r)
 }
 
 /// The length of a pending write, if known.
-fn length(thread: Pid, r: &Registers) -> Option<u64> {
+pub(super) fn length(thread: Pid, r: &Registers) -> Option<u64> {
     match r.number() {
         libc::SYS_write | libc::SYS_pwrite64 | libc::SYS_sendto => Some(r.arg(2)),
         libc::SYS_writev | libc::SYS_pwritev | libc::SYS_pwritev2 => {

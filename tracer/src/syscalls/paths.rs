@@ -11,10 +11,12 @@ use nix::unistd::ftruncate;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
-use crate::fs::directory::{Change, DirEntry, root_of};
+use crate::fs::directory::{Change, DirEntry, open_path_in, root_of};
+use crate::fs::file::Edit;
 use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
+use crate::syscalls::files;
 use crate::syscalls::watch::{self, Pending};
 use crate::tracee;
 
@@ -36,6 +38,21 @@ pub(super) fn change_path(
     let watched = watched_change(kernel, at, &r).map(|(path, op)| (path, Pending::Other(op)));
     let action = change_entry(kernel, at, r)?;
     watch::complete(kernel, at, &r, action, watched)
+}
+
+/// Handles `truncate`, which is a crash point.
+pub(super) fn sys_truncate(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    let file = resolve_entry(kernel, at, AT_FDCWD, r.arg(0))
+        .and_then(|entry| open_path_in(&root_of(kernel.scheduler[at].id)?, &entry.path()?));
+    match file.ok().filter(is_file) {
+        None => Ok(Action::Passthrough),
+        Some(_) if kernel.crash_if_due(at)? => Ok(Action::Exited),
+        Some(file) => files::truncate(kernel, at, r, file),
+    }
 }
 
 /// The effect of a pending syscall on watched files.
@@ -104,10 +121,7 @@ fn open_and_truncate(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Act
     let process = kernel.process(at);
     let file = u64::try_from(opened).ok().and_then(|opened| process.dup_fd(opened));
     if let Some(file) = file.filter(is_file) {
-        if let Some(disk) = kernel.disk_of(at) {
-            let saved = disk.before_write(&file, 0, None);
-            saved.map_err(|error| TraceError::own("save overwritten data", &error))?;
-        }
+        files::record(kernel, at, &file, Edit::Truncate(0))?;
         let emptied = ftruncate(&file, 0);
         emptied.map_err(|errno| TraceError::Own { what: "truncate a file", errno })?;
     }

@@ -1,28 +1,24 @@
 //! Reports the effects of file syscalls on watched files.
 
 use std::fs::{File, read_link};
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use nix::libc;
 use nix::sys::stat::fstat;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
+use crate::fs::file::proc_path;
 use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
 
 /// The expected effect of a pending syscall.
-pub(super) enum Pending {
-    Write { file: OwnedFd, offset: u64, is_synchronous: bool },
+pub(super) enum Pending<'a> {
+    Write { file: &'a OwnedFd, offset: u64 },
     Resize(OwnedFd),
     Other(FileOp),
-}
-
-fn proc_path(descriptor: &OwnedFd) -> String {
-    format!("/proc/self/fd/{}", descriptor.as_raw_fd())
 }
 
 /// The relative path of an open file, if it is watched and still linked.
@@ -37,14 +33,10 @@ pub(super) fn complete(
     at: usize,
     r: &Registers,
     action: Action,
-    watched: Option<(PathBuf, Pending)>,
+    watched: Option<(PathBuf, Pending<'_>)>,
 ) -> Result<Action, TraceError> {
     let Some((path, pending)) = watched else { return Ok(action) };
     let (result, action) = match action {
-        // Saves a stop: the disk model has already counted the sync.
-        Action::Passthrough if matches!(r.number(), libc::SYS_fsync | libc::SYS_fdatasync) => {
-            (0, action)
-        }
         Action::Passthrough => match kernel.execute(at, r, *r)? {
             Some(result) => (result, Action::Done),
             None => return Ok(Action::Exited),
@@ -56,15 +48,12 @@ pub(super) fn complete(
     let Ok(result) = usize::try_from(result) else { return Ok(action) };
     let failed = |error| TraceError::own("read a watched file", &error);
     match pending {
-        Pending::Write { file, offset, is_synchronous } => {
+        Pending::Write { file, offset } => {
             let mut bytes = vec![0; result];
             // Reopen the file: the tracee's descriptor may be write-only.
-            let file = File::open(proc_path(&file));
+            let file = File::open(proc_path(file));
             file.and_then(|file| file.read_exact_at(&mut bytes, offset)).map_err(failed)?;
-            kernel.report_file(at, path.clone(), FileOp::Write(offset, bytes));
-            if is_synchronous {
-                kernel.report_file(at, path, FileOp::Sync);
-            }
+            kernel.report_file(at, path, FileOp::Write(offset, bytes));
         }
         Pending::Resize(file) => {
             let size = File::from(file).metadata().map_err(failed)?.len();

@@ -190,7 +190,7 @@ pub(super) trait Driver {
             }
             Action::Invoke(invoke) => sim.records.invoke(sim.now, &invoke),
             Action::Complete(complete) => sim.records.complete(sim.now, &complete),
-            Action::Fault(event) => sim.records.fault(&event),
+            Action::Fault(event) => sim.record_fault(event),
             Action::Flush => self.flush(),
             Action::Note(note) => sim.records.write(|recorder| recorder.note(sim.now, note)),
             Action::Finish(ending) => sim.ending = Some(ending),

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::launch::Disk;
+use results::fault_log::FaultEvent;
+use results::power_loss::{self, DiskModel, PowerLoss};
 use results::scenario::Draws;
 use tokio::sync::mpsc;
 
@@ -39,6 +41,8 @@ pub struct LockstepSetup {
     pub peers: Delivery,
     /// The effect of a crash on unsynced writes.
     pub disk: Disk,
+    /// The states that power loss can leave in traced lockstep.
+    pub disk_model: DiskModel,
     /// How random latencies, losses and sync times are keyed.
     pub draws: Draws,
     /// Whether nodes can be killed between two effects of a step.
@@ -105,6 +109,8 @@ pub(super) struct Sim<T> {
     pub last_msg_id: u64,
     pub transcript: Option<Transcript>,
     pub disk: Disk,
+    /// The effect of each node's latest kill, if it simulated power loss.
+    pub power_losses: BTreeMap<NodeId, PowerLoss>,
     /// Holds the nodes' data directories, on tmpfs if available.
     pub scratch: Scratch,
     /// Nodes are shutting down, and timers no longer fire.
@@ -144,6 +150,7 @@ impl<T> Sim<T> {
             last_msg_id: 0,
             transcript: setup.transcript,
             disk: setup.disk,
+            power_losses: BTreeMap::new(),
             scratch: scratch.map_err(DriveError::Scratch)?,
             is_ending: false,
             ending: None,
@@ -159,6 +166,17 @@ impl<T> Sim<T> {
 
     pub fn index(&self, node: &NodeId) -> Option<usize> {
         self.launcher.nodes.iter().position(|known| known == node)
+    }
+
+    /// Writes to the fault log. The evidence of a kill gets the node's lost writes.
+    pub fn record_fault(&mut self, mut event: FaultEvent) {
+        if event.evidence.get("exit").is_some()
+            && let Some(node) = event.evidence["node"].as_str()
+            && let Some(loss) = self.power_losses.remove(&NodeId::new(node))
+        {
+            event.evidence[power_loss::KEY] = serde_json::json!(loss);
+        }
+        self.records.fault(&event);
     }
 
     /// The observer, ready for input of the current time.

@@ -5,6 +5,7 @@ mod assertions;
 mod log_join;
 mod messages;
 pub(super) mod parts;
+mod power_loss;
 pub(super) mod replicas;
 pub(super) mod run_checks;
 pub(super) mod traces;
@@ -109,6 +110,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
     let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
     uncovered.extend(run_checks::skipped_faults(&manifest, &faults));
+    uncovered.extend(power_loss::not_covered(&faults));
     checks.extend(Check::not_covered(&uncovered));
     let scanned = coverage::scan(run, &manifest);
     checks.extend(assertions::check(&scanned, &losses));
@@ -126,6 +128,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     mark_outside_model(&manifest, &mut checks);
     let mut verdict = RunVerdict::new(run.id(), checks, failures);
     verdict.stats = stats;
+    power_loss::explain(run, &faults, &mut verdict);
     verdict.stats.insert(coverage::STAT.to_owned(), serde_json::json!(scanned.coverage.report()));
     if !timing.is_null() {
         timing["between_faults_ms"] = run_checks::between_faults_ms(&manifest, &faults).into();

@@ -2,10 +2,14 @@
 
 use nix::libc;
 
+/// The `libc` crate lacks this number.
+pub(crate) const IO_PGETEVENTS: i64 = 333;
+
 macro_rules! traced {
     ($($call:ident)*) => {
         /// Syscalls that can block, are nondeterministic, use the network or modify files.
-        pub(crate) const TRACED: &[(&str, i64)] = &[$((stringify!($call), libc::$call)),*];
+        pub(crate) const TRACED: &[(&str, i64)] =
+            &[$((stringify!($call), libc::$call),)* ("SYS_io_pgetevents", IO_PGETEVENTS)];
     };
 }
 
@@ -19,7 +23,7 @@ traced! {
     SYS_connect SYS_getsockname SYS_getpeername SYS_getsockopt SYS_setsockopt SYS_wait4 SYS_waitid SYS_kill
     SYS_tkill SYS_tgkill SYS_rt_sigqueueinfo SYS_rt_tgsigqueueinfo SYS_rt_sigtimedwait SYS_rt_sigsuspend
     SYS_pause SYS_exit SYS_rseq SYS_io_uring_setup SYS_futex_waitv SYS_timerfd_create SYS_timer_create
-    SYS_sendmmsg
+    SYS_sendmmsg SYS_sendfile SYS_io_submit SYS_io_getevents SYS_io_destroy
 }
 
 /// Directory operations that are intercepted only if power loss is simulated or files are watched.
@@ -35,6 +39,10 @@ pub(crate) const PATH_CHANGES: &[i64] = &[
     libc::SYS_symlink,
     libc::SYS_symlinkat,
 ];
+
+/// Other ways to change a file, intercepted under the same condition.
+pub(crate) const DATA_CHANGES: &[i64] =
+    &[libc::SYS_truncate, libc::SYS_copy_file_range, libc::SYS_splice, libc::SYS_mmap];
 
 /// Syscalls that can rebind a descriptor or clear `O_NONBLOCK`, each with an optional (argument,
 /// value) condition. They are not preemption points.

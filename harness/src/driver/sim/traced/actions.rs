@@ -121,6 +121,11 @@ impl Driver for Traced {
             open().map_err(|error: std::io::Error| format!("cannot open its log: {error}"))?;
         let folder = std::path::Path::new(FOLDER);
         let node_dir = run_dir.node_dir(id);
+        for record in [run_dir.node_log(id), run_dir.node_trace(id, incarnation)] {
+            if let Ok(inside) = record.strip_prefix(&node_dir) {
+                self.machine.exempt_from_power_loss(folder.join(inside));
+            }
+        }
         if let Some(observer) = self.sim.observer() {
             observer.read_files(id, &data);
         }

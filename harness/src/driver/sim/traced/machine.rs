@@ -5,6 +5,8 @@ use std::fs::{File, OpenOptions};
 use std::path::Path;
 
 use protocol::NodeId;
+use protocol::launch::Disk;
+use results::power_loss::DiskModel;
 use results::script::Point;
 use tokio::sync::mpsc;
 use tracer::{
@@ -13,6 +15,7 @@ use tracer::{
 
 use super::client::{Asked, ClientProgram};
 use super::limits;
+use super::power_loss;
 use super::tap::{Frame, Tap};
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Event, Nanos, client_name};
@@ -127,6 +130,7 @@ impl Traced {
         messages: mpsc::Sender<MessageRecord>,
     ) -> Result<Self, DriveError> {
         let (seed, draws, read) = (setup.plan.seed, setup.draws, setup.plan.probe());
+        let disk_model = setup.disk_model;
         let sim = Sim::new(setup, messages, "programs")?;
         let Sim { launcher, scratch, transcript, .. } = &sim;
         let client = NodeId::new(CLIENT_PROGRAM);
@@ -148,7 +152,10 @@ impl Traced {
             machine.keep_journal();
         }
         let client = start_client(&mut machine, launcher, launcher.nodes.len())?;
-        if launcher.system.observer.decoder.is_some() {
+        if disk_model == DiskModel::Posix {
+            machine.assume_only_posix();
+        }
+        if launcher.system.observer.decoder.is_some() || sim.disk == Disk::ForgetUnsynced {
             machine.delay_syncs();
         }
         if let Some(settings) = &launcher.observe {
@@ -428,7 +435,10 @@ impl Traced {
     /// Records a node's exit and reports it one network latency later.
     pub(super) fn ended(&mut self, at: usize, status: ExitStatus, by_us: bool) {
         let Node { id, incarnation, program, senders, .. } = &mut self.nodes[at];
-        *program = None;
+        match program.take().and_then(|program| self.machine.take_power_loss(program)) {
+            Some(loss) => self.sim.power_losses.insert(id.clone(), power_loss::evidence(&loss)),
+            None => self.sim.power_losses.remove(id),
+        };
         let event =
             self.sim.exited(id.clone(), *incarnation, status, by_us, senders.contains(incarnation));
         self.sim.post(self.sim.now + LATENCY.min_ns, event);

@@ -13,6 +13,7 @@ mod client;
 mod limits;
 mod machine;
 mod observe;
+mod power_loss;
 mod tap;
 
 pub use machine::Traced;

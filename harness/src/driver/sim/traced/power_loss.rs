@@ -1,0 +1,35 @@
+//! Turns the tracer's report of a power loss into bounded evidence.
+
+use results::power_loss::{DiskModel, PowerLoss};
+use tracer::FileLoss;
+
+use super::limits::FOLDER;
+
+/// The length at which lists of files, ranges and operations are cut.
+const LISTED_MAX: usize = 8;
+
+pub(super) fn evidence(loss: &tracer::PowerLoss) -> PowerLoss {
+    let mut evidence = PowerLoss::default();
+    evidence.model = if loss.needs_posix { DiskModel::Posix } else { DiskModel::Ext4Xfs };
+    evidence.lost = listed(&loss.files, "files", describe);
+    evidence.lost.extend(listed(&loss.operations, "directory operations", String::clone));
+    evidence.not_covered =
+        listed(&loss.not_covered, "files", |(path, why)| format!("{} ({why})", path.display()));
+    evidence
+}
+
+fn describe(FileLoss { path, ranges, size_before, size_after, .. }: &FileLoss) -> String {
+    let mut parts = listed(ranges, "ranges", |range| format!("bytes {range:?}"));
+    if size_before != size_after {
+        parts.push(format!("size {size_after} instead of {size_before}"));
+    }
+    format!("{}: {}", path.display(), parts.join(", "))
+}
+
+/// Describes the first items, with paths relative to the node's directory.
+fn listed<T>(items: &[T], noun: &str, describe: impl Fn(&T) -> String) -> Vec<String> {
+    let prefix = format!(" {FOLDER}/");
+    let relative = |item| format!(" {}", describe(item)).replace(&prefix, " ").split_off(1);
+    let total = (items.len() > LISTED_MAX).then(|| format!("… {} {noun} in all", items.len()));
+    items.iter().take(LISTED_MAX).map(relative).chain(total).collect()
+}

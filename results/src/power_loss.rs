@@ -1,0 +1,60 @@
+//! Simulated power loss: the disk models, and the evidence in the fault log.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Error;
+use crate::fault_log::FaultEvent;
+
+/// The key of a [`PowerLoss`] in a kill's evidence, and of its summary in a verdict's `stats`.
+pub const KEY: &str = "power_loss";
+
+/// The states that power loss can leave in traced lockstep.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum DiskModel {
+    /// Those of ext4 or XFS with default mount options.
+    #[default]
+    Ext4Xfs,
+    /// Also reordered metadata, and garbage in unsynced appends.
+    Posix,
+}
+
+/// The effect of one kill on a node's files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct PowerLoss {
+    /// The model that this outcome needs.
+    pub model: DiskModel,
+    /// Lost writes by file, then lost directory operations.
+    pub lost: Vec<String>,
+    /// Files that were left intact, with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_covered: Vec<String>,
+}
+
+impl PowerLoss {
+    /// The power loss in a record's evidence.
+    pub fn of(event: &FaultEvent) -> Option<PowerLoss> {
+        PowerLoss::deserialize(event.evidence.get(KEY)?).ok()
+    }
+}
+
+impl fmt::Display for DiskModel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl FromStr for DiskModel {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<DiskModel, Error> {
+        serde_json::from_value(text.into())
+            .map_err(|_| Error::setting(text, "a disk model: `ext4-xfs` or `posix`"))
+    }
+}

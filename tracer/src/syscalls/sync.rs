@@ -1,0 +1,123 @@
+//! Syncs. A sync covers the changes before its start, and takes effect when it completes.
+
+use std::ops::Range;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+
+use nix::libc;
+
+use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::error::TraceError;
+use crate::fs::directory::inode_of;
+use crate::fs::in_flight::{Flush, SLOW_SYNC_NS};
+use crate::fs::mappings::Mapping;
+use crate::fs::unsynced::PAGE;
+use crate::fs::watch::FileOp;
+use crate::kernel::state::Kernel;
+use crate::process::table::{Process, ProcessIndex};
+use crate::scheduler::thread::Condition;
+use crate::syscalls::action::Action;
+use crate::syscalls::files::untrackable;
+use crate::syscalls::watch::watched_path;
+use crate::time::Nanos;
+
+/// Begins a sync of a range of a file, or of a directory.
+pub(super) fn begin(
+    kernel: &mut Kernel,
+    at: usize,
+    file: &OwnedFd,
+    bytes: Range<u64>,
+    is_data_only: bool,
+) -> Result<Flush, TraceError> {
+    let ranges = Some(vec![(inode_of(file).map_err(untrackable)?, bytes)]);
+    let barrier = kernel.disk_of(at).map(|disk| disk.begin_sync(ranges, is_data_only));
+    let event = watched_path(kernel, file).map(|path| (path, FileOp::Sync));
+    Ok(Flush { barrier: barrier.transpose().map_err(untrackable)?, event })
+}
+
+/// Handles `sync` and `syncfs`.
+pub(super) fn sys_sync(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    if r.number() == libc::SYS_syncfs && kernel.process(at).dup_fd(r.arg(0)).is_none() {
+        return Ok(Action::Passthrough);
+    }
+    let barrier = kernel.disk_of(at).map(|disk| disk.begin_sync(None, false));
+    let event = kernel.watch.is_some().then(|| (PathBuf::new(), FileOp::SyncAll));
+    wait(kernel, at, Flush { barrier: barrier.transpose().map_err(untrackable)?, event })
+}
+
+pub(super) fn sys_msync(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    let Some(result) = kernel.execute(at, r, *r)? else { return Ok(Action::Exited) };
+    // MS_ASYNC is a no-op on Linux. ENOMEM is reported after syncing the mapped parts.
+    if r.arg(2) as i32 & libc::MS_SYNC == 0 || ![0, -i64::from(libc::ENOMEM)].contains(&result) {
+        return Ok(if kernel.crash_if_due(at)? { Action::Exited } else { Action::Done });
+    }
+    let id = kernel.scheduler[at].id;
+    let end = r.arg(0).saturating_add(r.arg(1)).div_ceil(PAGE).saturating_mul(PAGE);
+    let barrier = kernel.disk_of(at).map(|disk| {
+        let ranges = disk.resolve(&Mapping::shared_of(id), &(r.arg(0)..end));
+        disk.begin_sync(Some(ranges), true)
+    });
+    wait(kernel, at, Flush { barrier: barrier.transpose().map_err(untrackable)?, event: None })
+}
+
+/// Draws the duration of a sync, if syncs take time.
+pub(super) fn latency(kernel: &mut Kernel, at: usize) -> Option<Nanos> {
+    let Process { host, program, .. } = *kernel.process(at);
+    let program = &mut kernel.programs[program];
+    let drawn = kernel.in_flight.latency(host, program.random())?;
+    // The last sync before a crash is slow, so that premature acknowledgements get out.
+    Some(if program.is_at_crash_point() { SLOW_SYNC_NS } else { drawn })
+}
+
+/// Blocks the thread until the sync completes. A syscall that has not been executed returns 0.
+pub(super) fn wait(kernel: &mut Kernel, at: usize, flush: Flush) -> Result<Action, TraceError> {
+    kernel.in_flight.syncs.insert(kernel.scheduler[at].number, flush);
+    let result = kernel.scheduler[at].at_syscall_entry.then_some(0);
+    Ok(match latency(kernel, at) {
+        Some(latency) => {
+            kernel.scheduler[at].result = result;
+            Action::Block(Some(kernel.scheduler.now() + latency), Condition::Disk)
+        }
+        None if resume(kernel, at)? => result.map_or(Action::Done, Action::Return),
+        None => Action::Exited,
+    })
+}
+
+/// Completes the thread's sync, if any, after a crash point. Returns whether the thread lives.
+pub(crate) fn resume(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
+    let thread = &mut kernel.scheduler[at];
+    let Some(flush) = kernel.in_flight.syncs.remove(&thread.number) else { return Ok(true) };
+    thread.deadline = None;
+    if kernel.crash_if_due(at)? {
+        return Ok(false);
+    }
+    finish(kernel, kernel.scheduler[at].process, flush)?;
+    Ok(true)
+}
+
+pub(super) fn finish(
+    kernel: &mut Kernel,
+    process: ProcessIndex,
+    Flush { barrier, event }: Flush,
+) -> Result<(), TraceError> {
+    let Process { host, program, .. } = kernel.processes[process];
+    if let (Some(disk), Some(mut barrier)) = (kernel.programs[program].disk(), barrier) {
+        if event.is_some() {
+            // The event tells the watcher that all earlier writes are durable.
+            barrier = disk.widen(barrier).map_err(untrackable)?;
+        }
+        disk.finish_sync(barrier);
+    }
+    if let Some((path, op)) = event {
+        kernel.report_file_of(host, path, op);
+    }
+    Ok(())
+}
