@@ -228,13 +228,13 @@ fn a_loss_of_power_takes_what_was_not_synced() {
     // It makes `a`, writes to it, syncs it, renames it to `b`, and makes the next one. New names may be lost, too.
     let cases: [(u64, &[&str]); 5] = [
         (1, &["", "a"]),
-        (2, &["", "a"]),
+        (2, &["", "a", "a 1"]),
         (3, &["a 1"]),
         (4, &["a 1", "b 1"]),
         (5, &["a 1", "a b 1", "b 1"]),
     ];
     for (changes, expected) in cases {
-        let files = (0..16).map(|seed| {
+        let files = (0..32).map(|seed| {
             let mut cluster = Cluster::with_disks(seed, &[&["write"]], true);
             cluster.kill_after(0, changes);
             cluster.run(SECOND);
@@ -246,9 +246,12 @@ fn a_loss_of_power_takes_what_was_not_synced() {
 }
 
 fn a_loss_of_power_leaves_what_the_kernel_synced_by_itself() {
-    for seed in 0..8 {
-        let mut cluster = Cluster::with_disks(seed, &[&["sync-itself"]], true);
+    for (seed, program) in
+        (0..24).zip(["sync-itself", "sync-by-aio", "sync-mapping"].iter().cycle())
+    {
+        let mut cluster = Cluster::with_disks(seed, &[&[program]], true);
         cluster.run(SECOND);
+        assert_eq!(cluster.printed(0).trim(), "synced", "{program}");
         cluster.kill(0);
         assert_eq!(cluster.files(0), "a 1", "seed {seed}");
     }

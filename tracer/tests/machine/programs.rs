@@ -41,6 +41,8 @@ pub fn run_if_asked() -> Option<ExitCode> {
         ("hung-up", []) => hung_up(),
         ("look", []) => look(),
         ("sync-itself", []) => sync_itself(),
+        ("sync-by-aio", []) => sync_by_aio(),
+        ("sync-mapping", []) => sync_mapping(),
         ("gather", [port]) => gather(port.parse().unwrap()),
         ("drip", [address]) => drip(address),
         ("deaf", []) => deaf(),
@@ -189,6 +191,40 @@ fn sync_itself() {
     let mut file = File::options();
     let mut file = file.write(true).create(true).custom_flags(libc::O_DSYNC).open("a").unwrap();
     file.write_all(b"1").unwrap();
+    await_power_loss();
+}
+
+fn sync_by_aio() {
+    let file = File::create("a").unwrap();
+    let (flags, command) = ((libc::RWF_DSYNC as u64) << 32, (file.as_raw_fd() as u64) << 32 | 1);
+    let iocb = [7, flags, command, b"1".as_ptr() as u64, 1, 0, 0, 0];
+    let (mut context, mut event, list) = (0_u64, [0_u64; 4], [iocb.as_ptr()]);
+    // SAFETY: all buffers have the kernel's layout, and outlive the request.
+    unsafe {
+        assert_eq!(libc::syscall(libc::SYS_io_setup, 1_u64, &raw mut context), 0);
+        assert_eq!(libc::syscall(libc::SYS_io_submit, context, 1_u64, list.as_ptr()), 1);
+        libc::syscall(libc::SYS_io_getevents, context, 1_u64, 1_u64, &raw mut event, 0_u64);
+    }
+    assert_eq!(event, [7, list[0] as u64, 1, 0]);
+    await_power_loss();
+}
+
+fn sync_mapping() {
+    let file = File::create_new("a").unwrap();
+    file.set_len(1).unwrap();
+    let (anywhere, fd) = (std::ptr::null_mut(), file.as_raw_fd());
+    // SAFETY: the byte is within the new mapping and the file.
+    unsafe {
+        let byte = libc::mmap(anywhere, 1, libc::PROT_WRITE, libc::MAP_SHARED, fd, 0);
+        assert_ne!(byte, libc::MAP_FAILED);
+        byte.cast::<u8>().write(b'1');
+        assert_eq!(libc::msync(byte, 1, libc::MS_SYNC), 0);
+    }
+    await_power_loss();
+}
+
+fn await_power_loss() {
+    println!("synced");
     thread::sleep(Duration::from_secs(10));
 }
 
