@@ -59,6 +59,8 @@ pub(crate) struct Rollback {
 enum Persists {
     Nothing,
     All,
+    /// All but this page: the likeliest way to expose a missing barrier.
+    AllBut(u64),
     /// All before this sector of this write.
     Prefix(Seq, u64),
     /// An independent version of each aligned group of this many sectors.
@@ -150,7 +152,8 @@ impl Unsynced {
             let is_new = sector / SECTORS_PER_PAGE >= allocated.div_ceil(PAGE);
             let cut = match persists {
                 Persists::Nothing => 0,
-                Persists::All => Seq::MAX,
+                Persists::AllBut(page) if sector / SECTORS_PER_PAGE == page => 0,
+                Persists::All | Persists::AllBut(_) => Seq::MAX,
                 Persists::Prefix(seq, end) => {
                     let end = if is_new { end - end % SECTORS_PER_PAGE } else { end };
                     seq + u64::from(sector < end)
@@ -185,7 +188,7 @@ impl Unsynced {
     }
 
     fn draw(&self, random: &mut Random) -> Persists {
-        match random.below(10) {
+        match random.below(12) {
             0..4 => Persists::Nothing,
             4 => Persists::All,
             5..7 => {
@@ -195,7 +198,14 @@ impl Unsynced {
                 points.nth(random.below(self.records.max(1))).unwrap_or(Persists::Nothing)
             }
             7 => Persists::Scattered(SECTORS_PER_PAGE),
-            _ => Persists::Scattered(1),
+            8 => Persists::Scattered(1),
+            _ => {
+                let mut pages: Vec<u64> =
+                    self.sectors.keys().map(|it| it / SECTORS_PER_PAGE).collect();
+                pages.dedup();
+                let page = pages.get(random.below(pages.len().max(1)));
+                page.map_or(Persists::Nothing, |page| Persists::AllBut(*page))
+            }
         }
     }
 
@@ -221,7 +231,7 @@ impl Unsynced {
                 let at = self.resizes.partition_point(|it| it.seq < seq).clamp(first, last);
                 within(at, sector * SECTOR)
             }
-            Persists::Scattered(_) => {
+            Persists::Scattered(_) | Persists::AllBut(_) => {
                 let at = first + random.below(last - first + 1);
                 let appended = before(at + 1).saturating_sub(before(at));
                 within(at, before(at) + random.below(appended as usize + 1) as u64)

@@ -99,10 +99,14 @@ impl Kernel {
         if !self.programs[program].mark_exited() {
             return Ok(());
         }
+        // Keeps the mounts attached, so that the paths of lost files still resolve.
+        let mut namespaces = Vec::new();
         if let Some(disk) = self.programs[program].disk() {
-            // The last chance to see mappings that became writable.
             for process in self.processes.live(program) {
-                disk.resolve(&Mapping::shared_of(self.processes[process].id), &(0..u64::MAX));
+                let id = self.processes[process].id;
+                namespaces.extend(std::fs::File::open(format!("/proc/{id}/ns/mnt")));
+                // The last chance to see mappings that became writable.
+                disk.resolve(&Mapping::shared_of(id), &(0..u64::MAX));
             }
         }
         self.kill_processes(program);

@@ -234,10 +234,13 @@ fn a_loss_of_power_takes_what_was_not_synced() {
         (5, &["a 1", "a b 1", "b 1"]),
     ];
     for (changes, expected) in cases {
-        let files = (0..32).map(|seed| {
+        let files = (0..48).map(|seed| {
             let mut cluster = Cluster::with_disks(seed, &[&["write"]], true);
             cluster.kill_after(0, changes);
             cluster.run(SECOND);
+            if cluster.files(0).is_empty() {
+                assert_eq!(cluster.lost_operations(0), ["create /mnt/a"]);
+            }
             cluster.files(0)
         });
         let files: BTreeSet<String> = files.collect();

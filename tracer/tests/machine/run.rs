@@ -97,6 +97,10 @@ impl Cluster {
         self.machine.kill(program).unwrap();
     }
 
+    pub fn lost_operations(&mut self, program: usize) -> Vec<String> {
+        self.machine.take_power_loss(program).unwrap().operations
+    }
+
     pub fn kill_after(&mut self, program: usize, changes: u64) {
         self.machine.kill_after(program, changes);
     }
