@@ -22,6 +22,7 @@ pub mod compressed;
 pub mod coverage;
 pub mod date;
 pub mod evidence;
+pub mod excused;
 pub mod fault_group;
 pub mod fault_log;
 pub mod history;

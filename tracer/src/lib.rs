@@ -16,6 +16,7 @@
 //!
 //! The tracer is implemented for x86-64 only; see [`check_architecture`].
 
+mod disk_fault;
 pub mod limits;
 mod namespaces;
 mod skew;
@@ -56,6 +57,7 @@ mod tracee;
 
 #[cfg(not(target_arch = "x86_64"))]
 pub use arch::*;
+pub use disk_fault::{DiskEffect, DiskFault};
 pub use namespaces::unshare_as_allowed;
 pub use skew::{ClockError, Skew};
 pub use time::{EPOCH_NS, Nanos};
@@ -63,6 +65,7 @@ pub use time::{EPOCH_NS, Nanos};
 pub use {
     clock::host::HostClock,
     error::TraceError,
+    fs::faults::DiskFaultHit,
     fs::watch::{FileEvent, FileFilter, FileOp},
     kernel::journal::Journal,
     launch::{helper::run_if_asked, spawn::spawn},

@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 
 use crate::host::guardian::{ExitStatus, NodeSignal};
 pub use crate::host::time::{Nanos, nanos};
-pub use crate::nemesis::{ClockSetting, HaltPoint};
+pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
 use crate::net::{FaultCounters, FaultId, LinkTable};
 
 /// Number of a client, from 0.
@@ -30,6 +30,18 @@ pub struct Armed {
     pub traces: bool,
     /// `Message`.
     pub messages: bool,
+}
+
+/// The first operation of an incarnation that a disk fault affected.
+#[derive(Clone, Debug)]
+pub struct DiskHit {
+    pub node: NodeId,
+    pub incarnation: u32,
+    pub fault: FaultId,
+    /// Relative to the data directory.
+    pub file: String,
+    /// The operation failed or ended early, as opposed to blocking.
+    pub is_error: bool,
 }
 
 /// Something happened.
@@ -137,7 +149,9 @@ pub enum Event {
     },
     /// A node's clock was set.
     ClockSet { node: NodeId, clock: ClockSetting },
-    /// A bit in a node's files was flipped.
+    /// Disk faults took effect.
+    DiskHits(Vec<DiskHit>),
+    /// A node's file was corrupted.
     Damaged {
         node: NodeId,
         /// The fault that asked for it.
@@ -202,16 +216,21 @@ pub enum Action {
         /// How it differs from the run's time from now on.
         clock: ClockSetting,
     },
-    /// Flip a bit in the files of a node that is down; answered by `Damaged`.
+    /// Corrupt a file of a node that is down; answered by `Damaged`.
     Damage {
         node: NodeId,
         /// The fault that asks for it.
         fault: FaultId,
-        /// Fixes which bit of which file.
-        place: u64,
+        damage: Damage,
     },
     /// Put right what `Damage` did, as far as the node has left it as it was.
     Mend(NodeId),
+    /// Apply a fault to a node's data directory; its effects are reported as `DiskHits`.
+    FailDisk { node: NodeId, id: FaultId, fault: tracer::DiskFault },
+    /// Remove a disk fault from all nodes.
+    HealDisks(FaultId),
+    /// Record that a disk fault explains the alarms of this incarnation.
+    Excuse { node: NodeId, incarnation: u32 },
     /// Send a client's request to a node; ends in `Answered` or `TryEnded`, exactly one of them.
     Try {
         /// The client; it has no other try under way.

@@ -1,10 +1,12 @@
 //! The faults: brings due ones into force, heals them, and records what they did ([`evidence`]).
 
 mod evidence;
+mod storage;
 
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
+use results::fault_group::Group;
 use results::fault_log::{FaultEvent, FaultOp};
 use results::script::FaultScript;
 use serde_json::{Value as Json, json};
@@ -85,8 +87,8 @@ struct InForce {
     targets: Vec<NodeId>,
     links: Vec<(NodeId, NodeId, Effect)>,
     clocks: Vec<(NodeId, ClockSetting)>,
-    /// Fixes which bit of its nodes' files flips before they are started again.
-    damage: Option<u64>,
+    /// What happens to its nodes' files before they are started again.
+    damage: Option<nemesis::Damage>,
     /// The event with which it ends before its time is up.
     ends_with: Option<Condition>,
     /// Whose turn it was, where nodes crash in turn.
@@ -103,6 +105,8 @@ enum Shown {
     Yes,
     /// No request was sent yet.
     Unasked,
+    /// No file operation was affected yet.
+    Unhit,
     /// Not yet; it is healed at this time all the same.
     NotBefore(Nanos),
 }
@@ -221,7 +225,7 @@ impl Faults {
                 fault.until = now.saturating_add(nanos(limits::EFFECT_POLL));
                 return true;
             }
-            Shown::Unasked => now.saturating_add(nanos(limits::EFFECT_PATIENCE)),
+            Shown::Unasked | Shown::Unhit => now.saturating_add(nanos(limits::EFFECT_PATIENCE)),
             Shown::NotBefore(last) => last,
         };
         if now >= last {
@@ -299,7 +303,8 @@ impl Faults {
             let mut draw = self.choices.at(u64::from(id.0));
             pending.targets = nodes.next_in_turn(turn, &mut draw);
         }
-        let plan = match self.plan(&pending, &view, nodes) {
+        let plan = self.plan(&pending, &view, nodes);
+        let plan = match plan.and_then(|plan| self.limit_corruption(plan, &pending, nodes)) {
             Ok(plan) => plan,
             Err(Skip(why)) => return skip(&pending, now, &why, out),
         };
@@ -336,6 +341,9 @@ impl Faults {
                     nodes.kill(node, id, out);
                 }
             }
+            FaultAction::Disk(targets, fault) => {
+                out.extend(targets.into_iter().map(|node| Action::FailDisk { node, id, fault }));
+            }
             FaultAction::Halt(targets, point) => {
                 for node in &targets {
                     nodes.halt(node, point, id, out);
@@ -361,6 +369,10 @@ impl Faults {
         let (ends_with, turn) = (pending.ends_with, pending.turn);
         let until = pending.lasts.map_or(Nanos::MAX, |lasts| now.saturating_add(lasts));
         let shown = if has_links || is_asked_for { Shown::Unasked } else { Shown::Yes };
+        let shown = match kind.group {
+            Some(Group::Disk) => Shown::Unhit,
+            _ => shown,
+        };
         let targets = plan.targets;
         let fault = InForce { kind, until, shown, targets, links, clocks, damage, ends_with, turn };
         self.in_force.insert(id, fault);
@@ -434,11 +446,14 @@ impl Faults {
             let clock = setting.next_back().unwrap_or_default();
             out.push(Action::SetClock { node, clock });
         }
-        if let Some(place) = fault.damage {
+        if fault.kind.group == Some(Group::Disk) {
+            out.push(Action::HealDisks(id));
+        }
+        if let Some(damage) = fault.damage {
             // A process that has not ended yet still writes its files.
             let has_ended = |node: &&Node| node.process == Process::None;
             for node in nodes.iter().filter(has_ended).filter(|it| fault.targets.contains(&it.id)) {
-                out.push(Action::Damage { node: node.id.clone(), fault: id, place });
+                out.push(Action::Damage { node: node.id.clone(), fault: id, damage });
             }
         }
         let (continued, restarted) = nodes.release(id, out);
@@ -506,6 +521,10 @@ fn able(plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip> {
         FaultAction::Damage(_, place) => {
             targets.retain(up);
             FaultAction::Damage(targets.clone(), place)
+        }
+        FaultAction::Disk(_, fault) => {
+            targets.retain(up);
+            FaultAction::Disk(targets.clone(), fault)
         }
         FaultAction::Halt(_, point) => {
             targets.retain(up);

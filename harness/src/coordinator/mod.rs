@@ -371,6 +371,11 @@ impl Coordinator {
                 self.seen(now, &seen, late);
             }
             Event::ClockSet { node, clock } => self.faults.clock_set(&node, clock, now, out),
+            Event::DiskHits(hits) => {
+                for hit in &hits {
+                    self.faults.disk_hit(hit, now, &mut self.nodes, out);
+                }
+            }
             Event::Damaged { node, fault, what } => {
                 if what.is_some() {
                     self.nodes.damaged(&node, fault);
@@ -436,9 +441,8 @@ impl Coordinator {
             }
             return;
         }
-        if let Some(fault) = self.nodes.refused_by(&node) {
+        if let Some(fault) = self.nodes.stopped_by_storage(&node, incarnation, out) {
             self.faults.refused(&node, fault, &status.to_string(), now, out);
-            out.push(Action::Mend(node.clone()));
             if !matches!(self.phase, Phase::Stopping { .. }) {
                 self.nodes.start_if_free(&node, out);
             }

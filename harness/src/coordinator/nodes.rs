@@ -1,5 +1,7 @@
 //! The nodes: which incarnation runs, what holds it down or stopped, and how it sees itself.
 
+mod storage;
+
 use std::collections::BTreeSet;
 
 use protocol::NodeId;
@@ -58,6 +60,9 @@ pub struct Node {
     is_retired: bool,
     /// The fault that damaged its files, until it has shown what it makes of that.
     damaged_by: Option<FaultId>,
+    /// It belongs to the minority that may lose durable data.
+    pub is_corrupt: bool,
+    exposure: storage::Exposure,
 }
 
 /// What a node's process does.
@@ -94,6 +99,8 @@ impl Nodes {
                 stays_down: false,
                 is_retired: false,
                 damaged_by: None,
+                is_corrupt: false,
+                exposure: storage::Exposure::default(),
             })
             .collect();
         Nodes { nodes, led: (None, None), starts: 0 }
@@ -161,7 +168,10 @@ impl Nodes {
     /// Whether each node that no fault holds answers, and one leads if they say who does.
     pub fn serve(&self) -> bool {
         let is_free = |node: &&Node| {
-            node.killed_by.is_empty() && node.paused_by.is_empty() && !node.is_retired
+            node.killed_by.is_empty()
+                && node.paused_by.is_empty()
+                && !node.is_retired
+                && !node.is_damaged()
         };
         let is_back = |node: &Node| match node.report {
             Report::Silent | Report::Plain { serves: false } => false,
@@ -307,12 +317,8 @@ impl Nodes {
     pub fn damaged(&mut self, id: &NodeId, fault: FaultId) {
         if let Some(node) = self.get_mut(id) {
             node.damaged_by = Some(fault);
+            node.exposure.corruption = node.is_corrupt.then_some((fault, 0));
         }
-    }
-
-    /// A node ended by itself: the fault that damaged its files, if that may be why.
-    pub fn refused_by(&mut self, id: &NodeId) -> Option<FaultId> {
-        self.get_mut(id)?.damaged_by.take()
     }
 
     /// Kills a node and holds it down for a fault.
@@ -352,6 +358,7 @@ impl Nodes {
         let mut continued = Vec::new();
         let mut started = Vec::new();
         for node in &mut self.nodes {
+            node.heal_disk(fault, out);
             if node.paused_by.remove(&fault) && node.paused_by.is_empty() && node.go_on(out) {
                 continued.push(node.id.clone());
             }
@@ -412,6 +419,7 @@ impl Node {
             && !self.is_retired;
         if is_free {
             self.process = Process::Starting;
+            self.exposure.restart();
             out.push(Action::Start { node: self.id.clone(), incarnation: self.incarnation });
         }
         is_free

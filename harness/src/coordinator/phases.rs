@@ -225,6 +225,7 @@ impl Coordinator {
                 let is_idle = self.clients.is_idle();
                 is_idle.then(|| match &mut self.replicas {
                     Some(replicas) => {
+                        replicas.exclude(|node| self.nodes.has_failed(node));
                         replicas.begin(now);
                         Phase::Comparing
                     }

@@ -104,11 +104,13 @@ impl Wait {
     }
 
     fn have_caught_up(&self, nodes: &Nodes) -> bool {
-        nodes.iter().filter(|node| node.process != Process::None).all(|node| match &node.report {
-            Report::Status(status) => status.applied >= self.commit,
-            Report::Plain { .. } => true,
-            _ => false,
-        })
+        nodes.iter().filter(|node| node.process != Process::None && !node.is_damaged()).all(
+            |node| match &node.report {
+                Report::Status(status) => status.applied >= self.commit,
+                Report::Plain { .. } => true,
+                _ => false,
+            },
+        )
     }
 
     /// When the wait is given up at the latest, or looked at again.
@@ -213,7 +215,8 @@ impl Wait {
             unmet.stuck.push("no node says that it leads".into());
         }
         // A node that ended by itself is a finding of its own.
-        for node in nodes.iter().filter(|node| node.process != Process::None) {
+        for node in nodes.iter().filter(|node| node.process != Process::None && !node.is_damaged())
+        {
             match &node.report {
                 Report::Status(status) if status.applied >= self.commit => {}
                 Report::Status(_) if self.catches_up(now, &node.id) => unmet.catching_up = true,

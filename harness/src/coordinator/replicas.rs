@@ -86,6 +86,11 @@ impl Replicas {
         msg_id >= FIRST_MSG_ID
     }
 
+    /// Leaves nodes out of the comparison, before it begins.
+    pub fn exclude(&mut self, is_excluded: impl Fn(&NodeId) -> bool) {
+        self.nodes.retain(|node| !is_excluded(node));
+    }
+
     /// Begins to ask.
     pub fn begin(&mut self, now: Nanos) {
         (self.due, self.until) = (now, now.saturating_add(nanos(PATIENCE)));

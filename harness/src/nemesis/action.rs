@@ -6,7 +6,7 @@ use serde_json::{Map, Value as Json};
 
 use super::effects::{self, LinkEffects};
 use super::membership::{self, Members};
-use super::{clock, damage, kill};
+use super::{Damage, FaultKind, clock, damage, disk, kill};
 pub use crate::host::time::ClockSetting;
 
 /// What a fault does until it is healed.
@@ -16,9 +16,10 @@ pub enum FaultAction {
     Kill(Vec<NodeId>),
     /// Kill each of these nodes at a point of what it does next; healing restarts them.
     Halt(Vec<NodeId>, HaltPoint),
-    /// Kill these nodes; healing flips a bit in the files of each, which the number fixes, and restarts
-    /// them.
-    Damage(Vec<NodeId>, u64),
+    /// Kill these nodes; healing corrupts a file of each, and restarts them.
+    Damage(Vec<NodeId>, Damage),
+    /// Make the disks of these nodes fail; healing restarts those that got an error.
+    Disk(Vec<NodeId>, tracer::DiskFault),
     /// Stop these nodes; healing lets them go on.
     Pause(Vec<NodeId>),
     /// Falsify the clocks of these nodes; healing lets them run right again.
@@ -52,34 +53,40 @@ impl FaultAction {
             | FaultAction::Transfer(_)
             | FaultAction::Act(_) => {}
             FaultAction::Halt(_, point) => kill::write(*point, params),
-            FaultAction::Damage(_, place) => damage::write(*place, params),
+            FaultAction::Damage(_, damage) => damage::write(*damage, params),
+            FaultAction::Disk(_, fault) => disk::write(*fault, params),
             FaultAction::Clock(_, setting) => clock::write(*setting, params),
             FaultAction::Links(links) => effects::write(params, links),
             FaultAction::Members(steps) => membership::write(steps, params),
         }
     }
 
-    /// What a fault of this group does by its targets and parameters; `None` where they leave it open.
+    /// What a fault of this kind does by its targets and parameters; `None` where they leave it open.
     ///
     /// # Errors
     /// A sentence that says which parameter is wrong.
     pub fn read(
-        group: Option<Group>,
+        kind: &FaultKind,
         targets: &[NodeId],
         params: &Map<String, Json>,
     ) -> Result<Option<FaultAction>, String> {
         let nodes = || targets.to_vec();
         let names_messages = params.contains_key("messages");
-        let Some(group) = group else {
+        let Some(group) = kind.group else {
             return Ok(targets.first().cloned().map(FaultAction::Act));
         };
         Ok(match group {
+            Group::Disk => disk::read(kind.name, params)?
+                .filter(|_| !targets.is_empty())
+                .map(|fault| FaultAction::Disk(nodes(), fault)),
             _ if targets.is_empty() && !names_messages => None,
             Group::Kill => Some(match kill::read(params)? {
                 None => FaultAction::Kill(nodes()),
                 Some(point) => FaultAction::Halt(nodes(), point),
             }),
-            Group::Damage => damage::read(params)?.map(|place| FaultAction::Damage(nodes(), place)),
+            Group::Damage => {
+                damage::read(kind.name, params)?.map(|it| FaultAction::Damage(nodes(), it))
+            }
             Group::Pause => Some(FaultAction::Pause(nodes())),
             Group::Transfer => targets.first().cloned().map(FaultAction::Transfer),
             Group::Membership => membership::read(params)?.map(FaultAction::Members),

@@ -9,6 +9,7 @@ mod action;
 mod client_links;
 pub mod clock;
 mod damage;
+mod disk;
 mod drop;
 mod due;
 mod effects;
@@ -35,6 +36,7 @@ use workloads::random::Draw;
 use crate::host::time::Nanos;
 use crate::net::Effect;
 pub use action::{ClockSetting, FaultAction, HaltPoint};
+pub use damage::{Damage, DamageKind};
 pub use kill::HALT_KEYS;
 pub use membership::{Members, limit_non_voters, removes_several};
 
@@ -84,6 +86,8 @@ pub enum Need {
     OwnedClocks,
     /// The harness owns the nodes' disks (lockstep).
     OwnedDisks,
+    /// File syscalls can be made to fail (traced lockstep).
+    DiskErrors,
     /// Nodes stop within a step when asked to (lockstep, feature `halt`).
     Halt,
     /// Nodes hand the leadership over when asked to (feature `transfer`).
@@ -103,6 +107,7 @@ impl Need {
             Need::RoutedClients => "mode stdio or protocol lockstep",
             Need::OwnedClocks => "mode lockstep, or an explicit request (`--faults clock`)",
             Need::OwnedDisks => "mode lockstep",
+            Need::DiskErrors => "traced lockstep",
             Need::Halt => "mode lockstep and nodes that offer `halt`",
             Need::Transfer => "nodes or a client program with the feature `transfer`",
             Need::Membership => "nodes or a client program with the feature `membership`",
@@ -203,7 +208,7 @@ pub fn plan_from_params(
     targets: &[NodeId],
     params: &Map<String, Json>,
 ) -> Result<Option<Plan>, String> {
-    let action = FaultAction::read(kind.group, targets, params)?;
+    let action = FaultAction::read(kind, targets, params)?;
     Ok(action.map(|action| Plan { targets: targets.to_vec(), params: params.clone(), action }))
 }
 
@@ -216,6 +221,7 @@ pub fn all() -> Vec<&'static FaultKind> {
     [
         kill::KINDS,
         damage::KINDS,
+        disk::KINDS,
         pause::KINDS,
         partition::KINDS,
         drop::KINDS,
@@ -336,6 +342,7 @@ mod tests {
                         | FaultAction::Pause(nodes)
                         | FaultAction::Halt(nodes, _)
                         | FaultAction::Damage(nodes, _)
+                        | FaultAction::Disk(nodes, _)
                         | FaultAction::Clock(nodes, _) => assert!(!nodes.is_empty()),
                         FaultAction::Transfer(to) => assert_ne!(to, nodes[0].id),
                         FaultAction::Act(node) => assert_eq!(plan.targets, [node]),

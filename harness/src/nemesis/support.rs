@@ -12,6 +12,7 @@ impl FaultKind {
         match (self.needs, self.assumes) {
             (Some(Need::RoutedClients), _) => can.routes_messages,
             (Some(Need::OwnedDisks), _) => can.disk_faults,
+            (Some(Need::DiskErrors), _) => can.disk_errors,
             (Some(Need::Halt), _) => can.crash_points,
             // Actions run in a client program, which needs sockets.
             (Some(Need::Action), _) => !can.routes_messages,

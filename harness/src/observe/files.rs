@@ -11,7 +11,7 @@ use nix::unistd::{Whence, lseek};
 use super::limits;
 
 /// The regular files below `root`, relative to it and sorted.
-pub(super) fn list(root: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn list(root: &Path) -> io::Result<Vec<PathBuf>> {
     let (mut files, mut dirs) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(dir) = dirs.pop() {
         for entry in std::fs::read_dir(root.join(&dir))? {
@@ -29,7 +29,7 @@ pub(super) fn list(root: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Calls `each` with the size, and the offset and data of the first and of every non-zero chunk.
 /// The result does not depend on where the file system has holes.
-pub(super) fn chunks(path: &Path, mut each: impl FnMut(u64, u64, &[u8])) -> io::Result<()> {
+pub(crate) fn chunks(path: &Path, mut each: impl FnMut(u64, u64, &[u8])) -> io::Result<()> {
     const CHUNK: u64 = limits::CHUNK_BYTES as u64;
     let file = File::open(path)?;
     let (size, mut offset) = (file.metadata()?.len(), 0);

@@ -4,7 +4,7 @@
 //! [`Observer::sync`] processes it. The results depend only on the input, not on when it is
 //! processed, which keeps lockstep runs deterministic.
 
-mod files;
+pub(crate) mod files;
 mod limits;
 mod log_tail;
 mod observer;

@@ -76,6 +76,8 @@ pub struct Observer {
     groups: BTreeMap<String, usize>,
     /// The groups and nodes whose next trace begins with `fresh`.
     wiped: BTreeSet<(Option<usize>, NodeId)>,
+    /// Nodes with corrupt files, which no longer show what the node holds or held.
+    damaged: BTreeSet<NodeId>,
     traces: Traces,
     /// Events for triggers.
     seen: Vec<(NodeId, u64, Json)>,
@@ -107,6 +109,7 @@ impl Observer {
             incarnations: BTreeMap::new(),
             groups: BTreeMap::new(),
             wiped: BTreeSet::new(),
+            damaged: BTreeSet::new(),
             traces: Traces::new(run.clone()),
             seen: Vec::new(),
             segments: VecDeque::new(),
@@ -310,6 +313,13 @@ impl Observer {
         }
     }
 
+    /// A file of a stopped node was corrupted. Each of its further incarnations is `fresh`.
+    pub fn damaged(&mut self, node: &NodeId) {
+        self.record(&Record::Damage { node });
+        self.sync();
+        self.damaged.insert(node.clone());
+    }
+
     pub fn reads_logs(&self) -> bool {
         !self.logs.is_empty()
     }
@@ -428,7 +438,12 @@ impl Observer {
         Ok(())
     }
 
-    fn emit(&mut self, time: u64, is_armed: bool, event: Map<String, Json>) -> Result<(), String> {
+    fn emit(
+        &mut self,
+        time: u64,
+        is_armed: bool,
+        mut event: Map<String, Json>,
+    ) -> Result<(), String> {
         let invalid = |what: &str| format!("an event {what}: {:.700}", json!(event).to_string());
         let node = NodeId::new(event.get("node").and_then(Json::as_str).unwrap_or_default());
         let inc = *self.incarnations.get(&node).ok_or_else(|| invalid("of no started node"))?;
@@ -448,6 +463,14 @@ impl Observer {
             }
             _ => {}
         }
+        if self.damaged.contains(&node) {
+            match name {
+                "assert" => return Ok(()),
+                "ack" if self.is_partial() => return Ok(()),
+                "start" => _ = event.insert("fresh".to_owned(), true.into()),
+                _ => {}
+            }
+        }
         if previous.is_none() && self.is_partial() {
             self.begin_trace(id.clone(), time);
         }
@@ -460,7 +483,7 @@ impl Observer {
     fn begin_trace(&mut self, id: TraceId, time: u64) -> Json {
         let bare = |name: &str| Map::from_iter([("ev".to_owned(), name.into())]);
         let start = self.traces.push(id.clone(), time, bare("start"));
-        if self.wiped.remove(&(id.0, id.1.clone())) {
+        if self.wiped.remove(&(id.0, id.1.clone())) || self.damaged.contains(&id.1) {
             self.traces.push(id, time, bare("fresh"));
         }
         start

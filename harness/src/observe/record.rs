@@ -42,6 +42,9 @@ pub enum Record<'a> {
     Wipe {
         node: &'a NodeId,
     },
+    Damage {
+        node: &'a NodeId,
+    },
     Log {
         node: &'a NodeId,
         line: &'a str,

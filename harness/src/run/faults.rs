@@ -252,6 +252,7 @@ pub fn offers(
         Need::RoutedClients => can.routes_messages,
         Need::OwnedClocks => can.virtual_time || clocks_are_asked_for(scenario),
         Need::OwnedDisks => can.disk_faults,
+        Need::DiskErrors => can.disk_errors,
         Need::Halt => can.crash_points && (can.intercepts_syscalls || feature("halt")),
         Need::Transfer => feature("transfer") || of_client("transfer"),
         Need::Membership => feature("membership") || of_client("membership"),

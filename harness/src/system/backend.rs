@@ -30,6 +30,8 @@ pub struct Capabilities {
     pub client_links: bool,
     /// The files of a crashed node can be corrupted.
     pub disk_faults: bool,
+    /// Writes and syncs can fail, end early or block.
+    pub disk_errors: bool,
     /// A node can be killed at a chosen point of its execution.
     pub crash_points: bool,
     /// Syscalls are intercepted: crash points, power loss and `date` need no help from the node.
@@ -58,6 +60,7 @@ impl Backend {
             message_faults:         [true,  true,  true,    false][column],
             client_links:           [true,  true,  true,    false][column],
             disk_faults:            [false, false, true,    true ][column],
+            disk_errors:            [false, false, false,   true ][column],
             crash_points:           [false, false, true,    true ][column],
             intercepts_syscalls:    [false, false, false,   true ][column],
             draws_trace_triggers:   [true,  true,  true,    false][column],

@@ -17,6 +17,10 @@ use crate::scene::{Scene, read_json};
 const SYMPTOMS: &[(&str, &str)] = &[
     ("kill", "restart"),
     ("damage", "corruption"),
+    ("disk-write-error", "write-error"),
+    ("disk-sync-error", "sync-error"),
+    ("disk-short-write", "short-write"),
+    ("disk-stall", "stall"),
     ("pause", "stall"),
     ("partition", "silence"),
     ("drop", "gap"),
@@ -104,6 +108,8 @@ fn check(case: &Case, moments: &Json) -> Result<(), String> {
     let scene = Scene::new("backends");
     let env = if case.faults.len() > 1 {
         format!("[env]\nMOMENTS = '''{moments}'''")
+    } else if case.faults.iter().any(|fault| fault.contains("'disk-")) {
+        "[env]\nUSE_DISK = '1'".to_owned()
     } else {
         String::new()
     };

@@ -13,6 +13,7 @@ use super::counter::Counter;
 use super::{Coverage, KINDS};
 use crate::assertions::{ANTITHESIS, Assertion, Assertions, sdk_files};
 use crate::checkpoints::name_within;
+use crate::excused::EXCUSED;
 use crate::lines::{self, Lines};
 use crate::observers::Observed;
 use crate::run_dir::incarnation_of;
@@ -142,19 +143,27 @@ impl Scanned {
     }
 
     fn read_sdk(&mut self, run: &RunDir, manifest: &Manifest, node: &NodeId) {
+        let excused = manifest.get(EXCUSED).unwrap_or_default();
         for incarnation in 0..u32::MAX {
             let files = sdk_files(&run.node_dir(node), incarnation);
             // The manifest of a killed run lacks the latest incarnations.
             if incarnation >= started(manifest, node) && !files[0].exists() {
                 return;
             }
-            for path in files {
+            let excused =
+                excused.iter().find(|it| it.node == *node && it.incarnation == incarnation);
+            for (path, judged) in
+                files.into_iter().zip(excused.map_or([usize::MAX; 2], |it| it.sdk_from))
+            {
+                let mut records = 0;
                 self.read(
                     run,
                     &path,
                     |line| !line.trim_ascii().is_empty(),
                     |scanned, record| {
-                        if let Some(assertion) = Assertion::of_sdk(record)? {
+                        records += 1;
+                        if let Some(mut assertion) = Assertion::of_sdk(record)? {
+                            assertion.holds.take_if(|holds| !*holds && records > judged);
                             scanned.assertions.push(node, incarnation, None, assertion);
                         }
                         Ok(())

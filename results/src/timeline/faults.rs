@@ -42,6 +42,10 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
             }
             None => format!("{targets} {are} killed"),
         },
+        Some(Group::Disk) => format!("the disk of {targets} {}", disk(event)),
+        Some(Group::Damage) if event.fault == "damage-truncate" => {
+            format!("{targets} {are} killed, and a file is truncated")
+        }
         Some(Group::Damage) => format!("{targets} {are} killed, and a bit on disk flips"),
         Some(Group::Pause) => format!("{targets} {are} stopped"),
         Some(Group::Clock) => format!("the clock of {targets} {}", clock(event)),
@@ -59,8 +63,23 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
             | Group::Replay
             | Group::ClientLinks,
         )
-        | Some(Group::Disk | Group::Tcp | Group::Restart | Group::Upgrade)
+        | Some(Group::Tcp | Group::Restart | Group::Upgrade)
         | None => injected_on_links(event),
+    }
+}
+
+/// What a disk does: `fails one sync with EIO`.
+fn disk(event: &FaultEvent) -> String {
+    let is_set = |key: &str| event.params.get(key) == Some(&Json::Bool(true));
+    let errno = event.params.get("errno").and_then(Json::as_str).unwrap_or("an error");
+    let which = if is_set("once") { "one" } else { "every" };
+    let loss = if is_set("drop_dirty") { ", and drops the dirty pages" } else { "" };
+    match event.fault.as_str() {
+        "disk-write-error" => format!("fails {which} write with {errno}"),
+        "disk-sync-error" => format!("fails {which} sync with {errno}{loss}"),
+        "disk-short-write" => format!("shortens {which} write that spans sectors"),
+        "disk-stall" => "stalls".to_owned(),
+        other => format!("has fault {other}"),
     }
 }
 
@@ -125,6 +144,7 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     Some(match group {
         Some(Group::Kill | Group::Damage) => format!("{targets} may restart"),
+        Some(Group::Disk) => format!("the disk of {targets} works again"),
         Some(Group::Pause) => format!("{targets} may resume (SIGCONT)"),
         Some(Group::Clock) => format!("the clock of {targets} is restored"),
         Some(Group::Membership) => "the original membership is requested".to_owned(),
@@ -139,7 +159,7 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
             | Group::Replay
             | Group::ClientLinks,
         )
-        | Some(Group::Disk | Group::Tcp | Group::Restart | Group::Upgrade)
+        | Some(Group::Tcp | Group::Restart | Group::Upgrade)
         | None => match targets.as_str() {
             "" => format!("{} is over", crate::vacuity::kind_of(&event.fault)),
             _ => format!("{} of {targets} is over", crate::vacuity::kind_of(&event.fault)),

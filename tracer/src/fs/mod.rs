@@ -2,5 +2,6 @@
 
 pub(crate) mod directory;
 pub(crate) mod disk;
+pub(crate) mod faults;
 pub(crate) mod procfs;
 pub(crate) mod watch;

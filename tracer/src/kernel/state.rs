@@ -12,6 +12,7 @@ use crate::clock::host::{ClockKind, HostClock};
 use crate::clock::shared_page::SharedPage;
 use crate::error::TraceError;
 use crate::fs::disk::Disk;
+use crate::fs::faults::DiskFaults;
 use crate::fs::watch::{FileEvent, FileOp, Watch};
 use crate::kernel::journal::Digest;
 use crate::network::tcp::Network;
@@ -38,6 +39,7 @@ pub(crate) struct Kernel {
     pub(crate) processes: ProcessTable,
     pub(crate) programs: Vec<Instance>,
     pub(crate) hosts: Vec<HostState>,
+    pub(crate) disk_faults: DiskFaults,
     pub(crate) network: Network,
     pub(crate) patcher: Patcher,
     pub(crate) digest: Digest,
@@ -63,6 +65,7 @@ impl Kernel {
             programs: Vec::new(),
             hosts: hosts.into_iter().map(state).collect(),
             network,
+            disk_faults: DiskFaults::default(),
             patcher: Patcher::new(page.path.clone()),
             digest: Digest::new(),
             watchdog: Watchdog::new()?,

@@ -7,9 +7,11 @@ use nix::libc;
 use nix::unistd::Pid;
 
 use crate::clock::host::HostClock;
+use crate::disk_fault::DiskFault;
 use crate::error::TraceError;
 use crate::fs::directory::{open_dir_in, root_of};
 use crate::fs::disk::Disk;
+use crate::fs::faults::DiskFaultHit;
 use crate::fs::watch::{FileEvent, FileFilter, Watch};
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
@@ -184,6 +186,21 @@ impl Machine {
     /// Lets a program complete `changes` more file operations, and kills it before the next.
     pub fn kill_after(&mut self, program: ProcessId, changes: u64) {
         self.kernel.programs[program].crash_after(changes);
+    }
+
+    /// Applies a fault to a host's files below `dir`, as its programs see it.
+    pub fn add_disk_fault(&mut self, id: u32, host: usize, dir: PathBuf, fault: DiskFault) {
+        self.kernel.disk_faults.add(id, host, dir, fault);
+    }
+
+    /// Removes a disk fault from all hosts.
+    pub fn remove_disk_fault(&mut self, id: u32) {
+        self.kernel.disk_faults.remove(id);
+    }
+
+    /// The hits since the previous call.
+    pub fn take_disk_fault_hits(&mut self) -> Vec<DiskFaultHit> {
+        std::mem::take(&mut self.kernel.disk_faults.hits)
     }
 
     /// Pauses or resumes all threads of a host.

@@ -76,11 +76,13 @@ impl Faults {
         now: Nanos,
         out: &mut Vec<Action>,
     ) {
-        let evidence = json!({ "effective": what.is_some(), "files_of": node, "flipped": what });
+        let is_cut = what.as_ref().is_some_and(|it| it.get("size").is_some());
+        let key = if is_cut { "truncated" } else { "flipped" };
+        let evidence = json!({ "effective": what.is_some(), "files_of": node, key: what });
         self.evidence(fault, now, evidence, out);
     }
 
-    /// A node ended by itself rather than go on with files that a fault had damaged.
+    /// A node ended by itself rather than go on after a storage fault.
     pub fn refused(
         &mut self,
         node: &NodeId,

@@ -116,6 +116,8 @@ impl Judge {
                 assert_eq!(processes[node].incarnation, *incarnation);
                 self.signalled(node, NodeSignal::Kill);
             }
+            Action::FailDisk { .. } | Action::Excuse { .. } => {}
+            Action::HealDisks(_) => self.acting = None,
             Action::Damage { node, .. } => {
                 assert!(processes.get(node).is_none_or(|process| process.dead), "{node} is up");
             }

@@ -307,6 +307,19 @@ impl World {
                 Action::SetClock { node, clock } => {
                     self.later(0, Due::Coordinator(Event::ClockSet { node, clock }));
                 }
+                Action::FailDisk { node, id: fault, .. } => {
+                    let incarnation = self.processes.get(&node).map_or(0, |it| it.incarnation);
+                    let (file, is_error) = (String::new(), self.draw().chance(0.5));
+                    let hit = crate::coordinator::event::DiskHit {
+                        node,
+                        incarnation,
+                        fault,
+                        file,
+                        is_error,
+                    };
+                    self.later(0, Due::Coordinator(Event::DiskHits(vec![hit])));
+                }
+                Action::HealDisks(_) | Action::Excuse { .. } => {}
                 Action::Damage { node, fault, .. } => {
                     let what = self.draw().chance(0.8).then(|| "a bit".into());
                     if what.is_some() {
@@ -317,7 +330,7 @@ impl World {
                 }
                 Action::PrepareRestart { .. } => unreachable!("the plan has no `membership`"),
                 Action::Mend(node) => {
-                    assert!(self.damaged.remove(&node), "{node} was not damaged");
+                    self.damaged.remove(&node);
                 }
                 Action::Note(Note::Healed) => {
                     self.healed = true;

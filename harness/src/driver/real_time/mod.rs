@@ -359,7 +359,10 @@ impl RealTime {
                         _ => {}
                     }
                 }
-                Action::Damage { node, .. } | Action::Mend(node) => {
+                Action::HealDisks(_) | Action::Excuse { .. } => {}
+                Action::Damage { node, .. }
+                | Action::Mend(node)
+                | Action::FailDisk { node, .. } => {
                     self.fail(format!("the files of {node} cannot be damaged in real time"));
                 }
                 Action::Try { client, node, msg_id, request } => {

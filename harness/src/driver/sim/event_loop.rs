@@ -36,6 +36,12 @@ pub(super) trait Driver {
     fn publish_links(&mut self, table: &LinkTable) -> Result<(), TableError>;
     fn counters(&self, fault: FaultId) -> FaultCounters;
 
+    fn fail_disk(&mut self, node: &NodeId, _: FaultId, _: tracer::DiskFault) {
+        self.sim().records.fail(format!("this backend cannot make the disk of {node} fail"));
+    }
+
+    fn heal_disks(&mut self, _: FaultId) {}
+
     fn flush(&mut self) {
         self.sim().flush();
     }
@@ -148,6 +154,7 @@ pub(super) trait Driver {
             Action::Start { node, incarnation } => {
                 let (at, began) = (sim.index(&node)?, Instant::now());
                 sim.records.recorder.begin_incarnation(&node, incarnation);
+                sim.mark_output(&node, incarnation);
                 if let Some(observer) = sim.observer() {
                     observer.read_log(at, u64::MAX);
                 }
@@ -166,7 +173,10 @@ pub(super) trait Driver {
                 self.set_clock(at, clock);
                 return Some(Event::ClockSet { node, clock });
             }
-            Action::Damage { node, fault, place } => return Some(sim.damage(node, fault, place)),
+            Action::Damage { node, fault, damage } => return Some(sim.damage(node, fault, damage)),
+            Action::FailDisk { node, id, fault } => self.fail_disk(&node, id, fault),
+            Action::HealDisks(id) => self.heal_disks(id),
+            Action::Excuse { node, incarnation } => sim.excuse(&node, incarnation),
             Action::PrepareRestart { node, restart } => {
                 let data = sim.create_data_dir(&node);
                 let done =

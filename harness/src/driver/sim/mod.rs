@@ -5,6 +5,7 @@
 
 mod damage;
 mod event_loop;
+mod excuses;
 mod health;
 mod limits;
 pub mod lockstep;

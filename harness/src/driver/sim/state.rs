@@ -10,7 +10,8 @@ use protocol::launch::Disk;
 use results::scenario::Draws;
 use tokio::sync::mpsc;
 
-use super::damage::{self, Flipped};
+use super::damage::{self, Undo};
+use super::excuses::Excuses;
 use super::limits;
 use super::timers::TimerQueue;
 use super::transcript::Transcript;
@@ -21,6 +22,7 @@ use crate::driver::record::records::Records;
 use crate::driver::{DriveError, Launcher, Recorder, storage};
 use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
+use crate::nemesis::{Damage, DamageKind};
 use crate::net::{Decision, Delivery, FaultId, MessageRecord};
 use crate::observe::Observer;
 
@@ -118,8 +120,9 @@ pub(super) struct Sim<T> {
     /// Turns after which this run was interrupted; `None` if that happened mid-turn.
     pub stopped: Option<Vec<u64>>,
     observer: Option<Observer>,
-    /// Flipped bits per node, oldest first.
-    damages: BTreeMap<NodeId, Vec<Flipped>>,
+    pub(super) excuses: Excuses,
+    /// Corruptions per node, oldest first.
+    damages: BTreeMap<NodeId, Vec<Undo>>,
     message_log: mpsc::Sender<MessageRecord>,
     /// Batched, because waking the recorder costs more than routing a message.
     message_batch: Vec<MessageRecord>,
@@ -152,6 +155,7 @@ impl<T> Sim<T> {
             stops: setup.stops,
             stopped: Some(Vec::new()),
             damages: BTreeMap::new(),
+            excuses: Excuses::default(),
             message_log,
             message_batch: Vec::new(),
         })
@@ -205,7 +209,15 @@ impl<T> Sim<T> {
             observer.exited(at, u64::MAX);
         }
         let dirs = [self.launcher.run_dir.path(), self.scratch.path()];
-        self.records.exited(node, incarnation, status, by_us, has_sent, &dirs)
+        let mut event = self.records.exited(node, incarnation, status, by_us, has_sent, &dirs);
+        if let Event::Exited { node, excuse: excuse @ Some(_), .. } = &mut event
+            && self.excuses.concern(node)
+            && !self.records.has_failed()
+        {
+            // An ENOSPC in its log may be an injected one.
+            *excuse = storage::excuse(&dirs, status, &[]);
+        }
+        event
     }
 
     pub fn create_data_dir(&self, node: &NodeId) -> Result<PathBuf, String> {
@@ -215,24 +227,30 @@ impl<T> Sim<T> {
         Ok(dir)
     }
 
-    /// Flips a bit in the files of a crashed node.
-    pub fn damage(&mut self, node: NodeId, fault: FaultId, place: u64) -> Event {
-        let flipped = damage::flip(&self.scratch.path().join(node.as_str()), place);
-        let flipped = flipped.unwrap_or_else(|error| {
+    /// Corrupts a file of a crashed node.
+    pub fn damage(&mut self, node: NodeId, fault: FaultId, damage: Damage) -> Event {
+        let done = damage::apply(&self.scratch.path().join(node.as_str()), damage);
+        let done = done.unwrap_or_else(|error| {
             self.records.fail(format!("cannot damage the files of {node}: {error}"));
             None
         });
-        let what = flipped.map(|(flipped, record)| {
-            self.damages.entry(node.clone()).or_default().push(flipped);
+        let what = done.map(|(undo, record)| {
+            self.damages.entry(node.clone()).or_default().push(undo);
             record
         });
+        if what.is_some() && damage.kind != DamageKind::EarlyFlip {
+            self.excuses.corrupt.insert(node.clone());
+            if let Some(observer) = self.observer() {
+                observer.damaged(&node);
+            }
+        }
         Event::Damaged { node, fault, what }
     }
 
-    /// Restores the flipped bits of a node.
+    /// Undoes the corruptions of a node.
     pub fn repair(&mut self, node: &NodeId) {
-        for flipped in self.damages.remove(node).into_iter().flatten().rev() {
-            if let Err(error) = damage::repair(&flipped) {
+        for undo in self.damages.remove(node).into_iter().flatten().rev() {
+            if let Err(error) = damage::repair(&undo) {
                 self.records.fail(format!("cannot repair the files of {node}: {error}"));
             }
         }

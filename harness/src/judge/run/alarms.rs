@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 
 use protocol::NodeId;
+use results::excused::{EXCUSED, Excused};
 use results::manifest::{ALARMS, Manifest};
 use results::{Check, CheckVerdict, RunDir};
 use serde_json::json;
@@ -24,11 +25,12 @@ pub fn check(run: &RunDir, manifest: &Manifest, losses: &Losses) -> Option<Check
     let alarms = manifest.get(ALARMS)?;
     let alarms: Vec<&str> = alarms.iter().map(String::as_str).collect();
     let (mut found, mut unread) = (Vec::new(), None);
+    let excused = manifest.get(EXCUSED).unwrap_or_default();
     for node in &manifest.nodes {
         if let Some(why) = losses.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
         }
-        if let Err(error) = look(run, node, &alarms, &mut found) {
+        if let Err(error) = look(run, node, &alarms, &excused, &mut found) {
             unread.get_or_insert(format!("the log of {node} cannot be read: {error}"));
         }
     }
@@ -54,6 +56,7 @@ fn look(
     run: &RunDir,
     node: &NodeId,
     alarms: &[&str],
+    excused: &[Excused],
     found: &mut Vec<(NodeId, u64, String)>,
 ) -> std::io::Result<()> {
     let mut log = match File::open(run.node_log(node)) {
@@ -64,10 +67,13 @@ fn look(
     };
     let overlap = alarms.iter().map(|alarm| alarm.len()).max().unwrap_or(0);
     let (mut line, mut number, mut reported) = (Vec::new(), 1, 0);
-    while (&mut log).take(LINE_MAX).read_until(b'\n', &mut line)? > 0 {
+    let mut end = 0;
+    while let read @ 1.. = (&mut log).take(LINE_MAX).read_until(b'\n', &mut line)? {
+        end += read as u64;
         let text = String::from_utf8_lossy(&line);
         if reported < number
             && let Some(at) = alarms.iter().find_map(|alarm| text.find(alarm))
+            && !excused.iter().any(|it| it.covers(node, end - 1))
         {
             let from = if at < SHOWN_CHARS { 0 } else { at };
             let text = text[from..].trim_end().chars().take(SHOWN_CHARS).collect();
@@ -91,17 +97,33 @@ mod tests {
 
     /// The verdict on a run of one node without recorded lengths.
     fn verdict(log: Option<&str>) -> CheckVerdict {
+        verdict_with(log, None)
+    }
+
+    fn verdict_with(log: Option<&str>, excused: Option<(u64, u64)>) -> CheckVerdict {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut manifest = crate::testing::manifest();
         manifest.nodes.truncate(1);
         manifest.times.ready = Some(1);
         manifest.set(ALARMS, vec!["ALARM".to_owned()]);
+        if let Some((from, to)) = excused {
+            let mut excused = Excused::new(manifest.nodes[0].clone(), 0, from, [0; 2]);
+            excused.log_to = Some(to);
+            manifest.set(EXCUSED, vec![excused]);
+        }
         run.create_node_dir(&manifest.nodes[0]).unwrap();
         if let Some(log) = log {
             std::fs::write(run.node_log(&manifest.nodes[0]), log).unwrap();
         }
         check(&run, &manifest, &Losses::of(&run, &manifest)).unwrap().verdict
+    }
+
+    #[test]
+    fn only_alarms_under_a_storage_fault_are_excused() {
+        let verdict = |range| verdict_with(Some("ALARM\nALARM\n"), Some(range));
+        assert_eq!(verdict((0, 12)), CheckVerdict::Valid);
+        assert_eq!([(0, 6), (6, 12)].map(verdict), [CheckVerdict::Violation; 2]);
     }
 
     #[test]

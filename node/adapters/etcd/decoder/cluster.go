@@ -72,6 +72,8 @@ func (c *cluster) record(record *Record) (err error) {
 	n, segment := c.nodes[record.Node], path.Base(record.Path)
 	switch {
 	case n == nil:
+	case record.Type == "damage":
+		n.isDamaged = true
 	case record.Type == "start":
 		err = n.start()
 	case record.Type == "sync" && (record.Path == "" || segment == n.tail.end.segment):

@@ -16,6 +16,7 @@ type node struct {
 	incarnation
 
 	images     map[string]*segmentImage // For the next start.
+	isDamaged  bool                     // A fault corrupted its files.
 	syncedTo   walPosition
 	lostID     uint64            // The member whose WAL disappeared.
 	announced  uint64            // The highest commit index sent to this node.

@@ -18,7 +18,7 @@ type recovery struct {
 func (n *node) start() error {
 	records, end, torn := readWAL(n.images)
 	clear(n.images)
-	if torn && n.cluster.powerLoss && end.before(n.syncedTo) {
+	if torn && !n.isDamaged && n.cluster.powerLoss && end.before(n.syncedTo) {
 		return fmt.Errorf("the synced record at offset %d of %s is corrupt", end.offset, end.segment)
 	}
 	isFirst, isFresh := n.log == nil, len(records) == 0 && n.term > 0

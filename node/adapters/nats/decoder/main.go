@@ -16,6 +16,7 @@ type decoder struct {
 	groups            map[string]*group // The latest generation, by name.
 	disks             map[string]disk   // By node.
 	starts            map[string]int    // By node.
+	damaged           map[string]bool   // Nodes whose files a fault corrupted.
 	out               *Outputs          // The answer to the current record.
 }
 
@@ -26,6 +27,7 @@ func newDecoder() *decoder {
 		inboxes: map[string]inbox{},
 		groups:  map[string]*group{},
 		starts:  map[string]int{},
+		damaged: map[string]bool{},
 		disks:   map[string]disk{},
 	}
 }
@@ -37,6 +39,8 @@ func (d *decoder) handle(record *Record, out *Outputs) error {
 		d.init(record)
 	case "start":
 		d.start(record.Node)
+	case "damage":
+		d.damaged[record.Node] = true
 	case "exit":
 		clear(d.disks[record.Node])
 	case "send":

@@ -83,7 +83,8 @@ func (r *replica) changed(f *file, unchanged int) error {
 	case f.block != nil:
 		r.cut(f.block, unchanged)
 		// A sync or truncation may leave the damage that recovery found.
-		if err := r.parse(f.block, false); err != nil && unchanged <= f.block.parsed && unchanged < len(f.data) {
+		err := r.parse(f.block, false)
+		if err != nil && !r.group.decoder.damaged[r.node] && unchanged <= f.block.parsed && unchanged < len(f.data) {
 			return err
 		}
 	case len(f.data) == 0:

@@ -71,6 +71,14 @@ impl Driver for Traced {
         self.machine.skew_clock(at, clock.into());
     }
 
+    fn fail_disk(&mut self, node: &NodeId, id: FaultId, fault: tracer::DiskFault) {
+        self.add_disk_fault(node, id, fault);
+    }
+
+    fn heal_disks(&mut self, id: FaultId) {
+        self.machine.remove_disk_fault(id.0);
+    }
+
     fn begin_try(&mut self, client: usize, node: &NodeId, msg_id: u64, request: AnyRequest) {
         let asked = Asked::Try { client, expected: Expected::of(&request) };
         self.client.ask(client_name(client), node, msg_id, request, asked);

@@ -204,8 +204,9 @@ impl Traced {
         }
         let outputs = self.machine.run(until)?;
         self.sim.now = self.machine.now().max(before);
-        self.report_traces(before);
         let mut decoded = self.observe(&outputs).into_iter();
+        self.report_disk_hits();
+        self.report_traces(before);
         self.report_observed();
         for output in outputs {
             let decoded = decoded.next().flatten();

@@ -10,6 +10,7 @@
 
 mod actions;
 mod client;
+mod disk_faults;
 mod limits;
 mod machine;
 mod observe;

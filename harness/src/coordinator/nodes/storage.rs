@@ -1,0 +1,145 @@
+//! Nodes with failing disks or corrupt files. They may stop, and are then restarted.
+
+use std::collections::BTreeMap;
+
+use protocol::NodeId;
+
+use super::super::event::{Action, DiskHit, Report};
+use super::{Node, Nodes, highest_commit};
+use crate::host::guardian::NodeSignal;
+use crate::nemesis::targets::minority;
+use crate::net::FaultId;
+
+/// Restarts after a corruption. A node that still exits stays down.
+const RESTARTS_MAX: u32 = 2;
+
+/// The storage faults that a node is exposed to.
+#[derive(Default)]
+pub(super) struct Exposure {
+    /// Active disk faults that hit the latest incarnation, and whether with an error.
+    hits: BTreeMap<FaultId, bool>,
+    /// A healed disk fault for which the latest incarnation is being killed.
+    healed: Option<FaultId>,
+    /// The latest fault that damaged a corrupt node, and the exits since.
+    pub(super) corruption: Option<(FaultId, u32)>,
+}
+
+impl Nodes {
+    /// Adds a node to the minority that may lose durable data. Returns `false` if that is full.
+    pub fn corrupt(&mut self, id: &NodeId) -> bool {
+        let has_room = self.iter().filter(|it| it.is_corrupt).count() < minority(self.nodes.len());
+        let Some(node) = self.get_mut(id) else { return false };
+        node.is_corrupt |= has_room;
+        node.is_corrupt
+    }
+
+    /// Whether a node is corrupt and has stopped serving or replicating.
+    pub fn has_failed(&self, id: &NodeId) -> bool {
+        self.iter().filter(|it| it.id == *id && it.is_damaged()).any(|node| match &node.report {
+            Report::Status(status) => status.applied < highest_commit(self),
+            report => *report != Report::Plain { serves: true },
+        })
+    }
+
+    /// An active disk fault affected a node.
+    pub fn disk_hit(&mut self, hit: &DiskHit, out: &mut Vec<Action>) {
+        let Some(node) = self.present(&hit.node, hit.incarnation) else { return };
+        node.exposure.hits.insert(hit.fault, hit.is_error);
+        if hit.is_error {
+            out.push(Action::Excuse { node: node.id.clone(), incarnation: hit.incarnation });
+        }
+    }
+
+    /// An incarnation exited by itself. Returns the storage fault that explains it, if any. An
+    /// active disk fault holds the node down until it is healed.
+    pub fn stopped_by_storage(
+        &mut self,
+        id: &NodeId,
+        incarnation: u32,
+        out: &mut Vec<Action>,
+    ) -> Option<FaultId> {
+        let node = self.get_mut(id)?;
+        let Exposure { hits, healed, corruption } = &mut node.exposure;
+        if let Some(fault) = hits.keys().next().copied().or(*healed) {
+            node.killed_by.extend(hits.keys());
+            out.push(Action::Excuse { node: id.clone(), incarnation });
+            return Some(fault);
+        }
+        let mut fault = node.damaged_by.take();
+        if let Some((by, exits)) = corruption {
+            *exits += 1;
+            node.stays_down |= *exits > RESTARTS_MAX;
+            fault = Some(*by);
+        }
+        out.extend(fault.map(|_| Action::Mend(id.clone())));
+        fault
+    }
+}
+
+impl Node {
+    /// Whether its files were corrupted, so that it need not make progress.
+    pub fn is_damaged(&self) -> bool {
+        self.exposure.corruption.is_some()
+    }
+
+    /// Restarts a node that got an error from a healed fault: it may have stopped serving.
+    pub(super) fn heal_disk(&mut self, fault: FaultId, out: &mut Vec<Action>) {
+        if self.exposure.hits.remove(&fault) == Some(true) {
+            self.exposure.healed = Some(fault);
+            if !self.told_to_end {
+                self.signal(NodeSignal::Kill, out);
+            }
+        }
+    }
+}
+
+impl Exposure {
+    /// A new incarnation has seen no disk error.
+    pub(super) fn restart(&mut self) {
+        self.hits.clear();
+        self.healed = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster() -> (Nodes, [NodeId; 3]) {
+        let ids = ["n1", "n2", "n3"].map(NodeId::new);
+        let mut nodes = Nodes::new(&ids);
+        nodes.start_missing(&mut Vec::new());
+        (nodes, ids)
+    }
+
+    #[test]
+    fn a_disk_error_explains_the_exit_of_one_incarnation() {
+        let (mut nodes, [node, ..]) = cluster();
+        let (fault, out, file) = (FaultId(1), &mut Vec::new(), String::new());
+        nodes.disk_hit(
+            &DiskHit { node: node.clone(), incarnation: 0, fault, file, is_error: true },
+            out,
+        );
+        nodes.exited(&node, 0);
+        assert_eq!(nodes.stopped_by_storage(&node, 0, out), Some(fault));
+        nodes.start_missing(out);
+        assert_eq!(nodes.release(fault, out).1.len(), 1);
+        nodes.exited(&node, 1);
+        assert_eq!(nodes.stopped_by_storage(&node, 1, out), None);
+    }
+
+    #[test]
+    fn only_a_minority_is_corrupted_and_its_restarts_are_bounded() {
+        let (mut nodes, [node, other, _]) = cluster();
+        assert!(nodes.corrupt(&node) && !nodes.corrupt(&other) && nodes.corrupt(&node));
+        nodes.damaged(&node, FaultId(1));
+        for incarnation in 0..=RESTARTS_MAX {
+            assert!(nodes.exited(&node, incarnation).is_some());
+            assert!(nodes.stopped_by_storage(&node, incarnation, &mut Vec::new()).is_some());
+            let mut starts = Vec::new();
+            nodes.start_missing(&mut starts);
+            assert_eq!(starts.is_empty(), incarnation == RESTARTS_MAX);
+        }
+        assert!(nodes.has_failed(&node) && !nodes.has_failed(&other));
+    }
+}

@@ -1,0 +1,66 @@
+//! Tracks which output of the nodes follows an injected storage fault.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::PathBuf;
+
+use protocol::NodeId;
+use results::assertions::sdk_files;
+use results::excused::{EXCUSED, Excused};
+
+use super::state::Sim;
+
+#[derive(Default)]
+pub(super) struct Excuses {
+    /// The output since each node's latest start or disk fault.
+    marks: BTreeMap<NodeId, Excused>,
+    granted: Vec<Excused>,
+    /// All further incarnations of these nodes are excused.
+    pub corrupt: BTreeSet<NodeId>,
+}
+
+impl Excuses {
+    /// Whether the node's log may mention an injected error.
+    pub fn concern(&self, node: &NodeId) -> bool {
+        self.granted.iter().any(|it| it.node == *node)
+    }
+}
+
+impl<T> Sim<T> {
+    /// Notes the end of a node's output, before it starts or gets a disk fault.
+    pub(super) fn mark_output(&mut self, node: &NodeId, incarnation: u32) {
+        let run = &self.launcher.run_dir;
+        let log = run.node_log(node).metadata().map_or(0, |it| it.len());
+        let sdk = sdk_files(&run.node_dir(node), incarnation).map(count_records);
+        self.excuses.marks.insert(node.clone(), Excused::new(node.clone(), incarnation, log, sdk));
+        let last = self.excuses.granted.iter_mut().rfind(|it| it.node == *node);
+        if let Some(last) = last.filter(|it| it.incarnation < incarnation && it.log_to.is_none()) {
+            last.log_to = Some(log);
+            self.save_excuses();
+        }
+        if self.excuses.corrupt.contains(node) {
+            self.excuse(node, incarnation);
+        }
+    }
+
+    /// Excuses an incarnation's output since its latest mark.
+    pub(super) fn excuse(&mut self, node: &NodeId, incarnation: u32) {
+        let Excuses { marks, granted, .. } = &mut self.excuses;
+        if !granted.iter().any(|it| it.node == *node && it.incarnation == incarnation) {
+            granted.extend(marks.get(node).cloned());
+            self.save_excuses();
+        }
+    }
+
+    fn save_excuses(&mut self) {
+        let granted = self.excuses.granted.clone();
+        self.records.write(|recorder| recorder.update(|manifest| manifest.set(EXCUSED, granted)));
+    }
+}
+
+fn count_records(path: PathBuf) -> usize {
+    let Ok(file) = File::open(path) else { return 0 };
+    let lines = BufReader::new(file).split(b'\n').map_while(Result::ok);
+    lines.filter(|line| !line.trim_ascii().is_empty()).count()
+}
