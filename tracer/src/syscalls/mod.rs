@@ -1,6 +1,7 @@
 //! Syscall handlers. They are stateless, and act on the subsystems of the kernel.
 
 mod action;
+mod disk_faults;
 pub(crate) mod dispatch;
 mod futex;
 mod io;
