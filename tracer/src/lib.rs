@@ -66,6 +66,7 @@ pub use {
     clock::host::HostClock,
     error::TraceError,
     fs::faults::DiskFaultHit,
+    fs::loss::{FileLoss, PowerLoss},
     fs::watch::{FileEvent, FileFilter, FileOp},
     kernel::journal::Journal,
     launch::{helper::run_if_asked, spawn::spawn},

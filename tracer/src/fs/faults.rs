@@ -22,11 +22,12 @@ pub struct DiskFaultHit {
 }
 
 /// The properties of a file operation that faults select by.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Operation {
     pub(crate) writes: bool,
     pub(crate) syncs: bool,
-    pub(crate) can_be_short: bool,
+    /// Its length as a short write, if it can be one.
+    pub(crate) short_length: Option<u64>,
 }
 
 struct Active {
@@ -56,6 +57,12 @@ impl DiskFaults {
         self.active.iter().any(|it| it.host == host)
     }
 
+    pub(crate) fn is_stalled(&self, host: usize) -> bool {
+        self.active.iter().any(|it| {
+            it.host == host && it.fault.effect == DiskEffect::Stall && it.last_hit.is_some()
+        })
+    }
+
     /// Counts an operation, and returns the effect of the oldest fault that is due.
     pub(crate) fn decide(
         &mut self,
@@ -72,7 +79,7 @@ impl DiskFaults {
                 _ if once && active.last_hit.is_some() => false,
                 DiskEffect::WriteError(_) => operation.writes,
                 DiskEffect::SyncError { .. } => operation.syncs,
-                DiskEffect::ShortWrite => operation.can_be_short,
+                DiskEffect::ShortWrite => operation.short_length.is_some(),
             };
             if matches && skip > 0 {
                 active.fault.skip -= 1;
@@ -115,7 +122,7 @@ mod tests {
             let mut faults = DiskFaults::default();
             faults.add(7, 0, "/data".into(), DiskFault::new(DiskEffect::WriteError(5), 1, once));
             let mut fails = |host, path: &str, writes| {
-                let operation = Operation { writes, syncs: true, can_be_short: false };
+                let operation = Operation { writes, syncs: true, short_length: None };
                 faults.decide(host, 0, path.as_ref(), operation).is_some()
             };
             for expected in expected {

@@ -14,6 +14,7 @@ mod disk_faults;
 mod limits;
 mod machine;
 mod observe;
+mod power_loss;
 mod tap;
 
 pub use machine::Traced;
