@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Client program for NATS JetStream: sets whose elements are subjects of streams.
 
-Usage: client.py NODE,NODE,... [SNAPSHOT_MESSAGES SNAPSHOT_BELOW]
+Usage: client.py NODE,NODE,... [SNAPSHOT_MESSAGES SNAPSHOT_BELOW [SMALL_BLOCKS]]
 """
 
 import contextlib
@@ -18,6 +18,10 @@ from clients import exchange, refusal, serve
 
 REPLICAS = min(5, len(sys.argv[1].split(",")))
 SNAPSHOT_MESSAGES, SNAPSHOT_BELOW = (int(sys.argv[2]), sys.argv[3]) if sys.argv[2:] else (0, "")
+SMALL_BLOCKS = sys.argv[4:] == ["true"]
+# A stream that is created with this limit gets blocks of 32 kB instead of 8 MB, until the server restarts.
+INITIAL_LIMIT = {"max_bytes": 127_000, "discard": "new"} if SMALL_BLOCKS else {}
+PAYLOAD = {"padding": "x" * 4000} if SMALL_BLOCKS else None
 SYSTEM_USER = {"user": "admin", "pass": "admin"}
 TRANSFER_SECONDS = 2
 NOT_FOUND = 10059
@@ -59,10 +63,12 @@ def ask(node: str, subject: str, request: "Json | None" = None, header: str = ""
 def create(node: str, stream: str) -> None:
     """Makes a stream. One that is gone for good is made anew, so that what it had is seen to be missing."""
     settings = {"name": stream, "subjects": [stream + ".>"], "num_replicas": REPLICAS, "storage": "file"}
-    made = ask(node, "$JS.API.STREAM.CREATE." + stream, settings)
+    made = ask(node, "$JS.API.STREAM.CREATE." + stream, {**settings, **INITIAL_LIMIT})
     if "error" in made:
         raise OSError(json.dumps(made))
     STREAMS[stream] = time.monotonic()
+    if SMALL_BLOCKS:
+        ask(node, "$JS.API.STREAM.UPDATE." + stream, settings)
 
 
 def elements(node: str, stream: str, key: str) -> list[int]:
@@ -150,7 +156,7 @@ def answer(node: str, request: Json) -> Json:
     current = list(STREAMS)[-1]
     if request["type"] == "scale":
         return scale(node, current)
-    stored = ask(node, f"{current}.{request['key']}.{request['element']}")
+    stored = ask(node, f"{current}.{request['key']}.{request['element']}", PAYLOAD)
     # An error response may carry `"seq": 0`.
     if "error" not in stored and stored.get("seq"):
         if SNAPSHOT_MESSAGES and next(STORED) % SNAPSHOT_MESSAGES == 0:
