@@ -43,6 +43,8 @@ const ASK_AGAIN: f64 = 0.5;
 pub struct Clients {
     clients: Vec<Client>,
     nodes: Vec<NodeId>,
+    /// Nodes to which no operation is bound.
+    excluded: Vec<usize>,
     timeout: Nanos,
     /// Whether a request may be sent again that was not answered.
     retry_safe: bool,
@@ -90,6 +92,7 @@ impl Clients {
         Clients {
             clients,
             nodes,
+            excluded: Vec::new(),
             timeout: nanos(timeout),
             retry_safe: false,
             interval,
@@ -217,6 +220,11 @@ impl Clients {
         for (client, operation) in looks.into_iter().flatten() {
             self.clients[client].queued.push(operation);
         }
+    }
+
+    /// Lets any node serve the operations that are bound to these.
+    pub fn exclude(&mut self, is_excluded: impl Fn(&NodeId) -> bool) {
+        self.excluded = (0..self.nodes.len()).filter(|&at| is_excluded(&self.nodes[at])).collect();
     }
 
     /// Drops queued operations and lets no other begin, so that [`Clients::is_idle`] comes true.
@@ -464,7 +472,9 @@ impl Clients {
     fn home(&self, at: ClientIndex, operation: &Operation, workload: &Behaviours) -> Option<usize> {
         let position = |name| self.nodes.iter().position(|id| id.as_str() == name);
         let named = workload.node(at, operation).and_then(position);
-        named.or_else(|| workload.home(at, self.nodes.len(), self.mode == Mode::Finishing))
+        named
+            .or_else(|| workload.home(at, self.nodes.len(), self.mode == Mode::Finishing))
+            .filter(|node| !self.excluded.contains(node))
     }
 
     fn current_home(&self, at: ClientIndex, workload: &Behaviours) -> Option<usize> {

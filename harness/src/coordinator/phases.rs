@@ -213,6 +213,7 @@ impl Coordinator {
                 })
             }
             Phase::Draining => self.clients.is_idle().then(|| {
+                self.clients.exclude(|node| self.nodes.has_failed(node));
                 // Reads after everything else show a lost write even if no client read that key since.
                 self.clients.finish(now, &self.workload);
                 Phase::LastReads { until: now.saturating_add(nanos(limits::FINAL_READS)) }
