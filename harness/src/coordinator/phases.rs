@@ -213,6 +213,7 @@ impl Coordinator {
                 })
             }
             Phase::Draining => self.clients.is_idle().then(|| {
+                self.clients.exclude(|node| self.nodes.has_failed(node));
                 // Reads after everything else show a lost write even if no client read that key since.
                 self.clients.finish(now, &self.workload);
                 Phase::LastReads { until: now.saturating_add(nanos(limits::FINAL_READS)) }
@@ -225,6 +226,7 @@ impl Coordinator {
                 let is_idle = self.clients.is_idle();
                 is_idle.then(|| match &mut self.replicas {
                     Some(replicas) => {
+                        replicas.exclude(|node| self.nodes.has_failed(node));
                         replicas.begin(now);
                         Phase::Comparing
                     }

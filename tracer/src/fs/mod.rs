@@ -2,6 +2,7 @@
 
 pub(crate) mod directory;
 pub(crate) mod disk;
+pub(crate) mod faults;
 pub(crate) mod file;
 pub(crate) mod in_flight;
 mod journal;

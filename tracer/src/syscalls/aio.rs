@@ -22,6 +22,7 @@ use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
+use crate::syscalls::disk_faults::{self, Outcome};
 use crate::syscalls::files::{MAX_RW_COUNT, OpenFile, record};
 use crate::syscalls::sync;
 use crate::syscalls::time::{read_timespec, relative_deadline};
@@ -137,6 +138,15 @@ impl Iocb {
         matches!(self.opcode, IOCB_CMD_PREAD | IOCB_CMD_PREADV)
     }
 
+    fn fault(&self, kernel: &mut Kernel, at: usize) -> Outcome {
+        let operation = match self.opcode {
+            IOCB_CMD_PREAD | IOCB_CMD_PREADV => return Outcome::Proceed,
+            IOCB_CMD_FSYNC | IOCB_CMD_FDSYNC => disk_faults::SYNC,
+            _ => disk_faults::write(&self.file, Some(self.offset), self.length(), self.rw_flags),
+        };
+        disk_faults::decide(kernel, at, &self.file.fd, operation)
+    }
+
     /// Calls `copy` with the address of each buffer and its part of `bytes`.
     fn each_buffer(
         &self,
@@ -197,6 +207,12 @@ fn perform(
     iocb: &Iocb,
 ) -> Result<(Result<usize, Errno>, Option<Flush>), TraceError> {
     let (id, fd) = (kernel.scheduler[at].id, &iocb.file.fd);
+    let length = match iocb.fault(kernel, at) {
+        Outcome::Fail(errno) => return Ok((Err(errno), None)),
+        Outcome::Shorten(length) => length,
+        // A stall delays the completion.
+        Outcome::Proceed | Outcome::Stall => iocb.length(),
+    };
     if matches!(iocb.opcode, IOCB_CMD_FSYNC | IOCB_CMD_FDSYNC) {
         let flush = sync::begin(kernel, at, fd, WHOLE, iocb.opcode == IOCB_CMD_FDSYNC)?;
         return Ok((Ok(0), Some(flush)));
@@ -204,7 +220,7 @@ fn perform(
     // O_DIRECT needs an aligned buffer.
     let mut buffer = vec![0_u8; (iocb.length() + PAGE) as usize];
     let padding = buffer.as_ptr().align_offset(PAGE as usize);
-    let bytes = &mut buffer[padding..][..iocb.length() as usize];
+    let bytes = &mut buffer[padding..][..length as usize];
     if iocb.is_read() {
         let result = pread(fd, bytes, iocb.offset.cast_signed()).and_then(|read| {
             iocb.each_buffer(&mut bytes[..read], |to, part| tracee::write(id, to, part))?;
@@ -213,7 +229,7 @@ fn perform(
         return Ok((result, None));
     }
     let offset = iocb.file.write_offset(Some(iocb.offset), iocb.rw_flags).unwrap_or(iocb.offset);
-    record(kernel, at, fd, Edit::Write(offset..offset + iocb.length()))?;
+    record(kernel, at, fd, Edit::Write(offset..offset + length))?;
     let gathered = iocb.each_buffer(bytes, |from, part| tracee::read_into(id, from, part));
     let result = gathered.and_then(|()| pwrite(fd, bytes, offset.cast_signed()));
     let Ok(written @ 1..) = result else { return Ok((result, None)) };
@@ -271,6 +287,10 @@ pub(crate) fn complete_due(kernel: &mut Kernel) -> Result<(), TraceError> {
     let now = kernel.scheduler.now();
     while let Some(due) = kernel.in_flight.requests.first_entry().filter(|it| it.key().0 <= now) {
         let request = due.remove();
+        if kernel.disk_faults.is_stalled(kernel.processes[request.process].host) {
+            kernel.in_flight.submit(now + disk_faults::STALL_POLL, request);
+            continue;
+        }
         complete(kernel, request)?;
     }
     Ok(())

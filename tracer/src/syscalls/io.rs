@@ -219,7 +219,7 @@ pub(super) fn change_file(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
-    files::apply(kernel, at, r)
+    super::disk_faults::intercept(kernel, at, r, files::apply)
 }
 
 /// The length of a pending write, if known.

@@ -2,6 +2,7 @@
 
 mod action;
 pub(crate) mod aio;
+mod disk_faults;
 pub(crate) mod dispatch;
 mod files;
 mod futex;

@@ -1,0 +1,148 @@
+//! Makes file syscalls fail, end early or block, as the host's disk faults demand.
+
+use std::os::fd::OwnedFd;
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::unistd::Pid;
+
+use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::disk_fault::DiskEffect;
+use crate::error::TraceError;
+use crate::fs::faults::{Operation, short_length};
+use crate::fs::file::proc_path;
+use crate::kernel::state::Kernel;
+use crate::scheduler::thread::Condition;
+use crate::syscalls::action::Action;
+use crate::syscalls::files::OpenFile;
+use crate::syscalls::io::length;
+use crate::time::Nanos;
+use crate::tracee;
+
+/// How often a stalled operation is retried.
+pub(super) const STALL_POLL: Nanos = 10_000_000;
+
+pub(super) const SYNC: Operation = Operation { writes: false, syncs: true, short_length: None };
+
+pub(super) enum Outcome {
+    Proceed,
+    Fail(Errno),
+    Shorten(u64),
+    Stall,
+}
+
+type Handler = fn(&mut Kernel, usize, &Registers) -> Result<Action, TraceError>;
+
+/// Runs `handler` on as much of a file syscall as the faults allow.
+pub(super) fn intercept(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+    handler: Handler,
+) -> Result<Action, TraceError> {
+    // Left by a stall.
+    kernel.scheduler[at].deadline = None;
+    let is_faulty = kernel.disk_faults.affects(kernel.scheduler[at].host);
+    let Some(file) = is_faulty.then(|| OpenFile::of(kernel, at, r.arg(0))).flatten() else {
+        return handler(kernel, at, r);
+    };
+    let bytes = length(kernel.scheduler[at].id, r).unwrap_or(0);
+    let operation = match r.number() {
+        libc::SYS_fsync | libc::SYS_fdatasync => SYNC,
+        libc::SYS_fallocate => Operation { writes: true, syncs: false, short_length: None },
+        libc::SYS_write | libc::SYS_writev => write(&file, None, bytes, 0),
+        libc::SYS_pwrite64 | libc::SYS_pwritev => write(&file, Some(r.arg(3)), bytes, 0),
+        libc::SYS_pwritev2 => {
+            write(&file, Some(r.arg(3)).filter(|it| *it != u64::MAX), bytes, r.arg(5) as i32)
+        }
+        _ => return handler(kernel, at, r),
+    };
+    match decide(kernel, at, &file.fd, operation) {
+        Outcome::Proceed => handler(kernel, at, r),
+        Outcome::Fail(errno) => Ok(Action::error(errno)),
+        Outcome::Shorten(length) => write_short(kernel, at, r, length, handler),
+        Outcome::Stall => {
+            Ok(Action::Block(Some(kernel.scheduler.now() + STALL_POLL), Condition::Disk))
+        }
+    }
+}
+
+/// Describes a write with these `RWF_*` flags.
+pub(super) fn write(file: &OpenFile, offset: Option<u64>, bytes: u64, flags: i32) -> Operation {
+    Operation {
+        writes: bytes > 0,
+        syncs: bytes > 0 && file.syncs_data_only(flags).is_some(),
+        short_length: file.write_offset(offset, flags).and_then(|it| short_length(it, bytes)),
+    }
+}
+
+/// Decides an operation's outcome, and drops the dirty pages if that is part of it.
+pub(super) fn decide(
+    kernel: &mut Kernel,
+    at: usize,
+    file: &OwnedFd,
+    operation: Operation,
+) -> Outcome {
+    let Ok(path) = std::fs::read_link(proc_path(file)) else { return Outcome::Proceed };
+    let (host, program) = (kernel.scheduler[at].host, kernel.process(at).program);
+    match kernel.disk_faults.decide(host, program, &path, operation) {
+        None => Outcome::Proceed,
+        Some(DiskEffect::Stall) => Outcome::Stall,
+        Some(DiskEffect::ShortWrite) => {
+            operation.short_length.map_or(Outcome::Proceed, Outcome::Shorten)
+        }
+        Some(DiskEffect::WriteError(errno)) => Outcome::Fail(Errno::from_raw(errno)),
+        Some(DiskEffect::SyncError { errno, drop_dirty }) => {
+            // A synchronous write flushes only its own range.
+            if let Some(disk) = kernel.disk_of(at).filter(|_| drop_dirty && !operation.writes) {
+                disk.drop_dirty(file);
+            }
+            Outcome::Fail(Errno::from_raw(errno))
+        }
+    }
+}
+
+/// Writes the first `length` bytes, and restores the caller's arguments.
+fn write_short(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+    length: u64,
+    handler: Handler,
+) -> Result<Action, TraceError> {
+    let thread = kernel.scheduler[at].id;
+    let (count, saved) = match r.number() {
+        libc::SYS_write | libc::SYS_pwrite64 => (length, None),
+        _ => cut_iovecs(thread, r, length),
+    };
+    let short = r.with_arg(2, count);
+    let action = match handler(kernel, at, &short)? {
+        Action::Passthrough => {
+            kernel.execute(at, r, short)?.map_or(Action::Exited, |_| Action::Done)
+        }
+        action => action,
+    };
+    if !matches!(action, Action::Exited) {
+        let after = kernel.scheduler[at].registers()?;
+        kernel.scheduler[at].set_registers(after.with_arg(2, r.arg(2)))?;
+        if let Some((address, length)) = saved {
+            tracee::write(thread, address, &length.to_le_bytes());
+        }
+    }
+    Ok(action)
+}
+
+/// Limits an iovec array to `left` bytes. Returns its new count, and the address and old value of
+/// the `iov_len` that was changed.
+fn cut_iovecs(thread: Pid, r: &Registers, mut left: u64) -> (u64, Option<(u64, u64)>) {
+    for index in 0..r.arg(2) {
+        let address = r.arg(1) + 16 * index + 8;
+        let length = tracee::read_u64(thread, address).unwrap_or(0);
+        if length >= left {
+            let is_cut = tracee::write(thread, address, &left.to_le_bytes());
+            return (index + 1, is_cut.then_some((address, length)));
+        }
+        left -= length;
+    }
+    (r.arg(2), None)
+}
