@@ -16,6 +16,7 @@ use whitewater::net::rule::CompiledRules;
 use whitewater::net::{
     ConnectError, DelayShape, Effect, FaultCounters, FaultId, Link, LinkTable, MessageFate,
     MessageRecord, Network, NetworkConfig, Place, RecvError, SendError, Subnet, TableError,
+    TcpEffect,
 };
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -414,6 +415,30 @@ async fn a_cut_resets_old_connections_and_refuses_new_ones_while_in_force() {
     assert_eq!(end_of(&mut near).await, RESET);
     assert_eq!(end_of(&mut far).await, RESET);
     assert_eq!(bench.network.counters(F1).connections_cut, 2);
+}
+
+#[tokio::test]
+async fn a_healed_half_open_connection_is_reset_by_a_write_or_a_keepalive_probe() {
+    use nix::sys::socket::{setsockopt, sockopt};
+    for writes in [true, false] {
+        let bench = bench(Framing::Opaque, false).await;
+        let (mut near, mut far) = bench.joined().await;
+        send(&mut near, "established").await;
+        expect(&mut far, "established").await;
+        bench.publish(&[("n1", "n2", F1, Effect::Tcp(TcpEffect::HalfOpen))]);
+        assert_eq!(end_of(&mut near).await, RESET);
+        assert_eq!(bench.network.counters(F1).connections_half_open, 1);
+        bench.publish(&[]);
+        let _reconnected = bench.joined().await;
+        assert!(far.take_error().unwrap().is_none(), "a silent end is not notified");
+        if writes {
+            send(&mut far, "x").await;
+        } else {
+            setsockopt(&far, sockopt::TcpKeepIdle, &1).unwrap();
+            setsockopt(&far, sockopt::KeepAlive, &true).unwrap();
+        }
+        assert_eq!(end_of(&mut far).await, RESET);
+    }
 }
 
 #[tokio::test]

@@ -92,6 +92,7 @@ impl FaultAction {
             | Group::Duplicate
             | Group::Reorder
             | Group::Replay
+            | Group::Tcp
             | Group::ClientLinks => effects::read(params)?.map(FaultAction::Links),
             _ => None,
         })

@@ -13,12 +13,14 @@ use workloads::random::Draw;
 use super::messages::delay;
 use super::targets::{choose, names};
 use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
-use crate::net::Effect;
+use crate::net::{Effect, TcpEffect};
 
 /// The probabilities that are drawn from, in percent.
 const PERCENT: std::ops::Range<u64> = 10..50;
 /// How long after a request or an answer its copy comes, at most, in milliseconds.
 const REPLAY_MS: std::ops::Range<u64> = 100..3_000;
+
+pub const LOSE_REPLY: &str = "client-links-lose-reply";
 
 /// Late, lost, twice, or one node that clients cannot reach.
 pub const KINDS: &[&FaultKind] = &[
@@ -62,7 +64,24 @@ pub const KINDS: &[&FaultKind] = &[
             on_all(view, Effect::Replay { probability, max })
         },
     },
+    &FaultKind {
+        name: LOSE_REPLY,
+        group: Some(Group::ClientLinks),
+        summary: "deliver client requests, but lose random replies",
+        assumes: Some(Assumption::Listed),
+        needs: None,
+        plan: lose_replies,
+    },
 ];
+
+fn lose_replies(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
+    let effect = Effect::Tcp(TcpEffect::LoseReply { probability: probability(draw) });
+    let Plan { targets, mut action, .. } = on_all(view, effect)?;
+    if let FaultAction::Links(links) = &mut action {
+        links.retain(|(from, ..)| targets.contains(from));
+    }
+    Ok(Plan::new(targets, action))
+}
 
 fn no_node() -> Skip {
     Skip("no node is up".into())

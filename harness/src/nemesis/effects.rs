@@ -11,7 +11,7 @@ use results::Span;
 use results::link::{Link, LinkMessage};
 use serde_json::{Map, Value as Json, json};
 
-use crate::net::{DelayShape, Effect};
+use crate::net::{DelayShape, Effect, TcpEffect};
 
 /// Directed links, each with what happens to its messages.
 pub type LinkEffects = Vec<(NodeId, NodeId, Effect)>;
@@ -39,11 +39,23 @@ pub fn write(params: &mut Map<String, Json>, links: &[(NodeId, NodeId, Effect)])
         }
         Effect::Block => ("block", json!({})),
         Effect::Cut => ("cut", json!({})),
+        Effect::Tcp(effect) => (effect.name(), tcp_figures(effect)),
         Effect::DropOne { .. } | Effect::DelayOne { .. } => return,
     };
     params.insert("effect".into(), json!(name));
     if let Json::Object(figures) = figures {
         params.extend(figures);
+    }
+}
+
+fn tcp_figures(effect: TcpEffect) -> Json {
+    match effect {
+        TcpEffect::Reset { probability }
+        | TcpEffect::LoseReply { probability }
+        | TcpEffect::Corrupt { probability } => json!({ "probability": probability }),
+        TcpEffect::HalfOpen => json!({}),
+        TcpEffect::Throttle { bytes_per_second } => json!({ "bytes_per_second": bytes_per_second }),
+        TcpEffect::Fragment { max_bytes } => json!({ "max_bytes": max_bytes }),
     }
 }
 
@@ -101,6 +113,10 @@ fn effect(params: &Map<String, Json>) -> Result<Effect, String> {
             .filter(|p| (0.0..=1.0).contains(p))
             .ok_or_else(|| "`probability` must be a number from 0 to 1".to_owned())
     };
+    let positive = |key: &str| {
+        let value = params.get(key).and_then(Json::as_u64).filter(|value| *value > 0);
+        value.ok_or_else(|| format!("`{key}` must be a positive integer"))
+    };
     Ok(match params.get("effect").and_then(Json::as_str) {
         Some("block") => Effect::Block,
         Some("cut") => Effect::Cut,
@@ -110,6 +126,14 @@ fn effect(params: &Map<String, Json>) -> Result<Effect, String> {
             Effect::Reorder { probability: probability()?, max: span(params, "max")? }
         }
         Some("replay") => Effect::Replay { probability: probability()?, max: span(params, "max")? },
+        Some("reset") => Effect::Tcp(TcpEffect::Reset { probability: probability()? }),
+        Some("lose-reply") => Effect::Tcp(TcpEffect::LoseReply { probability: probability()? }),
+        Some("corrupt") => Effect::Tcp(TcpEffect::Corrupt { probability: probability()? }),
+        Some("half-open") => Effect::Tcp(TcpEffect::HalfOpen),
+        Some("throttle") => {
+            Effect::Tcp(TcpEffect::Throttle { bytes_per_second: positive("bytes_per_second")? })
+        }
+        Some("fragment") => Effect::Tcp(TcpEffect::Fragment { max_bytes: positive("max_bytes")? }),
         Some("delay") => {
             let shape = params.get("shape").and_then(Json::as_str).unwrap_or("uniform");
             let shape = DelayShape::by_name(shape)
@@ -122,7 +146,8 @@ fn effect(params: &Map<String, Json>) -> Result<Effect, String> {
         }
         _ => {
             return Err(
-                "`effect` must be one of block, cut, drop, delay, duplicate, reorder, replay"
+                "`effect` must be one of block, cut, drop, delay, duplicate, reorder, replay, \
+                 reset, half-open, throttle, fragment, corrupt, lose-reply"
                     .to_owned(),
             );
         }

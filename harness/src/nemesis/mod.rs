@@ -25,6 +25,7 @@ pub mod roles;
 pub mod schedule;
 mod support;
 pub mod targets;
+mod tcp;
 mod transfer;
 
 use protocol::NodeId;
@@ -80,6 +81,8 @@ pub enum Assumption {
 pub enum Need {
     /// The harness routes the messages of clients one by one (stdio, lockstep).
     RoutedClients,
+    /// Nodes communicate over TCP.
+    Sockets,
     /// The harness owns the nodes' clocks (lockstep).
     OwnedClocks,
     /// The harness owns the nodes' disks (lockstep).
@@ -101,6 +104,7 @@ impl Need {
     pub fn name(self) -> &'static str {
         match self {
             Need::RoutedClients => "mode stdio or protocol lockstep",
+            Need::Sockets => "mode tcp or traced lockstep",
             Need::OwnedClocks => "mode lockstep, or an explicit request (`--faults clock`)",
             Need::OwnedDisks => "mode lockstep",
             Need::Halt => "mode lockstep and nodes that offer `halt`",
@@ -220,6 +224,7 @@ pub fn all() -> Vec<&'static FaultKind> {
         partition::KINDS,
         drop::KINDS,
         messages::KINDS,
+        tcp::KINDS,
         client_links::KINDS,
         clock::KINDS,
         transfer::KINDS,

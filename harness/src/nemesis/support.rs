@@ -11,13 +11,19 @@ impl FaultKind {
         let can = backend.capabilities();
         match (self.needs, self.assumes) {
             (Some(Need::RoutedClients), _) => can.routes_messages,
+            (Some(Need::Sockets), _) => can.tcp_faults,
             (Some(Need::OwnedDisks), _) => can.disk_faults,
             (Some(Need::Halt), _) => can.crash_points,
             // Actions run in a client program, which needs sockets.
             (Some(Need::Action), _) => !can.routes_messages,
             (_, Some(Assumption::LossyPeers | Assumption::RepeatedPeers)) => can.message_faults,
-            _ => self.group != Some(Group::ClientLinks) || can.client_links,
+            _ => !self.needs_client_links() || can.client_links,
         }
+    }
+
+    /// Whether each client must have its own links. Replies can be lost on a shared link, too.
+    pub fn needs_client_links(&self) -> bool {
+        self.group == Some(Group::ClientLinks) && self.name != super::client_links::LOSE_REPLY
     }
 
     /// The names of the backends that support it.

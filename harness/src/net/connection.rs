@@ -12,7 +12,9 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
+use super::counters::LiveCounters;
 use super::flow::{Flow, FlowEnd};
+use super::half_open;
 use super::shared::{CutReason, LinkState, Shared};
 
 /// One side of a connection.
@@ -34,6 +36,9 @@ pub(super) trait Side: Send {
 
     /// Ends this side so that it cannot be taken for an orderly end.
     fn reset(self, why: Broken);
+
+    /// Its socket. A side without one is reset.
+    fn into_socket(self) -> Option<TcpStream>;
 }
 
 /// Why a side was reset.
@@ -51,6 +56,10 @@ impl Side for TcpStream {
 
     fn halves(&mut self) -> (Self::Reader<'_>, Self::Writer<'_>) {
         self.split()
+    }
+
+    fn into_socket(self) -> Option<TcpStream> {
+        Some(self)
     }
 
     fn finish(self) {
@@ -87,6 +96,10 @@ impl Side for ClientSide {
 
     fn halves(&mut self) -> (Self::Reader<'_>, Self::Writer<'_>) {
         (&mut self.from_client, &mut self.to_client)
+    }
+
+    fn into_socket(self) -> Option<TcpStream> {
+        None
     }
 
     fn finish(mut self) {
@@ -132,7 +145,7 @@ pub(super) async fn carry<S: Side>(
 ) {
     let end = tokio::select! {
         biased;
-        _ = &mut *cut => Err(Broken::Cut),
+        why = &mut *cut => Err(why.ok()),
         end = both_flows(shared, (forth, back), &mut near, &mut far) => Ok(end),
     };
     let why = match end {
@@ -154,7 +167,24 @@ pub(super) async fn carry<S: Side>(
                 () = shared.unblocked(&links, |_| {}) => Broken::Peer,
             }
         }
-        Err(why) => why,
+        Err(Some(CutReason::HalfOpen { fault, link })) => {
+            // The other side is dropped, which resets it.
+            let (links, survivor) = match link == forth.index {
+                true => ([forth, back], Some(far)),
+                false => ([back, forth], near.into_socket()),
+            };
+            if let Some(socket) = survivor {
+                LiveCounters::add(&shared.counters.of(fault).connections_half_open, 1);
+                shared.carriers.spawn(half_open::hold(
+                    Arc::clone(shared),
+                    links.map(Arc::clone),
+                    fault,
+                    socket,
+                ));
+            }
+            return;
+        }
+        Err(_) => Broken::Cut,
     };
     near.reset(why);
     far.reset(why);

@@ -27,6 +27,10 @@ macro_rules! counters {
         }
 
         impl LiveCounters {
+            pub(super) fn add_all(&self, counters: FaultCounters) {
+                $(LiveCounters::add(&self.$name, counters.$name);)+
+            }
+
             fn snapshot(&self) -> FaultCounters {
                 FaultCounters { $($name: self.$name.load(Relaxed),)+ }
             }
@@ -58,6 +62,12 @@ counters! {
     connections_refused,
     /// Dials that had to wait.
     dials_held,
+    /// Connections of which only one end was reset.
+    connections_half_open,
+    /// Segment boundaries that were added.
+    segments_split,
+    /// Bytes in which a bit was flipped.
+    bytes_corrupted,
 }
 
 impl FaultCounters {

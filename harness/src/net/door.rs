@@ -4,7 +4,7 @@
 //! dials hears nothing, as in a network that is cut.
 
 use std::net::SocketAddrV4;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
 use nix::libc;
@@ -77,8 +77,9 @@ impl Proxy {
     }
 }
 
-/// Has the kernel drop every packet that arrives at a listener, or none any more; see socket(7).
-fn silence(listener: &TcpListener, is_silent: bool) {
+/// Has the kernel drop every packet that arrives at a socket, or none any more; see socket(7).
+/// Returns whether it succeeded.
+pub(super) fn silence(socket: &impl AsRawFd, is_silent: bool) -> bool {
     // One instruction: return 0, the number of bytes to keep.
     let mut drop_all =
         [libc::sock_filter { code: (libc::BPF_RET | libc::BPF_K) as u16, jt: 0, jf: 0, k: 0 }];
@@ -92,9 +93,10 @@ fn silence(listener: &TcpListener, is_silent: bool) {
     // SAFETY: the kernel reads `length` bytes behind `value`, and the instruction that the program points to;
     // all of them live until the call returns.
     let set =
-        unsafe { libc::setsockopt(listener.as_raw_fd(), libc::SOL_SOCKET, option, value, length) };
+        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, option, value, length) };
     if set != 0 {
         // Dials then wait behind an accepted connection, as on loopback.
-        tracing::warn!(error = %std::io::Error::last_os_error(), "cannot silence a listener");
+        tracing::warn!(error = %std::io::Error::last_os_error(), "cannot silence a socket");
     }
+    set == 0
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 pub use results::link::Link;
 use workloads::random::Draw;
 
+use super::shaper::TcpEffect;
+
 /// Longest time that an effect may hold a message back.
 const HELD_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -91,6 +93,8 @@ pub enum Effect {
     },
     /// Connections between the two endpoints are reset, and new ones refused while it is in force.
     Cut,
+    /// A fault of the byte stream or of its connection.
+    Tcp(TcpEffect),
     /// Each message arrives later, by a time drawn from `min..=max`. Order within a connection is
     /// kept, as TCP keeps it. What still waits when the rule is lifted is released at once.
     Delay {
@@ -144,6 +148,7 @@ impl Effect {
                           `peer_delivery = \"lossy\"`";
         let is_whole_messages = delivery == Delivery::Lossy;
         match *self {
+            Effect::Tcp(effect) => effect.refusal(),
             Effect::Drop { probability }
             | Effect::Duplicate { probability }
             | Effect::Reorder { probability, .. }
@@ -174,6 +179,7 @@ impl Effect {
             Effect::Block => "block",
             Effect::Drop { .. } => "drop",
             Effect::Cut => "cut",
+            Effect::Tcp(effect) => effect.name(),
             Effect::Delay { .. } => "delay",
             Effect::Duplicate { .. } => "duplicate",
             Effect::Reorder { .. } => "reorder",

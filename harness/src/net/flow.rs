@@ -1,13 +1,13 @@
 //! One direction of one connection: reads, asks the rules for each message's fate, writes.
 //!
-//! Guarantees: a message is forwarded whole or not at all; what is forwarded keeps its order, but
+//! Guarantees, without TCP faults: a message is forwarded whole or not at all; what is forwarded keeps its order, but
 //! for what a rule lets be overtaken; a new table counts for every message decided after it was published and wakes what waits. What
 //! was already written when a block begins is in flight and arrives.
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use protocol::framing::{FrameDecoder, Framing};
@@ -515,12 +515,36 @@ impl Flow {
             }
         }
         if !self.out.is_empty() {
-            destination.write_all(&self.out).await?;
+            self.write_out(destination).await?;
             self.out.clear();
             // One large message must not pin its memory for the connection's life.
             self.out.shrink_to(limits::READ_BYTES);
         }
         Ok(())
+    }
+
+    /// Writes `out`, piece by piece while the link has TCP faults.
+    async fn write_out<W: AsyncWrite + Unpin>(&mut self, destination: &mut W) -> io::Result<()> {
+        let (mut rest, mut index) = (&mut self.out[..], 0);
+        while !rest.is_empty() && self.table.borrow().rules(self.link.index).has_tcp_effects() {
+            let now_ns = (self.shared.clock)();
+            let piece = {
+                let mut shaper = self.link.shaper.lock().unwrap_or_else(PoisonError::into_inner);
+                shaper.next(self.table.borrow().rules(self.link.index), now_ns, index, rest)
+            };
+            for (fault, counters) in piece.evidence {
+                self.shared.counters.of(fault).add_all(counters);
+            }
+            if piece.at_ns > now_ns {
+                tokio::time::sleep(Duration::from_nanos(piece.at_ns - now_ns)).await;
+            }
+            destination.write_all(&rest[..piece.len]).await?;
+            if piece.resets {
+                return Err(io::ErrorKind::ConnectionReset.into());
+            }
+            (rest, index) = (&mut rest[piece.len..], index + 1);
+        }
+        destination.write_all(rest).await
     }
 
     fn record(&mut self, message: &[u8], number: u64, now_ns: u64) -> MessageRecord {

@@ -15,7 +15,7 @@
 //! On stdio and in lockstep there are no connections: a [`Router`] carries whole messages, by the
 //! same rules.
 //!
-//! Left out: what happens below the stream (packets, congestion), throttling, reordering within a
+//! Left out: what happens below the stream (packets, congestion), reordering within a
 //! connection.
 
 mod address;
@@ -27,6 +27,7 @@ mod datagrams;
 mod door;
 mod effect;
 mod flow;
+mod half_open;
 mod limits;
 pub mod netns;
 mod network;
@@ -35,6 +36,7 @@ mod record;
 mod route;
 mod router;
 pub mod rule;
+mod shaper;
 mod shared;
 mod speakers;
 mod table;
@@ -50,6 +52,9 @@ pub use network::{NetError, Network, NetworkConfig, Place, Worlds};
 pub use record::{MessageFate, MessageRecord, message_kind};
 pub use route::Way;
 pub use router::{Arrival, Decision, Endpoint, Latency, Router, RouterConfig};
+pub use shaper::TcpEffect;
+#[cfg(target_arch = "x86_64")]
+pub(crate) use shaper::{Piece, Shaper};
 pub use shared::FramingBreach;
 pub use table::{LinkTable, TableError};
 pub use tap::Tap;

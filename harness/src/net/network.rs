@@ -23,7 +23,7 @@ use super::proxy::Proxy;
 use super::record::MessageRecord;
 use super::route::{Route, Way};
 use super::rule::CompiledRules;
-use super::shared::{FramingBreach, LinkState, OpenConnections, Published, Shared};
+use super::shared::{CutReason, FramingBreach, LinkState, OpenConnections, Published, Shared};
 use super::table::{LinkTable, TableError};
 use super::tap::Tap;
 use crate::system::{Ports, Protocol};
@@ -102,6 +102,8 @@ pub struct Network {
     routes: BTreeMap<NodeId, Route>,
     worlds: BTreeMap<NodeId, Arc<World>>,
     datagrams: Option<Arc<Datagrams>>,
+    /// The client program, as an end of links.
+    program: Option<NodeId>,
     _subnet: Option<Subnet>,
 }
 
@@ -171,6 +173,7 @@ impl Network {
             routes: BTreeMap::new(),
             worlds: BTreeMap::new(),
             datagrams: None,
+            program: None,
             _subnet: subnet,
         };
         for node in &nodes {
@@ -191,6 +194,7 @@ impl Network {
             let ports = worlds.ports.of(Protocol::Udp).collect();
             network.datagrams = Some(Datagrams::begin(&network.shared, &worlds.nodes, ports));
             network.worlds = worlds.nodes;
+            network.program = worlds.clients.map(|(name, _)| name);
         }
         Ok(network)
     }
@@ -264,6 +268,9 @@ impl Network {
     /// # Errors
     /// See [`TableError`]; the last table then stays in force.
     pub fn publish(&self, table: &LinkTable) -> Result<(), TableError> {
+        let is_node = |id: &NodeId| self.routes.contains_key(id);
+        let moved = self.program.as_ref().map(|program| table.through_program(program, is_node));
+        let table = moved.as_ref().unwrap_or(table);
         for (link, rules) in table.iter() {
             for rule in rules {
                 let fault = rule.fault;
@@ -278,7 +285,8 @@ impl Network {
         }
         let _order = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
         let published = Arc::new(compile(&self.shared.links, table, self.seed));
-        self.shared.table.send_replace(Arc::clone(&published));
+        let previous = self.shared.table.send_replace(Arc::clone(&published));
+        self.make_half_open(&previous, &published);
         let cuts: BTreeMap<usize, FaultId> = published
             .links
             .iter()
@@ -288,7 +296,7 @@ impl Network {
         let faults: BTreeSet<FaultId> = cuts.values().copied().collect();
         for fault in faults {
             let by = |link: &LinkState| cuts.get(&link.index) == Some(&fault);
-            let count = self.shared.open.cut(|forth, back| by(forth) || by(back));
+            let count = self.shared.open.cut(CutReason::Fault, |forth, back| by(forth) || by(back));
             self.count_cut(fault, count);
         }
         Ok(())
@@ -299,10 +307,24 @@ impl Network {
     pub fn cut(&self, pairs: &[(NodeId, NodeId)], fault: FaultId) -> usize {
         let named: BTreeSet<(&NodeId, &NodeId)> =
             pairs.iter().flat_map(|(a, b)| [(a, b), (b, a)]).collect();
-        let count =
-            self.shared.open.cut(|forth, _| named.contains(&(&forth.link.from, &forth.link.to)));
+        let count = self
+            .shared
+            .open
+            .cut(CutReason::Fault, |forth, _| named.contains(&(&forth.link.from, &forth.link.to)));
         self.count_cut(fault, count);
         count
+    }
+
+    /// Applies the half-open rules that are new in `published`.
+    fn make_half_open(&self, previous: &Published, published: &Published) {
+        for (link, rules) in published.links.iter().enumerate() {
+            let is_new =
+                |fault: &FaultId| previous.rules(link).half_open_by().all(|by| by != *fault);
+            for fault in rules.half_open_by().filter(is_new) {
+                let why = CutReason::HalfOpen { fault, link };
+                self.shared.open.cut(why, |forth, back| forth.index == link || back.index == link);
+            }
+        }
     }
 
     fn count_cut(&self, fault: FaultId, count: usize) {
@@ -423,6 +445,7 @@ fn add_program(links: &mut BTreeMap<Link, Arc<LinkState>>, nodes: &[NodeId], pro
                 framing: Framing::Opaque,
                 delivery: Delivery::Stream,
                 messages: AtomicU64::new(0),
+                shaper: Mutex::default(),
             };
             links.insert(link, Arc::new(state));
         }
@@ -447,6 +470,7 @@ fn all_links(
             framing,
             delivery,
             messages: AtomicU64::new(0),
+            shaper: Mutex::default(),
         };
         links.insert(link, Arc::new(state));
     };

@@ -323,6 +323,11 @@ impl<M: Clone> Router<M> {
         self.counters.get(&fault).copied().unwrap_or_default()
     }
 
+    /// The rules in force on a link, if it has any.
+    pub fn rules(&mut self, from: Endpoint, to: Endpoint) -> Option<&CompiledRules> {
+        self.link(from, to).rules.as_ref()
+    }
+
     fn delivery(&self, from: Endpoint, to: Endpoint) -> Delivery {
         let is_node = |end: Endpoint| (end as usize) < self.nodes;
         if is_node(from) && is_node(to) { self.peers } else { Delivery::Lossy }

@@ -4,11 +4,12 @@
 //! number on that link. Each fault draws from a stream of its own, keyed by the link and the
 //! fault's id, so that taking one fault away leaves the decisions of the others as they were.
 //!
-//! Left out: throttling and corruption.
+//! A [`TcpEffect`] applies afterwards, to the bytes that are delivered.
 
 use workloads::random::Stream;
 
 use super::effect::{Delivery, Effect, FaultId, Link};
+use super::shaper::TcpEffect;
 
 /// One effect of one fault on a link.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -133,6 +134,12 @@ impl CompiledRules {
                         replay = Some((now_ns.saturating_add(after), fault));
                     }
                 }
+                Effect::Tcp(TcpEffect::LoseReply { probability })
+                    if self.delivery == Delivery::Lossy
+                        && stream.at(counter).chance(probability) =>
+                {
+                    dropped = dropped.or(Some(fault));
+                }
                 Effect::DropOne { number } if number == message => {
                     dropped = dropped.or(Some(fault));
                 }
@@ -144,7 +151,11 @@ impl CompiledRules {
                 Effect::Cut if self.delivery == Delivery::Lossy => {
                     dropped = dropped.or(Some(fault));
                 }
-                Effect::Block | Effect::Cut | Effect::DropOne { .. } | Effect::DelayOne { .. } => {}
+                Effect::Block
+                | Effect::Cut
+                | Effect::Tcp(_)
+                | Effect::DropOne { .. }
+                | Effect::DelayOne { .. } => {}
             }
         }
         match dropped {
@@ -175,6 +186,25 @@ impl CompiledRules {
                         | Effect::DelayOne { .. }
                 )
         })
+    }
+
+    /// The link's TCP faults, each with its random stream.
+    pub(super) fn tcp_effects(&self) -> impl Iterator<Item = (FaultId, TcpEffect, &Stream)> {
+        self.rules.iter().filter_map(|(rule, stream)| match rule.effect {
+            Effect::Tcp(effect) => Some((rule.fault, effect, stream)),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn has_tcp_effects(&self) -> bool {
+        self.tcp_effects().next().is_some()
+    }
+
+    /// The faults that make the link's connections half-open.
+    pub(super) fn half_open_by(&self) -> impl Iterator<Item = FaultId> {
+        self.tcp_effects()
+            .filter(|(_, effect, _)| *effect == TcpEffect::HalfOpen)
+            .map(|(fault, ..)| fault)
     }
 
     fn first(&self, wanted: impl Fn(&Effect) -> bool) -> Option<FaultId> {

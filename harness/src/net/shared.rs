@@ -14,6 +14,7 @@ use super::effect::{Delivery, FaultId, Link};
 use super::limits;
 use super::record::MessageRecord;
 use super::rule::CompiledRules;
+use super::shaper::Shaper;
 use super::speakers::Speakers;
 use super::tap::Tap;
 
@@ -27,6 +28,7 @@ pub(super) struct LinkState {
     pub(super) delivery: Delivery,
     /// Messages seen so far, over all connections.
     pub(super) messages: AtomicU64,
+    pub(super) shaper: Mutex<Shaper>,
 }
 
 /// The table in force, compiled: one entry for each link, by [`LinkState::index`].
@@ -117,6 +119,8 @@ impl Shared {
 pub(super) enum CutReason {
     /// A fault cut it.
     Fault,
+    /// The sender of the link with this index loses its end.
+    HalfOpen { fault: FaultId, link: usize },
     /// The network shuts down.
     Shutdown,
 }
@@ -188,7 +192,11 @@ impl OpenConnections {
     }
 
     /// Cuts the connections whose two links `chosen` picks; returns how many were cut.
-    pub(super) fn cut(&self, chosen: impl Fn(&LinkState, &LinkState) -> bool) -> usize {
+    pub(super) fn cut(
+        &self,
+        why: CutReason,
+        chosen: impl Fn(&LinkState, &LinkState) -> bool,
+    ) -> usize {
         let mut state = self.lock();
         let ids: Vec<u64> = state
             .by_id
@@ -197,7 +205,7 @@ impl OpenConnections {
             .map(|(&id, _)| id)
             .collect();
         let taken = ids.iter().filter_map(|id| state.by_id.remove(id));
-        taken.filter_map(|open| open.cut.send(CutReason::Fault).ok()).count()
+        taken.filter_map(|open| open.cut.send(why).ok()).count()
     }
 
     /// Ends all connections and lets no new ones in.

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use protocol::NodeId;
+
 use super::effect::{Effect, FaultId, Link};
 use super::rule::LinkRule;
+use super::shaper::TcpEffect;
 
 /// The rules in force on every link. A link without an entry passes everything.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,6 +23,27 @@ impl LinkTable {
     /// Puts an effect of a fault in force on a link, beside those that are there.
     pub fn add(&mut self, link: Link, fault: FaultId, effect: Effect) {
         self.rules.entry(link).or_default().push(LinkRule { fault, effect });
+    }
+
+    /// Moves the rules for lost replies to the links of the program that all clients share.
+    pub(crate) fn through_program(
+        &self,
+        program: &NodeId,
+        is_node: impl Fn(&NodeId) -> bool,
+    ) -> LinkTable {
+        let mut table = LinkTable::new();
+        for (link, rules) in self.iter() {
+            let shared = Link::new(link.from.clone(), program.clone());
+            for rule in rules {
+                let loses_replies = matches!(rule.effect, Effect::Tcp(TcpEffect::LoseReply { .. }));
+                if !loses_replies || is_node(&link.to) {
+                    table.add(link.clone(), rule.fault, rule.effect);
+                } else if !table.of(&shared).contains(rule) {
+                    table.add(shared.clone(), rule.fault, rule.effect);
+                }
+            }
+        }
+        table
     }
 
     /// Takes away all rules of a fault.

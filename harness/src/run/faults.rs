@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use protocol::describe::Describe;
 use protocol::framing::Framing;
 use results::Resolved;
-use results::fault_group::Group;
 use results::manifest::PeerDelivery;
 use results::scenario::Mode;
 use results::script::{FaultScript, OpScript};
@@ -181,7 +180,7 @@ pub fn check_fault(
             )));
         }
     }
-    let own_clients = (kind.group == Some(Group::ClientLinks)).then_some(Need::OwnClients);
+    let own_clients = kind.needs_client_links().then_some(Need::OwnClients);
     let missing = own_clients.into_iter().chain(kind.needs).find(|need| match need {
         Need::Action => !system.action.contains_key(operators::request(kind)),
         _ => !offers(*need, scenario, system, describe),
@@ -250,6 +249,7 @@ pub fn offers(
     let can = system.backend(scenario.mode).capabilities();
     match need {
         Need::RoutedClients => can.routes_messages,
+        Need::Sockets => can.tcp_faults,
         Need::OwnedClocks => can.virtual_time || clocks_are_asked_for(scenario),
         Need::OwnedDisks => can.disk_faults,
         Need::Halt => can.crash_points && (can.intercepts_syscalls || feature("halt")),

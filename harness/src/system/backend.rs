@@ -26,6 +26,8 @@ pub struct Capabilities {
     pub routes_messages: bool,
     /// Single peer messages can be dropped, duplicated, reordered and replayed.
     pub message_faults: bool,
+    /// Connections can be reset, left half-open, throttled, fragmented and corrupted.
+    pub tcp_faults: bool,
     /// Each client has its own links, to which rules apply.
     pub client_links: bool,
     /// The files of a crashed node can be corrupted.
@@ -56,6 +58,7 @@ impl Backend {
             virtual_time:           [false, false, true,    true ][column],
             routes_messages:        [false, true,  true,    false][column],
             message_faults:         [true,  true,  true,    false][column],
+            tcp_faults:             [true,  false, false,   true ][column],
             client_links:           [true,  true,  true,    false][column],
             disk_faults:            [false, false, true,    true ][column],
             crash_points:           [false, false, true,    true ][column],

@@ -24,6 +24,12 @@ const SYMPTOMS: &[(&str, &str)] = &[
     ("duplicate", "duplicate"),
     ("reorder", "reordering"),
     ("replay", "duplicate"),
+    ("tcp-reset", "reset"),
+    ("tcp-half-open", "half-open"),
+    ("tcp-throttle", "latency"),
+    ("tcp-fragment", "fragment"),
+    ("tcp-corrupt", "garbage"),
+    ("client-links-lose-reply", "client-retry"),
     ("client-links-replay", "client-duplicate"),
     ("client-links", "client-silence"),
     ("clock", "skew"),
@@ -32,7 +38,8 @@ const SYMPTOMS: &[(&str, &str)] = &[
 ];
 
 /// Symptoms that a busy machine can cause in real time.
-const LOAD_SYMPTOMS: [&str; 4] = ["stall", "silence", "latency", "client-silence"];
+const LOAD_SYMPTOMS: [&str; 6] =
+    ["reset", "client-retry", "stall", "silence", "latency", "client-silence"];
 
 const TRIGGERS: [&str; 4] = [
     "when = { trace = 'tick' }",
@@ -64,7 +71,11 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
         let name = kind["name"].as_str().unwrap();
         let (_, symptom) = SYMPTOMS.iter().find(|(it, _)| name.starts_with(it)).expect(name);
         let is_supported = kind["backends"].as_array().unwrap().contains(&backend.name().into());
-        let targets = if name == "client-links-block" { "targets = ['n1']" } else { "" };
+        let targets = match name {
+            "client-links-block" => "targets = ['n1']",
+            "tcp-throttle" => "params = { bytes_per_second = 1000 }",
+            _ => "",
+        };
         cases.push(case(vec![fault(name, targets)], Some(*symptom), is_supported));
     }
     for point in ["halt_after = 1", "between_syncs = true"] {

@@ -93,6 +93,15 @@ fn injected_on_links(event: &FaultEvent) -> String {
     };
     match event.params.get("effect").and_then(Json::as_str) {
         Some("block" | "cut") => format!("all traffic is blocked on {links}"),
+        Some("reset") => format!("connections are reset at random on {links}"),
+        Some("half-open") => format!("connections become half-open: the RST is lost on {links}"),
+        Some("throttle") => {
+            let rate = event.params.get("bytes_per_second").unwrap_or(&Json::Null);
+            format!("bandwidth is limited to {rate} bytes/s on {links}")
+        }
+        Some("fragment") => format!("data arrives in tiny segments on {links}"),
+        Some("corrupt") => format!("random bits flip on {links}"),
+        Some("lose-reply") => format!("random replies are lost on {links}"),
         Some(effect) => format!("messages are subject to {effect} on {links}"),
         None => format!("fault {}", event.fault),
     }

@@ -198,8 +198,9 @@ impl Machine {
         if let PacketKind::Data(bytes) = &packet.kind {
             self.kernel.digest.mix_bytes(bytes);
         }
+        self.kernel.network.advance_to(self.now());
         self.kernel.network.deliver(packet);
-        self.complete_connects();
+        self.notify_sockets();
     }
 
     /// Delivers a UDP datagram.
@@ -224,8 +225,29 @@ impl Machine {
     pub fn reset_between(&mut self, one: usize, other: usize) -> usize {
         let _guard = block_spawns();
         let count = self.kernel.network.reset_between(one, other);
-        self.complete_connects();
+        self.notify_sockets();
         count
+    }
+
+    /// Resets both ends of a connection.
+    pub fn reset_connection(&mut self, connection: ConnectionId) {
+        let _guard = block_spawns();
+        self.kernel.network.reset_connection(connection);
+        self.notify_sockets();
+    }
+
+    /// Resets `host`'s end of its established connections with `peer`, and returns them. `peer` is
+    /// not notified, and its segments are dropped until [`Machine::heal_half_open`].
+    pub fn make_half_open(&mut self, host: usize, peer: usize) -> Vec<ConnectionId> {
+        let _guard = block_spawns();
+        let connections = self.kernel.network.make_half_open(host, peer);
+        self.notify_sockets();
+        connections
+    }
+
+    /// From now on, a segment or keepalive probe on this half-open connection gets an RST.
+    pub fn heal_half_open(&mut self, connection: ConnectionId) {
+        self.kernel.network.heal_half_open(connection);
     }
 
     /// Runs until there is output or virtual time reaches `until`. The last time slice may
@@ -236,6 +258,8 @@ impl Machine {
     pub fn run(&mut self, until: Nanos) -> Result<Vec<Output>, TraceError> {
         let _guard = block_spawns();
         loop {
+            self.kernel.network.advance_to(self.now());
+            self.notify_sockets();
             let mut has_run = false;
             while let Some(at) = self.kernel.scheduler.next_thread() {
                 has_run = true;
@@ -267,9 +291,11 @@ impl Machine {
             if self.kernel.scheduler.wake_by_descriptors() {
                 continue;
             }
-            match self.kernel.scheduler.next_deadline().filter(|at| *at < until) {
+            let deadlines =
+                [self.kernel.scheduler.next_deadline(), self.kernel.network.next_deadline()];
+            match deadlines.into_iter().flatten().filter(|at| *at < until).min() {
                 Some(at) => {
-                    self.kernel.scheduler.advance_to(at);
+                    self.kernel.scheduler.advance_to(at.max(self.now()));
                     self.kernel.scheduler.wake_by_time();
                 }
                 None => {
@@ -290,7 +316,19 @@ impl Machine {
         }
     }
 
-    fn complete_connects(&mut self) {
+    /// Passes connection results and errors on to the tracees.
+    fn notify_sockets(&mut self) {
+        let hosts = self.kernel.network.take_failed_hosts();
+        let Kernel { processes, scheduler, patcher, .. } = &mut self.kernel;
+        // A patched read or write would miss the pending error.
+        for host in hosts {
+            let live = processes.on_host(host).flat_map(|it| processes.live(it.program));
+            for process in live {
+                if let Some(thread) = scheduler.threads_of(process).next() {
+                    patcher.forget(thread, None);
+                }
+            }
+        }
         for (id, error) in self.kernel.network.take_completed() {
             self.kernel.scheduler.wake_connecting(id, error);
         }

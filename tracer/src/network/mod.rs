@@ -1,7 +1,9 @@
 //! The simulated network.
 
 pub(crate) mod interface;
+pub(crate) mod options;
 pub(crate) mod packet;
 pub(crate) mod socket;
 pub(crate) mod tcp;
+mod timer;
 pub(crate) mod udp;

@@ -45,7 +45,7 @@ pub enum PacketKind {
     Open,
     /// SYN-ACK.
     Opened,
-    /// Payload.
+    /// Payload; empty in a keepalive probe.
     Data(Vec<u8>),
     /// FIN.
     End,

@@ -7,18 +7,18 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc;
 use nix::unistd::Pid;
 
+use crate::network::options::Options;
 use crate::network::packet::{ConnectionId, Side};
 use crate::tracee;
 
 /// `SO_COOKIE`: a socket ID that is never reused.
 pub(crate) type Cookie = u64;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Socket {
     pub(crate) is_v6: bool,
     /// Set once bound or connected.
@@ -26,15 +26,16 @@ pub(crate) struct Socket {
     /// Set for accepted sockets.
     pub(crate) peer: Option<SocketAddr>,
     pub(crate) connection: Option<(ConnectionId, Side)>,
-    /// The pending `SO_ERROR`.
-    pub(crate) error: Option<Errno>,
+    pub(crate) options: Options,
+    /// `SO_SNDTIMEO`.
+    pub(crate) send_timeout: Option<Duration>,
     /// `SO_RCVTIMEO`.
     pub(crate) recv_timeout: Option<Duration>,
 }
 
 impl Socket {
     pub(crate) fn new(is_v6: bool) -> Socket {
-        Socket { is_v6, local: None, peer: None, connection: None, error: None, recv_timeout: None }
+        Socket { is_v6, ..Socket::default() }
     }
 }
 

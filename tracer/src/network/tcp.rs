@@ -1,11 +1,13 @@
 //! Simulated TCP: converts between the tracees' socket streams and packets.
 
+mod failure;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
 use std::os::fd::AsRawFd as _;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::net::{UnixDatagram, UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -18,8 +20,11 @@ use rustc_hash::FxHashMap;
 
 use crate::error::TraceError;
 use crate::limits;
+use crate::network::options::Options;
 use crate::network::packet::{ConnectionId, Packet, PacketKind, Side};
 use crate::network::socket::{Cookie, Socket};
+use crate::network::timer::Timer;
+use crate::time::Nanos;
 
 /// Filler that keeps a socket unwritable during a non-blocking `connect`. A Unix socket is writable
 /// while less than a quarter of its send buffer is in use.
@@ -38,12 +43,17 @@ struct End {
     in_flight: usize,
     /// Data drained to unblock a write.
     read_ahead: Vec<u8>,
+    timer: Timer,
+    /// Its entry in `Network::deadlines`.
+    deadline: Option<Nanos>,
 }
 
 struct Connection {
     /// Filler bytes in the caller's send buffer.
     filled: usize,
     is_open: bool,
+    /// While set, counts the segments for a closed endpoint, which then trigger no RST.
+    black_hole: Option<u64>,
     ends: [End; 2],
 }
 
@@ -51,11 +61,31 @@ struct BoundSocket {
     host: usize,
     address: SocketAddr,
     path: PathBuf,
+    options: Options,
     /// Includes both addresses, because the connection may be closed before `accept`.
     accept_queue: VecDeque<(ConnectionId, [SocketAddr; 2])>,
 }
 
+impl BoundSocket {
+    /// A datagram socket's `connect` tells a bound stream socket from a stale path, unnoticed.
+    fn is_open(&self) -> bool {
+        let probe = UnixDatagram::unbound().and_then(|probe| probe.connect(&self.path));
+        probe.is_err_and(|error| error.raw_os_error() == Some(Errno::EPROTOTYPE as i32))
+    }
+}
+
+/// Whether a socket that is bound to `bound` receives connections to `wanted`.
+fn covers(bound: SocketAddr, options: Options, wanted: SocketAddr) -> bool {
+    let is_wildcard = bound.ip().is_unspecified() && (options.v6_only == 0 || wanted.is_ipv6());
+    bound.port() == wanted.port() && (is_wildcard || bound.ip() == wanted.ip())
+}
+
 pub(crate) struct Network {
+    now: Nanos,
+    deadlines: BTreeSet<(Nanos, ConnectionId, Side)>,
+    /// Each endpoint's pending `SO_ERROR`, which outlives the connection.
+    errors: BTreeMap<(ConnectionId, Side), Errno>,
+    failed_hosts: BTreeSet<usize>,
     folder: PathBuf,
     /// The listener to which every `connect` is redirected.
     hub: UnixListener,
@@ -83,6 +113,10 @@ impl Network {
         let hub = UnixListener::bind(folder.join("hub"))?;
         hub.set_nonblocking(true)?;
         Ok(Network {
+            now: 0,
+            deadlines: BTreeSet::new(),
+            errors: BTreeMap::new(),
+            failed_hosts: BTreeSet::new(),
             folder: folder.to_owned(),
             hub,
             next_port: vec![limits::PORT_FIRST; addresses.len()],
@@ -108,15 +142,8 @@ impl Network {
         self.sockets.insert(cookie, socket);
     }
 
-    /// Takes the completed connection attempts, and sets `SO_ERROR` of their sockets.
+    /// Takes the completed connection attempts.
     pub(crate) fn take_completed(&mut self) -> Vec<(ConnectionId, Option<Errno>)> {
-        for (id, error) in &self.completed {
-            for socket in self.sockets.values_mut() {
-                if socket.connection == Some((*id, Side::Caller)) {
-                    socket.error = *error;
-                }
-            }
-        }
         std::mem::take(&mut self.completed)
     }
 
@@ -141,11 +168,30 @@ impl Network {
         port
     }
 
+    /// Whether `bind` fails with `EADDRINUSE`. `listen` is not intercepted, so two sockets with
+    /// `SO_REUSEADDR` never conflict.
+    pub(crate) fn is_in_use(&self, host: usize, address: SocketAddr, options: Options) -> bool {
+        self.listening.iter().any(|at| {
+            at.host == host
+                && at.address.is_ipv4() == address.is_ipv4()
+                && (covers(at.address, at.options, address) || covers(address, options, at.address))
+                && at.options.reuse_address & options.reuse_address == 0
+                && at.options.reuse_port & options.reuse_port == 0
+                && at.is_open()
+        })
+    }
+
     /// Registers a bound address, and returns the Unix socket path that replaces it.
-    pub(crate) fn bind(&mut self, host: usize, address: SocketAddr) -> PathBuf {
+    pub(crate) fn bind(&mut self, host: usize, address: SocketAddr, options: Options) -> PathBuf {
         let path = self.folder.join(format!("{}-{}", host, self.listening.len()));
         let accept_queue = VecDeque::new();
-        self.listening.push(BoundSocket { host, address, path: path.clone(), accept_queue });
+        self.listening.push(BoundSocket {
+            host,
+            address,
+            path: path.clone(),
+            options,
+            accept_queue,
+        });
         path
     }
 
@@ -172,8 +218,11 @@ impl Network {
             None => 0,
         };
         self.next_connection += 1;
-        let ends = [End::new(from_host, from, Some(stream)), End::new(to_host, to, None)];
-        self.connections.insert(id, Connection { filled, is_open: false, ends });
+        let mut ends = [End::new(from_host, from, Some(stream)), End::new(to_host, to, None)];
+        for end in &mut ends {
+            end.timer.heard(self.now);
+        }
+        self.connections.insert(id, Connection { filled, is_open: false, black_hole: None, ends });
         self.reply(id, Side::Listener, PacketKind::Open);
         Ok(id)
     }
@@ -237,7 +286,7 @@ impl Network {
             let Some((end, stream)) = end.and_then(|end| Some((end, end.stream.as_ref()?))) else {
                 return false;
             };
-            let is_writable = !end.backlog.is_empty() && is_writable(stream);
+            let is_writable = !end.backlog.is_empty() && is_ready(stream, PollFlags::POLLOUT);
             if is_writable || !end.read_ahead.is_empty() {
                 ready.push((*id, *side, is_writable));
             }
@@ -290,6 +339,7 @@ impl Network {
             }
         };
         end.in_flight += bytes.len();
+        end.timer.sent(self.now, bytes.len());
         if last.is_some() {
             end.fin_sent = true;
             // A socket at EOF is always readable.
@@ -297,6 +347,7 @@ impl Network {
         }
         if !bytes.is_empty() {
             self.reply(id, side.other(), PacketKind::Data(bytes));
+            self.arm(id, side);
         }
         if let Some(last) = last {
             self.reply(id, side.other(), last);
@@ -308,6 +359,8 @@ impl Network {
         match kind {
             PacketKind::Open => self.open(id),
             PacketKind::Opened => self.opened(id),
+            PacketKind::Data(bytes) if !self.acknowledge(id, to, bytes.len()) => {}
+            PacketKind::End if !self.acknowledge(id, to, 0) => {}
             PacketKind::Data(bytes) => {
                 let Some(connection) = self.connections.get_mut(&id) else { return };
                 connection.ends[to as usize].backlog.extend(bytes);
@@ -334,11 +387,7 @@ impl Network {
     fn open(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (host, wanted) = (connection.ends[1].host, connection.ends[1].address);
-        let fits = |at: &BoundSocket| {
-            at.host == host
-                && at.address.port() == wanted.port()
-                && (at.address.ip().is_unspecified() || at.address.ip() == wanted.ip())
-        };
+        let fits = |at: &BoundSocket| at.host == host && covers(at.address, at.options, wanted);
         let mut response = PacketKind::Reset;
         for listening in self.listening.iter_mut().rev().filter(|listening| fits(listening)) {
             let dialled = dial(&listening.path);
@@ -375,34 +424,15 @@ impl Network {
                 }
             }
         }
+        self.acknowledge(id, Side::Caller, 0);
         self.completed.push((id, None));
-    }
-
-    /// Handles an RST.
-    fn reset(&mut self, id: ConnectionId, to: Side) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        let was_open = connection.is_open;
-        let end = &mut connection.ends[to as usize];
-        end.stream = None;
-        end.fin_sent = true;
-        if was_open {
-            return;
-        }
-        self.connections.remove(&id);
-        self.completed.push((id, Some(Errno::ECONNREFUSED)));
     }
 
     /// Writes as much of the backlog as the tracee's socket accepts.
     fn flush(&mut self, id: ConnectionId, to: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let end = &mut connection.ends[to as usize];
-        let Some(stream) = &mut end.stream else {
-            // Data for a closed endpoint triggers an RST.
-            if !std::mem::take(&mut end.backlog).is_empty() {
-                self.reply(id, to.other(), PacketKind::Reset);
-            }
-            return;
-        };
+        let Some(stream) = &mut end.stream else { return };
         let mut written = 0;
         let mut is_broken = false;
         while !end.backlog.is_empty() {
@@ -433,22 +463,6 @@ impl Network {
             self.reply(id, to.other(), PacketKind::Reset);
         }
     }
-
-    /// Resets all connections between two hosts, like a middlebox that lost its state.
-    pub(crate) fn reset_between(&mut self, one: usize, other: usize) -> usize {
-        let between = |connection: &Connection| {
-            let hosts = [connection.ends[0].host, connection.ends[1].host];
-            hosts == [one, other] || hosts == [other, one]
-        };
-        let ids = self.connections.iter().filter(|(_, connection)| between(connection));
-        let ids: Vec<ConnectionId> = ids.map(|(id, _)| *id).collect();
-        for id in &ids {
-            self.reset(*id, Side::Caller);
-            self.reset(*id, Side::Listener);
-            self.connections.remove(id);
-        }
-        ids.len()
-    }
 }
 
 impl End {
@@ -463,6 +477,8 @@ impl End {
             fin_sent: false,
             in_flight: 0,
             read_ahead: Vec::new(),
+            timer: Timer::default(),
+            deadline: None,
         }
     }
 }
@@ -476,8 +492,8 @@ fn end_of(number: u64) -> (ConnectionId, Side) {
     (number >> 1, if number & 1 == 0 { Side::Caller } else { Side::Listener })
 }
 
-fn is_writable(socket: &UnixStream) -> bool {
-    let mut asked = [PollFd::new(socket.as_fd(), PollFlags::POLLOUT)];
+fn is_ready(socket: &UnixStream, events: PollFlags) -> bool {
+    let mut asked = [PollFd::new(socket.as_fd(), events)];
     poll(&mut asked, PollTimeout::ZERO).is_ok_and(|ready| ready > 0)
 }
 

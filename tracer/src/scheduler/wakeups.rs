@@ -67,6 +67,8 @@ impl Scheduler {
             match &wait.on {
                 Condition::Futex { .. } => thread.wake(-(Errno::ETIMEDOUT as i64)),
                 Condition::Time => thread.wake(0),
+                // SO_SNDTIMEO has expired; the handshake continues.
+                Condition::Connection(_) => thread.wake(-(Errno::EINPROGRESS as i64)),
                 Condition::Descheduled => thread.state = State::Runnable,
                 // The handler polls once more and produces the timeout result.
                 _ => thread.retry(),

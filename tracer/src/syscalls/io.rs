@@ -9,7 +9,7 @@ use nix::poll::PollFlags;
 use nix::sys::stat::{SFlag, fstat};
 use nix::unistd::{Pid, Whence, ftruncate, lseek};
 use rustix::net::SocketType;
-use rustix::net::sockopt::{Timeout, socket_timeout, socket_type};
+use rustix::net::sockopt::{Timeout, socket_type};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
@@ -22,7 +22,7 @@ use crate::scheduler::thread::{Condition, Sink};
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
 use crate::syscalls::poll::ERR_OR_HUP;
-use crate::syscalls::time::relative_deadline;
+use crate::syscalls::tcp::{block_until_timeout, pending_error};
 use crate::syscalls::udp::send_datagrams;
 use crate::syscalls::watch::{self, Pending};
 use crate::tracee;
@@ -62,6 +62,9 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
         }
         SFlag::S_IFREG | SFlag::S_IFDIR => Ok(Action::Passthrough),
         _ => {
+            if let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Recv) {
+                return Ok(next);
+            }
             let is_nonblocking = is_nonblocking(&descriptor);
             if is_nonblocking {
                 kernel.patcher.mark_nonblocking(&kernel.scheduler[at], &r, &descriptor, kind);
@@ -125,20 +128,7 @@ fn wait_to_read(
     if any_ready(&descriptors) {
         return Action::Passthrough;
     }
-    let known = socket_cookie(&descriptors[0].0).and_then(|cookie| kernel.network.socket(cookie));
-    let timeout = match known {
-        Some(socket) => socket.recv_timeout,
-        // Not a simulated socket.
-        None => socket_timeout(&descriptors[0].0, Timeout::Recv).ok().flatten(),
-    };
-    let deadline = match (kernel.scheduler[at].deadline, timeout) {
-        (Some(deadline), _) if deadline <= kernel.scheduler.now() => {
-            return Action::error(Errno::EAGAIN);
-        }
-        (None, Some(timeout)) => Some(relative_deadline(kernel, at, timeout.as_nanos() as u64)),
-        (kept, _) => kept,
-    };
-    Action::Block(deadline, Condition::Descriptors(descriptors))
+    block_until_timeout(kernel, at, descriptors, Timeout::Recv)
 }
 
 /// Emulates `MSG_WAITALL` with repeated non-blocking receives.
@@ -179,6 +169,9 @@ pub(super) fn sys_write(
         SFlag::S_IFIFO | SFlag::S_IFSOCK => {}
         _ => return Ok(Action::Passthrough),
     }
+    if let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Send) {
+        return Ok(next);
+    }
     if let Some(next) = send_datagrams(kernel, at, r, &descriptor) {
         return Ok(next);
     }
@@ -196,7 +189,7 @@ pub(super) fn sys_write(
     }
     let descriptors = vec![(descriptor.into(), PollFlags::POLLOUT | ERR_OR_HUP)];
     if !any_ready(&descriptors) {
-        return Ok(Action::Block(None, Condition::Descriptors(descriptors)));
+        return Ok(block_until_timeout(kernel, at, descriptors, Timeout::Send));
     }
     // A larger write can block although the descriptor is writable.
     if length(kernel.scheduler[at].id, r).is_none_or(|bytes| bytes > PIPE_BUF) {

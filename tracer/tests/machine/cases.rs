@@ -32,7 +32,7 @@ pub fn main() -> ExitCode {
         eprintln!("SKIPPED machine: this computer allows no namespaces");
         return ExitCode::SUCCESS;
     }
-    let tests: [(&str, fn()); 31] = [
+    let tests: [(&str, fn()); 32] = [
         ("clocks_show_virtual_time", clocks_show_virtual_time),
         ("the_same_seed_gives_the_same_run", the_same_seed_gives_the_same_run),
         ("programs_read_the_same_in_proc", programs_read_the_same_in_proc),
@@ -83,6 +83,7 @@ pub fn main() -> ExitCode {
         ),
         ("a_program_ends_with_all_its_threads", a_program_ends_with_all_its_threads),
         ("a_program_that_others_kill_has_ended", a_program_that_others_kill_has_ended),
+        ("timers_detect_half_open_connections", timers_detect_half_open_connections),
         ("a_cut_ends_connections", a_cut_ends_connections),
         ("nothing_is_left_behind", nothing_is_left_behind),
     ];
@@ -209,7 +210,7 @@ fn a_killed_program_ends_its_connections() {
     cluster.kill(0);
     cluster.run(5 * SECOND);
     let printed = cluster.printed(1);
-    assert!(printed.ends_with("ms\nend\n") || printed.ends_with("ms\nbroken\n"), "{printed}");
+    assert!(printed.ends_with("ms\nbroken\n"), "{printed}");
     assert_eq!(cluster.exits(), [(1, Exit::Code(0))]);
 }
 
@@ -373,6 +374,23 @@ fn a_program_that_others_kill_has_ended() {
     run::kill_one_with(&cluster.mark(), "tick");
     cluster.run(SECOND);
     assert_eq!(cluster.exits().len(), 1);
+}
+
+fn timers_detect_half_open_connections() {
+    for (option, heal, expected) in [
+        ("none", 32, ""),
+        ("keepalive", 32, "ConnectionReset 35"),
+        ("keepalive", 60, "TimedOut 44"),
+        ("user-timeout", 32, "ConnectionReset 32"),
+        ("user-timeout", 34, "ConnectionReset 34"),
+        ("user-timeout", 60, "TimedOut 35"),
+    ] {
+        let mut cluster = Cluster::new(1, &[&["echo", "7000"], &["idle", "n1:7000", option]]);
+        cluster.run(31 * SECOND);
+        cluster.run_half_open(0, 1, heal * SECOND);
+        cluster.run(100 * SECOND);
+        assert_eq!(cluster.printed(1).trim(), expected, "{option}, healed at {heal} s");
+    }
 }
 
 fn a_cut_ends_connections() {

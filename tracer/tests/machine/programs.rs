@@ -49,6 +49,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
         ("ask", [address, times]) => ask(address, times.parse().unwrap()),
         ("hear", [port, times]) => hear(port.parse().unwrap(), times.parse().unwrap()),
         ("say", [address, times]) => say(address, times.parse().unwrap()),
+        ("idle", [address, option]) => idle(address, option),
         ("sink", [port]) => sink(port.parse().unwrap()),
         ("pour", [address, bytes]) => pour(address, bytes.parse().unwrap()),
         ("write", []) => write(),
@@ -424,4 +425,23 @@ fn exit(code: i32) {
     thread::spawn(tick);
     thread::sleep(Duration::from_millis(250));
     std::process::exit(code);
+}
+
+/// Connects, sets a socket option, and prints how and in which second a read ends.
+fn idle(address: &str, option: &str) {
+    use nix::sys::socket::{setsockopt, sockopt};
+    let began = Instant::now();
+    thread::sleep(Duration::from_millis(400));
+    let mut stream = TcpStream::connect(address).unwrap();
+    if option == "keepalive" {
+        setsockopt(&stream, sockopt::KeepAlive, &true).unwrap();
+        setsockopt(&stream, sockopt::TcpKeepIdle, &5).unwrap();
+        setsockopt(&stream, sockopt::TcpKeepInterval, &1).unwrap();
+    } else if option == "user-timeout" {
+        setsockopt(&stream, sockopt::TcpUserTimeout, &3_000).unwrap();
+        thread::sleep(Duration::from_secs(32));
+        stream.write_all(b"x").unwrap();
+    }
+    let error = stream.read(&mut [0]).unwrap_err();
+    println!("{:?} {}", error.kind(), began.elapsed().as_secs());
 }

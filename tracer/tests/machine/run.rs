@@ -120,6 +120,15 @@ impl Cluster {
         );
     }
 
+    /// Runs until `until` with half-open connections, and heals them.
+    pub fn run_half_open(&mut self, host: usize, peer: usize, until: Nanos) {
+        let connections = self.machine.make_half_open(host, peer);
+        self.run(until);
+        for connection in connections {
+            self.machine.heal_half_open(connection);
+        }
+    }
+
     pub fn cut(&mut self, one: usize, other: usize) -> usize {
         self.machine.reset_between(one, other)
     }

@@ -122,7 +122,7 @@ impl Faults {
             }
             return;
         }
-        let evidence = json!({
+        let mut evidence = json!({
             "effective": counters.took_effect(),
             "messages_dropped": counters.messages_dropped,
             "messages_delayed": counters.messages_delayed,
@@ -136,6 +136,14 @@ impl Faults {
             "connections_refused": counters.connections_refused,
             "dials_held": counters.dials_held,
         });
+        let of_tcp = [
+            ("connections_half_open", counters.connections_half_open),
+            ("segments_split", counters.segments_split),
+            ("bytes_corrupted", counters.bytes_corrupted),
+        ];
+        for (name, count) in of_tcp.into_iter().filter(|(_, count)| *count > 0) {
+            evidence[name] = json!(count);
+        }
         self.evidence(id, now, evidence, out);
     }
 

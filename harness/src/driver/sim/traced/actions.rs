@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::launch::Disk;
-use results::script::Point;
 use tracer::Program;
 
 use super::client::Asked;
@@ -13,6 +12,7 @@ use super::limits::{self, FOLDER};
 use super::machine::{Node, Timer, Traced, environment, open_log, uses_udp};
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{ClockSetting, Event, HaltPoint, client_name};
+use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::driver::node_files::log_tail;
 use crate::driver::reply::Expected;
 use crate::driver::sim::event_loop::Driver;
@@ -37,13 +37,8 @@ impl Driver for Traced {
 
     fn on_timer(&mut self, due: Timer) {
         match due {
-            Timer::Packet(segment) => {
-                self.report_messages(&segment, Point::Arriving);
-                if segment.decoded.is_some() {
-                    self.observe_delivery(&segment.packet);
-                }
-                self.machine.deliver(segment.packet);
-            }
+            Timer::Packet(segment) => self.arrive(segment),
+            Timer::Piece(hosts, piece) => self.deliver_piece(hosts, &piece),
             Timer::Datagram(datagram) => {
                 if let Err(error) = self.machine.deliver_datagram(&datagram) {
                     let why = format!("cannot deliver a datagram: {error}");
@@ -82,19 +77,22 @@ impl Driver for Traced {
     }
 
     fn publish_links(&mut self, table: &LinkTable) -> Result<(), TableError> {
+        let table =
+            &table.through_program(&CLIENT_PROGRAM.into(), |id| self.sim.index(id).is_some());
         let (mut packets, mut datagrams) = (Vec::new(), Vec::new());
         self.router.publish(table, self.sim.now, &mut packets)?;
         self.datagrams.publish(table, self.sim.now, &mut datagrams)?;
         self.schedule_arrivals(packets, Timer::Packet);
         self.schedule_arrivals(datagrams, Timer::Datagram);
         self.cut(table);
+        self.update_half_open(table);
         Ok(())
     }
 
     fn counters(&self, fault: FaultId) -> FaultCounters {
         let mut counters = self.router.counters(fault);
         counters += self.datagrams.counters(fault);
-        counters.connections_cut = self.connections_cut.get(&fault).copied().unwrap_or(0);
+        counters += self.evidence.get(&fault).copied().unwrap_or_default();
         counters
     }
 
@@ -216,7 +214,7 @@ impl Traced {
         for (fault, link) in fresh {
             if let (Some(from), Some(to)) = (self.sim.index(&link.from), self.sim.index(&link.to)) {
                 let count = self.machine.reset_between(from, to) as u64;
-                *self.connections_cut.entry(fault).or_default() += count;
+                self.evidence.entry(fault).or_default().connections_cut += count;
             }
         }
     }

@@ -8,12 +8,14 @@ use protocol::NodeId;
 use results::script::Point;
 use tokio::sync::mpsc;
 use tracer::{
-    Datagram, Exit, Host, Machine, Output, Packet, PacketKind, Program, Side, TraceError,
+    ConnectionId, Datagram, Exit, Host, Machine, Output, Packet, PacketKind, Program, Side,
+    TraceError,
 };
 
 use super::client::{Asked, ClientProgram};
 use super::limits;
 use super::tap::{Frame, Tap};
+use super::wire::{Hosts, Wire};
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Event, Nanos, client_name};
 use crate::driver::client_program::CLIENT_PROGRAM;
@@ -30,7 +32,10 @@ use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
 use crate::host::guardian::ExitStatus;
 use crate::net::netns;
-use crate::net::{Arrival, Delivery, Endpoint, FaultId, Link, MessageRecord, Router, RouterConfig};
+use crate::net::{
+    Arrival, Delivery, Endpoint, FaultCounters, FaultId, Link, MessageRecord, Piece, Router,
+    RouterConfig,
+};
 use crate::observe::{Decoded, Direction};
 use crate::system::Protocol;
 
@@ -60,6 +65,8 @@ pub(in crate::driver::sim) struct Segment {
 /// The timers of this driver.
 pub(in crate::driver::sim) enum Timer {
     Packet(Segment),
+    /// The next part of a packet under a TCP fault arrives.
+    Piece(Hosts, Piece),
     Datagram(Datagram),
     /// A health check is due.
     HealthPoll {
@@ -97,8 +104,11 @@ pub struct Traced {
     pub(super) datagrams: Router<Datagram>,
     /// Links that are cut, by the faults that cut them.
     pub(super) cuts: BTreeSet<(FaultId, Link)>,
-    /// Connections that each fault has cut.
-    pub(super) connections_cut: BTreeMap<FaultId, u64>,
+    /// What each fault did to connections and their streams.
+    pub(super) evidence: BTreeMap<FaultId, FaultCounters>,
+    pub(super) wires: BTreeMap<Hosts, Wire>,
+    /// The connections of each half-open rule in force.
+    pub(super) half_open: BTreeMap<(FaultId, Hosts), Vec<ConnectionId>>,
 }
 
 impl Traced {
@@ -182,7 +192,9 @@ impl Traced {
             router: Router::new(links),
             datagrams,
             cuts: BTreeSet::new(),
-            connections_cut: BTreeMap::new(),
+            evidence: BTreeMap::new(),
+            wires: BTreeMap::new(),
+            half_open: BTreeMap::new(),
             tap: Tap::new(&launcher.system, launcher.nodes.clone(), harness.clone()),
             harness,
             tails: Vec::new(),
@@ -343,7 +355,9 @@ impl Traced {
         for number in [self.sim.now, from as u64, to as u64, packet.connection, bytes as u64] {
             self.sim.records.digest.add_number(Part::Messages, number);
         }
-        if let PacketKind::Data(bytes) = &packet.kind {
+        if let PacketKind::Data(bytes) = &packet.kind
+            && !bytes.is_empty()
+        {
             self.record_payload(from, bytes);
         }
         if from == to {

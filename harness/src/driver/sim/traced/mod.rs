@@ -14,5 +14,6 @@ mod limits;
 mod machine;
 mod observe;
 mod tap;
+mod wire;
 
 pub use machine::Traced;

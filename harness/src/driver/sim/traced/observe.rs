@@ -92,7 +92,7 @@ impl Traced {
                 self.tapped.extend([Side::Caller, Side::Listener].map(|side| (key.0, side)));
                 self.sim.observer()?.record(&Record::Open { direction, port });
             }
-            PacketKind::Data(data) if is_tapped => {
+            PacketKind::Data(data) if is_tapped && !data.is_empty() => {
                 return Some(self.sim.observer()?.send(direction, data));
             }
             // An RST in reply to data can overtake bytes that the closed socket still holds.

@@ -1,0 +1,77 @@
+//! The surviving side of a half-open connection, in real time.
+//!
+//! Closing the proxy's socket would notify the node, and an open socket answers keepalive probes.
+//! So a socket filter drops every segment, and the socket's drop counter shows when the node has
+//! sent one. After the heal, that is answered with an RST.
+
+use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::sync::Arc;
+
+use nix::libc;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::door::silence;
+use super::effect::FaultId;
+use super::limits;
+use super::shared::{CutReason, LinkState, Registration, Shared};
+
+/// Holds the socket until its RST is due. `link` leads to the surviving node.
+pub(super) async fn hold(
+    shared: Arc<Shared>,
+    [link, back]: [Arc<LinkState>; 2],
+    fault: FaultId,
+    socket: TcpStream,
+) {
+    let cut = async {
+        while let Some(mut registration) = Registration::new(&shared, &link, &back)
+            && matches!((&mut registration.cut).await, Ok(CutReason::HalfOpen { .. }))
+        {}
+    };
+    let detected = async {
+        // A dropped ACK would cause retransmissions, which restart the node's keepalive timer.
+        let _ = timeout(limits::DELAYED_ACK_MAX, until(|| !has_unacked_data(&socket))).await;
+        let before = drops(&socket).filter(|_| silence(&socket, true));
+        let mut table = shared.table.subscribe();
+        let _ =
+            table.wait_for(|it| it.rules(link.index).half_open_by().all(|by| by != fault)).await;
+        // Without the filter or the counter, probes are invisible: the heal resets the connection.
+        let has_sent = || before.is_none() || drops(&socket) != before || is_readable(&socket);
+        let _ = timeout(limits::HALF_OPEN_MAX, until(has_sent)).await;
+        shared.unblocked(&[&link, &back], |_| {}).await;
+    };
+    tokio::select! {
+        () = cut => {}
+        () = detected => {}
+    }
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    while !holds() {
+        sleep(limits::HALF_OPEN_POLL).await;
+    }
+}
+
+fn is_readable(socket: &TcpStream) -> bool {
+    poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO) == Ok(1)
+}
+
+fn has_unacked_data(socket: &TcpStream) -> bool {
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: TIOCOUTQ writes one int.
+    unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+    bytes > 0
+}
+
+/// The number of segments that the socket has dropped.
+fn drops(socket: &TcpStream) -> Option<u32> {
+    const DROPS: usize = libc::SK_MEMINFO_DROPS as usize;
+    let mut info = [0_u32; DROPS + 1];
+    let mut length = size_of_val(&info) as libc::socklen_t;
+    let (fd, value) = (socket.as_raw_fd(), info.as_mut_ptr().cast());
+    // SAFETY: the kernel writes at most `length` bytes to `info`.
+    let result =
+        unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_MEMINFO, value, &raw mut length) };
+    (result == 0 && length as usize == size_of_val(&info)).then_some(info[DROPS])
+}
