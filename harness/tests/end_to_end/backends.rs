@@ -29,7 +29,7 @@ const SYMPTOMS: &[(&str, &str)] = &[
     ("tcp-throttle", "latency"),
     ("tcp-fragment", "fragment"),
     ("tcp-corrupt", "garbage"),
-    ("client-links-lose-reply", "client-retry"),
+    ("client-links-lose-reply", "client-duplicate"),
     ("client-links-replay", "client-duplicate"),
     ("client-links", "client-silence"),
     ("clock", "skew"),
@@ -39,7 +39,7 @@ const SYMPTOMS: &[(&str, &str)] = &[
 
 /// Symptoms that a busy machine can cause in real time.
 const LOAD_SYMPTOMS: [&str; 6] =
-    ["reset", "client-retry", "stall", "silence", "latency", "client-silence"];
+    ["reset", "client-reset", "stall", "silence", "latency", "client-silence"];
 
 const TRIGGERS: [&str; 4] = [
     "when = { trace = 'tick' }",
@@ -70,6 +70,9 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
     for kind in faults.as_array().unwrap() {
         let name = kind["name"].as_str().unwrap();
         let (_, symptom) = SYMPTOMS.iter().find(|(it, _)| name.starts_with(it)).expect(name);
+        // The traced backend's client program does not retry.
+        let is_reset = backend.is_traced() && name == "client-links-lose-reply";
+        let symptom = if is_reset { &"client-reset" } else { symptom };
         let is_supported = kind["backends"].as_array().unwrap().contains(&backend.name().into());
         let targets = match name {
             "client-links-block" => "targets = ['n1']",

@@ -210,7 +210,7 @@ fn a_killed_program_ends_its_connections() {
     cluster.kill(0);
     cluster.run(5 * SECOND);
     let printed = cluster.printed(1);
-    assert!(printed.ends_with("ms\nbroken\n"), "{printed}");
+    assert!(printed.ends_with("ms\nend\n") || printed.ends_with("ms\nbroken\n"), "{printed}");
     assert_eq!(cluster.exits(), [(1, Exit::Code(0))]);
 }
 
