@@ -16,5 +16,6 @@ mod machine;
 mod observe;
 mod power_loss;
 mod tap;
+mod wire;
 
 pub use machine::Traced;
