@@ -193,6 +193,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::Protocol,
     },
     Meaning {
+        name: "upgrade",
+        question: "whether the upgrade is safe: not every node was switched",
+        expected: "",
+        violated: "",
+        remedy: Remedy::WholeRun,
+    },
+    Meaning {
         name: "completed",
         question: "how the run would have ended: it is incomplete",
         expected: "",

@@ -81,11 +81,20 @@ impl FaultEvent {
         }
     }
 
+    /// The node whose data directory was replaced, and its first incarnation on the replacement.
+    pub fn replaced_data(&self) -> Option<(NodeId, u32)> {
+        let incarnation = self.evidence["incarnation"].as_u64()?.try_into().ok()?;
+        Some((self.evidence["data_of"].as_str()?.into(), incarnation))
+    }
+
     /// Whether this event proves that its fault changed something.
     pub fn shows_effect(&self) -> bool {
         // The kill that precedes a corruption does not show that a bit was flipped.
         let is_preparation =
             self.fault.starts_with("damage-") && self.evidence.get("node").is_some();
+        let is_preparation = is_preparation
+            || self.fault.starts_with("restart-") && self.evidence.get("node").is_some()
+            || self.fault.starts_with("upgrade-") && self.evidence.get("switched").is_none();
         self.op == FaultOp::Evidence
             && !is_preparation
             && !self.evidence.is_null()

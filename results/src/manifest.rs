@@ -347,6 +347,8 @@ impl<T> Field<T> {
 pub const ALARMS: Field<Vec<String>> = Field::new("alarms");
 /// Why scripted triggers could not fire.
 pub const UNSUPPORTED_TRIGGERS: Field<Vec<String>> = Field::new("unsupported_triggers");
+/// The `version` of the system with which the nodes started.
+pub const SYSTEM_VERSION: Field<String> = Field::new("system_version");
 /// The backend that executed the run.
 pub const BACKEND: Field<String> = Field::new("backend");
 /// `model.tolerates`, evaluated for the cluster size.

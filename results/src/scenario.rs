@@ -87,6 +87,8 @@ macro_rules! scenario_keys {
             expect: Option<Expect>,
             mark: Option<Mark>,
             binary: Option<String>,
+            upgrade_to: Option<String>,
+            rollback: bool,
             env: BTreeMap<String, String>,
         }
 
@@ -98,7 +100,9 @@ macro_rules! scenario_keys {
                     rate: file.rate,
                     wall_limit: file.wall_limit,
                     timing: file.timing,
-                    options: Overrides::new(file.binary, file.env).over(file.options),
+                    options: Overrides::new(file.binary, file.env)
+                        .with_upgrade(file.upgrade_to, file.rollback)
+                        .over(file.options),
                     fault: file.fault,
                     op: file.op,
                     expect: file.expect,

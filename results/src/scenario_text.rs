@@ -27,8 +27,10 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
             (key, value) => line(&mut out, key, value),
         }
     }
-    let Overrides { binary, env } = scenario.overrides();
+    let Overrides { binary, env, upgrade_to, rollback } = scenario.overrides();
     line(&mut out, "binary", &binary.into());
+    line(&mut out, "upgrade_to", &upgrade_to.into());
+    line(&mut out, "rollback", &rollback.then_some(true).into());
     if let Some(mark) = all.get("mark") {
         line(&mut out, "mark", mark);
     }

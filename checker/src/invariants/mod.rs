@@ -70,6 +70,8 @@ pub use story::Story;
 pub use supply::Supply;
 pub use timing::{Timing, TimingMeter};
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use protocol::NodeId;
 use protocol::trace::{Fact, TraceEvent, TraceKind};
 
@@ -225,6 +227,8 @@ rules! {
 /// Judges the traces of a run while they come in.
 #[derive(Debug)]
 pub struct Invariants {
+    /// The incarnations on a replaced data directory that were not reached yet.
+    replaced_data: BTreeMap<NodeId, BTreeSet<u32>>,
     streams: Streams,
     gaps: Gaps,
     cluster: Cluster,
@@ -251,6 +255,7 @@ impl Invariants {
         Invariants {
             streams: Streams::expecting(nodes, &mut cluster.names),
             gaps: Gaps::default(),
+            replaced_data: BTreeMap::new(),
             cluster,
             damaged: Damaged::default(),
             entries_max: ENTRIES_MAX,
@@ -300,6 +305,16 @@ impl Invariants {
         self
     }
 
+    /// The same, where these incarnations started on a replaced data directory: they are not bound
+    /// by the durable state of earlier ones.
+    #[must_use]
+    pub fn with_replaced_data(mut self, starts: impl IntoIterator<Item = (NodeId, u32)>) -> Self {
+        for (node, incarnation) in starts {
+            self.replaced_data.entry(node).or_default().insert(incarnation);
+        }
+        self
+    }
+
     /// How many log entries there is room for in what is remembered now.
     pub fn remembered_entries(&self) -> u64 {
         self.cluster.grid.room()
@@ -333,7 +348,14 @@ impl Invariants {
         let Some(event) = accepted.event else { return };
         let event = &event;
         let (place, name) = (Place::new(node, &event.head), event.kind.name());
-        if fact.is_some_and(Fact::is_fresh) {
+        let mut is_fresh = fact.is_some_and(Fact::is_fresh);
+        if let Some(starts) = self.replaced_data.get_mut(&event.head.node) {
+            while starts.first().is_some_and(|first| *first <= incarnation) {
+                starts.pop_first();
+                is_fresh = true;
+            }
+        }
+        if is_fresh {
             self.cluster.replace(place);
             self.monotonicity.forget(node);
             self.election_restriction.forget(node);

@@ -15,14 +15,18 @@ pub struct OverrideFlags {
     /// Set an environment variable of the nodes; it is recorded with the run.
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable, help_heading = "System")]
     env: Vec<(String, String)>,
+    /// Switch one node at a time to this newer or older version, or to the build at this path.
+    #[arg(long, value_name = "VERSION", help_heading = "System")]
+    upgrade_to: Option<String>,
+    /// After the upgrade, switch all nodes back.
+    #[arg(long, help_heading = "System", hide_short_help = true)]
+    rollback: bool,
 }
 
 impl OverrideFlags {
     pub fn get(&self) -> Overrides {
-        crate::run::absolute(Overrides::new(
-            self.binary.clone(),
-            self.env.iter().cloned().collect(),
-        ))
+        let overrides = Overrides::new(self.binary.clone(), self.env.iter().cloned().collect());
+        crate::run::absolute(overrides.with_upgrade(self.upgrade_to.clone(), self.rollback))
     }
 }
 

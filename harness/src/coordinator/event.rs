@@ -178,8 +178,8 @@ pub enum Report {
 pub enum Action {
     /// Start a node.
     Start { node: NodeId, incarnation: u32 },
-    /// Apply a `[restart.NAME]` of the system file to a node that is down.
-    PrepareRestart { node: NodeId, restart: String },
+    /// Change how a node that is down starts next.
+    PrepareRestart { node: NodeId, change: Change },
     /// Signal a node.
     Signal {
         node: NodeId,
@@ -245,6 +245,33 @@ pub enum Action {
     Note(Note),
     /// The run is over.
     Finish(Ending),
+}
+
+/// A change to a node between two incarnations.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// A `[restart.NAME]` of the system file.
+    Named(String),
+    /// The version of `upgrade_to`, or the initial one.
+    Version {
+        upgraded: bool,
+    },
+    Data(DataChange),
+}
+
+/// An operation on a node's data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DataChange {
+    /// Copy it.
+    Backup,
+    /// Set it aside for an empty one.
+    Empty,
+    /// Set it aside for the backup.
+    Stale,
+    /// Put the original back.
+    Restore,
+    /// Delete the original. The node may be running.
+    Commit,
 }
 
 /// An operation begins.

@@ -15,12 +15,13 @@ use super::limits;
 use super::nodes::{Node, Nodes, Process};
 use super::operator::Operator;
 use super::pending_fault::{Agenda, PendingFault};
+use super::restarts::Restarts;
 use crate::nemesis::focus::{Focus, focus};
 use crate::nemesis::moments::{Condition, Moment, Seen};
 use crate::nemesis::operators::request;
 use crate::nemesis::relay::Relay;
 use crate::nemesis::schedule::{Pace, Turn, follow, schedule};
-use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Skip, View};
+use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Restart, Skip, View};
 use crate::net::{Effect, FaultId, Link, LinkTable};
 
 /// Share of faults at whose beginning all clients that are free do something: what a node takes in just
@@ -60,6 +61,7 @@ pub struct Setup {
 pub struct Faults {
     /// Asks nodes for what some faults want of them.
     pub operator: Operator,
+    pub restarts: Restarts,
     choices: Stream,
     /// Which faults clients rush at.
     rushes: Stream,
@@ -126,6 +128,7 @@ impl Faults {
             (0..).zip(script).map(|(at, (script, kind))| PendingFault::scripted(script, kind, at));
         Faults {
             operator,
+            restarts: Restarts::default(),
             choices: Stream::new(seed, "nemesis"),
             rushes: Stream::new(seed, "nemesis-rush"),
             sets_off_rush: false,
@@ -138,6 +141,12 @@ impl Faults {
             is_closed: false,
             healed: BTreeMap::new(),
         }
+    }
+
+    /// The same, with the versions for `prepare_upgrade`.
+    pub fn with_upgrade_hook(mut self, versions: Option<[Option<String>; 2]>) -> Self {
+        self.restarts.hook = versions;
+        self
     }
 
     /// The workload begins now.
@@ -182,7 +191,7 @@ impl Faults {
     /// When something is due next.
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let heal = self.in_force.values().map(|fault| fault.until).min();
-        [heal, self.agenda.next_wakeup()].into_iter().flatten().min()
+        [heal, self.agenda.next_wakeup(), self.restarts.next_wakeup()].into_iter().flatten().min()
     }
 
     /// Heals what has lasted long enough and injects what is due.
@@ -201,6 +210,9 @@ impl Faults {
                 false => self.inject(pending, now, nodes, out),
             }
         }
+        for id in self.restarts.advance(now, nodes, &mut self.operator, out) {
+            self.heal(id, now, nodes, out);
+        }
     }
 
     /// Nodes are to return before the next one crashes: the rest of the schedule waits.
@@ -214,6 +226,10 @@ impl Faults {
     /// Whether a fault that is due to be healed stays in force, because it has shown nothing yet.
     fn is_given_more_time(&mut self, id: FaultId, now: Nanos, out: &mut Vec<Action>) -> bool {
         let Some(fault) = self.in_force.get_mut(&id) else { return false };
+        if self.restarts.expire(id) {
+            fault.until = Nanos::MAX;
+            return true;
+        }
         let last = match fault.shown {
             Shown::Yes => return false,
             // A request that is not granted yet affects no other fault.
@@ -242,6 +258,7 @@ impl Faults {
             skip(&pending, now, "the time for faults was over before it came", out);
         }
         self.is_closed = true;
+        self.restarts.close(now);
         for fault in self.in_force.values_mut() {
             fault.until = fault.until.min(now);
         }
@@ -299,7 +316,8 @@ impl Faults {
             let mut draw = self.choices.at(u64::from(id.0));
             pending.targets = nodes.next_in_turn(turn, &mut draw);
         }
-        let plan = match self.plan(&pending, &view, nodes) {
+        let plan = self.plan(&pending, &view, nodes);
+        let plan = match plan.and_then(|plan| self.admit_restart(plan, &pending, &view)) {
             Ok(plan) => plan,
             Err(Skip(why)) => return skip(&pending, now, &why, out),
         };
@@ -312,7 +330,12 @@ impl Faults {
         // Where something else may end it, how long it lasted is known when it is healed.
         let ends_early = pending.ends_with.is_some() || pending.turn == Some(Turn::First);
         event.lasts_ns = pending.lasts.filter(|_| !ends_early);
-        event.leader = leader.filter(|_| !self.is_exact);
+        // A replay must upgrade each node, and erase no more nodes, whichever leads.
+        let has_fixed_targets = matches!(
+            plan.action,
+            FaultAction::Restart(_, Restart::Switch { .. } | Restart::Empty | Restart::Stale)
+        );
+        event.leader = leader.filter(|_| !self.is_exact && !has_fixed_targets);
         out.push(Action::Fault(event));
         out.push(Action::Flush);
         let mut links = Vec::new();
@@ -352,10 +375,15 @@ impl Faults {
                     out.push(Action::SetClock { node, clock });
                 }
             }
+            FaultAction::Restart(targets, how) => {
+                for node in targets {
+                    self.restarts.begin(id, kind.name, node, how, now);
+                }
+            }
             FaultAction::Links(changes) => links = changes,
             FaultAction::Transfer(to) => self.operator.transfer(id, to),
             FaultAction::Members(steps) => self.operator.change_members(id, steps),
-            FaultAction::Act(node) => self.operator.act(id, request(kind), node),
+            FaultAction::Act(node) => self.operator.act(id, request(kind), Json::Null, node),
         }
         let has_links = !links.is_empty();
         let (ends_with, turn) = (pending.ends_with, pending.turn);
@@ -418,6 +446,25 @@ impl Faults {
         };
         let plan = nemesis::plan_from_params(kind, &targets, &merged).map_err(Skip)?;
         able(plan.ok_or_else(|| Skip("its script leaves its choices open".into()))?, nodes)
+    }
+
+    /// Limits drawn data loss to a minority, and `restart` faults to one per node at a time.
+    fn admit_restart(
+        &mut self,
+        mut plan: Plan,
+        pending: &PendingFault,
+        nodes: &[NodeView],
+    ) -> Result<Plan, Skip> {
+        let FaultAction::Restart(_, how) = plan.action else { return Ok(plan) };
+        if how.loses_data() && pending.targets.is_empty() {
+            let victim = self.restarts.lost_data.victim(&plan.targets[0], nodes.len());
+            plan.targets = vec![victim.ok_or_else(|| Skip("it needs 3 nodes".into()))?];
+        }
+        let is_busy = plan.targets.iter().any(|node| self.restarts.is_restarting(node));
+        if is_busy && !matches!(how, Restart::Switch { .. }) {
+            return Err(Skip("its node is already restarting".into()));
+        }
+        able(plan, nodes)
     }
 
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
@@ -492,12 +539,17 @@ fn able(plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip> {
         FaultAction::Links(_)
         | FaultAction::Transfer(_)
         | FaultAction::Members(_)
+        | FaultAction::Restart(_, Restart::Switch { .. })
         | FaultAction::Act(_) => {
             return Ok(Plan { targets, params, action });
         }
         FaultAction::Pause(_) => {
             targets.retain(awake);
             FaultAction::Pause(targets.clone())
+        }
+        FaultAction::Restart(_, how) => {
+            targets.retain(up);
+            FaultAction::Restart(targets.clone(), how)
         }
         FaultAction::Kill(_) => {
             targets.retain(up);

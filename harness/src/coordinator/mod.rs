@@ -15,6 +15,7 @@ mod clients;
 pub mod event;
 mod faults;
 mod limits;
+mod lost_data;
 mod nodes;
 mod op_script;
 mod operator;
@@ -23,6 +24,7 @@ mod phases;
 mod recovery;
 mod rejoin;
 mod replicas;
+mod restarts;
 mod support;
 #[cfg(test)]
 mod tests;
@@ -95,6 +97,8 @@ pub struct Plan {
     pub durable: bool,
     /// How membership changes affect processes.
     pub membership: Option<Membership>,
+    /// The initial and the target version, if the client program takes `prepare_upgrade`.
+    pub upgrade_hook: Option<[Option<String>; 2]>,
     /// Whether a client's request that comes twice is applied once.
     pub retry_safe: bool,
     /// The nodes' timing.
@@ -201,7 +205,8 @@ impl Coordinator {
                 is_exact: plan.is_exact,
                 operator: Operator::new(plan.clients, plan.nodes.clone(), &plan.timing)
                     .with_membership(plan.membership),
-            }),
+            })
+            .with_upgrade_hook(plan.upgrade_hook),
             clients: Clients::new(plan.seed, plan.clients, plan.nodes, plan.op_timeout, plan.rate)
                 .with_script(plan.operations)
                 .with_retries(plan.retry_safe),
@@ -353,6 +358,7 @@ impl Coordinator {
                 {
                     wait.polled(now, &node, &report);
                 }
+                self.faults.restarts.lost_data.polled(now, &self.nodes, out);
             }
             Event::ProbeRejected { node, request } => {
                 if let (Phase::Starting { .. }, Some(support)) = (&self.phase, &mut self.support)
@@ -428,6 +434,7 @@ impl Coordinator {
         out: &mut Vec<Action>,
     ) {
         let Some(struck_by) = self.nodes.exited(&node, incarnation) else { return };
+        self.faults.restarts.exited(&node, &status.to_string(), now, out);
         if by_us {
             self.faults.killed(&node, &struck_by, &status.to_string(), now, out);
             if !matches!(self.phase, Phase::Stopping { .. }) {
@@ -449,6 +456,15 @@ impl Coordinator {
         {
             return self.nodes.retire(&node, out);
         }
+        let lost_data = &mut self.faults.restarts.lost_data;
+        if excuse.is_none() && lost_data.refuses(&node, incarnation, &status.to_string(), now, out)
+        {
+            if !self.is_stopping() {
+                self.nodes.start_if_free(&node, out);
+            }
+            return;
+        }
+        self.faults.restarts.crashed(&node);
         if !self.durable {
             self.nodes.stay_down(&node);
         }

@@ -337,6 +337,13 @@ impl Nodes {
         }
     }
 
+    /// Holds a node down for a fault once it has exited.
+    pub fn hold(&mut self, id: &NodeId, fault: FaultId) {
+        if let Some(node) = self.get_mut(id) {
+            node.killed_by.insert(fault);
+        }
+    }
+
     /// Stops a node for a fault, if it runs.
     pub fn pause(&mut self, id: &NodeId, fault: FaultId, out: &mut Vec<Action>) {
         let Some(node) = self.get_mut(id) else { return };

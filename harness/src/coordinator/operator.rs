@@ -67,6 +67,7 @@ enum What {
     /// What a node is to do.
     Act {
         request: &'static str,
+        fields: Json,
         node: NodeId,
         is_done: bool,
     },
@@ -141,13 +142,18 @@ impl Operator {
     }
 
     /// A fault wants a node to do this.
-    pub fn act(&mut self, fault: FaultId, request: &'static str, node: NodeId) {
-        self.take(fault, What::Act { request, node, is_done: false });
+    pub fn act(&mut self, fault: FaultId, request: &'static str, fields: Json, node: NodeId) {
+        self.take(fault, What::Act { request, fields, node, is_done: false });
     }
 
     /// A fault wants these members, one membership after the other.
     pub fn change_members(&mut self, fault: FaultId, steps: Vec<Members>) {
         self.take(fault, What::Members { steps, at: 0 });
+    }
+
+    /// Whether a fault has a request that was not granted yet.
+    pub fn is_pending(&self, fault: FaultId) -> bool {
+        self.errands.iter().any(|errand| errand.fault == fault && !errand.is_effective)
     }
 
     fn take(&mut self, fault: FaultId, what: What) {
@@ -181,9 +187,9 @@ impl Operator {
 
     fn wish_for_action(&self) -> Option<(About, Asking)> {
         self.errands.iter().find_map(|errand| match &errand.what {
-            What::Act { request, node, is_done: false } => {
+            What::Act { request, fields, node, is_done: false } => {
                 let node = self.nodes.iter().position(|one| one == node);
-                let request = AnyRequest::new(request, Json::Null);
+                let request = AnyRequest::new(request, fields.clone());
                 Some((About::Act(errand.fault), Asking { request, node }))
             }
             _ => None,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 
-use super::event::{Action, Nanos, nanos};
+use super::event::{Action, Change, Nanos, nanos};
 use super::limits;
 use super::nodes::{Nodes, Process};
 use crate::host::guardian::ExitStatus;
@@ -143,7 +143,8 @@ impl Rejoin {
                     }
                 }
                 (State::Added, Some(restart)) => {
-                    out.push(Action::PrepareRestart { node: id.clone(), restart: restart.clone() });
+                    let change = Change::Named(restart.clone());
+                    out.push(Action::PrepareRestart { node: id.clone(), change });
                     nodes.reinstate(id, out);
                     *state = State::Joining;
                 }

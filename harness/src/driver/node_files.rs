@@ -1,6 +1,6 @@
 //! Node launch configuration and log files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
@@ -9,14 +9,15 @@ use protocol::launch::{LAUNCH_FORMAT, Lockstep, NodeConfig, Timing};
 use results::RunDir;
 
 use super::client_program::CLIENT_PROGRAM;
-use super::limits;
+use super::{data_dir, limits};
+use crate::coordinator::event::{Change, DataChange};
 use crate::host::crash_log;
 use crate::host::guardian::StartNode;
 use crate::net::Addresses;
 use crate::net::netns;
 use crate::programs::{http_client, line_client};
 use crate::system::options::Values;
-use crate::system::{Places, Ports, Restart, RestartData, System, SystemError, fill};
+use crate::system::{Places, Ports, Restart, RestartData, System, SystemError, Upgrade, fill};
 
 /// Launch settings shared by all nodes.
 pub struct Launcher {
@@ -26,6 +27,8 @@ pub struct Launcher {
     pub system: System,
     /// The nodes that no longer start with the plain `command`.
     pub restarts: BTreeMap<NodeId, Restart>,
+    /// The nodes that run the version of `upgrade_to`.
+    pub upgraded: BTreeSet<NodeId>,
     /// All nodes.
     pub nodes: Vec<NodeId>,
     /// Placeholders that hold for all nodes.
@@ -145,26 +148,38 @@ impl Launcher {
         self.start_in(&config, "tcp", folder)
     }
 
-    /// Applies the system's `[restart.NAME]` to a node that is down and has its files in `data`.
-    /// Returns whether they were removed.
+    /// Applies a change to a node that has its files in `data`. Returns whether they were removed.
     ///
     /// # Errors
-    /// The directory cannot be emptied.
+    /// The directory cannot be changed.
     pub fn prepare_restart(
         &mut self,
         node: &NodeId,
-        name: &str,
+        change: &Change,
         data: &Path,
     ) -> Result<bool, String> {
-        let restart = self.system.restart[name].clone();
-        let wipes = restart.data == RestartData::Empty;
-        if wipes {
-            std::fs::remove_dir_all(data)
-                .and_then(|()| std::fs::create_dir(data))
-                .map_err(|error| format!("cannot empty {}: {error}", data.display()))?;
+        let mut steps = Vec::new();
+        match change {
+            Change::Named(name) => {
+                let restart = self.system.restart[name].clone();
+                if restart.data == RestartData::Empty {
+                    steps.extend([DataChange::Empty, DataChange::Commit]);
+                }
+                self.restarts.insert(node.clone(), restart);
+            }
+            Change::Version { upgraded: true } => _ = self.upgraded.insert(node.clone()),
+            Change::Version { upgraded: false } => _ = self.upgraded.remove(node),
+            Change::Data(step) => steps.push(*step),
         }
-        self.restarts.insert(node.clone(), restart);
-        Ok(wipes)
+        for step in &steps {
+            data_dir::apply(*step, data)
+                .map_err(|error| format!("cannot replace {}: {error}", data.display()))?;
+        }
+        Ok(steps.contains(&DataChange::Empty))
+    }
+
+    fn upgrade(&self, node: &NodeId) -> Option<&Upgrade> {
+        self.system.upgrade.as_ref().filter(|_| self.upgraded.contains(node))
     }
 
     /// A configuration without addresses.
@@ -241,7 +256,8 @@ impl Launcher {
             })?;
             results::write_atomically(&path, text.as_bytes())?;
         }
-        let (mut argv, mut env) = (places.fill_all(&self.system.command)?, self.environment());
+        let command = self.upgrade(node).map_or(&self.system.command, |it| &it.command);
+        let (mut argv, mut env) = (places.fill_all(command)?, self.environment());
         if let Some(restart) = self.restarts.get(node) {
             argv.extend(places.fill_all(&restart.args)?);
             env.extend(restart.env.clone());
@@ -266,7 +282,7 @@ impl Launcher {
     }
 
     fn node_places(&self, config: &NodeConfig, path: &Path, mode: &str) -> Places {
-        let mut places = self.places.clone();
+        let mut places = self.upgrade(&config.id).map_or(&self.places, |it| &it.places).clone();
         places.set("config", path.display().to_string());
         places.set("id", config.id.as_str());
         places.set("data_dir", config.data_dir.display().to_string());

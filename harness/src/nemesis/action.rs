@@ -21,6 +21,8 @@ pub enum FaultAction {
     Damage(Vec<NodeId>, u64),
     /// Stop these nodes; healing lets them go on.
     Pause(Vec<NodeId>),
+    /// Stop and start these nodes in several steps.
+    Restart(Vec<NodeId>, super::Restart),
     /// Falsify the clocks of these nodes; healing lets them run right again.
     Clock(Vec<NodeId>, ClockSetting),
     /// Put these effects on these directed links; healing takes them away.
@@ -55,6 +57,7 @@ impl FaultAction {
             FaultAction::Damage(_, place) => damage::write(*place, params),
             FaultAction::Clock(_, setting) => clock::write(*setting, params),
             FaultAction::Links(links) => effects::write(params, links),
+            FaultAction::Restart(_, how) => how.write(params),
             FaultAction::Members(steps) => membership::write(steps, params),
         }
     }

@@ -21,11 +21,13 @@ pub mod operators;
 mod partition;
 mod pause;
 pub mod relay;
+mod restart;
 pub mod roles;
 pub mod schedule;
 mod support;
 pub mod targets;
 mod transfer;
+pub mod upgrade;
 
 use protocol::NodeId;
 use results::fault_group::Group;
@@ -37,6 +39,7 @@ use crate::net::Effect;
 pub use action::{ClockSetting, FaultAction, HaltPoint};
 pub use kill::HALT_KEYS;
 pub use membership::{Members, limit_non_voters, removes_several};
+pub use restart::Restart;
 
 #[derive(Debug)]
 pub struct FaultKind {
@@ -92,6 +95,10 @@ pub enum Need {
     Membership,
     /// Clients speak with the nodes themselves, and not by a program.
     OwnClients,
+    /// Nodes take SIGTERM, and keep their state in real files.
+    Restarts,
+    /// The scenario names a second version.
+    Upgrade,
     /// The system file lists it.
     Action,
 }
@@ -107,6 +114,8 @@ impl Need {
             Need::Transfer => "nodes or a client program with the feature `transfer`",
             Need::Membership => "nodes or a client program with the feature `membership`",
             Need::OwnClients => "built-in clients, not a `client` program",
+            Need::Restarts => "real time or traced lockstep",
+            Need::Upgrade => "a second version (`--upgrade-to`)",
             Need::Action => "a matching `[action]` in the system file",
         }
     }
@@ -203,7 +212,10 @@ pub fn plan_from_params(
     targets: &[NodeId],
     params: &Map<String, Json>,
 ) -> Result<Option<Plan>, String> {
-    let action = FaultAction::read(kind.group, targets, params)?;
+    let action = match Restart::read(kind.name, params)? {
+        Some(how) => (!targets.is_empty()).then(|| FaultAction::Restart(targets.to_vec(), how)),
+        None => FaultAction::read(kind.group, targets, params)?,
+    };
     Ok(action.map(|action| Plan { targets: targets.to_vec(), params: params.clone(), action }))
 }
 
@@ -224,6 +236,8 @@ pub fn all() -> Vec<&'static FaultKind> {
         clock::KINDS,
         transfer::KINDS,
         membership::KINDS,
+        restart::KINDS,
+        upgrade::KINDS,
         &operators::kinds(),
     ]
     .concat()
@@ -334,6 +348,7 @@ mod tests {
                     match plan.action {
                         FaultAction::Kill(nodes)
                         | FaultAction::Pause(nodes)
+                        | FaultAction::Restart(nodes, _)
                         | FaultAction::Halt(nodes, _)
                         | FaultAction::Damage(nodes, _)
                         | FaultAction::Clock(nodes, _) => assert!(!nodes.is_empty()),

@@ -13,6 +13,7 @@ impl FaultKind {
             (Some(Need::RoutedClients), _) => can.routes_messages,
             (Some(Need::OwnedDisks), _) => can.disk_faults,
             (Some(Need::Halt), _) => can.crash_points,
+            (Some(Need::Restarts | Need::Upgrade), _) => can.restarts,
             // Actions run in a client program, which needs sockets.
             (Some(Need::Action), _) => !can.routes_messages,
             (_, Some(Assumption::LossyPeers | Assumption::RepeatedPeers)) => can.message_faults,

@@ -9,6 +9,7 @@ use results::manifest::{
     ALARMS, BACKEND, Formats, HINTS_ONLY, Manifest, OBSERVED, RUN_FORMAT, RunOutcome,
     TOLERATED_FAILURES, TimeMarks, UNSUPPORTED_TRIGGERS, Versions, WorkloadModel, file_digest,
 };
+use results::scenario::Overrides;
 use results::{Resolved, RunDir};
 use tokio::sync::mpsc;
 use workloads::Settings;
@@ -72,6 +73,7 @@ impl Prepared {
             run_dir: run_dir.clone(),
             system: self.system.with_options(&self.options(seed)),
             restarts: BTreeMap::new(),
+            upgraded: Default::default(),
             nodes: plan.nodes.clone(),
             places: self.places.clone(),
             timing: scenario.timing,
@@ -184,6 +186,8 @@ impl Prepared {
     fn plan(&self, seed: u64, nodes: Vec<NodeId>, workload: Behaviours) -> Plan {
         let scenario = &self.scenario;
         let can = self.backend().capabilities();
+        let rollout = crate::nemesis::upgrade::rollout(scenario, seed, &nodes);
+        let has_hook = self.system.client.as_ref().is_some_and(|it| it.offers("upgrade"));
         Plan {
             nodes,
             seed,
@@ -196,7 +200,8 @@ impl Prepared {
             has_relays: can.draws_rolling_crashes,
             is_exact: can.virtual_time,
             can_halt: self.can_halt(),
-            script: self.script.clone(),
+            script: [self.script.clone(), rollout].concat(),
+            upgrade_hook: self.system.upgrade.clone().filter(|_| has_hook).map(|it| it.versions),
             clock_errors_max: clock_errors_max(scenario, &self.system),
             operations: self.operations.clone(),
             pace: Pace {
@@ -264,6 +269,9 @@ impl Prepared {
             more: Default::default(),
         };
         manifest.set(KEYS, self.system.keys());
+        if let (Some(version), None) = (&self.system.version, self.overrides().binary) {
+            manifest.set(results::manifest::SYSTEM_VERSION, version.clone());
+        }
         if is_foreign && self.system.model.family != "raft" {
             manifest.set(HINTS_ONLY, true);
         }
@@ -351,6 +359,9 @@ impl Prepared {
         let program = command.and_then(|part| system::fill(part, &self.places).ok());
         if let Some(program) = self.overrides().binary.or(program) {
             programs.push(("node", program.into()));
+        }
+        if let Some(path) = self.overrides().upgrade_to.filter(|it| Overrides::is_path(it)) {
+            programs.push(("upgrade", path.into()));
         }
         programs
             .into_iter()

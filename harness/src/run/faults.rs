@@ -71,6 +71,10 @@ pub fn choose(
             unsupported = Some(error);
             continue;
         }
+        if kind.needs == Some(Need::Upgrade) {
+            // The rollout schedules these.
+            continue;
+        }
         let is_bounded = !by_name;
         match broken(kind, is_bounded, scenario, system, describe) {
             None => chosen.push(kind),
@@ -256,6 +260,8 @@ pub fn offers(
         Need::Transfer => feature("transfer") || of_client("transfer"),
         Need::Membership => feature("membership") || of_client("membership"),
         Need::OwnClients => system.client.is_none(),
+        Need::Restarts => can.restarts,
+        Need::Upgrade => system.upgrade.is_some(),
         Need::Action => !system.action.is_empty(),
     }
 }

@@ -70,10 +70,15 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
     Ok(resolved)
 }
 
-/// Makes the path of `binary` absolute: nodes and replays have other working directories.
+/// Makes the paths of `binary` and `upgrade_to` absolute: nodes and replays have other working directories.
 pub fn absolute(mut overrides: Overrides) -> Overrides {
     if let Some(Ok(path)) = overrides.binary.as_ref().map(std::path::absolute) {
         overrides.binary = Some(path.display().to_string());
+    }
+    if let Some(target) = overrides.upgrade_to.as_mut().filter(|it| Overrides::is_path(it))
+        && let Ok(path) = std::path::absolute(&target)
+    {
+        *target = path.display().to_string();
     }
     overrides
 }

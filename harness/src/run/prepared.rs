@@ -88,6 +88,7 @@ impl Prepared {
         system.apply(&scenario.overrides(), &mut places).map_err(UsageError)?;
         let workloads = Workloads::new(&scenario, &system)?;
         let operations = faults::operations(&scenario, workloads.has_own())?;
+        system.upgrade = system::Upgrade::prepare(&scenario, watch).map_err(UsageError)?;
         system::build(&system, &places, watch).map_err(|e| usage(&e))?;
         if scenario.trace {
             system::build_decoder(&system, &places, watch).map_err(|e| usage(&e))?;

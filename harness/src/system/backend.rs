@@ -32,6 +32,8 @@ pub struct Capabilities {
     pub disk_faults: bool,
     /// A node can be killed at a chosen point of its execution.
     pub crash_points: bool,
+    /// Nodes take SIGTERM, and can restart with another data directory or binary.
+    pub restarts: bool,
     /// Syscalls are intercepted: crash points, power loss and `date` need no help from the node.
     pub intercepts_syscalls: bool,
     /// Random schedules use trace triggers. Scripts and observed systems do on every backend.
@@ -59,6 +61,7 @@ impl Backend {
             client_links:           [true,  true,  true,    false][column],
             disk_faults:            [false, false, true,    true ][column],
             crash_points:           [false, false, true,    true ][column],
+            restarts:               [true,  true,  false,   true ][column],
             intercepts_syscalls:    [false, false, false,   true ][column],
             draws_trace_triggers:   [true,  true,  true,    false][column],
             draws_message_triggers: [false, true,  true,    false][column],

@@ -26,7 +26,7 @@ impl System {
         self.use_binary(path, places).map_err(|why| format!("--binary {}: {why}", quoted(path)))
     }
 
-    fn use_binary(&mut self, path: &str, places: &mut Places) -> Result<(), String> {
+    pub(super) fn use_binary(&mut self, path: &str, places: &mut Places) -> Result<(), String> {
         let file = std::fs::metadata(path).map_err(|error| error.to_string())?;
         self.mark_binary()?;
         for part in self.command.iter().filter(|part| part.contains(OWN_BINARY)) {

@@ -20,6 +20,7 @@ mod ports;
 mod promises;
 mod templates;
 mod timing;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -50,6 +51,7 @@ pub use ports::{Ports, Protocol};
 pub use promises::{Promises, Reads};
 pub use templates::Join;
 pub use timing::ElectionTimeouts;
+pub use upgrade::Upgrade;
 
 /// A product that is tested as it is shipped, with the files beside its system file.
 macro_rules! included {
@@ -72,6 +74,7 @@ const BUILT_IN: [(&str, &str, &[File]); 7] = [
         "build.sh",
         "admin.py",
         "revisioned.py",
+        "upgrade.py",
         "build-decoder.sh",
         "decoder/go.mod",
         "decoder/go.sum",
@@ -148,6 +151,9 @@ pub struct System {
     /// The scenario's `[env]`: literal values for the nodes alone, which win over `env`.
     #[serde(skip)]
     pub scenario_env: BTreeMap<String, String>,
+    /// The scenario's `upgrade_to`.
+    #[serde(skip)]
+    pub upgrade: Option<Upgrade>,
     /// The version of the system, unless `--system` names another one behind an `@`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -388,6 +394,7 @@ impl System {
             binary: String::new(),
             antithesis: false,
             scenario_env: BTreeMap::new(),
+            upgrade: None,
             files: BTreeMap::new(),
             join: BTreeMap::new(),
             observer: observer::Observers::default(),

@@ -27,7 +27,7 @@ const NODE_PLACES: [&str; 10] = [
 const FORMER_REFERENCE_NODE: &str = "{bin_dir}/whitewater-raft";
 
 /// What placeholders stand for.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Places {
     values: BTreeMap<String, String>,
 }

@@ -6,6 +6,7 @@ import json
 
 import admin
 import revisioned
+import upgrade
 from clients import REGISTER, refusal, serve
 from revisioned import EtcdError, call, encode
 
@@ -14,6 +15,8 @@ def execute(node, request):
     kind, key = request["type"], encode(request.get("key"))
     if kind in admin.SUPPORTED:
         return admin.answer(node, request)
+    if kind in upgrade.SUPPORTED:
+        return upgrade.answer(node, request)
     if kind in revisioned.SUPPORTED:
         return revisioned.answer(node, request)
     if kind == "local-read" and isinstance(request["key"], dict) and "store" in request["key"]:
@@ -42,4 +45,4 @@ def answer(node, request):
         return refusal(error.code, str(error))
 
 
-serve(answer, {**REGISTER, **revisioned.SUPPORTED, **admin.SUPPORTED, "defragment": []})
+serve(answer, {**REGISTER, **revisioned.SUPPORTED, **admin.SUPPORTED, **upgrade.SUPPORTED, "defragment": []})

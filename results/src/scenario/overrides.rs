@@ -1,7 +1,7 @@
-//! The scenario keys `binary` and `[env]`, which override the system file.
+//! The scenario keys `binary`, `upgrade_to`, `rollback` and `[env]`, which override the system file.
 //!
 //! [`Scenario`](super::Scenario) and [`Resolved`](super::Resolved) are exhaustive, so they keep
-//! these keys in `options`, under the reserved names `@binary` and `@env.NAME`.
+//! these keys in `options`, under reserved names such as `@binary` and `@env.NAME`.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,8 @@ use serde_json::Value as Json;
 use crate::Error;
 
 const BINARY: &str = "@binary";
+const UPGRADE_TO: &str = "@upgrade_to";
+const ROLLBACK: &str = "@rollback";
 const ENV: &str = "@env.";
 
 /// A scenario's overrides of its system file.
@@ -20,12 +22,27 @@ pub struct Overrides {
     pub binary: Option<String>,
     /// Additional environment variables of the nodes.
     pub env: BTreeMap<String, String>,
+    /// The version or path to which the nodes switch during the run.
+    pub upgrade_to: Option<String>,
+    /// Whether they then switch back.
+    pub rollback: bool,
 }
 
 impl Overrides {
-    /// The values of both keys.
+    /// Overrides without an upgrade.
     pub fn new(binary: Option<String>, env: BTreeMap<String, String>) -> Overrides {
-        Overrides { binary, env }
+        Overrides { binary, env, ..Overrides::default() }
+    }
+
+    /// The same with a rolling upgrade.
+    #[must_use]
+    pub fn with_upgrade(self, upgrade_to: Option<String>, rollback: bool) -> Overrides {
+        Overrides { upgrade_to, rollback, ..self }
+    }
+
+    /// Whether a value of `upgrade_to` is a path rather than a version.
+    pub fn is_path(target: &str) -> bool {
+        target.contains('/')
     }
 
     /// Reads the overrides from a scenario's `options`.
@@ -35,11 +52,14 @@ impl Overrides {
             Some((name.strip_prefix(ENV)?.to_owned(), text(value)))
         };
         Overrides::new(options.get(BINARY).map(text), options.iter().filter_map(variable).collect())
+            .with_upgrade(options.get(UPGRADE_TO).map(text), options.contains_key(ROLLBACK))
     }
 
     /// A scenario's `options` with these overrides, which win over those that it has.
     pub fn over(&self, mut options: BTreeMap<String, Json>) -> BTreeMap<String, Json> {
         options.extend(self.binary.as_deref().map(|path| (BINARY.to_owned(), path.into())));
+        options.extend(self.upgrade_to.as_deref().map(|to| (UPGRADE_TO.to_owned(), to.into())));
+        options.extend(self.rollback.then(|| (ROLLBACK.to_owned(), true.into())));
         for (name, value) in &self.env {
             options.insert(format!("{ENV}{name}"), value.as_str().into());
         }
@@ -48,7 +68,7 @@ impl Overrides {
 
     /// Whether an entry of `options` is an override rather than a node option.
     pub fn is_reserved(name: &str) -> bool {
-        name == BINARY || name.starts_with(ENV)
+        [BINARY, UPGRADE_TO, ROLLBACK].contains(&name) || name.starts_with(ENV)
     }
 
     /// Checks that execve(2) can pass the variables.

@@ -43,6 +43,7 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
             None => format!("{targets} {are} killed"),
         },
         Some(Group::Damage) => format!("{targets} {are} killed, and a bit on disk flips"),
+        Some(Group::Restart | Group::Upgrade) => format!("{targets} {are} {}", restart(event)),
         Some(Group::Pause) => format!("{targets} {are} stopped"),
         Some(Group::Clock) => format!("the clock of {targets} {}", clock(event)),
         Some(Group::Transfer) => format!("the leader is asked to hand over to {targets}"),
@@ -59,8 +60,20 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
             | Group::Replay
             | Group::ClientLinks,
         )
-        | Some(Group::Disk | Group::Tcp | Group::Restart | Group::Upgrade)
+        | Some(Group::Disk | Group::Tcp)
         | None => injected_on_links(event),
+    }
+}
+
+fn restart(event: &FaultEvent) -> &'static str {
+    match event.fault.as_str() {
+        "restart-graceful" => "sent SIGTERM",
+        "restart-crash" => "killed, and will be killed again during recovery",
+        "restart-empty" => "killed, and will restart with an empty data directory",
+        "restart-stale" => "killed for a backup, and will later be reverted to it",
+        "upgrade-node" => "due to restart with the target version",
+        "upgrade-rollback" => "due to restart with the initial version",
+        _ => "restarted",
     }
 }
 
@@ -125,6 +138,8 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     Some(match group {
         Some(Group::Kill | Group::Damage) => format!("{targets} may restart"),
+        Some(Group::Restart) => format!("{targets} may restart"),
+        Some(Group::Upgrade) => format!("the version change of {targets} is over"),
         Some(Group::Pause) => format!("{targets} may resume (SIGCONT)"),
         Some(Group::Clock) => format!("the clock of {targets} is restored"),
         Some(Group::Membership) => "the original membership is requested".to_owned(),
@@ -139,7 +154,7 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
             | Group::Replay
             | Group::ClientLinks,
         )
-        | Some(Group::Disk | Group::Tcp | Group::Restart | Group::Upgrade)
+        | Some(Group::Disk | Group::Tcp)
         | None => match targets.as_str() {
             "" => format!("{} is over", crate::vacuity::kind_of(&event.fault)),
             _ => format!("{} of {targets} is over", crate::vacuity::kind_of(&event.fault)),

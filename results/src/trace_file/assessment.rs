@@ -133,11 +133,15 @@ pub fn assess(
     }
     let supply = supply(observed.as_ref());
     let groups = observed.as_ref().map_or(&[][..], |it| &it.groups);
+    // The judge reports an unreadable fault log.
+    let faults =
+        crate::fault_log::read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let (mut assessment, mut coverage) = (Assessment::default(), Coverage::default());
     for group in [None].into_iter().chain(groups.iter().enumerate().map(Some)) {
         let mut invariants = Invariants::expecting(manifest.nodes.iter().cloned())
             .promising_exactly_once(manifest.system_model.retry_safe)
             .with_several_leaders_a_term(manifest.allows_several_leaders_a_term())
+            .with_replaced_data(faults.iter().filter_map(crate::FaultEvent::replaced_data))
             .supplied(supply.clone());
         let mut meter = TimingMeter::default();
         let mut counts = group.is_some() || groups.is_empty();

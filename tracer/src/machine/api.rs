@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc;
+use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::clock::host::HostClock;
@@ -184,6 +185,16 @@ impl Machine {
     /// Lets a program complete `changes` more file operations, and kills it before the next.
     pub fn kill_after(&mut self, program: ProcessId, changes: u64) {
         self.kernel.programs[program].crash_after(changes);
+    }
+
+    /// Sends SIGTERM to all processes of a program. Its exit loses no unsynced writes.
+    pub fn terminate(&mut self, program: ProcessId) {
+        let _guard = block_spawns();
+        for process in self.kernel.processes.live(program) {
+            // It may have exited already.
+            let _ = kill(self.kernel.processes[process].id, Signal::SIGTERM);
+        }
+        self.kernel.scheduler.interrupt_signalled();
     }
 
     /// Pauses or resumes all threads of a host.

@@ -149,7 +149,10 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         clients: CLIENTS,
         rate,
         op_timeout: std::time::Duration::from_millis(300),
-        faults: nemesis::all(),
+        faults: nemesis::all()
+            .into_iter()
+            .filter(|kind| !matches!(kind.group_name(), "restart" | "upgrade"))
+            .collect(),
         moments: nemesis::moments::of_family("raft"),
         is_focused: false,
         has_relays: true,
@@ -167,6 +170,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         recovery_limit: seconds(20),
         durable: true,
         membership: None,
+        upgrade_hook: None,
         retry_safe: false,
         tells_replicas: false,
         timing: Timing::default(),

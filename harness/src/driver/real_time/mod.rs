@@ -351,9 +351,9 @@ impl RealTime {
                 Action::SetClock { node, clock } => {
                     self.command(GuardianCommand::SetClock { node, clock });
                 }
-                Action::PrepareRestart { node, restart } => {
+                Action::PrepareRestart { node, change } => {
                     let data = self.launcher.run_dir.node_data(&node);
-                    match (self.launcher.prepare_restart(&node, &restart, &data), &self.observing) {
+                    match (self.launcher.prepare_restart(&node, &change, &data), &self.observing) {
                         (Err(why), _) => self.fail(why),
                         (Ok(true), Some(observing)) => observing.feed.wiped(node),
                         _ => {}

@@ -167,10 +167,10 @@ pub(super) trait Driver {
                 return Some(Event::ClockSet { node, clock });
             }
             Action::Damage { node, fault, place } => return Some(sim.damage(node, fault, place)),
-            Action::PrepareRestart { node, restart } => {
+            Action::PrepareRestart { node, change } => {
                 let data = sim.create_data_dir(&node);
                 let done =
-                    data.and_then(|data| sim.launcher.prepare_restart(&node, &restart, &data));
+                    data.and_then(|data| sim.launcher.prepare_restart(&node, &change, &data));
                 if let (Ok(true), Some(observer)) = (&done, sim.observer()) {
                     observer.wiped(&node);
                 }

@@ -9,6 +9,7 @@ pub(super) mod replicas;
 pub(super) mod run_checks;
 pub(super) mod traces;
 pub(super) mod unserved;
+mod upgrade;
 mod whole_files;
 
 use std::sync::Arc;
@@ -115,6 +116,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.push(run_checks::unexpected_exits(&manifest));
     checks.push(unserved::excuse_liveness(&unserved, run_checks::liveness(&manifest)));
     checks.extend(replicas::check(&manifest));
+    checks.extend(upgrade::check(&manifest, &faults));
     checks.extend(alarms::check(run, &manifest, &losses));
     checks.push(run_checks::node_contract(&manifest));
     checks.push(losses.add_to(run_checks::completed(&manifest)));

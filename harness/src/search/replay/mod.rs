@@ -7,7 +7,7 @@ mod difference;
 
 use std::path::Path;
 
-use results::manifest::{Manifest, file_digest};
+use results::manifest::{Manifest, SYSTEM_VERSION, file_digest};
 use results::scenario::{KEYS, Mode, Overrides};
 use results::{Resolved, RunDir};
 use serde_json::Value as Json;
@@ -18,6 +18,7 @@ use super::frontend::{Frontend, usage};
 use super::launcher::Launcher;
 use super::shrink::explicit;
 use crate::run::{Finished, Prepared, UsageError};
+use crate::system::{System, split_version};
 pub use difference::{Difference, first_difference};
 
 /// A recorded run, ready to be replayed.
@@ -44,14 +45,18 @@ impl Replay {
                 explicit::with_faults(&recorded, &manifest).map_err(usage)?
             }
         };
-        system.unwrap_or(&manifest.scenario.system).clone_into(&mut scenario.system);
+        scenario.system = with_recorded_version(system.unwrap_or(&scenario.system), &manifest);
         scenario.apply(overrides);
-        if let Some(path) = scenario.overrides().binary
-            && let Ok(now) = file_digest(Path::new(&path))
-            && manifest.binaries.get("node").is_some_and(|then| *then != now)
-        {
-            frontend
-                .note(&format!("{path} differs from the recorded binary: the replay may diverge"));
+        let Overrides { binary, upgrade_to, .. } = scenario.overrides();
+        for (role, path) in [("node", binary), ("upgrade", upgrade_to)] {
+            if let Some(path) = path
+                && let Ok(now) = file_digest(Path::new(&path))
+                && manifest.binaries.get(role).is_some_and(|then| *then != now)
+            {
+                frontend.note(&format!(
+                    "{path} differs from the recorded binary: the replay may diverge"
+                ));
+            }
         }
         let prepared = frontend.prepare(scenario.clone())?;
         let prepared = prepared.with_keys_of(&manifest).with_stops_of(&manifest);
@@ -78,6 +83,17 @@ impl Replay {
         };
         executor::for_each(0..times, 1, |_| launcher.run(&self.scenario), observe);
         result
+    }
+}
+
+/// Pins the recorded version if `name` has none, and the system's default has changed.
+fn with_recorded_version(name: &str, manifest: &Manifest) -> String {
+    let default = System::load(name).ok().and_then(|system| system.version);
+    match (split_version(name).1, default, manifest.get(SYSTEM_VERSION)) {
+        (None, Some(default), Some(recorded)) if default != recorded => {
+            format!("{name}@{recorded}")
+        }
+        _ => name.to_owned(),
     }
 }
 

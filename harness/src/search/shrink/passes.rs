@@ -308,7 +308,11 @@ pub(super) fn simpler_faults(shrinker: &Shrinker<'_>, best: Resolved) -> Resolve
             Resolved { fault, ..best.clone() }
         };
         let mut candidates = Vec::new();
-        for key in nemesis::HALT_KEYS.iter().filter(|key| fault.params.contains_key(**key)) {
+        for key in nemesis::HALT_KEYS
+            .iter()
+            .chain(&["crashes"])
+            .filter(|key| fault.params.contains_key(**key))
+        {
             let mut simpler = fault.clone();
             simpler.params.remove(*key);
             candidates.push(with(simpler));

@@ -10,7 +10,7 @@ use super::observe::Thresholds;
 use crate::judge::By;
 
 /// Checks that belong to no catalogue.
-const CHECKS: [&str; 8] = [
+const CHECKS: [&str; 9] = [
     "linearizable",
     "liveness",
     "replicas",
@@ -18,6 +18,7 @@ const CHECKS: [&str; 8] = [
     "node-contract",
     "unexpected-exit",
     "completed",
+    "upgrade",
     "vacuity",
 ];
 

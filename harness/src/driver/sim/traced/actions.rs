@@ -149,6 +149,7 @@ impl Driver for Traced {
         node.incarnation = incarnation;
         node.program = Some(program);
         node.has_crash_point = false;
+        node.is_terminating = false;
         node.health.pending = None;
         self.sim.schedule(
             self.sim.now + limits::HEALTH_INTERVAL,
@@ -163,6 +164,12 @@ impl Driver for Traced {
             return;
         }
         match signal {
+            NodeSignal::Terminate if !self.sim.coordinator.is_stopping() => {
+                self.nodes[at].is_terminating = true;
+                if let Some(program) = self.nodes[at].program {
+                    self.machine.terminate(program);
+                }
+            }
             NodeSignal::Kill | NodeSignal::Terminate => self.kill(at),
             NodeSignal::Stop | NodeSignal::Continue => {
                 self.machine.pause(at, signal == NodeSignal::Stop);

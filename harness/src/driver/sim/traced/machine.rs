@@ -42,6 +42,8 @@ pub(super) struct Node {
     pub(super) program: Option<usize>,
     /// A kill is pending at a file operation.
     pub(super) has_crash_point: bool,
+    /// It was sent SIGTERM.
+    pub(super) is_terminating: bool,
     pub(super) health: HealthPoller,
     /// The incarnations that sent data. Others, such as one that rejects a corrupt file, need no trace.
     senders: BTreeSet<u32>,
@@ -170,6 +172,7 @@ impl Traced {
             incarnation: 0,
             program: None,
             has_crash_point: false,
+            is_terminating: false,
             senders: BTreeSet::new(),
             health: HealthPoller::new(
                 HealthCheck::new(id.clone(), extensions, read.clone()).with_status(),
@@ -414,7 +417,9 @@ impl Traced {
             Some(at) => {
                 let by_us = std::mem::take(&mut self.nodes[at].has_crash_point)
                     && exit == Exit::Signal(nix::libc::SIGKILL);
-                self.ended(at, status, by_us);
+                // A pause may have been injected in the time slice of the exit.
+                self.machine.pause(at, false);
+                self.ended(at, status, by_us || self.nodes[at].is_terminating);
             }
             None if program == self.client.id && !self.sim.coordinator.is_stopping() => {
                 let said = end_of_log(&log_tail(&self.sim.launcher.run_dir.client_log()));

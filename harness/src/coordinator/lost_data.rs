@@ -1,0 +1,100 @@
+//! Nodes with a replaced data directory. Until one has caught up, it may refuse to run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::NodeId;
+use results::fault_log::{FaultEvent, FaultOp};
+use serde_json::json;
+
+use super::event::{Action, Change, DataChange, Nanos, nanos};
+use super::nodes::{Node, Nodes, highest_commit};
+use crate::nemesis::targets::minority;
+use crate::net::FaultId;
+
+/// Commit indexes are polled, so they may predate a replacement for this long.
+const STATUS_AGE: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub struct LostData {
+    victims: BTreeSet<NodeId>,
+    unaccepted: BTreeMap<NodeId, Replacement>,
+}
+
+struct Replacement {
+    evidence: FaultEvent,
+    /// The node has caught up once it applies an entry after this one.
+    commit: Option<u64>,
+}
+
+impl LostData {
+    /// Counts `wanted` as a victim, or returns an earlier one: at most a minority ever loses data.
+    pub fn victim(&mut self, wanted: &NodeId, nodes: usize) -> Option<NodeId> {
+        if self.victims.len() < minority(nodes) {
+            self.victims.insert(wanted.clone());
+        }
+        self.victims.get(wanted).or(self.victims.first()).cloned()
+    }
+
+    /// Replaces the directory of a stopped node.
+    pub fn replace(
+        &mut self,
+        (id, name): (FaultId, &str),
+        node: &Node,
+        change: DataChange,
+        now: Nanos,
+        out: &mut Vec<Action>,
+    ) {
+        let evidence = FaultEvent {
+            evidence: json!({ "effective": true, "data_of": node.id, "incarnation": node.incarnation }),
+            ..FaultEvent::new(id.0.into(), now, FaultOp::Evidence, name)
+        };
+        apply(&node.id, change, evidence.clone(), out);
+        self.victims.insert(node.id.clone());
+        self.unaccepted.insert(node.id.clone(), Replacement { evidence, commit: None });
+    }
+
+    /// Discards the original directories of nodes that have caught up.
+    pub fn polled(&mut self, now: Nanos, nodes: &Nodes, out: &mut Vec<Action>) {
+        for (node, status) in nodes.statuses() {
+            let Some(it) = self.unaccepted.get_mut(&node.id) else { continue };
+            if now >= it.evidence.time + nanos(STATUS_AGE)
+                && nodes.leader().is_some()
+                && status.applied > *it.commit.get_or_insert_with(|| highest_commit(nodes))
+            {
+                self.unaccepted.remove(&node.id);
+                let change = Change::Data(DataChange::Commit);
+                out.push(Action::PrepareRestart { node: node.id.clone(), change });
+            }
+        }
+    }
+
+    /// Whether a node's own exit is a refusal. If so, it gets its original directory back.
+    pub fn refuses(
+        &mut self,
+        node: &NodeId,
+        incarnation: u32,
+        status: &str,
+        now: Nanos,
+        out: &mut Vec<Action>,
+    ) -> bool {
+        let Some(replaced) = self.unaccepted.remove(node) else { return false };
+        let evidence = json!({
+            "effective": true, "refused_by": node, "exit": status,
+            "data_of": node, "incarnation": incarnation + 1,
+        });
+        apply(
+            node,
+            DataChange::Restore,
+            FaultEvent { time: now, evidence, ..replaced.evidence },
+            out,
+        );
+        true
+    }
+}
+
+/// The invariants rely on the evidence, so it is written first.
+fn apply(node: &NodeId, change: DataChange, evidence: FaultEvent, out: &mut Vec<Action>) {
+    let change = Action::PrepareRestart { node: node.clone(), change: Change::Data(change) };
+    out.extend([Action::Fault(evidence), Action::Flush, change]);
+}

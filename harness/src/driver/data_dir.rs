@@ -1,0 +1,64 @@
+//! Replaces the data directory of a stopped node. Copies lie beside it.
+
+use std::path::Path;
+use std::{fs, io};
+
+use crate::coordinator::event::DataChange;
+
+pub fn apply(change: DataChange, data: &Path) -> io::Result<()> {
+    let (backup, original) = (data.with_extension("backup"), data.with_extension("original"));
+    // A directory that the node has not accepted must not displace the original.
+    let set_aside = || if original.exists() { remove(data) } else { fs::rename(data, &original) };
+    match change {
+        DataChange::Backup => remove(&backup).and_then(|()| copy(data, &backup)),
+        DataChange::Empty => set_aside().and_then(|()| fs::create_dir(data)),
+        DataChange::Stale => set_aside().and_then(|()| fs::rename(&backup, data)),
+        // The member was replaced in the meantime.
+        DataChange::Restore if !original.exists() => Ok(()),
+        DataChange::Restore => remove(data).and_then(|()| fs::rename(&original, data)),
+        DataChange::Commit => remove(&original),
+    }
+}
+
+fn remove(dir: &Path) -> io::Result<()> {
+    if dir.exists() { fs::remove_dir_all(dir) } else { Ok(()) }
+}
+
+/// Copies files, directories and symbolic links, with their permissions.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (kind, from, to) = (entry.file_type()?, entry.path(), to.join(entry.file_name()));
+        if kind.is_dir() {
+            copy(&from, &to)?;
+        } else if kind.is_symlink() {
+            std::os::unix::fs::symlink(fs::read_link(from)?, to)?;
+        } else if kind.is_file() {
+            fs::copy(from, to)?;
+        }
+    }
+    fs::set_permissions(to, fs::metadata(from)?.permissions())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_original_survives_repeated_replacement_until_a_commit() {
+        let temp = tempfile::tempdir().unwrap();
+        let (data, file) = (temp.path().join("data"), temp.path().join("data/wal/0"));
+        let after = |change| {
+            apply(change, &data).unwrap();
+            fs::read_to_string(&file).unwrap_or_default()
+        };
+        fs::create_dir_all(data.join("wal")).unwrap();
+        fs::write(&file, "old").unwrap();
+        assert_eq!(after(DataChange::Backup), "old");
+        fs::write(&file, "new").unwrap();
+        use DataChange::{Commit, Empty, Restore, Stale};
+        assert_eq!([Stale, Empty, Restore].map(after), ["old", "", "new"]);
+        assert_eq!([Empty, Commit, Restore].map(after), ["", "", ""]);
+    }
+}

@@ -1,0 +1,31 @@
+//! `upgrade`: a requested rollout reached every node.
+
+use results::manifest::Manifest;
+use results::{Check, CheckVerdict, FaultEvent};
+
+use crate::nemesis::upgrade::{BACK, FORWARD};
+
+/// `None` if no upgrade was requested.
+pub fn check(manifest: &Manifest, faults: &[FaultEvent]) -> Option<Check> {
+    let overrides = manifest.scenario.overrides();
+    let target = overrides.upgrade_to?;
+    let rollback = overrides.rollback.then_some((BACK, "the rollback".to_owned()));
+    for (name, what) in [(FORWARD, format!("a switch to {target}"))].into_iter().chain(rollback) {
+        let evidence = || faults.iter().filter(|it| it.fault == name).map(|it| &it.evidence);
+        let nodes = manifest.nodes.iter().map(|node| node.as_str());
+        let missing: Vec<&str> =
+            nodes.filter(|node| !evidence().any(|it| it["switched"] == *node)).collect();
+        if !missing.is_empty() {
+            let why = evidence().find_map(|it| it["reason"].as_str());
+            let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+            let reason = format!("{} did not complete {what}{why}", missing.join(", "));
+            return Some(Check::new("upgrade", CheckVerdict::Unknown, reason));
+        }
+    }
+    let back = if overrides.rollback { " and back" } else { "" };
+    Some(Check::new(
+        "upgrade",
+        CheckVerdict::Valid,
+        format!("all nodes switched to {target}{back}"),
+    ))
+}
