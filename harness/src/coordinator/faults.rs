@@ -1,10 +1,12 @@
 //! The faults: brings due ones into force, heals them, and records what they did ([`evidence`]).
 
 mod evidence;
+mod storage;
 
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
+use results::fault_group::Group;
 use results::fault_log::{FaultEvent, FaultOp};
 use results::script::FaultScript;
 use serde_json::{Value as Json, json};
@@ -87,8 +89,8 @@ struct InForce {
     targets: Vec<NodeId>,
     links: Vec<(NodeId, NodeId, Effect)>,
     clocks: Vec<(NodeId, ClockSetting)>,
-    /// Fixes which bit of its nodes' files flips before they are started again.
-    damage: Option<u64>,
+    /// What happens to its nodes' files before they are started again.
+    damage: Option<nemesis::Damage>,
     /// The event with which it ends before its time is up.
     ends_with: Option<Condition>,
     /// Whose turn it was, where nodes crash in turn.
@@ -105,6 +107,8 @@ enum Shown {
     Yes,
     /// No request was sent yet.
     Unasked,
+    /// No file operation was affected yet.
+    Unhit,
     /// Not yet; it is healed at this time all the same.
     NotBefore(Nanos),
 }
@@ -237,7 +241,7 @@ impl Faults {
                 fault.until = now.saturating_add(nanos(limits::EFFECT_POLL));
                 return true;
             }
-            Shown::Unasked => now.saturating_add(nanos(limits::EFFECT_PATIENCE)),
+            Shown::Unasked | Shown::Unhit => now.saturating_add(nanos(limits::EFFECT_PATIENCE)),
             Shown::NotBefore(last) => last,
         };
         if now >= last {
@@ -317,7 +321,8 @@ impl Faults {
             pending.targets = nodes.next_in_turn(turn, &mut draw);
         }
         let plan = self.plan(&pending, &view, nodes);
-        let plan = match plan.and_then(|plan| self.admit_restart(plan, &pending, &view)) {
+        let plan = plan.and_then(|plan| self.admit_restart(plan, &pending, nodes));
+        let plan = match plan.and_then(|plan| self.limit_corruption(plan, &pending, nodes)) {
             Ok(plan) => plan,
             Err(Skip(why)) => return skip(&pending, now, &why, out),
         };
@@ -359,6 +364,9 @@ impl Faults {
                     nodes.kill(node, id, out);
                 }
             }
+            FaultAction::Disk(targets, fault) => {
+                out.extend(targets.into_iter().map(|node| Action::FailDisk { node, id, fault }));
+            }
             FaultAction::Halt(targets, point) => {
                 for node in &targets {
                     nodes.halt(node, point, id, out);
@@ -389,6 +397,10 @@ impl Faults {
         let (ends_with, turn) = (pending.ends_with, pending.turn);
         let until = pending.lasts.map_or(Nanos::MAX, |lasts| now.saturating_add(lasts));
         let shown = if has_links || is_asked_for { Shown::Unasked } else { Shown::Yes };
+        let shown = match kind.group {
+            Some(Group::Disk) => Shown::Unhit,
+            _ => shown,
+        };
         let targets = plan.targets;
         let fault = InForce { kind, until, shown, targets, links, clocks, damage, ends_with, turn };
         self.in_force.insert(id, fault);
@@ -450,21 +462,24 @@ impl Faults {
 
     /// Limits drawn data loss to a minority, and `restart` faults to one per node at a time.
     fn admit_restart(
-        &mut self,
+        &self,
         mut plan: Plan,
         pending: &PendingFault,
-        nodes: &[NodeView],
+        nodes: &mut Nodes,
     ) -> Result<Plan, Skip> {
         let FaultAction::Restart(_, how) = plan.action else { return Ok(plan) };
-        if how.loses_data() && pending.targets.is_empty() {
-            let victim = self.restarts.lost_data.victim(&plan.targets[0], nodes.len());
+        if how.loses_data()
+            && !plan.targets.iter().all(|node| nodes.corrupt(node))
+            && pending.targets.is_empty()
+        {
+            let victim = nodes.iter().find(|node| node.is_corrupt).map(|node| node.id.clone());
             plan.targets = vec![victim.ok_or_else(|| Skip("it needs 3 nodes".into()))?];
         }
         let is_busy = plan.targets.iter().any(|node| self.restarts.is_restarting(node));
         if is_busy && !matches!(how, Restart::Switch { .. }) {
             return Err(Skip("its node is already restarting".into()));
         }
-        able(plan, nodes)
+        able(plan, &nodes.view())
     }
 
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
@@ -481,11 +496,14 @@ impl Faults {
             let clock = setting.next_back().unwrap_or_default();
             out.push(Action::SetClock { node, clock });
         }
-        if let Some(place) = fault.damage {
+        if fault.kind.group == Some(Group::Disk) {
+            out.push(Action::HealDisks(id));
+        }
+        if let Some(damage) = fault.damage {
             // A process that has not ended yet still writes its files.
             let has_ended = |node: &&Node| node.process == Process::None;
             for node in nodes.iter().filter(has_ended).filter(|it| fault.targets.contains(&it.id)) {
-                out.push(Action::Damage { node: node.id.clone(), fault: id, place });
+                out.push(Action::Damage { node: node.id.clone(), fault: id, damage });
             }
         }
         let (continued, restarted) = nodes.release(id, out);
@@ -558,6 +576,10 @@ fn able(plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip> {
         FaultAction::Damage(_, place) => {
             targets.retain(up);
             FaultAction::Damage(targets.clone(), place)
+        }
+        FaultAction::Disk(_, fault) => {
+            targets.retain(up);
+            FaultAction::Disk(targets.clone(), fault)
         }
         FaultAction::Halt(_, point) => {
             targets.retain(up);

@@ -1,6 +1,6 @@
 //! Nodes with a replaced data directory. Until one has caught up, it may refuse to run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::NodeId;
@@ -9,7 +9,6 @@ use serde_json::json;
 
 use super::event::{Action, Change, DataChange, Nanos, nanos};
 use super::nodes::{Node, Nodes, highest_commit};
-use crate::nemesis::targets::minority;
 use crate::net::FaultId;
 
 /// Commit indexes are polled, so they may predate a replacement for this long.
@@ -17,7 +16,6 @@ const STATUS_AGE: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub struct LostData {
-    victims: BTreeSet<NodeId>,
     unaccepted: BTreeMap<NodeId, Replacement>,
 }
 
@@ -28,14 +26,6 @@ struct Replacement {
 }
 
 impl LostData {
-    /// Counts `wanted` as a victim, or returns an earlier one: at most a minority ever loses data.
-    pub fn victim(&mut self, wanted: &NodeId, nodes: usize) -> Option<NodeId> {
-        if self.victims.len() < minority(nodes) {
-            self.victims.insert(wanted.clone());
-        }
-        self.victims.get(wanted).or(self.victims.first()).cloned()
-    }
-
     /// Replaces the directory of a stopped node.
     pub fn replace(
         &mut self,
@@ -50,7 +40,6 @@ impl LostData {
             ..FaultEvent::new(id.0.into(), now, FaultOp::Evidence, name)
         };
         apply(&node.id, change, evidence.clone(), out);
-        self.victims.insert(node.id.clone());
         self.unaccepted.insert(node.id.clone(), Replacement { evidence, commit: None });
     }
 
@@ -79,6 +68,7 @@ impl LostData {
         out: &mut Vec<Action>,
     ) -> bool {
         let Some(replaced) = self.unaccepted.remove(node) else { return false };
+        out.push(Action::Excuse { node: node.clone(), incarnation });
         let evidence = json!({
             "effective": true, "refused_by": node, "exit": status,
             "data_of": node, "incarnation": incarnation + 1,

@@ -8,9 +8,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::clock::host::HostClock;
+use crate::disk_fault::DiskFault;
 use crate::error::TraceError;
 use crate::fs::directory::{open_dir_in, root_of};
 use crate::fs::disk::Disk;
+use crate::fs::faults::DiskFaultHit;
 use crate::fs::watch::{FileEvent, FileFilter, Watch};
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
@@ -195,6 +197,21 @@ impl Machine {
             let _ = kill(self.kernel.processes[process].id, Signal::SIGTERM);
         }
         self.kernel.scheduler.interrupt_signalled();
+    }
+
+    /// Applies a fault to a host's files below `dir`, as its programs see it.
+    pub fn add_disk_fault(&mut self, id: u32, host: usize, dir: PathBuf, fault: DiskFault) {
+        self.kernel.disk_faults.add(id, host, dir, fault);
+    }
+
+    /// Removes a disk fault from all hosts.
+    pub fn remove_disk_fault(&mut self, id: u32) {
+        self.kernel.disk_faults.remove(id);
+    }
+
+    /// The hits since the previous call.
+    pub fn take_disk_fault_hits(&mut self) -> Vec<DiskFaultHit> {
+        std::mem::take(&mut self.kernel.disk_faults.hits)
     }
 
     /// Pauses or resumes all threads of a host.

@@ -15,6 +15,7 @@ use protocol::NodeId;
 use protocol::message::Status;
 use results::assertions::{ANTITHESIS, sdk_files};
 use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
+use results::excused::{EXCUSED, Excused};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
 use results::history::{HistoryWriter, Process, Record};
 use results::manifest::{CHECKPOINTS, Manifest, REPLICAS, RunOutcome, UNTESTED};
@@ -263,6 +264,20 @@ impl Recorder {
     /// The end of the log of the node's latest incarnation.
     pub fn log_tail(&self, node: &NodeId) -> Vec<String> {
         log_tail_from(&self.run_dir.node_log(node), self.logs.get(node).map_or(0, |log| log.start))
+    }
+
+    /// Excuses all output of an incarnation that has just exited.
+    ///
+    /// # Errors
+    /// The manifest cannot be written.
+    pub fn excuse_exited(&mut self, node: NodeId, incarnation: u32) -> Result<(), Error> {
+        let start = self.logs.get(&node).map_or(0, |log| log.start);
+        let end = self.run_dir.node_log(&node).metadata().map_or(start, |log| log.len());
+        let mut output = Excused::new(node, incarnation, start, [0; 2]);
+        output.log_to = Some(end);
+        let mut all = self.manifest.get(EXCUSED).unwrap_or_default();
+        all.push(output);
+        self.update(|manifest| manifest.set(EXCUSED, all))
     }
 
     /// An incarnation of a node ended, or the run did.

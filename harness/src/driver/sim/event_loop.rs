@@ -9,7 +9,9 @@ use tokio::sync::mpsc;
 
 use super::limits;
 use super::state::{Sim, Timer};
-use crate::coordinator::event::{Action, ClientIndex, ClockSetting, Event, HaltPoint};
+use crate::coordinator::event::{
+    Action, Change, ClientIndex, ClockSetting, DataChange, Event, HaltPoint,
+};
 use crate::driver::Watcher;
 use crate::host::guardian::NodeSignal;
 use crate::net::{FaultCounters, FaultId, LinkTable, TableError};
@@ -35,6 +37,12 @@ pub(super) trait Driver {
     fn abandon(&mut self, client: ClientIndex, msg_id: u64) -> Option<Event>;
     fn publish_links(&mut self, table: &LinkTable) -> Result<(), TableError>;
     fn counters(&self, fault: FaultId) -> FaultCounters;
+
+    fn fail_disk(&mut self, node: &NodeId, _: FaultId, _: tracer::DiskFault) {
+        self.sim().records.fail(format!("this backend cannot make the disk of {node} fail"));
+    }
+
+    fn heal_disks(&mut self, _: FaultId) {}
 
     fn flush(&mut self) {
         self.sim().flush();
@@ -148,6 +156,7 @@ pub(super) trait Driver {
             Action::Start { node, incarnation } => {
                 let (at, began) = (sim.index(&node)?, Instant::now());
                 sim.records.recorder.begin_incarnation(&node, incarnation);
+                sim.mark_output(&node, incarnation);
                 if let Some(observer) = sim.observer() {
                     observer.read_log(at, u64::MAX);
                 }
@@ -166,13 +175,21 @@ pub(super) trait Driver {
                 self.set_clock(at, clock);
                 return Some(Event::ClockSet { node, clock });
             }
-            Action::Damage { node, fault, place } => return Some(sim.damage(node, fault, place)),
+            Action::Damage { node, fault, damage } => return Some(sim.damage(node, fault, damage)),
+            Action::FailDisk { node, id, fault } => self.fail_disk(&node, id, fault),
+            Action::HealDisks(id) => self.heal_disks(id),
+            Action::Excuse { node, incarnation } => sim.excuse(&node, incarnation),
             Action::PrepareRestart { node, change } => {
                 let data = sim.create_data_dir(&node);
                 let done =
                     data.and_then(|data| sim.launcher.prepare_restart(&node, &change, &data));
                 if let (Ok(true), Some(observer)) = (&done, sim.observer()) {
                     observer.wiped(&node);
+                }
+                if let Change::Data(DataChange::Empty | DataChange::Stale) = change
+                    && let Some(observer) = sim.observer()
+                {
+                    observer.damaged(&node);
                 }
                 return done.err().map(Event::HarnessFailed);
             }
