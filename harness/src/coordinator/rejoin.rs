@@ -16,7 +16,7 @@ use crate::host::guardian::ExitStatus;
 use crate::nemesis::Members;
 use crate::system::Membership;
 
-/// `join_errors` are searched in this many lines at the end of a log.
+/// `join_errors` and `removal_errors` are searched in this many lines at the end of a log.
 const LAST_LINES: usize = 3;
 
 /// The nodes that may have left the configuration.
@@ -111,9 +111,11 @@ impl Rejoin {
         let (Some(state), ExitStatus::Code { code }) = (self.states.get(node), status) else {
             return false;
         };
-        let is_join_error = |line: &String| self.rules.join_errors.iter().any(|e| line.contains(e));
-        let failed_to_join = log.iter().rev().take(LAST_LINES).any(is_join_error);
-        let has_left = self.rules.exit_codes.contains(&code);
+        let logged = |errors: &[String]| {
+            log.iter().rev().take(LAST_LINES).any(|line| errors.iter().any(|e| line.contains(e)))
+        };
+        let failed_to_join = logged(&self.rules.join_errors);
+        let has_left = self.rules.exit_codes.contains(&code) || logged(&self.rules.removal_errors);
         match state {
             State::Joining if failed_to_join => {
                 self.retries.insert(node.clone(), now.saturating_add(nanos(limits::JOIN_RETRY)));
@@ -175,6 +177,7 @@ mod tests {
         ids.iter().for_each(|id| nodes.started(id, 0));
         let mut rejoin = Rejoin::new(Membership {
             exit_codes: vec![0],
+            removal_errors: vec!["stopping".into()],
             rejoin: rejoin.map(str::to_owned),
             join_errors: vec!["no peers".into()],
             max_non_voters: None,
@@ -231,6 +234,8 @@ mod tests {
         let code = |code| ExitStatus::Code { code };
         assert!(!rejoin.expects_exit(0, &ids[0], code(0), &[]));
         assert!(!rejoin.expects_exit(0, &ids[2], code(2), &["no peers".into()]));
+        assert!(!rejoin.expects_exit(0, &ids[0], code(1), &["stopping".into()]));
+        assert!(rejoin.expects_exit(0, &ids[2], code(1), &["stopping".into()]));
         assert!(rejoin.expects_exit(0, &ids[2], code(0), &[]));
         let mut out = Vec::new();
         nodes.exited(&ids[2], 0);

@@ -14,6 +14,8 @@ use super::System;
 pub struct Membership {
     /// The exit codes with which a removed member may exit.
     pub exit_codes: Vec<i32>,
+    /// It may exit with any code if one of these strings is at the end of its log.
+    pub removal_errors: Vec<String>,
     /// The `[restart.NAME]` with which a removed node joins as a new member.
     pub rejoin: Option<String>,
     /// A joining node that exits with one of these strings at the end of its log is started again.
