@@ -88,6 +88,8 @@ macro_rules! scenario_keys {
             mark: Option<Mark>,
             disk_model: Option<crate::power_loss::DiskModel>,
             binary: Option<String>,
+            upgrade_to: Option<String>,
+            rollback: bool,
             env: BTreeMap<String, String>,
         }
 
@@ -100,7 +102,7 @@ macro_rules! scenario_keys {
                     wall_limit: file.wall_limit,
                     timing: file.timing,
                     options: Overrides::new(file.binary, file.env)
-                        .with_disk_model(file.disk_model)
+                        .with_upgrade(file.upgrade_to, file.rollback).with_disk_model(file.disk_model)
                         .over(file.options),
                     fault: file.fault,
                     op: file.op,

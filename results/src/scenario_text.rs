@@ -27,9 +27,11 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
             (key, value) => line(&mut out, key, value),
         }
     }
-    let Overrides { binary, env, disk_model } = scenario.overrides();
+    let Overrides { binary, env, disk_model, upgrade_to, rollback } = scenario.overrides();
     line(&mut out, "disk_model", &disk_model.map(|it| it.to_string()).into());
     line(&mut out, "binary", &binary.into());
+    line(&mut out, "upgrade_to", &upgrade_to.into());
+    line(&mut out, "rollback", &rollback.then_some(true).into());
     if let Some(mark) = all.get("mark") {
         line(&mut out, "mark", mark);
     }

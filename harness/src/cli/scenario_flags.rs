@@ -20,15 +20,18 @@ pub struct OverrideFlags {
     /// ext4-xfs].
     #[arg(long, value_name = "MODEL", help_heading = "System", hide_short_help = true)]
     disk_model: Option<DiskModel>,
+    /// Switch one node at a time to this newer or older version, or to the build at this path.
+    #[arg(long, value_name = "VERSION", help_heading = "System")]
+    upgrade_to: Option<String>,
+    /// After the upgrade, switch all nodes back.
+    #[arg(long, help_heading = "System", hide_short_help = true)]
+    rollback: bool,
 }
 
 impl OverrideFlags {
     pub fn get(&self) -> Overrides {
-        crate::run::absolute(Overrides::new(
-            self.binary.clone(),
-            self.env.iter().cloned().collect(),
-        ))
-        .with_disk_model(self.disk_model)
+        let overrides = Overrides::new(self.binary.clone(), self.env.iter().cloned().collect());
+        crate::run::absolute(overrides.with_upgrade(self.upgrade_to.clone(), self.rollback)).with_disk_model(self.disk_model)
     }
 }
 

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 
-use super::event::{Action, Nanos, nanos};
+use super::event::{Action, Change, Nanos, nanos};
 use super::limits;
 use super::nodes::{Nodes, Process};
 use crate::host::guardian::ExitStatus;
 use crate::nemesis::Members;
 use crate::system::Membership;
 
-/// `join_errors` and `exit_errors` are searched in this many lines at the end of a log.
+/// `join_errors` and `removal_errors` are searched in this many lines at the end of a log.
 const LAST_LINES: usize = 3;
 
 /// The nodes that may have left the configuration.
@@ -111,11 +111,11 @@ impl Rejoin {
         let (Some(state), ExitStatus::Code { code }) = (self.states.get(node), status) else {
             return false;
         };
-        let ends_with = |texts: &[String]| {
-            log.iter().rev().take(LAST_LINES).any(|line| texts.iter().any(|it| line.contains(it)))
+        let logged = |errors: &[String]| {
+            log.iter().rev().take(LAST_LINES).any(|line| errors.iter().any(|e| line.contains(e)))
         };
-        let failed_to_join = ends_with(&self.rules.join_errors);
-        let has_left = self.rules.exit_codes.contains(&code) || ends_with(&self.rules.exit_errors);
+        let failed_to_join = logged(&self.rules.join_errors);
+        let has_left = self.rules.exit_codes.contains(&code) || logged(&self.rules.removal_errors);
         match state {
             State::Joining if failed_to_join => {
                 self.retries.insert(node.clone(), now.saturating_add(nanos(limits::JOIN_RETRY)));
@@ -145,7 +145,8 @@ impl Rejoin {
                     }
                 }
                 (State::Added, Some(restart)) => {
-                    out.push(Action::PrepareRestart { node: id.clone(), restart: restart.clone() });
+                    let change = Change::Named(restart.clone());
+                    out.push(Action::PrepareRestart { node: id.clone(), change });
                     nodes.reinstate(id, out);
                     *state = State::Joining;
                 }
@@ -175,8 +176,8 @@ mod tests {
         nodes.start_missing(&mut Vec::new());
         ids.iter().for_each(|id| nodes.started(id, 0));
         let mut rejoin = Rejoin::new(Membership {
-            exit_errors: vec!["stopping".into()],
             exit_codes: vec![0],
+            removal_errors: vec!["stopping".into()],
             rejoin: rejoin.map(str::to_owned),
             join_errors: vec!["no peers".into()],
             max_non_voters: None,
@@ -187,15 +188,6 @@ mod tests {
 
     fn voters(ids: &[NodeId]) -> Members {
         Members { voters: ids.to_vec(), learners: Vec::new() }
-    }
-
-    #[test]
-    fn a_listed_error_excuses_the_exit_of_a_leaving_node_only() {
-        let (mut rejoin, _, ids) = cluster(None);
-        let mut expects = |node: usize, line: &str| {
-            rejoin.expects_exit(0, &ids[node], ExitStatus::Code { code: 1 }, &[line.to_owned()])
-        };
-        assert!(!expects(0, "stopping") && !expects(2, "corrupt") && expects(2, "stopping"));
     }
 
     #[test]
@@ -242,6 +234,8 @@ mod tests {
         let code = |code| ExitStatus::Code { code };
         assert!(!rejoin.expects_exit(0, &ids[0], code(0), &[]));
         assert!(!rejoin.expects_exit(0, &ids[2], code(2), &["no peers".into()]));
+        assert!(!rejoin.expects_exit(0, &ids[0], code(1), &["stopping".into()]));
+        assert!(rejoin.expects_exit(0, &ids[2], code(1), &["stopping".into()]));
         assert!(rejoin.expects_exit(0, &ids[2], code(0), &[]));
         let mut out = Vec::new();
         nodes.exited(&ids[2], 0);

@@ -22,6 +22,8 @@ pub enum FaultAction {
     Disk(Vec<NodeId>, tracer::DiskFault),
     /// Stop these nodes; healing lets them go on.
     Pause(Vec<NodeId>),
+    /// Stop and start these nodes in several steps.
+    Restart(Vec<NodeId>, super::Restart),
     /// Falsify the clocks of these nodes; healing lets them run right again.
     Clock(Vec<NodeId>, ClockSetting),
     /// Put these effects on these directed links; healing takes them away.
@@ -57,6 +59,7 @@ impl FaultAction {
             FaultAction::Disk(_, fault) => disk::write(*fault, params),
             FaultAction::Clock(_, setting) => clock::write(*setting, params),
             FaultAction::Links(links) => effects::write(params, links),
+            FaultAction::Restart(_, how) => how.write(params),
             FaultAction::Members(steps) => membership::write(steps, params),
         }
     }
@@ -88,6 +91,9 @@ impl FaultAction {
                 damage::read(kind.name, params)?.map(|it| FaultAction::Damage(nodes(), it))
             }
             Group::Pause => Some(FaultAction::Pause(nodes())),
+            Group::Restart | Group::Upgrade => super::Restart::read(kind.name, params)?
+                .filter(|_| !targets.is_empty())
+                .map(|how| FaultAction::Restart(nodes(), how)),
             Group::Transfer => targets.first().cloned().map(FaultAction::Transfer),
             Group::Membership => membership::read(params)?.map(FaultAction::Members),
             Group::Clock => {

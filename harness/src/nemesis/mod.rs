@@ -22,12 +22,14 @@ pub mod operators;
 mod partition;
 mod pause;
 pub mod relay;
+mod restart;
 pub mod roles;
 pub mod schedule;
 mod support;
 pub mod targets;
 mod tcp;
 mod transfer;
+pub mod upgrade;
 
 use protocol::NodeId;
 use results::fault_group::Group;
@@ -40,6 +42,7 @@ pub use action::{ClockSetting, FaultAction, HaltPoint};
 pub use damage::{Damage, DamageKind};
 pub use kill::HALT_KEYS;
 pub use membership::{Members, limit_non_voters, removes_several};
+pub use restart::Restart;
 
 #[derive(Debug)]
 pub struct FaultKind {
@@ -99,6 +102,10 @@ pub enum Need {
     Membership,
     /// Clients speak with the nodes themselves, and not by a program.
     OwnClients,
+    /// Nodes take SIGTERM, and keep their state in real files.
+    Restarts,
+    /// The scenario names a second version.
+    Upgrade,
     /// The system file lists it.
     Action,
 }
@@ -116,6 +123,8 @@ impl Need {
             Need::Transfer => "nodes or a client program with the feature `transfer`",
             Need::Membership => "nodes or a client program with the feature `membership`",
             Need::OwnClients => "built-in clients, not a `client` program",
+            Need::Restarts => "real time or traced lockstep",
+            Need::Upgrade => "a second version (`--upgrade-to`)",
             Need::Action => "a matching `[action]` in the system file",
         }
     }
@@ -235,6 +244,8 @@ pub fn all() -> Vec<&'static FaultKind> {
         clock::KINDS,
         transfer::KINDS,
         membership::KINDS,
+        restart::KINDS,
+        upgrade::KINDS,
         &operators::kinds(),
     ]
     .concat()
@@ -345,6 +356,7 @@ mod tests {
                     match plan.action {
                         FaultAction::Kill(nodes)
                         | FaultAction::Pause(nodes)
+                        | FaultAction::Restart(nodes, _)
                         | FaultAction::Halt(nodes, _)
                         | FaultAction::Damage(nodes, _)
                         | FaultAction::Disk(nodes, _)

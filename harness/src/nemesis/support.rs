@@ -15,6 +15,7 @@ impl FaultKind {
             (Some(Need::OwnedDisks), _) => can.disk_faults,
             (Some(Need::DiskErrors), _) => can.disk_errors,
             (Some(Need::Halt), _) => can.crash_points,
+            (Some(Need::Restarts | Need::Upgrade), _) => can.restarts,
             // Actions run in a client program, which needs sockets.
             (Some(Need::Action), _) => !can.routes_messages,
             (_, Some(Assumption::LossyPeers | Assumption::RepeatedPeers)) => can.message_faults,

@@ -39,6 +39,12 @@ const SYMPTOMS: &[(&str, &str)] = &[
     ("clock", "skew"),
     ("transfer", "transfer_leader"),
     ("membership", "change_members"),
+    ("restart-graceful", "clean-exit"),
+    ("restart-crash", "second-restart"),
+    ("restart-empty", "empty"),
+    ("restart-stale", "stale"),
+    ("upgrade-node", "upgrade"),
+    ("upgrade-rollback", "clean-exit"),
 ];
 
 /// Symptoms that a busy machine can cause in real time.
@@ -107,7 +113,8 @@ fn system_file(backend: Backend) -> String {
         _ => panic!("no system file for {backend:?}"),
     };
     format!(
-        "name = 'probe'\ncommand = ['python3', '-S', {probe:?}, '{{mode}}', '{{config}}']\n\
+        "name = 'probe'\ncommand = ['python3', '-S', {probe:?}, '{{mode}}', '{{config}}', '{{version}}']\n\
+         version = '1'\n\
          modes = ['{offered}']\npeer_framing = 'lines'\n\
          features = ['status', 'trace', 'halt', 'transfer', 'membership']\n\
          [defaults]\nmode = '{mode}'\nnodes = 3\nclients = 2\nrate = 100.0\nfaults = []\n\
@@ -124,11 +131,15 @@ fn check(case: &Case, moments: &Json) -> Result<(), String> {
         format!("[env]\nMOMENTS = '''{moments}'''")
     } else if case.faults.iter().any(|fault| fault.contains("'disk-")) {
         "[env]\nUSE_DISK = '1'".to_owned()
+    } else if case.faults.iter().any(|it| it.contains("'restart-") || it.contains("'upgrade-")) {
+        "[env]\nCOUNT_STARTS = '1'".to_owned()
     } else {
         String::new()
     };
     let system = scene.file("probe.toml", system_file(case.backend) + &env);
-    let scenario = scene.file("scenario.toml", case.faults.concat());
+    let faults = case.faults.concat();
+    let target = if faults.contains("'upgrade-") { "upgrade_to = '2'\n" } else { "" };
+    let scenario = scene.file("scenario.toml", format!("{target}{faults}"));
     let done = scene.whitewater(&format!("run {scenario} --system {system} --seed 1 --out out"));
     let is_refused = done.code == Some(USAGE.into());
     if is_refused || !case.is_supported {
@@ -180,6 +191,27 @@ fn every_fault_and_trigger_is_observed_by_a_node_or_refused() {
     let failures: Vec<String> =
         failures.into_inner().unwrap().into_iter().filter_map(confirmed).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn an_upgrade_must_reach_every_node_and_replays_from_the_recorded_version() {
+    let scene = Scene::new("upgrade");
+    if !allows_with(&scene, "traced-programs", Some("python3")) {
+        return;
+    }
+    let text = system_file(Backend::TracedLockstep);
+    let system = scene.file("probe.toml", text.clone());
+    let partial = scene.file("partial.toml", fault("upgrade-node", "targets = ['n2']"));
+    for (more, expected) in [("--rollback".to_owned(), "valid"), (partial.to_string(), "unknown")] {
+        let done = scene.whitewater(&format!(
+            "run {more} --system {system} --upgrade-to 2 --seed 1 --out {expected} --format json"
+        ));
+        assert_eq!(crate::scene::check(&done.json(), "upgrade")["verdict"], expected, "{done}");
+    }
+    scene.file("probe.toml", text.replace("version = '1'", "version = '3'"));
+    let done = scene.whitewater("replay unknown/latest --out again --format json");
+    assert_eq!(done.json()["same"], true, "{done}");
+    assert_eq!(read_json(&scene.only_run("again").join("run.json"))["system_version"], "1");
 }
 
 #[test]

@@ -1,7 +1,7 @@
-//! The scenario keys `binary` and `[env]`, which override the system file.
+//! The scenario keys `binary`, `upgrade_to`, `rollback` and `[env]`, which override the system file.
 //!
 //! [`Scenario`](super::Scenario) and [`Resolved`](super::Resolved) are exhaustive, so they keep
-//! these keys in `options`, under the reserved names `@binary` and `@env.NAME`.
+//! these keys in `options`, under reserved names such as `@binary` and `@env.NAME`.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,8 @@ use crate::power_loss::DiskModel;
 
 const BINARY: &str = "@binary";
 const DISK_MODEL: &str = "@disk_model";
+const UPGRADE_TO: &str = "@upgrade_to";
+const ROLLBACK: &str = "@rollback";
 const ENV: &str = "@env.";
 
 /// A scenario's overrides of its system file.
@@ -24,10 +26,14 @@ pub struct Overrides {
     pub env: BTreeMap<String, String>,
     /// The states that power loss can leave in traced lockstep.
     pub disk_model: Option<DiskModel>,
+    /// The version or path to which the nodes switch during the run.
+    pub upgrade_to: Option<String>,
+    /// Whether they then switch back.
+    pub rollback: bool,
 }
 
 impl Overrides {
-    /// The values of both keys.
+    /// Overrides without an upgrade.
     pub fn new(binary: Option<String>, env: BTreeMap<String, String>) -> Overrides {
         Overrides { binary, env, ..Overrides::default() }
     }
@@ -38,6 +44,17 @@ impl Overrides {
         Overrides { disk_model, ..self }
     }
 
+    /// The same with a rolling upgrade.
+    #[must_use]
+    pub fn with_upgrade(self, upgrade_to: Option<String>, rollback: bool) -> Overrides {
+        Overrides { upgrade_to, rollback, ..self }
+    }
+
+    /// Whether a value of `upgrade_to` is a path rather than a version.
+    pub fn is_path(target: &str) -> bool {
+        target.contains('/')
+    }
+
     /// Reads the overrides from a scenario's `options`.
     pub fn of(options: &BTreeMap<String, Json>) -> Overrides {
         let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -46,11 +63,14 @@ impl Overrides {
         };
         Overrides::new(options.get(BINARY).map(text), options.iter().filter_map(variable).collect())
             .with_disk_model(options.get(DISK_MODEL).and_then(|it| it.as_str()?.parse().ok()))
+            .with_upgrade(options.get(UPGRADE_TO).map(text), options.contains_key(ROLLBACK))
     }
 
     /// A scenario's `options` with these overrides, which win over those that it has.
     pub fn over(&self, mut options: BTreeMap<String, Json>) -> BTreeMap<String, Json> {
         options.extend(self.binary.as_deref().map(|path| (BINARY.to_owned(), path.into())));
+        options.extend(self.upgrade_to.as_deref().map(|to| (UPGRADE_TO.to_owned(), to.into())));
+        options.extend(self.rollback.then(|| (ROLLBACK.to_owned(), true.into())));
         for (name, value) in &self.env {
             options.insert(format!("{ENV}{name}"), value.as_str().into());
         }
@@ -60,7 +80,7 @@ impl Overrides {
 
     /// Whether an entry of `options` is an override rather than a node option.
     pub fn is_reserved(name: &str) -> bool {
-        name == BINARY || name == DISK_MODEL || name.starts_with(ENV)
+        [BINARY, DISK_MODEL, UPGRADE_TO, ROLLBACK].contains(&name) || name.starts_with(ENV)
     }
 
     /// Checks that execve(2) can pass the variables.

@@ -47,6 +47,7 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
             format!("{targets} {are} killed, and a file is truncated")
         }
         Some(Group::Damage) => format!("{targets} {are} killed, and a bit on disk flips"),
+        Some(Group::Restart | Group::Upgrade) => format!("{targets} {are} {}", restart(event)),
         Some(Group::Pause) => format!("{targets} {are} stopped"),
         Some(Group::Clock) => format!("the clock of {targets} {}", clock(event)),
         Some(Group::Transfer) => format!("the leader is asked to hand over to {targets}"),
@@ -63,8 +64,20 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
             | Group::Replay
             | Group::ClientLinks,
         )
-        | Some(Group::Tcp | Group::Restart | Group::Upgrade)
+        | Some(Group::Tcp)
         | None => injected_on_links(event),
+    }
+}
+
+fn restart(event: &FaultEvent) -> &'static str {
+    match event.fault.as_str() {
+        "restart-graceful" => "sent SIGTERM",
+        "restart-crash" => "killed, and will be killed again during recovery",
+        "restart-empty" => "killed, and will restart with an empty data directory",
+        "restart-stale" => "killed for a backup, and will later be reverted to it",
+        "upgrade-node" => "due to restart with the target version",
+        "upgrade-rollback" => "due to restart with the initial version",
+        _ => "restarted",
     }
 }
 
@@ -153,6 +166,8 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     Some(match group {
         Some(Group::Kill | Group::Damage) => format!("{targets} may restart"),
+        Some(Group::Restart) => format!("{targets} may restart"),
+        Some(Group::Upgrade) => format!("the version change of {targets} is over"),
         Some(Group::Disk) => format!("the disk of {targets} works again"),
         Some(Group::Pause) => format!("{targets} may resume (SIGCONT)"),
         Some(Group::Clock) => format!("the clock of {targets} is restored"),
@@ -168,7 +183,7 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
             | Group::Replay
             | Group::ClientLinks,
         )
-        | Some(Group::Tcp | Group::Restart | Group::Upgrade)
+        | Some(Group::Tcp)
         | None => match targets.as_str() {
             "" => format!("{} is over", crate::vacuity::kind_of(&event.fault)),
             _ => format!("{} of {targets} is over", crate::vacuity::kind_of(&event.fault)),

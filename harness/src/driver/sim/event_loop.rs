@@ -9,7 +9,9 @@ use tokio::sync::mpsc;
 
 use super::limits;
 use super::state::{Sim, Timer};
-use crate::coordinator::event::{Action, ClientIndex, ClockSetting, Event, HaltPoint};
+use crate::coordinator::event::{
+    Action, Change, ClientIndex, ClockSetting, DataChange, Event, HaltPoint,
+};
 use crate::driver::Watcher;
 use crate::host::guardian::NodeSignal;
 use crate::net::{FaultCounters, FaultId, LinkTable, TableError};
@@ -177,12 +179,17 @@ pub(super) trait Driver {
             Action::FailDisk { node, id, fault } => self.fail_disk(&node, id, fault),
             Action::HealDisks(id) => self.heal_disks(id),
             Action::Excuse { node, incarnation } => sim.excuse(&node, incarnation),
-            Action::PrepareRestart { node, restart } => {
+            Action::PrepareRestart { node, change } => {
                 let data = sim.create_data_dir(&node);
                 let done =
-                    data.and_then(|data| sim.launcher.prepare_restart(&node, &restart, &data));
+                    data.and_then(|data| sim.launcher.prepare_restart(&node, &change, &data));
                 if let (Ok(true), Some(observer)) = (&done, sim.observer()) {
                     observer.wiped(&node);
+                }
+                if let Change::Data(DataChange::Empty | DataChange::Stale) = change
+                    && let Some(observer) = sim.observer()
+                {
+                    observer.damaged(&node);
                 }
                 return done.err().map(Event::HarnessFailed);
             }

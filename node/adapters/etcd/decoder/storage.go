@@ -53,7 +53,7 @@ func (n *node) drain() error {
 		switch {
 		case record.member != 0:
 			n.id, n.cluster.members.names[record.member] = record.member, n.name
-			n.always(identityKept, n.id != n.lostID, "member %x", n.id)
+			n.always(identityKept, n.id != n.lostID || n.isDamaged, "member %x", n.id)
 		case record.snapshot != nil:
 			n.saveSnapshot(record.snapshot)
 		case record.state != nil:
