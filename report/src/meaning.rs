@@ -156,6 +156,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::QuietMachine,
     },
     Meaning {
+        name: "availability",
+        question: "whether the majority makes progress during faults",
+        expected: "a connected majority serves clients while a minority is down",
+        violated: "Unavailable: a majority was running and connected, but did not serve clients.",
+        remedy: Remedy::QuietMachine,
+    },
+    Meaning {
         name: "replicas",
         question: "whether the replicas converge",
         expected: "all replicas converge",

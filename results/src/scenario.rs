@@ -86,6 +86,7 @@ macro_rules! scenario_keys {
             op: Vec<OpScript>,
             expect: Option<Expect>,
             mark: Option<Mark>,
+            availability: Option<bool>,
             binary: Option<String>,
             env: BTreeMap<String, String>,
         }
@@ -98,7 +99,9 @@ macro_rules! scenario_keys {
                     rate: file.rate,
                     wall_limit: file.wall_limit,
                     timing: file.timing,
-                    options: Overrides::new(file.binary, file.env).over(file.options),
+                    options: Overrides::new(file.binary, file.env)
+                        .with_availability(file.availability)
+                        .over(file.options),
                     fault: file.fault,
                     op: file.op,
                     expect: file.expect,

@@ -18,7 +18,10 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
     // The mode itself must be said: the other defaults follow from it.
     defaults["mode"] = object(&Resolved::default())["mode"].clone();
     for key in KEYS.iter().filter(|key| **key != "timing") {
-        if all.get(*key) == defaults.get(*key) {
+        // `availability` raises these defaults.
+        let is_raised = matches!(*key, "op_timeout" | "time_limit")
+            && scenario.overrides().availability == Some(true);
+        if all.get(*key) == defaults.get(*key) && !is_raised {
             continue;
         }
         match (*key, &all[*key]) {
@@ -27,7 +30,8 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
             (key, value) => line(&mut out, key, value),
         }
     }
-    let Overrides { binary, env } = scenario.overrides();
+    let Overrides { binary, env, availability } = scenario.overrides();
+    line(&mut out, "availability", &availability.into());
     line(&mut out, "binary", &binary.into());
     if let Some(mark) = all.get("mark") {
         line(&mut out, "mark", mark);
@@ -151,6 +155,7 @@ mod tests {
         scenario.timing.heartbeat_ms = 20;
         scenario.options = [("a b".to_owned(), json!("x")), ("c".to_owned(), json!(5))].into();
         scenario.apply(&Overrides::new(Some("/a b".into()), [("A.b".into(), "1".into())].into()));
+        scenario.apply(&Overrides::default().with_availability(Some(true)));
         scenario.expect = Some(crate::script::Expect { violation: "election-safety".into() });
         scenario.mark = Some(crate::scenario::Mark::MustStayFixed);
         scenario.fault = serde_json::from_value(json!([

@@ -155,6 +155,10 @@ fn notes(prepared: &Prepared, verbose: bool) {
             plural(left_out.len() as u64, "kind of fault")
         ));
     }
+    let unlisted = prepared.unlisted().join(", ");
+    if verbose && !unlisted.is_empty() {
+        output::print_note(&format!("opt-in faults not listed in `promises.faults`: {unlisted}"));
+    }
     for warning in prepared.warnings() {
         output::print_note(&warning);
     }

@@ -106,6 +106,10 @@ pub struct ScenarioFlags {
     /// Comma-separated faults and fault groups, or `none` [default: all].
     #[arg(long, value_delimiter = ',', help_heading = "Faults")]
     faults: Option<Vec<String>>,
+    /// Keep faults within `model.tolerates`, and check that the majority makes progress during
+    /// them. Faults and the default time limit are longer.
+    #[arg(long, help_heading = "Faults", hide_short_help = true)]
+    availability: bool,
     /// Mean interval between fault injections [default: 1500ms, in lockstep 300ms].
     #[arg(long, help_heading = "Faults", hide_short_help = true)]
     fault_interval: Option<Span>,
@@ -166,7 +170,11 @@ impl ScenarioFlags {
             budget: self.budget,
             min_ok: self.min_ok,
             seed: None,
-            options: self.overrides.get().over(self.option.iter().cloned().collect()),
+            options: self
+                .overrides
+                .get()
+                .with_availability(self.availability.then_some(true))
+                .over(self.option.iter().cloned().collect()),
             timing: TimingKeys {
                 election_timeout_ms_min: self.election_timeout_ms_min,
                 election_timeout_ms_max: self.election_timeout_ms_max,

@@ -306,6 +306,8 @@ pub enum Note {
     },
     /// Everything is healed; progress is waited for.
     Healed,
+    /// The intervals under faults in which probes of the host were late or missing.
+    Overloaded(Vec<(Nanos, Nanos)>),
     /// The wait for progress is over.
     Recovery(Recovery),
     /// What nodes hold was compared: how many keys, and those that differ.

@@ -1,6 +1,7 @@
 //! The faults: brings due ones into force, heals them, and records what they did ([`evidence`]).
 
 mod evidence;
+mod tolerance;
 
 use std::collections::BTreeMap;
 
@@ -15,11 +16,14 @@ use super::limits;
 use super::nodes::{Node, Nodes, Process};
 use super::operator::Operator;
 use super::pending_fault::{Agenda, PendingFault};
+use crate::nemesis::availability::Terms;
+use crate::nemesis::flap::{self, Flap};
 use crate::nemesis::focus::{Focus, focus};
+use crate::nemesis::impact::Impact;
 use crate::nemesis::moments::{Condition, Moment, Seen};
 use crate::nemesis::operators::request;
 use crate::nemesis::relay::Relay;
-use crate::nemesis::schedule::{Pace, Turn, follow, schedule};
+use crate::nemesis::schedule::{Due, Pace, Turn, follow, schedule};
 use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Skip, View};
 use crate::net::{Effect, FaultId, Link, LinkTable};
 
@@ -40,6 +44,8 @@ pub struct Setup {
     /// Whether a short run keeps to a few kinds and moments.
     pub is_focused: bool,
     pub has_relays: bool,
+    /// Limits and lengthens the faults.
+    pub availability: Option<Terms>,
     /// Faults spelt out, with their kinds.
     pub script: Vec<(FaultScript, &'static FaultKind)>,
     /// How far faults of these kinds may set a clock off from the run's time, where there is a limit.
@@ -66,6 +72,7 @@ pub struct Faults {
     /// Set when such a fault is injected; cleared when clients have learnt of it.
     sets_off_rush: bool,
     agenda: Agenda,
+    availability: Option<Terms>,
     clients: Vec<NodeId>,
     can_halt: bool,
     is_exact: bool,
@@ -82,6 +89,9 @@ struct InForce {
     /// When it is healed, or looked at again.
     until: Nanos,
     shown: Shown,
+    flap: Option<Flap>,
+    /// Its effect on the quorum, in a run with `availability`.
+    impact: Option<Impact>,
     targets: Vec<NodeId>,
     links: Vec<(NodeId, NodeId, Effect)>,
     clocks: Vec<(NodeId, ClockSetting)>,
@@ -120,7 +130,10 @@ impl Faults {
         // Nodes need others to catch up from, and short runs have no time for that.
         let relay = Relay::new(seed, &kinds).filter(|_| setup.nodes > 2 && setup.has_relays);
         let drawn = drawn.with_relay(relay);
-        let drawn = follow(drawn, seed, kinds.clone(), moments);
+        let drawn: Box<dyn Iterator<Item = Due> + Send> = match setup.availability {
+            Some(terms) => Box::new(terms.schedule(seed, kinds.len(), pace, &awaited)),
+            None => Box::new(follow(drawn, seed, kinds.clone(), moments)),
+        };
         let drawn = drawn.map(move |due| PendingFault::drawn(due, &kinds));
         let scripted =
             (0..).zip(script).map(|(at, (script, kind))| PendingFault::scripted(script, kind, at));
@@ -130,6 +143,7 @@ impl Faults {
             rushes: Stream::new(seed, "nemesis-rush"),
             sets_off_rush: false,
             agenda: Agenda::new(scripted, drawn),
+            availability: setup.availability,
             clients: (0..clients).map(client_name).collect(),
             can_halt,
             is_exact,
@@ -182,7 +196,8 @@ impl Faults {
     /// When something is due next.
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let heal = self.in_force.values().map(|fault| fault.until).min();
-        [heal, self.agenda.next_wakeup()].into_iter().flatten().min()
+        let flap = self.in_force.values().filter_map(|fault| Some(fault.flap?.until)).min();
+        [heal, flap, self.agenda.next_wakeup()].into_iter().flatten().min()
     }
 
     /// Heals what has lasted long enough and injects what is due.
@@ -193,6 +208,10 @@ impl Faults {
             if !self.is_given_more_time(id, now, out) {
                 self.heal(id, now, nodes, out);
             }
+        }
+        let flaps = self.in_force.values_mut().filter_map(|fault| fault.flap.as_mut());
+        if flaps.fold(false, |changed, flap| flap.advance(now) | changed) {
+            out.push(Action::PublishLinks(self.table()));
         }
         while let Some(pending) = self.agenda.pop_due(now) {
             let has_patience = pending.put_off < nanos(limits::TURN_PATIENCE);
@@ -303,6 +322,11 @@ impl Faults {
             Ok(plan) => plan,
             Err(Skip(why)) => return skip(&pending, now, &why, out),
         };
+        let impact = match self.admit(kind, &plan, nodes) {
+            Ok(impact) => impact,
+            Err(Skip(why)) => return skip(&pending, now, &why, out),
+        };
+        let flap = Flap::begin(kind, &plan.params, now);
         // What led here must be on disk before the fault is: a crash of the machine under it
         // must not take the record along.
         let targets = plan.targets.clone();
@@ -362,7 +386,19 @@ impl Faults {
         let until = pending.lasts.map_or(Nanos::MAX, |lasts| now.saturating_add(lasts));
         let shown = if has_links || is_asked_for { Shown::Unasked } else { Shown::Yes };
         let targets = plan.targets;
-        let fault = InForce { kind, until, shown, targets, links, clocks, damage, ends_with, turn };
+        let fault = InForce {
+            kind,
+            until,
+            shown,
+            flap,
+            impact,
+            targets,
+            links,
+            clocks,
+            damage,
+            ends_with,
+            turn,
+        };
         self.in_force.insert(id, fault);
         if has_links {
             out.push(Action::PublishLinks(self.table()));
@@ -405,6 +441,7 @@ impl Faults {
         if let Some(max) = self.operator.rejoin.as_ref().and_then(|it| it.rules.max_non_voters) {
             drawn = nemesis::limit_non_voters(&view, drawn, max.get());
         }
+        flap::fit(kind, &mut drawn.params, pending.lasts);
         if targets.is_empty() && params.is_empty() {
             return Ok(drawn);
         }
@@ -446,6 +483,9 @@ impl Faults {
         if let Some(why) = self.operator.drop_errand(id) {
             evidence["in_vain"] = json!(why);
         }
+        if let Some(flap) = fault.flap {
+            evidence["outages"] = json!(flap.outages);
+        }
         if !continued.is_empty() {
             evidence["continued"] = json!(continued);
         }
@@ -460,6 +500,9 @@ impl Faults {
     fn table(&self) -> LinkTable {
         let mut table = LinkTable::default();
         for (id, fault) in &self.in_force {
+            if fault.flap.is_some_and(|flap| flap.is_up) {
+                continue;
+            }
             for (from, to, effect) in &fault.links {
                 table.add(Link::new(from.clone(), to.clone()), *id, *effect);
             }

@@ -79,3 +79,8 @@ pub const HEALED_OP_TIMEOUT: Duration = Duration::from_secs(1);
 /// rejected it, and if only some did.
 pub const REJECTIONS_BY_ALL: u64 = 10;
 pub const REJECTIONS_BY_SOME: u64 = 200;
+
+/// A longer time without a probe counts as overload of the host.
+pub const PROBE_GAP: Duration = Duration::from_millis(500);
+/// Intervals of overload that are recorded. Further ones extend the last.
+pub const OVERLOADS_KEPT: usize = 10_000;

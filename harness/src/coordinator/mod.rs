@@ -14,6 +14,7 @@ mod client;
 mod clients;
 pub mod event;
 mod faults;
+mod host_load;
 mod limits;
 mod nodes;
 mod op_script;
@@ -40,12 +41,14 @@ use workloads::behaviour::Behaviours;
 
 use crate::host::guardian::ExitStatus;
 use crate::nemesis::FaultKind;
+use crate::nemesis::availability::Terms;
 use crate::nemesis::moments::{Moment, Seen};
 use crate::nemesis::schedule::Pace;
 use crate::system::Membership;
 use clients::Clients;
 use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, nanos};
 use faults::{Faults, Setup};
+use host_load::HostLoad;
 pub use limits::ORDERLY_STOP;
 use nodes::Nodes;
 use operator::Operator;
@@ -74,6 +77,8 @@ pub struct Plan {
     pub is_focused: bool,
     /// Whether runs are long enough for crashes in a row ([`crate::nemesis::relay`]).
     pub has_relays: bool,
+    /// The terms of a run with `availability`.
+    pub availability: Option<Terms>,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
     /// Whether the same seed does the same again.
@@ -135,6 +140,9 @@ pub struct Coordinator {
     clients: Clients,
     faults: Faults,
     phase: Phase,
+    /// With `availability` in real time, until the last heal.
+    host_load: Option<HostLoad>,
+    probes_from: Note,
     /// How the run will be said to have ended.
     ending: Ending,
     /// If nodes say what they hold.
@@ -177,7 +185,10 @@ impl Coordinator {
             plan.workload.replica_keys().iter().for_each(|key| replicas.used(key));
             replicas
         });
+        let probes_faults = plan.availability.is_some() && !plan.is_exact;
         Coordinator {
+            host_load: probes_faults.then(|| HostLoad::new(&plan.timing)),
+            probes_from: if probes_faults { Note::WorkloadBegan } else { Note::Healed },
             replicas,
             support: Some(Support::new(&plan.workload, plan.clients, plan.nodes.len())),
             time_limit: nanos(plan.pace.length),
@@ -193,6 +204,7 @@ impl Coordinator {
                 moments: plan.moments,
                 is_focused: plan.is_focused,
                 has_relays: plan.has_relays,
+                availability: plan.availability,
                 script: plan.script,
                 clock_errors_max: plan.clock_errors_max,
                 nodes: plan.nodes.len(),
@@ -240,6 +252,11 @@ impl Coordinator {
             self.phase,
             Phase::Recovering(_) | Phase::Draining | Phase::LastReads { .. } | Phase::Comparing
         )
+    }
+
+    /// The note at which a real-time driver starts to probe the host.
+    pub fn probes_from(&self) -> &Note {
+        &self.probes_from
     }
 
     /// Whether nodes are being ended: nothing that they still do counts.
@@ -378,6 +395,9 @@ impl Coordinator {
                 self.faults.damaged(&node, fault, what, now, out);
             }
             Event::Probed { late } => {
+                if let Some(load) = &mut self.host_load {
+                    load.probed(now, late);
+                }
                 if let Phase::Recovering(wait) = &mut self.phase {
                     wait.probed(late);
                 }

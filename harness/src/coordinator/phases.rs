@@ -187,6 +187,9 @@ impl Coordinator {
             Phase::Healing { until } => {
                 let unsettled = self.nodes.unsettled();
                 if unsettled.is_empty() {
+                    if let Some(load) = self.host_load.take() {
+                        out.push(Action::Note(Note::Overloaded(load.end(now))));
+                    }
                     out.push(Action::Note(Note::Healed));
                     self.clients.hasten(now);
                     let wait = Wait::begin(now, self.recovery_limit, &self.timing, &self.nodes);

@@ -16,7 +16,7 @@ use super::answers::Answers;
 use super::clients::Served;
 use super::event::{Nanos, Recovery, Report};
 use super::limits;
-use super::nodes::{Nodes, Process, highest_commit, ms};
+use super::nodes::{Nodes, Process, highest_commit};
 
 /// The wait for progress.
 pub struct Wait {
@@ -65,7 +65,7 @@ impl Wait {
         let mut wait = Wait {
             since: now,
             limit,
-            late_after: ms(timing.election_timeout_ms_min) / 4,
+            late_after: super::host_load::late_after(timing),
             commit: highest_commit(nodes),
             served: 0,
             probes: 0,

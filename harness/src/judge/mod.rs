@@ -21,6 +21,7 @@ use history::tally::Tally;
 pub use history::by::By;
 pub use history::file::history_file;
 pub use history::init::Init;
+pub use run::availability::AVAILABILITY;
 pub use run::parts::{Part, file as history_part, note as note_parts, note_answer};
 pub use run::run_checks::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 pub use run::run_dir;

@@ -6,13 +6,16 @@
 //! hit may depend on what the cluster does, and is recorded: [`plan_from_params`] does it again.
 
 mod action;
+pub mod availability;
 mod client_links;
 pub mod clock;
 mod damage;
 mod drop;
 mod due;
 mod effects;
+pub mod flap;
 pub mod focus;
+pub mod impact;
 mod kill;
 mod membership;
 mod messages;
@@ -21,11 +24,13 @@ pub mod operators;
 mod partition;
 mod pause;
 pub mod relay;
+mod ring;
 pub mod roles;
 pub mod schedule;
 mod support;
 pub mod targets;
 mod transfer;
+mod zones;
 
 use protocol::NodeId;
 use results::fault_group::Group;
@@ -204,6 +209,9 @@ pub fn plan_from_params(
     params: &Map<String, Json>,
 ) -> Result<Option<Plan>, String> {
     let action = FaultAction::read(kind.group, targets, params)?;
+    if kind.name == flap::KIND.name && flap::read(params)?.is_none() {
+        return Ok(None);
+    }
     Ok(action.map(|action| Plan { targets: targets.to_vec(), params: params.clone(), action }))
 }
 
@@ -218,7 +226,9 @@ pub fn all() -> Vec<&'static FaultKind> {
         damage::KINDS,
         pause::KINDS,
         partition::KINDS,
+        &[flap::KIND, ring::KIND],
         drop::KINDS,
+        &[zones::KIND],
         messages::KINDS,
         client_links::KINDS,
         clock::KINDS,

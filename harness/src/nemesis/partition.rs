@@ -94,7 +94,7 @@ pub const KINDS: &[&FaultKind] = &[
 ];
 
 /// All nodes, if there are at least `least` and two of them are awake to talk to each other.
-fn peers(view: &View<'_>, least: usize) -> Result<Vec<usize>, Skip> {
+pub(super) fn peers(view: &View<'_>, least: usize) -> Result<Vec<usize>, Skip> {
     if view.nodes.len() < least {
         return Err(Skip(format!("needs at least {least} nodes")));
     }
@@ -105,7 +105,7 @@ fn peers(view: &View<'_>, least: usize) -> Result<Vec<usize>, Skip> {
 }
 
 /// Separates `side` from the rest, both ways.
-fn split(view: &View<'_>, draw: &mut Draw, side: &[usize]) -> Plan {
+pub(super) fn split(view: &View<'_>, draw: &mut Draw, side: &[usize]) -> Plan {
     let mut side = side.to_vec();
     side.sort_unstable();
     let other: Vec<usize> = (0..view.nodes.len()).filter(|node| !side.contains(node)).collect();
@@ -146,7 +146,7 @@ fn one_way(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     Ok(link_plan(view, names(view, &[chosen]), notes, &links, Effect::Block))
 }
 
-fn notes<const N: usize>(notes: [(&str, Json); N]) -> Map<String, Json> {
+pub(super) fn notes<const N: usize>(notes: [(&str, Json); N]) -> Map<String, Json> {
     notes.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
@@ -155,7 +155,7 @@ fn both_ways(left: &[usize], right: &[usize]) -> Vec<(usize, usize)> {
 }
 
 /// In which way links are severed.
-fn way(draw: &mut Draw) -> Effect {
+pub(super) fn way(draw: &mut Draw) -> Effect {
     if draw.chance(CUT_SHARE) { Effect::Cut } else { Effect::Block }
 }
 

@@ -46,7 +46,7 @@ const CRASH_OF_ALL_SHARE: f64 = 0.4;
 const AFTER_US: std::ops::Range<u64> = 100..30_000;
 /// A fault that would last less than this before the end of the run is left out: it could not
 /// show that it took effect.
-const SHORTEST: Duration = Duration::from_millis(400);
+pub(super) const SHORTEST: Duration = Duration::from_millis(400);
 
 /// The faults of a run, in order; none if there are no kinds.
 pub fn schedule(seed: u64, kinds: usize, pace: Pace, moments: &[&'static Moment]) -> Schedule {

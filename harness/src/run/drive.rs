@@ -190,7 +190,8 @@ impl Prepared {
             clients: scenario.clients as usize,
             rate: scenario.rate,
             op_timeout: scenario.op_timeout.0,
-            faults: self.kinds(seed),
+            faults: self.tolerated_kinds(seed),
+            availability: self.availability(seed),
             moments: self.moments(),
             is_focused: can.virtual_time,
             has_relays: can.draws_rolling_crashes,
@@ -280,6 +281,9 @@ impl Prepared {
         let tolerated =
             system::model::tolerated_failures(&self.system.model.tolerates, self.scenario.nodes);
         manifest.set(TOLERATED_FAILURES, tolerated);
+        if let Some(terms) = self.availability(seed) {
+            manifest.set(crate::nemesis::availability::TERMS, terms);
+        }
         let triggers = super::faults::unsupported_triggers(
             &self.scenario,
             &self.system,

@@ -62,7 +62,7 @@ pub fn choose(
     let mut outside = Vec::new();
     let mut chosen = Vec::new();
     let mut unsupported = None;
-    for kind in kinds {
+    for kind in kinds.into_iter().filter(|kind| !is_unrequested(kind, scenario, system)) {
         let by_name = scenario.faults.iter().any(|name| name == kind.name);
         if let Err(error) = check_fault(kind, scenario, system, describe) {
             if by_name {
@@ -102,6 +102,21 @@ pub fn choose(
     outside.sort_unstable();
     outside.dedup();
     Ok(Faults { chosen, script, outside, left_out })
+}
+
+fn is_listed(kind: &FaultKind, system: &System) -> bool {
+    system.promises.faults.iter().any(|name| name == kind.name || name == kind.group_name())
+}
+
+/// Whether neither the system nor the user opted in to this opt-in fault. The user does so by its
+/// name, or by a group that has only opt-in faults.
+pub fn is_unrequested(kind: &FaultKind, scenario: &Resolved, system: &System) -> bool {
+    let is_opt_in = |kind: &FaultKind| kind.assumes == Some(Assumption::Listed);
+    let is_opt_in_group =
+        || nemesis::all().into_iter().filter(|it| it.group == kind.group).all(is_opt_in);
+    let requests =
+        |name: &String| name == kind.name || (name == kind.group_name() && is_opt_in_group());
+    is_opt_in(kind) && !is_listed(kind, system) && !scenario.faults.iter().any(requests)
 }
 
 /// The faults spelt out, each with its kind; what is wrong with one is said before anything runs.
@@ -306,11 +321,7 @@ fn broken(
             None => trusts_clocks,
         },
         Assumption::NoticesDamage => !system.model.notices_damage,
-        Assumption::Listed => !system
-            .promises
-            .faults
-            .iter()
-            .any(|name| name == kind.name || name == kind.group_name()),
+        Assumption::Listed => !is_listed(kind, system),
     })
 }
 

@@ -1,5 +1,6 @@
 //! Carries one run through: prepares the system, drives the cluster, judges what was recorded.
 
+mod availability;
 mod drive;
 mod faults;
 mod prepared;
@@ -40,6 +41,7 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
     // What is wrong with the system is reported when it is prepared.
     let name = system;
     let system = System::load(&name).ok();
+    let Scenario { op_timeout, time_limit, .. } = scenario;
     let defaults = system.as_ref().and_then(|system| system.scenario(&name));
     let scenario = match defaults {
         Some(mut defaults) => {
@@ -66,6 +68,7 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
     }?;
     if let Some(system) = system {
         system.scale_pace(&given, &mut resolved);
+        availability::raise_defaults(&mut resolved, &system, op_timeout, time_limit);
     }
     Ok(resolved)
 }

@@ -246,6 +246,7 @@ impl Prepared {
         let mut warnings = system::model::warnings(&system.model, scenario.nodes);
         for kind in nemesis::all() {
             if scenario.faults.iter().any(|name| name == kind.group_name())
+                && !faults::is_unrequested(kind, scenario, system)
                 && let Err(why) = faults::check_fault(kind, scenario, system, describe.as_ref())
             {
                 warnings.push(format!("not injected: {why}"));
@@ -269,6 +270,14 @@ impl Prepared {
     pub fn properties(&self, bugs: &[String]) -> Vec<String> {
         let known = self.describe.iter().flat_map(|describe| &describe.bugs);
         known.filter(|bug| bugs.contains(&bug.name)).map(|bug| bug.property.clone()).collect()
+    }
+
+    /// The opt-in faults of the requested groups that `promises.faults` does not list.
+    pub fn unlisted(&self) -> Vec<&'static str> {
+        let kinds = nemesis::select(&self.scenario.faults).unwrap_or_default().into_iter();
+        let unlisted =
+            kinds.filter(|kind| faults::is_unrequested(kind, &self.scenario, &self.system));
+        unlisted.map(|kind| kind.name).collect()
     }
 
     /// Faults that were asked for by group and are not fair to the system, and why.

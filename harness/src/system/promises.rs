@@ -23,30 +23,48 @@ pub struct Promises {
     pub transactions: Option<Isolation>,
     /// Whether acknowledged writes survive the loss of unsynced data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub power_loss: Option<PowerLoss>,
+    pub power_loss: Option<Conditional>,
+    /// Whether a majority makes progress under partial and one-way partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partial_partitions: Option<Conditional>,
     /// The opt-in faults that it tolerates, by name or group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
 }
 
-/// When a system promises to survive power loss.
+/// When a promise holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged, expecting = "`power_loss` must be a boolean or a table of option values")]
+#[serde(untagged, expecting = "this promise must be a boolean or a table of option values")]
 #[non_exhaustive]
-pub enum PowerLoss {
+pub enum Conditional {
     Fixed(bool),
     /// If the options have all of these values.
     With(Values),
 }
 
+impl Conditional {
+    /// Whether the promise holds for nodes with these options.
+    pub fn holds_with(&self, options: &Values) -> bool {
+        match self {
+            Self::Fixed(holds) => *holds,
+            Self::With(all) => all.iter().all(|(name, value)| options.get(name) == Some(value)),
+        }
+    }
+}
+
 impl System {
-    /// Checks that `promises.power_loss` fits the model and the options of the system file.
+    /// Checks that the promises fit the model and the options of the system file.
     pub(super) fn validate_promises(&self) -> Result<(), String> {
+        if let Some(Conditional::With(values)) = &self.promises.partial_partitions {
+            Options::of(self, None)
+                .check(values)
+                .map_err(|why| format!("`promises.partial_partitions`: {why}"))?;
+        }
         match &self.promises.power_loss {
-            None | Some(PowerLoss::Fixed(false)) => Ok(()),
+            None | Some(Conditional::Fixed(false)) => Ok(()),
             _ if !self.model.durable => Err("`promises.power_loss` needs `model.durable`".into()),
-            Some(PowerLoss::Fixed(true)) => Ok(()),
-            Some(PowerLoss::With(values)) => Options::of(self, None)
+            Some(Conditional::Fixed(true)) => Ok(()),
+            Some(Conditional::With(values)) => Options::of(self, None)
                 .check(values)
                 .map_err(|why| format!("`promises.power_loss`: {why}")),
         }
@@ -56,12 +74,7 @@ impl System {
 impl Promises {
     /// Whether nodes with these options promise to survive power loss.
     pub fn survives_power_loss(&self, options: &Values) -> bool {
-        self.power_loss.as_ref().is_some_and(|promise| match promise {
-            PowerLoss::Fixed(holds) => *holds,
-            PowerLoss::With(all) => {
-                all.iter().all(|(name, value)| options.get(name) == Some(value))
-            }
-        })
+        self.power_loss.as_ref().is_some_and(|promise| promise.holds_with(options))
     }
 
     /// The isolation level that transactions are judged by.

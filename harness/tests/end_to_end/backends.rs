@@ -18,6 +18,7 @@ const SYMPTOMS: &[(&str, &str)] = &[
     ("kill", "restart"),
     ("damage", "corruption"),
     ("pause", "stall"),
+    ("partition-flap", "flapping"),
     ("partition", "silence"),
     ("drop", "gap"),
     ("delay", "latency"),
@@ -32,7 +33,7 @@ const SYMPTOMS: &[(&str, &str)] = &[
 ];
 
 /// Symptoms that a busy machine can cause in real time.
-const LOAD_SYMPTOMS: [&str; 4] = ["stall", "silence", "latency", "client-silence"];
+const LOAD_SYMPTOMS: [&str; 5] = ["stall", "flapping", "silence", "latency", "client-silence"];
 
 const TRIGGERS: [&str; 4] = [
     "when = { trace = 'tick' }",
@@ -64,8 +65,12 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
         let name = kind["name"].as_str().unwrap();
         let (_, symptom) = SYMPTOMS.iter().find(|(it, _)| name.starts_with(it)).expect(name);
         let is_supported = kind["backends"].as_array().unwrap().contains(&backend.name().into());
-        let targets = if name == "client-links-block" { "targets = ['n1']" } else { "" };
-        cases.push(case(vec![fault(name, targets)], Some(*symptom), is_supported));
+        let more = match name {
+            "client-links-block" => "targets = ['n1']",
+            "partition-flap" => "params = { down = '250ms', up = '200ms' }",
+            _ => "",
+        };
+        cases.push(case(vec![fault(name, more)], Some(*symptom), is_supported));
     }
     for point in ["halt_after = 1", "between_syncs = true"] {
         let kill = fault("kill-one", &format!("targets = ['n2']\nparams = {{ {point} }}"));

@@ -7,6 +7,7 @@ mod scene;
 mod support;
 
 mod assertions;
+mod availability;
 #[cfg(target_arch = "x86_64")]
 mod backends;
 mod bad_input;

@@ -1,7 +1,7 @@
-//! The scenario keys `binary` and `[env]`, which override the system file.
+//! The scenario keys `binary` and `[env]`, which override the system file, and `availability`.
 //!
 //! [`Scenario`](super::Scenario) and [`Resolved`](super::Resolved) are exhaustive, so they keep
-//! these keys in `options`, under the reserved names `@binary` and `@env.NAME`.
+//! these keys in `options`, under the reserved names `@binary`, `@env.NAME` and `@availability`.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 
 use crate::Error;
 
+const AVAILABILITY: &str = "@availability";
 const BINARY: &str = "@binary";
 const ENV: &str = "@env.";
 
@@ -20,12 +21,20 @@ pub struct Overrides {
     pub binary: Option<String>,
     /// Additional environment variables of the nodes.
     pub env: BTreeMap<String, String>,
+    /// Whether faults stay within `model.tolerates`, and the majority must make progress.
+    pub availability: Option<bool>,
 }
 
 impl Overrides {
     /// The values of both keys.
     pub fn new(binary: Option<String>, env: BTreeMap<String, String>) -> Overrides {
-        Overrides { binary, env }
+        Overrides { binary, env, ..Overrides::default() }
+    }
+
+    /// The same with the key `availability`.
+    #[must_use]
+    pub fn with_availability(self, availability: Option<bool>) -> Overrides {
+        Overrides { availability, ..self }
     }
 
     /// Reads the overrides from a scenario's `options`.
@@ -35,10 +44,12 @@ impl Overrides {
             Some((name.strip_prefix(ENV)?.to_owned(), text(value)))
         };
         Overrides::new(options.get(BINARY).map(text), options.iter().filter_map(variable).collect())
+            .with_availability(options.get(AVAILABILITY).and_then(Json::as_bool))
     }
 
     /// A scenario's `options` with these overrides, which win over those that it has.
     pub fn over(&self, mut options: BTreeMap<String, Json>) -> BTreeMap<String, Json> {
+        options.extend(self.availability.map(|is_on| (AVAILABILITY.to_owned(), is_on.into())));
         options.extend(self.binary.as_deref().map(|path| (BINARY.to_owned(), path.into())));
         for (name, value) in &self.env {
             options.insert(format!("{ENV}{name}"), value.as_str().into());
@@ -48,7 +59,7 @@ impl Overrides {
 
     /// Whether an entry of `options` is an override rather than a node option.
     pub fn is_reserved(name: &str) -> bool {
-        name == BINARY || name.starts_with(ENV)
+        name == AVAILABILITY || name == BINARY || name.starts_with(ENV)
     }
 
     /// Checks that execve(2) can pass the variables.

@@ -33,6 +33,10 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     let are = if event.targets.len() == 1 { "is" } else { "are" };
     match group {
+        Some(Group::Partition) if event.fault == "partition-flap" => {
+            let (down, up) = (text_param(event, "down"), text_param(event, "up"));
+            format!("{}, repeatedly: {down} down, {up} up", injected_on_links(event))
+        }
         Some(Group::Kill) => match event.params.get("halt_after") {
             Some(after) => {
                 format!("{targets} {are} killed within the next step, after {after} effects")
@@ -83,6 +87,13 @@ fn injected_on_links(event: &FaultEvent) -> String {
     if event.params.contains_key("messages") {
         return format!("from now on single messages are lost or late: {}", params(event));
     }
+    if let Some(ring) = event.params.get("ring").and_then(names) {
+        return format!("{ring} form a ring, in which each reaches a different majority");
+    }
+    if let Some(Json::Array(zones)) = event.params.get("zones") {
+        let zones = zones.iter().filter_map(names).collect::<Vec<_>>().join(" | ");
+        return format!("messages between the zones {zones} take {}", text_param(event, "min"));
+    }
     if let Some(sides) = sides(event) {
         return format!("{sides} cannot reach each other");
     }
@@ -107,6 +118,10 @@ fn sides(event: &FaultEvent) -> Option<String> {
     let is_whole = sizes.len() == 2 && links == 2 * sizes[0] * sizes[1];
     let sides: Vec<String> = sides.iter().filter_map(names).collect();
     (is_whole && matches!(effect, Some("block" | "cut"))).then(|| sides.join(" and "))
+}
+
+fn text_param<'a>(event: &'a FaultEvent, key: &str) -> &'a str {
+    event.params.get(key).and_then(Json::as_str).unwrap_or("?")
 }
 
 /// The names in a list.

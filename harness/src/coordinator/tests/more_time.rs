@@ -43,6 +43,7 @@ fn in_force(script: Json) -> (Faults, Nodes) {
         clients: 1,
         is_focused: false,
         has_relays: true,
+        availability: None,
         clock_errors_max: BTreeMap::new(),
         can_halt: false,
         is_exact: true,

@@ -153,6 +153,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         moments: nemesis::moments::of_family("raft"),
         is_focused: false,
         has_relays: true,
+        availability: None,
         clock_errors_max: BTreeMap::new(),
         can_halt: true,
         is_exact: true,

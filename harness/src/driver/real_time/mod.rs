@@ -30,7 +30,7 @@ use super::node_files::{Launcher, PrepareError, log_tail};
 use super::record::records::Records;
 use super::{Recorder, Watcher, limits};
 use crate::coordinator::end_of_log;
-use crate::coordinator::event::{Action, Ending, Event, Nanos, Note};
+use crate::coordinator::event::{Action, Ending, Event, Nanos};
 use crate::coordinator::{Coordinator, Plan, Snapshot};
 use crate::host::guardian::{
     Guardian, GuardianCommand, GuardianError, GuardianEvent, NodeWorld, StartNode,
@@ -385,7 +385,7 @@ impl RealTime {
                 Action::Fault(event) => self.records.write(|r| r.fault(&event)),
                 Action::Flush => self.records.write(Recorder::flush),
                 Action::Note(note) => {
-                    if note == Note::Healed {
+                    if note == *self.coordinator.probes_from() {
                         self.start_probing();
                     }
                     self.records.write(|r| r.note(now, note));

@@ -30,6 +30,7 @@ use super::reserve::Reserve;
 use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
+use crate::nemesis::availability::OVERLOADED;
 use crate::net::{MessageFate, MessageRecord};
 
 /// The records of a run.
@@ -220,6 +221,7 @@ impl Recorder {
             Note::Breach { node, what } => {
                 manifest.breaches.push(results::manifest::Breach { time, node, what });
             }
+            Note::Overloaded(intervals) => manifest.set(OVERLOADED, intervals),
             Note::Untested(f) => {
                 manifest.set(UNTESTED, vec![f.to_string()]);
             }

@@ -2,6 +2,7 @@
 
 pub(super) mod alarms;
 mod assertions;
+pub(super) mod availability;
 mod log_join;
 mod messages;
 pub(super) mod parts;
@@ -114,6 +115,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.extend(assertions::check(&scanned, &losses));
     checks.push(run_checks::unexpected_exits(&manifest));
     checks.push(unserved::excuse_liveness(&unserved, run_checks::liveness(&manifest)));
+    checks.extend(availability::check(run, &manifest, &faults, &losses));
     checks.extend(replicas::check(&manifest));
     checks.extend(alarms::check(run, &manifest, &losses));
     checks.push(run_checks::node_contract(&manifest));

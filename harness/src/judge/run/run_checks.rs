@@ -17,7 +17,7 @@ use crate::judge::history::tally::Tally;
 
 /// Share of late probes, in percent, above which the machine is not fit to show that a cluster
 /// makes no progress.
-const LATE_PERCENT_MAX: u64 = 5;
+pub(super) const LATE_PERCENT_MAX: u64 = 5;
 /// A harness that stood still for longer than this after the last heal may have seen too little of the end.
 const STANDSTILL_MAX_NS: u64 = 1_000_000_000;
 

@@ -12,7 +12,7 @@ use super::outcome::{Confirmed, Found, keep, once_more};
 use super::real_time::{Reproduced, cuts, reproduce, shrink as least_of};
 use super::shrinker::Shrinker;
 use super::trial::Tally;
-use crate::judge::LIVENESS;
+use crate::judge::{AVAILABILITY, LIVENESS};
 use crate::search::capacity::Machine;
 use crate::search::launcher::Launcher;
 use crate::search::{executor, frontend::usage};
@@ -34,13 +34,14 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Found> {
     let display = (job.display)(&check, job.began, job.budget());
     // What cannot be had again by then would not be shrunk in the rest either.
     let is_given_up = || job.is_over(job.budget() / 2);
-    let recovery_max = (check != LIVENESS).then_some(RECOVERY_MAX);
+    let is_timed = check == LIVENESS || check == AVAILABILITY;
+    let recovery_max = (!is_timed).then_some(RECOVERY_MAX);
     let job = &Job { launcher: Launcher { recovery_max, ..job.launcher }, ..*job };
     let launcher = Launcher { should_stop: &is_given_up, ..job.launcher };
     let jobs = match job.jobs {
         Some(jobs) => jobs as usize,
         // It turns on time itself: runs beside each other could break it.
-        None if check == LIVENESS => 1,
+        None if is_timed => 1,
         None => usize::MAX,
     };
     let search = Shrinker::new(&launcher, &check, jobs, &is_given_up).shown_to(&*display);

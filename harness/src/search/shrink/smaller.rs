@@ -15,7 +15,7 @@ use serde_json::{Value as Json, json};
 
 use super::passes::{STEADY_TIMEOUTS, better};
 use super::shrinker::Shrinker;
-use crate::judge::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
+use crate::judge::{AVAILABILITY, ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 use crate::system::options::{Options, Values};
 
 /// The shortest runs last so many of the longest election timeouts: one passes before anybody leads.
@@ -72,6 +72,8 @@ pub fn scenarios(
 pub fn recovery_limit(scenario: &Resolved, check: &str) -> Span {
     let timeout = Duration::from_millis(scenario.timing.election_timeout_ms_max);
     let least = match check {
+        // It is also the time that a node without `status` gets to catch up.
+        AVAILABILITY => scenario.recovery_limit.0,
         LIVENESS => {
             (timeout * ELECTIONS_MIN).max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS_MIN))
         }

@@ -10,9 +10,10 @@ use super::observe::Thresholds;
 use crate::judge::By;
 
 /// Checks that belong to no catalogue.
-const CHECKS: [&str; 8] = [
+const CHECKS: [&str; 9] = [
     "linearizable",
     "liveness",
+    "availability",
     "replicas",
     "log-alarms",
     "node-contract",

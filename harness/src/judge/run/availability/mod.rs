@@ -1,0 +1,263 @@
+//! `availability`: the majority makes progress while a tolerated minority is down or partitioned.
+
+mod progress;
+mod windows;
+
+use std::collections::{BTreeSet, HashMap};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+
+use protocol::NodeId;
+use results::json_log::read_json_log;
+use results::manifest::Manifest;
+use results::scenario::{Mode, NODES_MAX};
+use results::{Check, CheckVerdict, FaultEvent, RunDir, Span};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::run_checks::LATE_PERCENT_MAX;
+use super::whole_files::Losses;
+use crate::coordinator::event::{Nanos, nanos};
+use crate::host::words::plural;
+use crate::nemesis::availability::{OP_TIMEOUT_MIN, OVERLOADED, TERMS, Terms};
+use crate::nemesis::impact::{NodeSet, members};
+use progress::{Attempt, CLASSES, Progress, Stall};
+use windows::{Statuses, Window};
+
+/// The name of the check.
+pub const AVAILABILITY: &str = "availability";
+
+/// The check, if the scenario asks for it.
+pub fn check(
+    run: &RunDir,
+    manifest: &Manifest,
+    faults: &[FaultEvent],
+    losses: &Losses,
+) -> Option<Check> {
+    manifest.scenario.overrides().availability.filter(|is_on| *is_on)?;
+    let terms = manifest.get(TERMS).filter(|_| manifest.nodes.len() <= NODES_MAX as usize);
+    // A missing line may be the one that shows progress.
+    let files = [run.history(), run.faults(), run.statuses()];
+    let judged = match (files.iter().find_map(|file| losses.of_file(file)), terms) {
+        (Some(why), _) => Err(why.to_owned()),
+        (None, None) => Err("run.json has no valid `availability`".to_owned()),
+        (None, Some(terms)) => judge(run, manifest, faults, terms).map_err(|it| it.to_string()),
+    };
+    Some(judged.unwrap_or_else(|why| Check::new(AVAILABILITY, CheckVerdict::Unknown, why)))
+}
+
+fn judge(
+    run: &RunDir,
+    manifest: &Manifest,
+    faults: &[FaultEvent],
+    terms: Terms,
+) -> anyhow::Result<Check> {
+    let limit = nanos(terms.stall_limit.0);
+    let (mut windows, ended_by) = windows::of(faults, &manifest.nodes, terms);
+    narrow(&mut windows, run, manifest, limit)?;
+    let stalls = stalls(run, manifest, &windows, limit)?;
+    let effective: BTreeSet<u64> =
+        faults.iter().filter(|event| event.shows_effect()).map(|event| event.id).collect();
+    let (mut passed, mut longest, mut undecided) = (0, 0, None);
+    for (window, stalls) in windows.iter().zip(stalls) {
+        for ((class, _), stall) in CLASSES.iter().zip(stalls).filter(|it| it.1.is_suspect(limit)) {
+            let check = finding(manifest, terms, window, class, stall);
+            if check.verdict == CheckVerdict::Violation {
+                return Ok(check);
+            }
+            undecided.get_or_insert(check);
+        }
+        if stalls[0].length() < limit && window.faults.iter().any(|it| effective.contains(&it.id)) {
+            (passed, longest) = (passed + 1, stalls[0].length().max(longest));
+        }
+    }
+    let ended = ended_by.map_or_else(String::new, |event| {
+        format!("; not demanded after {} at {}", event.fault, seconds(event.time))
+    });
+    let limit = terms.stall_limit;
+    Ok(undecided.unwrap_or_else(|| {
+        if passed > 0 {
+            let (windows, longest) = (plural(passed, "window"), seconds(longest));
+            let reason =
+                format!("progress in {windows}; longest stall {longest}, limit {limit}{ended}");
+            return Check::new(AVAILABILITY, CheckVerdict::Valid, reason);
+        }
+        let reason = format!(
+            "no window of {limit} had a tolerated crash or stable partition, a caught-up majority \
+             and client requests to it{ended}"
+        );
+        let to_do = "Raise --time-limit, and use kills, pauses or partitions within `tolerates`.";
+        Check::new(AVAILABILITY, CheckVerdict::Unknown, reason)
+            .with_evidence(json!({ "to_do": to_do }))
+    }))
+}
+
+/// Starts each window when its majority has caught up, ends it at an unexpected exit, and drops it
+/// if less than `limit` remains.
+fn narrow(
+    windows: &mut Vec<Window<'_>>,
+    run: &RunDir,
+    manifest: &Manifest,
+    limit: Nanos,
+) -> Result<(), results::Error> {
+    let statuses = match run.statuses().exists() {
+        true => Statuses::new(read_json_log(&run.statuses(), "a status sample")?.records),
+        false => None,
+    };
+    let first_exit = manifest.exits.iter().map(|exit| exit.time).min().unwrap_or(Nanos::MAX);
+    windows.retain_mut(|window| {
+        let ready = |&(at, returned): &(usize, Nanos)| match &statuses {
+            Some(it) => it.caught_up(&manifest.nodes[at], returned, window).unwrap_or(Nanos::MAX),
+            None => returned.saturating_add(nanos(manifest.scenario.recovery_limit.0)),
+        };
+        window.from = window.returned.iter().map(ready).fold(window.from, Nanos::max);
+        window.to = window.to.min(first_exit);
+        window.to.saturating_sub(window.from) >= limit
+    });
+    Ok(())
+}
+
+/// A client's event in the history.
+#[derive(Deserialize)]
+struct Line {
+    time: Nanos,
+    process: i64,
+    r#type: String,
+    f: String,
+    node: Option<NodeId>,
+    error: Option<String>,
+}
+
+/// The worst stall of each class in each window.
+fn stalls(
+    run: &RunDir,
+    manifest: &Manifest,
+    windows: &[Window<'_>],
+    limit: Nanos,
+) -> std::io::Result<Vec<[Stall; CLASSES.len()]>> {
+    let begin = |it: &Window<'_>| CLASSES.map(|_| Progress::new(it.from, it.majority, limit));
+    let mut progress: Vec<_> = windows.iter().map(begin).collect();
+    let mut pending: HashMap<i64, (Nanos, NodeSet)> = HashMap::new();
+    let mut ever_served = [false; CLASSES.len()];
+    for line in BufReader::new(File::open(run.history())?).split(b'\n') {
+        let Ok(line) = serde_json::from_slice::<Line>(&line?) else { continue };
+        let node = manifest.nodes.iter().position(|id| Some(id) == line.node.as_ref());
+        let last: NodeSet = node.map_or(0, |at| 1 << at);
+        if line.r#type == "invoke" {
+            pending.insert(line.process, (line.time, last));
+            continue;
+        }
+        let Some((invoked, first)) = pending.remove(&line.process) else { continue };
+        let is_served = line.r#type == "ok"
+            || matches!(line.error.as_deref(), Some("precondition-failed" | "key-does-not-exist"));
+        // Clients retry refusals until their deadline. An earlier `fail`, such as a conflict, shows
+        // neither progress nor a stall.
+        let is_early =
+            line.time.saturating_sub(invoked) < nanos(manifest.scenario.op_timeout.0) / 2;
+        if !is_served && line.r#type == "fail" && is_early {
+            continue;
+        }
+        let nodes = if is_served { last } else { first | last };
+        let at = windows.partition_point(|window| window.to < line.time);
+        let counts = windows.get(at).is_some_and(|window| {
+            window.from <= line.time && (window.is_partial || nodes & window.majority != 0)
+        });
+        for (class, (_, types)) in CLASSES.iter().enumerate() {
+            if types.is_empty() || types.contains(&line.f.as_str()) {
+                ever_served[class] |= is_served;
+                if counts {
+                    let attempt = Attempt { invoked, completed: line.time, nodes, is_served };
+                    progress[at][class].push(attempt);
+                }
+            }
+        }
+    }
+    let close = |(window, mut progress): (&Window<'_>, [Progress; CLASSES.len()])| {
+        std::array::from_fn(|class| {
+            let stall = progress[class].close(window.to);
+            // The system may not support a class that it never served.
+            Stall { is_proven: stall.is_proven && ever_served[class], ..stall }
+        })
+    };
+    Ok(windows.iter().zip(progress).map(close).collect())
+}
+
+fn finding(
+    manifest: &Manifest,
+    terms: Terms,
+    window: &Window<'_>,
+    class: &str,
+    stall: Stall,
+) -> Check {
+    let majority: Vec<&str> =
+        members(window.majority).map(|at| manifest.nodes[at].as_str()).collect();
+    let describe = |event: &&FaultEvent| {
+        let targets: Vec<&str> = event.targets.iter().map(NodeId::as_str).collect();
+        format!("{} of {} (fault {})", event.fault, targets.join(", "), event.id)
+    };
+    let faults: Vec<String> = window.faults.iter().map(describe).collect();
+    let what = format!(
+        "the majority {} served no {class} from {} to {} ({} attempts, limit {}) during {}",
+        majority.join(", "),
+        seconds(stall.from),
+        seconds(stall.to),
+        stall.attempts,
+        terms.stall_limit,
+        faults.join(" and "),
+    );
+    let check = match why_undecided(manifest, stall) {
+        None => Check::new(AVAILABILITY, CheckVerdict::Violation, what),
+        Some(why) => Check::new(AVAILABILITY, CheckVerdict::Unknown, format!("{what}, but {why}")),
+    };
+    check.with_evidence(json!({
+        "window_ns": [window.from, window.to],
+        "stall_ns": [stall.from, stall.to],
+        "faults": faults,
+        "majority": majority,
+        "attempts": stall.attempts,
+    }))
+}
+
+/// Why a stall cannot be held against the system, if it cannot.
+fn why_undecided(manifest: &Manifest, stall: Stall) -> Option<String> {
+    if !stall.is_proven {
+        return Some("too few requests reached each node, or none ever succeeded".to_owned());
+    }
+    if !manifest.breaches.is_empty() {
+        return Some("some replies could not be parsed: see node-contract".to_owned());
+    }
+    if manifest.scenario.op_timeout.0 < OP_TIMEOUT_MIN {
+        return Some(format!("`op_timeout` is below {}", Span(OP_TIMEOUT_MIN)));
+    }
+    if manifest.scenario.mode == Mode::Lockstep {
+        return None;
+    }
+    let Some(intervals) = manifest.get(OVERLOADED) else {
+        return Some("the run ended before the probes of the host were recorded".to_owned());
+    };
+    let overlap =
+        |(from, to): (Nanos, Nanos)| to.min(stall.to).saturating_sub(from.max(stall.from));
+    let overloaded = intervals.into_iter().map(overlap).fold(0, Nanos::saturating_add);
+    (overloaded > stall.length() / 100 * LATE_PERCENT_MAX)
+        .then(|| format!("the machine was busy for {} of that time", seconds(overloaded)))
+}
+
+fn seconds(time: Nanos) -> String {
+    format!("{:.2} s", time as f64 / 1e9)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn in_real_time_a_stall_needs_a_responsive_host() {
+        let stall = Stall { from: 1_000, to: 2_000, attempts: 50, is_proven: true };
+        let mut manifest = crate::testing::manifest();
+        assert!(why_undecided(&manifest, stall).unwrap().contains("probes"));
+        manifest.set(OVERLOADED, vec![(0, 1_050), (3_000, 9_000)]);
+        assert_eq!(why_undecided(&manifest, stall), None);
+        manifest.set(OVERLOADED, vec![(0, 1_050), (1_999, 9_000)]);
+        assert!(why_undecided(&manifest, stall).unwrap().contains("busy"));
+    }
+}

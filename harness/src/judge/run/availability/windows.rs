@@ -1,0 +1,92 @@
+//! The windows in which progress is demanded: the faults do not change, and leave a majority.
+
+use std::collections::BTreeMap;
+
+use protocol::NodeId;
+use results::status_log::StatusRecord;
+use results::{FaultEvent, FaultOp};
+
+use crate::host::time::Nanos;
+use crate::nemesis::availability::Terms;
+use crate::nemesis::impact::{Excuse, Impact, NodeSet, members};
+
+pub struct Window<'a> {
+    pub from: Nanos,
+    pub to: Nanos,
+    /// The `inject` events of the active faults.
+    pub faults: Vec<&'a FaultEvent>,
+    pub majority: NodeSet,
+    /// Under a partial partition, the leader may be outside the majority.
+    pub is_partial: bool,
+    /// The members that an earlier fault affected, and when it last did.
+    pub returned: Vec<(usize, Nanos)>,
+}
+
+/// The windows in order, and the fault that ended the demand for the rest of the run, if any.
+pub fn of<'a>(
+    events: &'a [FaultEvent],
+    nodes: &[NodeId],
+    terms: Terms,
+) -> (Vec<Window<'a>>, Option<&'a FaultEvent>) {
+    let mut windows = Vec::new();
+    let mut active: BTreeMap<u64, (&FaultEvent, Impact)> = BTreeMap::new();
+    let mut returned = vec![None; nodes.len()];
+    let mut from = 0;
+    for event in events.iter().filter(|it| matches!(it.op, FaultOp::Inject | FaultOp::Heal)) {
+        let impact = active.values().fold(Impact::none(nodes.len()), |all, it| all.and(&it.1));
+        let (majority, is_partial) = (terms.majority(&impact, nodes.len()), impact.is_partial());
+        if let Some(majority) = majority.filter(|_| !active.is_empty()) {
+            windows.push(Window {
+                from,
+                to: event.time,
+                faults: active.values().map(|(event, _)| *event).collect(),
+                majority,
+                is_partial,
+                returned: members(majority).filter_map(|at| Some((at, returned[at]?))).collect(),
+            });
+        }
+        let unaffected = majority.filter(|_| !is_partial).unwrap_or(0);
+        for at in members(!unaffected).take_while(|at| *at < nodes.len()) {
+            returned[at] = Some(event.time);
+        }
+        from = event.time;
+        if event.op == FaultOp::Heal {
+            active.remove(&event.id);
+            continue;
+        }
+        let impact = Impact::of(&event.fault, &event.targets, &event.params, nodes);
+        if impact.excuse == Excuse::RestOfRun {
+            return (windows, Some(event));
+        }
+        active.insert(event.id, (event, impact));
+    }
+    (windows, None)
+}
+
+/// The nodes' `status` replies, in order of time.
+pub struct Statuses {
+    samples: Vec<StatusRecord>,
+    /// The highest commit index before each sample, and after the last.
+    committed: Vec<u64>,
+}
+
+impl Statuses {
+    /// `None` if the system has no `status`.
+    pub fn new(samples: Vec<StatusRecord>) -> Option<Statuses> {
+        let mut committed = vec![0];
+        for (at, sample) in samples.iter().enumerate() {
+            committed.push(sample.commit.max(committed[at]));
+        }
+        (!samples.is_empty()).then_some(Statuses { samples, committed })
+    }
+
+    /// The first time in the window at which the node had applied all that was committed when it
+    /// returned.
+    pub fn caught_up(&self, node: &NodeId, returned: Nanos, window: &Window<'_>) -> Option<Nanos> {
+        let after = |time| self.samples.partition_point(|sample| sample.time <= time);
+        let commit = self.committed[after(returned)];
+        let samples = self.samples.get(after(returned)..after(window.to))?;
+        let sample = samples.iter().find(|it| it.node == *node && it.applied >= commit)?;
+        Some(sample.time.max(window.from))
+    }
+}

@@ -1,0 +1,126 @@
+//! The terms of a run with `availability`, and its schedule of long faults.
+
+use std::time::Duration;
+
+use protocol::NodeId;
+use results::Span;
+use results::manifest::Field;
+use serde::{Deserialize, Serialize};
+use workloads::random::Stream;
+
+use super::impact::{Excuse, Impact, NodeSet};
+use super::moments::Moment;
+use super::schedule::{Due, Pace, SHORTEST, schedule};
+use super::targets::majority;
+use super::{FaultKind, NodeView, View};
+use crate::host::time::Nanos;
+
+/// The run's terms in `run.json`.
+pub const TERMS: Field<Terms> = Field::new("availability");
+/// The intervals before the last heal in which probes of the host were late or missing.
+pub const OVERLOADED: Field<Vec<(Nanos, Nanos)>> = Field::new("host_overloaded");
+/// With a shorter `op_timeout`, a slow cluster looks like a stalled one.
+pub const OP_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// Share of faults that a second one joins, if the system tolerates several failures.
+const PAIR_SHARE: f64 = 0.4;
+
+/// The limit on faults, and the progress demanded under them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Terms {
+    /// `model.tolerates` for this cluster.
+    pub tolerates: usize,
+    /// Whether the system promises progress under partial partitions.
+    pub partial_partitions: bool,
+    /// How long the majority may serve nothing.
+    pub stall_limit: Span,
+}
+
+impl Terms {
+    /// Whether the faults leave enough nodes running and connected.
+    pub(crate) fn tolerate(&self, impact: &Impact, nodes: usize) -> bool {
+        self.tolerates >= nodes || impact.core(nodes - self.tolerates) != 0
+    }
+
+    /// The nodes that must make progress under these faults, if any.
+    pub(crate) fn majority(&self, impact: &Impact, nodes: usize) -> Option<NodeSet> {
+        let is_covered = self.partial_partitions || !impact.is_partial();
+        let core = impact.core(majority(nodes).max(nodes.saturating_sub(self.tolerates)));
+        (is_covered && impact.excuse == Excuse::None && core != 0).then_some(core)
+    }
+
+    /// The pause before each fault, and its duration. Clients need time to try every node after the
+    /// stall limit has passed.
+    pub(crate) fn episode(&self, interval: Duration, duration: Duration) -> (Duration, Duration) {
+        let limit = self.stall_limit.0;
+        (interval.max(limit / 4), duration.max(limit.saturating_mul(7) / 4))
+    }
+
+    /// Retimes the seeded schedule: faults come alone or in pairs, with pauses for recovery.
+    pub(crate) fn schedule(
+        self,
+        seed: u64,
+        kinds: usize,
+        pace: Pace,
+        moments: &[&'static Moment],
+    ) -> impl Iterator<Item = Due> + use<> {
+        let (pause, lasts) = self.episode(pace.interval, pace.duration);
+        let pairs = Stream::new(seed, "nemesis-pairs");
+        let endless = Pace { length: Duration::MAX, interval: pause / 4, ..pace };
+        let (mut at, mut is_second) = (pause, false);
+        schedule(seed, kinds, endless, moments).map_while(move |due| {
+            let left = pace.length.checked_sub(at).filter(|left| *left >= SHORTEST)?;
+            let due = Due { at, lasts: lasts.min(left), ..due };
+            is_second = !is_second && self.tolerates > 1 && pairs.at(due.id).chance(PAIR_SHARE);
+            if !is_second {
+                at = at.saturating_add(lasts).saturating_add(pause);
+            }
+            Some(due)
+        })
+    }
+}
+
+/// The impact of one draw of this kind on a healthy cluster; `None` if it does not apply.
+pub fn typical_impact(kind: &FaultKind, ids: &[NodeId]) -> Option<Impact> {
+    let node = |id: &NodeId| NodeView { id: id.clone(), up: true, paused: false, applied: 0 };
+    let view = View {
+        nodes: &ids.iter().map(node).collect::<Vec<_>>(),
+        clients: &["c0".into()],
+        can_halt: false,
+        leader: Some(0),
+        led_before: None,
+        trigger_node: None,
+        clock_error_max: None,
+    };
+    let plan = (kind.plan)(&view, &mut Stream::new(0, kind.name).at(0)).ok()?;
+    Some(Impact::of(kind.name, &plan.targets, &plan.params, ids))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_demanded_only_under_tolerated_stable_faults() {
+        let ids = ["n1", "n2", "n3", "n4", "n5"].map(NodeId::new);
+        // The size of the majority without and with `partial_partitions`.
+        for (name, is_tolerated, sizes) in [
+            ("kill-minority", true, [3, 3]),
+            ("pause-majority", false, [0, 0]),
+            ("partition-leader", true, [4, 4]),
+            ("partition-one-way", true, [0, 4]),
+            ("partition-bridge", true, [0, 5]),
+            ("partition-ring", true, [0, 5]),
+            ("partition-flap", true, [0, 0]),
+            ("delay-zones", true, [0, 0]),
+            ("membership-remove", true, [0, 0]),
+        ] {
+            let impact = typical_impact(crate::nemesis::by_name(name).unwrap(), &ids).unwrap();
+            for (partial_partitions, size) in [false, true].into_iter().zip(sizes) {
+                let terms = Terms { tolerates: 2, partial_partitions, stall_limit: Span(SHORTEST) };
+                assert_eq!(terms.tolerate(&impact, 5), is_tolerated, "{name}");
+                assert_eq!(terms.majority(&impact, 5).map_or(0, u64::count_ones), size, "{name}");
+            }
+        }
+    }
+}

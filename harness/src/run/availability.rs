@@ -1,0 +1,74 @@
+//! Sets up a run with `availability`: its terms, its defaults and the faults that it draws.
+
+use std::time::Duration;
+
+use protocol::launch::Timing;
+use results::{Resolved, Span};
+
+use super::Prepared;
+use crate::judge::ELECTIONS_MIN;
+use crate::nemesis::FaultKind;
+use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms, typical_impact};
+use crate::system::{System, model};
+
+/// The stall limit in operation timeouts: a request to a minority node blocks its client for two.
+const OP_TIMEOUTS: u32 = 6;
+/// Consecutive faults in a run of the default length.
+const EPISODES: u32 = 3;
+
+fn terms(scenario: &Resolved, system: &System, timing: Timing) -> Option<Terms> {
+    scenario.overrides().availability.filter(|is_on| *is_on)?;
+    let tolerates = model::tolerated_failures(&system.model.tolerates, scenario.nodes);
+    let elections = Duration::from_millis(timing.election_timeout_ms_max) * ELECTIONS_MIN;
+    Some(Terms {
+        tolerates: tolerates.unwrap_or(0) as usize,
+        partial_partitions: false,
+        stall_limit: Span(elections.max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS))),
+    })
+}
+
+/// Raises `op_timeout` and `time_limit`, except where the user gave them.
+pub(super) fn raise_defaults(
+    run: &mut Resolved,
+    system: &System,
+    op_timeout: Option<Span>,
+    time_limit: Option<Span>,
+) {
+    if run.overrides().availability == Some(true) && op_timeout.is_none() {
+        run.op_timeout.0 = run.op_timeout.0.max(OP_TIMEOUT_MIN);
+    }
+    if time_limit.is_none()
+        && let Some(terms) = terms(run, system, system.real_timing(run.timing, None))
+    {
+        let (pause, lasts) = terms.episode(run.fault_interval.0, run.fault_duration.0);
+        let length = pause.saturating_add(lasts).saturating_mul(EPISODES);
+        run.time_limit.0 = run.time_limit.0.max(length);
+    }
+}
+
+impl Prepared {
+    /// The terms of the run with this seed, if the scenario has `availability`.
+    pub(super) fn availability(&self, seed: u64) -> Option<Terms> {
+        let terms = terms(&self.scenario, &self.system, self.timing())?;
+        let promise = self.system.promises.partial_partitions.as_ref();
+        let partial_partitions = promise.is_some_and(|it| it.holds_with(&self.options(seed)));
+        Some(Terms { partial_partitions, ..terms })
+    }
+
+    /// With `availability`, `all` selects the kinds under which progress is demanded, and a group
+    /// those that the system tolerates.
+    pub(super) fn tolerated_kinds(&self, seed: u64) -> Vec<&'static FaultKind> {
+        let mut kinds = self.kinds(seed);
+        let Some(terms) = self.availability(seed) else { return kinds };
+        let nodes = self.system.nodes(self.scenario.nodes);
+        kinds.retain(|kind| {
+            let by_group = self.scenario.faults.iter().any(|name| name == kind.group_name());
+            self.is_named(kind)
+                || typical_impact(kind, &nodes).is_some_and(|impact| match by_group {
+                    true => terms.tolerate(&impact, nodes.len()),
+                    false => terms.majority(&impact, nodes.len()).is_some(),
+                })
+        });
+        kinds
+    }
+}
