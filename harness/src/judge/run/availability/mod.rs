@@ -209,13 +209,17 @@ fn finding(
         None => Check::new(AVAILABILITY, CheckVerdict::Violation, what),
         Some(why) => Check::new(AVAILABILITY, CheckVerdict::Unknown, format!("{what}, but {why}")),
     };
-    check.with_evidence(json!({
+    let mut evidence = json!({
         "window_ns": [window.from, window.to],
         "stall_ns": [stall.from, stall.to],
         "faults": faults,
         "majority": majority,
         "attempts": stall.attempts,
-    }))
+    });
+    if !stall.is_proven {
+        evidence["to_do"] = "Raise --clients, --rate or --fault-duration.".into();
+    }
+    check.with_evidence(evidence)
 }
 
 /// Why a stall cannot be held against the system, if it cannot.

@@ -28,6 +28,9 @@ pub fn of<'a>(
     nodes: &[NodeId],
     terms: Terms,
 ) -> (Vec<Window<'a>>, Option<&'a FaultEvent>) {
+    // A node runs until it reaches its crash point, which can be long after the injection.
+    let stops = events.iter().filter(|it| it.shows_effect() && it.evidence.get("node").is_some());
+    let stopped_at: BTreeMap<u64, Nanos> = stops.map(|event| (event.id, event.time)).collect();
     let mut windows = Vec::new();
     let mut active: BTreeMap<u64, (&FaultEvent, Impact)> = BTreeMap::new();
     let mut returned = vec![None; nodes.len()];
@@ -37,7 +40,10 @@ pub fn of<'a>(
         let (majority, is_partial) = (terms.majority(&impact, nodes.len()), impact.is_partial());
         if let Some(majority) = majority.filter(|_| !active.is_empty()) {
             windows.push(Window {
-                from,
+                from: active
+                    .keys()
+                    .filter_map(|id| stopped_at.get(id).copied())
+                    .fold(from, Nanos::max),
                 to: event.time,
                 faults: active.values().map(|(event, _)| *event).collect(),
                 majority,
@@ -88,5 +94,39 @@ impl Statuses {
         let samples = self.samples.get(after(returned)..after(window.to))?;
         let sample = samples.iter().find(|it| it.node == *node && it.applied >= commit)?;
         Some(sample.time.max(window.from))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn windows_begin_with_the_crash_and_end_with_an_unknown_fault() {
+        use FaultOp::{Evidence, Heal, Inject};
+        let nodes = ["n1", "n2", "n3"].map(NodeId::new);
+        let events = [
+            (0, 10, Inject, "kill-one", "n1"),
+            (0, 15, Evidence, "kill-one", "n1"),
+            (0, 20, Heal, "kill-one", "n1"),
+            (1, 30, Inject, "pause-one", "n2"),
+            (2, 40, Inject, "earthquake", "n2"),
+            (2, 50, Heal, "earthquake", "n2"),
+            (1, 60, Heal, "pause-one", "n2"),
+        ]
+        .map(|(id, time, op, fault, node)| FaultEvent {
+            targets: vec![node.into()],
+            evidence: json!({ "node": node }),
+            ..FaultEvent::new(id, time, op, fault)
+        });
+        let terms =
+            Terms { tolerates: 1, partial_partitions: false, stall_limit: "1s".parse().unwrap() };
+        let (windows, ended_by) = of(&events, &nodes, terms);
+        let found: Vec<_> =
+            windows.into_iter().map(|it| (it.from, it.to, it.majority, it.returned)).collect();
+        assert_eq!(found, [(15, 20, 0b110, vec![]), (30, 40, 0b101, vec![(0, 20)])]);
+        assert_eq!(ended_by, Some(&events[4]));
     }
 }
