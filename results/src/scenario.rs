@@ -87,6 +87,7 @@ macro_rules! scenario_keys {
             expect: Option<Expect>,
             mark: Option<Mark>,
             disk_model: Option<crate::power_loss::DiskModel>,
+            availability: Option<bool>,
             binary: Option<String>,
             upgrade_to: Option<String>,
             rollback: bool,
@@ -102,7 +103,7 @@ macro_rules! scenario_keys {
                     wall_limit: file.wall_limit,
                     timing: file.timing,
                     options: Overrides::new(file.binary, file.env)
-                        .with_upgrade(file.upgrade_to, file.rollback).with_disk_model(file.disk_model)
+                        .with_upgrade(file.upgrade_to, file.rollback).with_availability(file.availability).with_disk_model(file.disk_model)
                         .over(file.options),
                     fault: file.fault,
                     op: file.op,

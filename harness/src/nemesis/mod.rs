@@ -6,6 +6,7 @@
 //! hit may depend on what the cluster does, and is recorded: [`plan_from_params`] does it again.
 
 mod action;
+pub mod availability;
 mod client_links;
 pub mod clock;
 mod damage;
@@ -13,7 +14,9 @@ mod disk;
 mod drop;
 mod due;
 mod effects;
+pub mod flap;
 pub mod focus;
+pub mod impact;
 mod kill;
 mod membership;
 mod messages;
@@ -23,6 +26,7 @@ mod partition;
 mod pause;
 pub mod relay;
 mod restart;
+mod ring;
 pub mod roles;
 pub mod schedule;
 mod support;
@@ -30,6 +34,7 @@ pub mod targets;
 mod tcp;
 mod transfer;
 pub mod upgrade;
+mod zones;
 
 use protocol::NodeId;
 use results::fault_group::Group;
@@ -222,6 +227,9 @@ pub fn plan_from_params(
     params: &Map<String, Json>,
 ) -> Result<Option<Plan>, String> {
     let action = FaultAction::read(kind, targets, params)?;
+    if kind.name == flap::KIND.name && flap::read(params)?.is_none() {
+        return Ok(None);
+    }
     Ok(action.map(|action| Plan { targets: targets.to_vec(), params: params.clone(), action }))
 }
 
@@ -237,7 +245,9 @@ pub fn all() -> Vec<&'static FaultKind> {
         disk::KINDS,
         pause::KINDS,
         partition::KINDS,
+        &[flap::KIND, ring::KIND],
         drop::KINDS,
+        &[zones::KIND],
         messages::KINDS,
         tcp::KINDS,
         client_links::KINDS,

@@ -22,6 +22,7 @@ const SYMPTOMS: &[(&str, &str)] = &[
     ("disk-short-write", "short-write"),
     ("disk-stall", "stall"),
     ("pause", "stall"),
+    ("partition-flap", "flapping"),
     ("partition", "silence"),
     ("drop", "gap"),
     ("delay", "latency"),
@@ -48,8 +49,8 @@ const SYMPTOMS: &[(&str, &str)] = &[
 ];
 
 /// Symptoms that a busy machine can cause in real time.
-const LOAD_SYMPTOMS: [&str; 6] =
-    ["reset", "client-reset", "stall", "silence", "latency", "client-silence"];
+const LOAD_SYMPTOMS: [&str; 7] =
+    ["flapping", "reset", "client-reset", "stall", "silence", "latency", "client-silence"];
 
 const TRIGGERS: [&str; 4] = [
     "when = { trace = 'tick' }",
@@ -84,12 +85,13 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
         let is_reset = backend.is_traced() && name == "client-links-lose-reply";
         let symptom = if is_reset { &"client-reset" } else { symptom };
         let is_supported = kind["backends"].as_array().unwrap().contains(&backend.name().into());
-        let targets = match name {
+        let more = match name {
             "client-links-block" => "targets = ['n1']",
             "tcp-throttle" => "params = { bytes_per_second = 1000 }",
+            "partition-flap" => "params = { down = '250ms', up = '200ms' }",
             _ => "",
         };
-        cases.push(case(vec![fault(name, targets)], Some(*symptom), is_supported));
+        cases.push(case(vec![fault(name, more)], Some(*symptom), is_supported));
     }
     for point in ["halt_after = 1", "between_syncs = true"] {
         let kill = fault("kill-one", &format!("targets = ['n2']\nparams = {{ {point} }}"));

@@ -1,4 +1,4 @@
-//! The scenario keys `binary`, `upgrade_to`, `rollback` and `[env]`, which override the system file.
+//! The scenario keys `binary`, `[env]`, `upgrade_to`, `rollback`, `disk_model` and `availability`.
 //!
 //! [`Scenario`](super::Scenario) and [`Resolved`](super::Resolved) are exhaustive, so they keep
 //! these keys in `options`, under reserved names such as `@binary` and `@env.NAME`.
@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 use crate::Error;
 use crate::power_loss::DiskModel;
 
+const AVAILABILITY: &str = "@availability";
 const BINARY: &str = "@binary";
 const DISK_MODEL: &str = "@disk_model";
 const UPGRADE_TO: &str = "@upgrade_to";
@@ -30,6 +31,8 @@ pub struct Overrides {
     pub upgrade_to: Option<String>,
     /// Whether they then switch back.
     pub rollback: bool,
+    /// Whether faults stay within `model.tolerates`, and the majority must make progress.
+    pub availability: Option<bool>,
 }
 
 impl Overrides {
@@ -55,6 +58,12 @@ impl Overrides {
         target.contains('/')
     }
 
+    /// The same with the key `availability`.
+    #[must_use]
+    pub fn with_availability(self, availability: Option<bool>) -> Overrides {
+        Overrides { availability, ..self }
+    }
+
     /// Reads the overrides from a scenario's `options`.
     pub fn of(options: &BTreeMap<String, Json>) -> Overrides {
         let text = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -64,10 +73,12 @@ impl Overrides {
         Overrides::new(options.get(BINARY).map(text), options.iter().filter_map(variable).collect())
             .with_disk_model(options.get(DISK_MODEL).and_then(|it| it.as_str()?.parse().ok()))
             .with_upgrade(options.get(UPGRADE_TO).map(text), options.contains_key(ROLLBACK))
+            .with_availability(options.get(AVAILABILITY).and_then(Json::as_bool))
     }
 
     /// A scenario's `options` with these overrides, which win over those that it has.
     pub fn over(&self, mut options: BTreeMap<String, Json>) -> BTreeMap<String, Json> {
+        options.extend(self.availability.map(|is_on| (AVAILABILITY.to_owned(), is_on.into())));
         options.extend(self.binary.as_deref().map(|path| (BINARY.to_owned(), path.into())));
         options.extend(self.upgrade_to.as_deref().map(|to| (UPGRADE_TO.to_owned(), to.into())));
         options.extend(self.rollback.then(|| (ROLLBACK.to_owned(), true.into())));
@@ -80,7 +91,8 @@ impl Overrides {
 
     /// Whether an entry of `options` is an override rather than a node option.
     pub fn is_reserved(name: &str) -> bool {
-        [BINARY, DISK_MODEL, UPGRADE_TO, ROLLBACK].contains(&name) || name.starts_with(ENV)
+        [AVAILABILITY, BINARY, DISK_MODEL, UPGRADE_TO, ROLLBACK].contains(&name)
+            || name.starts_with(ENV)
     }
 
     /// Checks that execve(2) can pass the variables.

@@ -336,8 +336,11 @@ impl Machine {
             if self.kernel.scheduler.wake_by_descriptors() {
                 continue;
             }
-            let deadlines =
-                [self.kernel.scheduler.next_deadline(), self.kernel.in_flight.next_completion(), self.kernel.network.next_deadline()];
+            let deadlines = [
+                self.kernel.scheduler.next_deadline(),
+                self.kernel.in_flight.next_completion(),
+                self.kernel.network.next_deadline(),
+            ];
             match deadlines.into_iter().flatten().min().filter(|at| *at < until) {
                 Some(at) => {
                     self.kernel.scheduler.advance_to(at.max(self.now()));

@@ -13,6 +13,7 @@ use crate::judge::By;
 const CHECKS: [&str; 9] = [
     "linearizable",
     "liveness",
+    "availability",
     "replicas",
     "log-alarms",
     "node-contract",
