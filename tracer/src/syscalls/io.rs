@@ -15,7 +15,7 @@ use crate::error::TraceError;
 use crate::fs::procfs;
 use crate::kernel::state::Kernel;
 use crate::network::socket::{is_nonblocking, socket_cookie};
-use crate::scheduler::thread::{Condition, Sink};
+use crate::scheduler::thread::Sink;
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
 use crate::syscalls::files;

@@ -10,7 +10,7 @@ use super::observe::Thresholds;
 use crate::judge::By;
 
 /// Checks that belong to no catalogue.
-const CHECKS: [&str; 9] = [
+const CHECKS: [&str; 10] = [
     "linearizable",
     "liveness",
     "availability",
