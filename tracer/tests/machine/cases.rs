@@ -228,7 +228,7 @@ fn a_loss_of_power_takes_what_was_not_synced() {
     // It makes `a`, writes to it, syncs it, renames it to `b`, and makes the next one. New names may be lost, too.
     let cases: [(u64, &[&str]); 5] = [
         (1, &["", "a"]),
-        (2, &["", "a", "a 1"]),
+        (2, &["", "a", "a \0", "a 1"]),
         (3, &["a 1"]),
         (4, &["a 1", "b 1"]),
         (5, &["a 1", "a b 1", "b 1"]),
