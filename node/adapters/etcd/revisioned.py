@@ -209,7 +209,8 @@ class Watch:
             reply["created"] = revision(response)
         elif response.get("events"):
             reply["responses"].append({"events": [event(it) for it in response["events"]]})
-        else:
+        elif reply["poll"] > 0 or "created" in reply:
+            # The answer to a progress request can overtake `created`, and then says nothing about this watch.
             reply["responses"].append({"progress": revision(response)})
 
 
