@@ -105,7 +105,19 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
     cases
 }
 
+/// The interpreter itself: `python3` may be a wrapper script that takes longer than a whole case.
+pub fn python() -> &'static str {
+    static PATH: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+        let asked = std::process::Command::new("python3")
+            .args(["-c", "import sys; print(sys.executable)"])
+            .output();
+        asked.map_or("python3".into(), |it| String::from_utf8_lossy(&it.stdout).trim().to_owned())
+    });
+    &PATH
+}
+
 fn system_file(backend: Backend) -> String {
+    let python = python();
     let probe = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/probe.py");
     let (offered, mode) = match backend {
         Backend::RealTimeTcp => ("tcp", "tcp"),
@@ -115,7 +127,7 @@ fn system_file(backend: Backend) -> String {
         _ => panic!("no system file for {backend:?}"),
     };
     format!(
-        "name = 'probe'\ncommand = ['python3', '-S', {probe:?}, '{{mode}}', '{{config}}', '{{version}}']\n\
+        "name = 'probe'\ncommand = [{python:?}, '-S', {probe:?}, '{{mode}}', '{{config}}', '{{version}}']\n\
          version = '1'\n\
          modes = ['{offered}']\npeer_framing = 'lines'\n\
          features = ['status', 'trace', 'halt', 'transfer', 'membership']\n\

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use results::exit_code::{UNKNOWN, USAGE};
 use serde_json::Value as Json;
 
+use crate::backends::python;
 use crate::own_networks::allows_with;
 use crate::scene::{Scene, check};
 
@@ -23,18 +24,20 @@ fn scene() -> Option<Scene> {
 fn decoder(argument: &str) -> String {
     format!(
         "[ports]\nclient = 7001\npeer = 7002\n[observer.decoder]\nports = ['peer']\nfiles = '^wal$'\n\
-         command = ['python3', '-BS', {:?}, 'decode', '{argument}']\n",
+         command = [{:?}, '-BS', {:?}, 'decode', '{argument}']\n",
+        python(),
         fixture()
     )
 }
 
 fn system(scene: &Scene, [offered, mode]: [&str; 2], observers: &str) -> String {
     let text = format!(
-        "name = 'observed'\ncommand = ['python3', '-BS', {:?}, '{{mode}}', '{{config}}']\n\
+        "name = 'observed'\ncommand = [{:?}, '-BS', {:?}, '{{mode}}', '{{config}}']\n\
          modes = ['{offered}']\nfeatures = ['status']\n\
          [defaults]\nmode = '{mode}'\nnodes = 3\nclients = 2\nrate = 50.0\nfaults = []\nseed = 1\n\
          workload = 'register'\ntime_limit = '2s'\nmin_ok = 1\n\
          [model]\nfamily = 'none'\ndurable = true\nretry_safe = true\npeer_delivery = 'fifo'\n{observers}",
+        python(),
         fixture()
     );
     scene.file("observed.toml", text)

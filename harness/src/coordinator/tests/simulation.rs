@@ -30,7 +30,7 @@ fn a_correct_cluster_is_never_accused() {
         }
     }
     assert!(ok > 10_000, "{ok}");
-    for kind in crate::nemesis::all() {
+    for kind in super::world::plan(0, 1, None).faults {
         assert!(seen.contains_key(kind.name), "{} never took effect: {seen:?}", kind.name);
     }
 }
