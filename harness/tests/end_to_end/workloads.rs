@@ -59,7 +59,8 @@ fn old_reads_are_held_against_those_who_promise_new_ones() {
     let raft =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/systems/raft.toml")).unwrap();
     let run = |promises: &str| {
-        let system = scene.file("weak.toml", format!("{raft}\n[promises]\n{promises}\n"));
+        let system =
+            scene.file("weak.toml", raft.replace("[promises]", &format!("[promises]\n{promises}")));
         let args = format!(
             "run --system {system} --mode lockstep --bug read-without-quorum --no-trace --faults partition \
              --workload register --seed 1..11 --time-limit 8s --out {}",
