@@ -29,6 +29,7 @@ mod isolation_levels;
 mod lockstep;
 mod maelstrom;
 mod members;
+#[cfg(target_arch = "x86_64")]
 mod observers;
 mod own_networks;
 mod platforms;

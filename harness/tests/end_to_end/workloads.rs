@@ -72,7 +72,7 @@ fn old_reads_are_held_against_those_who_promise_new_ones() {
     run("reads = \"1m\"").expect(VALID);
     let refused = scene.whitewater(&format!(
         "run --system {} --mode lockstep --workload counter --out none",
-        scene.file("eventual.toml", format!("{raft}\n[promises]\nreads = \"eventual\"\n"))
+        scene.file("eventual.toml", raft.replace("[promises]", "[promises]\nreads = \"eventual\""))
     ));
     assert!(refused.expect(USAGE).words().contains("needs linearizable reads"));
 }
