@@ -53,12 +53,18 @@ pub fn vacuous(activity: &Activity, min_ok: u64) -> Vec<String> {
 
 /// Whether faults between nodes were injected and none of them took effect.
 fn met_no_peer_message(activity: &Activity) -> bool {
-    let acts_on_peers = |fault: &&FaultCount| {
-        Group::of_fault(&fault.fault).is_some_and(Group::acts_on_peer_messages)
-    };
-    let between_nodes = || activity.faults.iter().filter(acts_on_peers);
-    between_nodes().any(|fault| fault.injected > 0) && between_nodes().all(|it| it.effective == 0)
+    had_no_effect(activity, Group::acts_on_peer_messages)
 }
+
+/// Whether faults of these groups were injected and none of them took effect.
+fn had_no_effect(activity: &Activity, groups: fn(Group) -> bool) -> bool {
+    let faults =
+        || activity.faults.iter().filter(|it| Group::of_fault(&it.fault).is_some_and(groups));
+    faults().any(|it| it.injected > 0) && faults().all(|it| it.effective == 0)
+}
+
+const TO_DO_WITHOUT_WRITES: &str = "The node made no write or sync below {data_dir} that the fault could affect. \
+                                    Check that its command stores data there, or raise --rate.";
 
 /// What helps where nodes do not talk to each other; in the check's evidence as `to_do`.
 const TO_DO_WITHOUT_PEERS: &str = "If your nodes do not talk to each other (yet), run one (--nodes 1), or \
@@ -78,10 +84,14 @@ pub fn check(activity: &Activity, min_ok: u64) -> Check {
     let reasons = vacuous(activity, min_ok);
     let verdict = if reasons.is_empty() { CheckVerdict::Valid } else { CheckVerdict::Unknown };
     let check = Check::new("vacuity", verdict, reasons.join("; "));
-    match met_no_peer_message(activity) {
-        true => check.with_evidence(serde_json::json!({ "to_do": TO_DO_WITHOUT_PEERS })),
-        false => check,
-    }
+    let to_do = if met_no_peer_message(activity) {
+        TO_DO_WITHOUT_PEERS
+    } else if had_no_effect(activity, |group| group == Group::Disk) {
+        TO_DO_WITHOUT_WRITES
+    } else {
+        return check;
+    };
+    check.with_evidence(serde_json::json!({ "to_do": to_do }))
 }
 
 /// Counts what each kind of fault did, in order of name.
@@ -161,6 +171,7 @@ mod tests {
         // Where one met a message, the other had bad luck.
         let talking = told(vec![fault("partition-one", 0), fault("drop-all", 1)]);
         assert!(talking.contains("partition") && !talking.contains("--nodes"), "{talking}");
+        assert!(told(vec![fault("disk-stall", 0)]).contains("{data_dir}"));
         assert!(!told(vec![fault("kill-one", 0)]).contains("--nodes"));
     }
 

@@ -281,7 +281,7 @@ impl Faults {
     /// so, within [`limits::EFFECT_PATIENCE`] at most.
     pub fn close(&mut self, now: Nanos, out: &mut Vec<Action>) {
         for pending in self.agenda.clear() {
-            skip(&pending, now, "the time for faults was over before it came", out);
+            skip(&pending, now, Skip::TOO_LATE, out);
         }
         self.is_closed = true;
         self.restarts.close(now);
@@ -352,6 +352,7 @@ impl Faults {
             Ok(impact) => impact,
             Err(Skip(why)) => return skip(&pending, now, &why, out),
         };
+        storage::mark_corrupt(&plan, nodes);
         let flap = Flap::begin(kind, &plan.params, now);
         // What led here must be on disk before the fault is: a crash of the machine under it
         // must not take the record along.
@@ -505,15 +506,18 @@ impl Faults {
         &self,
         mut plan: Plan,
         pending: &PendingFault,
-        nodes: &mut Nodes,
+        nodes: &Nodes,
     ) -> Result<Plan, Skip> {
         let FaultAction::Restart(_, how) = plan.action else { return Ok(plan) };
         if how.loses_data()
-            && !plan.targets.iter().all(|node| nodes.corrupt(node))
+            && nodes.corruptible(&plan.targets) != plan.targets
             && pending.targets.is_empty()
         {
             let victim = nodes.iter().find(|node| node.is_corrupt).map(|node| node.id.clone());
-            plan.targets = vec![victim.ok_or_else(|| Skip("it needs 3 nodes".into()))?];
+            plan.targets =
+                vec![victim.ok_or_else(|| {
+                    Skip("it needs 3 nodes, or a `[[fault]]` with `targets`".into())
+                })?];
         }
         let is_busy = plan.targets.iter().any(|node| self.restarts.is_restarting(node));
         if is_busy && !matches!(how, Restart::Switch { .. }) {

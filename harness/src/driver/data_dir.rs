@@ -10,7 +10,11 @@ pub fn apply(change: DataChange, data: &Path) -> io::Result<()> {
     // A directory that the node has not accepted must not displace the original.
     let set_aside = || if original.exists() { remove(data) } else { fs::rename(data, &original) };
     match change {
-        DataChange::Backup => remove(&backup).and_then(|()| copy(data, &backup)),
+        DataChange::Backup => {
+            remove(&backup)?;
+            // On a full disk, a partial copy would leave no space for the run's records.
+            copy(data, &backup).inspect_err(|_| drop(remove(&backup)))
+        }
         DataChange::Empty => set_aside().and_then(|()| fs::create_dir(data)),
         DataChange::Stale => set_aside().and_then(|()| fs::rename(&backup, data)),
         // The member was replaced in the meantime.
@@ -60,5 +64,12 @@ mod tests {
         use DataChange::{Commit, Empty, Restore, Stale};
         assert_eq!([Stale, Empty, Restore].map(after), ["old", "", "new"]);
         assert_eq!([Empty, Commit, Restore].map(after), ["", "", ""]);
+    }
+
+    #[test]
+    fn a_failed_backup_leaves_no_copy() {
+        let temp = tempfile::tempdir().unwrap();
+        assert!(apply(DataChange::Backup, &temp.path().join("missing")).is_err());
+        assert_eq!(fs::read_dir(temp.path()).unwrap().count(), 0);
     }
 }

@@ -172,8 +172,9 @@ impl Launcher {
             Change::Data(step) => steps.push(*step),
         }
         for step in &steps {
+            let verb = if *step == DataChange::Backup { "back up" } else { "replace" };
             data_dir::apply(*step, data)
-                .map_err(|error| format!("cannot replace {}: {error}", data.display()))?;
+                .map_err(|error| format!("cannot {verb} {}: {error}", data.display()))?;
         }
         Ok(steps.contains(&DataChange::Empty))
     }

@@ -237,6 +237,11 @@ pub fn plan_from_params(
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Skip(pub String);
 
+impl Skip {
+    /// The reason for a fault that was still pending at the time limit.
+    pub(crate) const TOO_LATE: &str = "the time for faults was over before it came";
+}
+
 /// Every kind of fault, grouped.
 pub fn all() -> Vec<&'static FaultKind> {
     [

@@ -4,6 +4,9 @@
 //! [`Observer::sync`] processes it. The results depend only on the input, not on when it is
 //! processed, which keeps lockstep runs deterministic.
 
+// File observers need the tracer, which exists only on x86-64.
+#![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, unused_imports))]
+
 pub(crate) mod files;
 mod limits;
 mod log_tail;

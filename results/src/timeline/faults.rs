@@ -6,10 +6,13 @@ use serde_json::Value as Json;
 
 use super::{Step, listed};
 use crate::fault_group::Group;
+use crate::power_loss::PowerLoss;
 use crate::{FaultEvent, FaultOp, Span};
 
 /// Links named at most; more are counted.
 const LINKS_TOLD: usize = 8;
+/// The same for lost writes.
+const LOSSES_TOLD: usize = 3;
 
 pub(super) fn tell_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
     for event in faults {
@@ -17,10 +20,35 @@ pub(super) fn tell_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
         let text = match event.op {
             FaultOp::Inject => Some(injected(event, group)),
             FaultOp::Heal => healed(event, group),
-            FaultOp::Evidence | FaultOp::Skip => None,
+            FaultOp::Evidence => observed(event),
+            FaultOp::Skip => None,
         };
         steps.extend(text.map(|text| Step::new(event.time, "", text)));
     }
+}
+
+/// What a fault did to a node after its injection.
+fn observed(event: &FaultEvent) -> Option<String> {
+    let field = |key: &str| event.evidence.get(key).and_then(Json::as_str);
+    let exit = field("exit").unwrap_or("?");
+    if let Some(PowerLoss { lost, .. }) = PowerLoss::of(event).filter(|it| !it.lost.is_empty()) {
+        let (told, rest) = lost.split_at(lost.len().min(LOSSES_TOLD));
+        let more = if rest.is_empty() { "" } else { "; more in faults.jsonl" };
+        return Some(format!(
+            "{} loses unsynced writes: {}{more}",
+            field("node")?,
+            told.join("; ")
+        ));
+    }
+    [
+        ("crashed", "was restarted, and is killed again".to_owned()),
+        ("terminated", format!("exits after SIGTERM ({exit})")),
+        ("refused_by", format!("exits after the storage fault ({exit})")),
+        ("data_of", "is down, and its data directory is replaced".to_owned()),
+        ("switched", "answers with the other version".to_owned()),
+    ]
+    .into_iter()
+    .find_map(|(key, text)| Some(format!("{} {text}", field(key)?)))
 }
 
 /// What an injected fault does.
@@ -181,7 +209,10 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     Some(match group {
         Some(Group::Kill | Group::Damage) => format!("{targets} may restart"),
-        Some(Group::Restart) => format!("{targets} may restart"),
+        Some(Group::Restart) => match event.evidence.get("restarted").and_then(names) {
+            Some(nodes) => format!("restart of {nodes}"),
+            None => format!("{targets} may restart"),
+        },
         Some(Group::Upgrade) => format!("the version change of {targets} is over"),
         Some(Group::Disk) => format!("the disk of {targets} works again"),
         Some(Group::Pause) => format!("{targets} may resume (SIGCONT)"),
@@ -236,5 +267,29 @@ mod tests {
             });
             assert_eq!(describe_fault(&serde_json::from_value(event).unwrap()), expected);
         }
+    }
+
+    #[test]
+    fn later_kills_lost_writes_and_restarts_are_steps() {
+        let event =
+            |op, evidence| FaultEvent { evidence, ..FaultEvent::new(0, 0, op, "restart-crash") };
+        let kill = |lost| json!({ "node": "n1", "power_loss": { "lost": lost } });
+        let log = [
+            event(FaultOp::Evidence, kill(json!(["create a"]))),
+            event(FaultOp::Evidence, kill(json!([]))),
+            event(FaultOp::Evidence, json!({ "crashed": "n1" })),
+            event(FaultOp::Heal, json!({ "restarted": ["n1"] })),
+        ];
+        let mut steps = Vec::new();
+        tell_faults(&log, &mut steps);
+        let told: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
+        assert_eq!(
+            told,
+            [
+                "n1 loses unsynced writes: create a",
+                "n1 was restarted, and is killed again",
+                "restart of n1"
+            ]
+        );
     }
 }

@@ -10,6 +10,20 @@ use super::super::pending_fault::PendingFault;
 use super::Faults;
 use crate::nemesis::{DamageKind, FaultAction, Plan, Skip};
 
+/// Marks the nodes that lose durable data to an admitted plan.
+pub(super) fn mark_corrupt(plan: &Plan, nodes: &mut Nodes) {
+    let loses_data = match plan.action {
+        FaultAction::Damage(_, damage) => damage.kind != DamageKind::EarlyFlip,
+        FaultAction::Restart(_, how) => how.loses_data(),
+        _ => false,
+    };
+    if loses_data {
+        for node in &plan.targets {
+            nodes.corrupt(node);
+        }
+    }
+}
+
 impl Faults {
     /// Keeps permanent corruption to a minority of the voters, over the whole run. A drawn target
     /// beyond that is replaced with a node that is already corrupt.
@@ -17,7 +31,7 @@ impl Faults {
         &self,
         plan: Plan,
         pending: &PendingFault,
-        nodes: &mut Nodes,
+        nodes: &Nodes,
     ) -> Result<Plan, Skip> {
         let damage = match plan.action {
             FaultAction::Members(_) if nodes.iter().any(|node| node.is_corrupt) => {
@@ -31,8 +45,7 @@ impl Faults {
         {
             return Err(Skip("a membership change is in progress".into()));
         }
-        let mut targets: Vec<NodeId> = plan.targets;
-        targets.retain(|node| nodes.corrupt(node));
+        let mut targets: Vec<NodeId> = nodes.corruptible(&plan.targets);
         if targets.is_empty() && pending.targets.is_empty() {
             let other = nodes.iter().zip(nodes.view()).find(|(it, view)| it.is_corrupt && view.up);
             targets.extend(other.map(|(_, view)| view.id));
@@ -56,5 +69,48 @@ impl Faults {
         }
         let evidence = json!({ "effective": true, "disk_of": hit.node, "file": hit.file });
         self.operated(Some((hit.fault, evidence)), now, out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::super::{Operator, Pace, Setup, Terms};
+    use super::*;
+
+    #[test]
+    fn only_an_admitted_fault_marks_its_node_corrupt() {
+        let (ids, day) = (["n1", "n2", "n3"].map(NodeId::new), Duration::from_hours(24));
+        for (name, tolerates) in
+            [("restart-empty", 0), ("restart-empty", 1), ("damage-flip", 0), ("damage-flip", 1)]
+        {
+            let script = serde_json::from_value(json!({ "kind": name, "at": "0s" })).unwrap();
+            let stall_limit = results::Span(day);
+            let mut faults = Faults::new(Setup {
+                seed: 1,
+                kinds: Vec::new(),
+                pace: Pace { length: day, interval: day, duration: day },
+                moments: Vec::new(),
+                script: vec![(script, crate::nemesis::by_name(name).unwrap())],
+                nodes: 3,
+                clients: 1,
+                is_focused: false,
+                has_relays: false,
+                availability: Some(Terms { tolerates, partial_partitions: false, stall_limit }),
+                clock_errors_max: Default::default(),
+                can_halt: false,
+                is_exact: true,
+                operator: Operator::new(1, ids.to_vec(), &Default::default()),
+            });
+            let (mut nodes, out) = (Nodes::new(&ids), &mut Vec::new());
+            nodes.start_missing(out);
+            for id in &ids {
+                nodes.started(id, 0);
+            }
+            faults.begin(0);
+            faults.advance(0, &mut nodes, out);
+            assert_eq!(nodes.iter().filter(|it| it.is_corrupt).count(), tolerates, "{out:?}");
+        }
     }
 }

@@ -25,9 +25,21 @@ pub(super) struct Exposure {
 }
 
 impl Nodes {
+    /// The targets that fit into the minority that may lose durable data.
+    pub fn corruptible(&self, targets: &[NodeId]) -> Vec<NodeId> {
+        let mut corrupt: Vec<&NodeId> =
+            self.iter().filter(|it| it.is_corrupt).map(|it| &it.id).collect();
+        for target in targets {
+            if !corrupt.contains(&target) && corrupt.len() < minority(self.nodes.len()) {
+                corrupt.push(target);
+            }
+        }
+        targets.iter().filter(|it| corrupt.contains(it)).cloned().collect()
+    }
+
     /// Adds a node to the minority that may lose durable data. Returns `false` if that is full.
     pub fn corrupt(&mut self, id: &NodeId) -> bool {
-        let has_room = self.iter().filter(|it| it.is_corrupt).count() < minority(self.nodes.len());
+        let has_room = !self.corruptible(std::slice::from_ref(id)).is_empty();
         let Some(node) = self.get_mut(id) else { return false };
         node.is_corrupt |= has_room;
         node.is_corrupt

@@ -276,6 +276,15 @@ fn mark_outside_model(manifest: &Manifest, checks: &mut [Check]) {
     if manifest.outside_model.is_empty() {
         return;
     }
+    if let Some(liveness) = checks.iter_mut().find(|check| check.name == "liveness")
+        && liveness.verdict == CheckVerdict::Unknown
+        && manifest.outcome == RunOutcome::Completed
+        && (liveness.evidence.is_object() || liveness.evidence.is_null())
+    {
+        let to_do = "Faults outside the system's fault model were requested, so it may never \
+                     recover. Remove them, or give it more time (--recovery-limit 2m).";
+        liveness.evidence["to_do"] = to_do.into();
+    }
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Violation) {
         check.outside_model = true;
         let promises = manifest.outside_model.join(", ");
@@ -357,5 +366,14 @@ mod tests {
                 assert!(texts.iter().any(|text| text.ends_with(entry)), "{texts:?}");
             }
         }
+    }
+
+    #[test]
+    fn undecided_liveness_outside_the_model_says_so() {
+        let outside_model = vec!["promises.faults".to_owned()];
+        let manifest = Manifest { outside_model, outcome: RunOutcome::Completed, ..manifest() };
+        let mut checks = [Check::new("liveness", CheckVerdict::Unknown, "")];
+        mark_outside_model(&manifest, &mut checks);
+        assert!(checks[0].evidence["to_do"].as_str().unwrap().contains("fault model"));
     }
 }

@@ -1,5 +1,6 @@
 //! Checks of a run that rest on its manifest and fault log.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use results::fault_group::Group;
@@ -14,6 +15,7 @@ use crate::host::{crash_log, standstill};
 use crate::judge::JudgeError;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
+use crate::nemesis::Skip;
 
 /// Share of late probes, in percent, above which the machine is not fit to show that a cluster
 /// makes no progress.
@@ -89,6 +91,7 @@ pub fn vacuity(
         let reason = format!("the history was read only up to line {line}: the budget ended");
         return Check::new("vacuity", CheckVerdict::Unknown, reason);
     }
+    let refused = refused_faults(&manifest.scenario.faults, faults);
     let mut faults = vacuity::count_faults(faults);
     if are_silent {
         // There was nothing for these to meet.
@@ -104,22 +107,56 @@ pub fn vacuity(
     };
     let mut check = vacuity::check(&activity, manifest.scenario.min_ok);
     let triggers = manifest.get(results::manifest::UNSUPPORTED_TRIGGERS).unwrap_or_default();
+    if !refused.is_empty() {
+        let to_do = "Give the fault what it needs, or remove it from --faults.";
+        check.evidence = json!({ "to_do": to_do });
+    }
     if !triggers.is_empty() {
         let to_do = "Declare what the trigger needs in the system file, or remove its `when`.";
         check.evidence = json!({ "to_do": to_do });
     }
-    if !unserved.is_empty() || !triggers.is_empty() {
+    if !unserved.is_empty() || !triggers.is_empty() || !refused.is_empty() {
         check.verdict = CheckVerdict::Unknown;
         let reason = Some(check.reason).filter(|reason| !reason.is_empty());
-        check.reason =
-            unserved.iter().cloned().chain(triggers).chain(reason).collect::<Vec<_>>().join("; ");
+        check.reason = unserved
+            .iter()
+            .cloned()
+            .chain(triggers)
+            .chain(refused)
+            .chain(reason)
+            .collect::<Vec<_>>()
+            .join("; ");
     }
     check
 }
 
+/// The faults that were requested by name, and skipped every time, in words. A skip that another
+/// fault or the time limit may have caused counts only if the run injected nothing.
+fn refused_faults(requested: &[String], faults: &[FaultEvent]) -> Vec<String> {
+    let injections = faults.iter().filter(|it| it.op == FaultOp::Inject);
+    let injected: BTreeSet<&String> = injections.map(|it| &it.fault).collect();
+    let (mut active, mut refused) = (BTreeSet::new(), BTreeMap::new());
+    for event in faults {
+        match event.op {
+            FaultOp::Inject => _ = active.insert(event.id),
+            FaultOp::Heal => _ = active.remove(&event.id),
+            FaultOp::Skip
+                if requested.contains(&event.fault) && !injected.contains(&event.fault) =>
+            {
+                let reason = event.evidence["reason"].as_str().unwrap_or_default();
+                if injected.is_empty() || (active.is_empty() && reason != Skip::TOO_LATE) {
+                    refused.entry(&event.fault).or_insert(reason);
+                }
+            }
+            FaultOp::Skip | FaultOp::Evidence => {}
+        }
+    }
+    refused.iter().map(|(name, why)| format!("fault {name} was never injected: {why}")).collect()
+}
+
 /// The scripted faults that were not injected, in words.
 pub fn skipped_faults(manifest: &Manifest, faults: &[FaultEvent]) -> Vec<String> {
-    let skips: std::collections::BTreeMap<u64, &FaultEvent> =
+    let skips: BTreeMap<u64, &FaultEvent> =
         faults.iter().filter(|it| it.op == results::FaultOp::Skip).map(|it| (it.id, it)).collect();
     let skipped = (0..).zip(&manifest.scenario.fault).filter_map(|(place, script)| {
         let skip = skips.get(&script.id.unwrap_or(results::script::SCRIPT_IDS + place).into())?;
@@ -423,5 +460,21 @@ mod tests {
         let check = node_contract(&manifest);
         assert_eq!(check.verdict, CheckVerdict::Unknown);
         assert_eq!(check.reason, "n1 sent nonsense");
+    }
+
+    #[test]
+    fn a_named_fault_that_is_always_skipped_is_reported() {
+        let event = |op, name: &str| FaultEvent::new(0, 0, op, name);
+        let skip = || event(FaultOp::Skip, "restart-empty");
+        let kill = |op| event(op, "kill-one");
+        let count = |name: &str, log: &[FaultEvent]| refused_faults(&[name.to_owned()], log).len();
+        assert_eq!(count("restart-empty", &[skip(), skip()]), 1);
+        assert_eq!(count("all", &[skip()]), 0);
+        assert_eq!(count("restart-empty", &[skip(), event(FaultOp::Inject, "restart-empty")]), 0);
+        assert_eq!(count("restart-empty", &[kill(FaultOp::Inject), skip()]), 0);
+        assert_eq!(
+            count("restart-empty", &[kill(FaultOp::Inject), kill(FaultOp::Heal), skip()]),
+            1
+        );
     }
 }
