@@ -83,8 +83,8 @@ fn judge(
             return Check::new(AVAILABILITY, CheckVerdict::Valid, reason);
         }
         let reason = format!(
-            "no window of {limit} had a tolerated crash or stable partition, a caught-up majority \
-             and client requests to it{ended}"
+            "no window of {limit} had a tolerated crash or stable partition, and client requests \
+             to the majority{ended}"
         );
         let to_do = "Raise --time-limit, and use kills, pauses or partitions within `tolerates`.";
         Check::new(AVAILABILITY, CheckVerdict::Unknown, reason)
@@ -92,8 +92,8 @@ fn judge(
     }))
 }
 
-/// Starts each window when its majority has caught up, ends it at an unexpected exit, and drops it
-/// if less than `limit` remains.
+/// Ends each window at an unexpected exit, drops it if less than `limit` remains, and waits for its
+/// majority to catch up.
 fn narrow(
     windows: &mut Vec<Window<'_>>,
     run: &RunDir,
@@ -106,12 +106,12 @@ fn narrow(
     };
     let first_exit = manifest.exits.iter().map(|exit| exit.time).min().unwrap_or(Nanos::MAX);
     windows.retain_mut(|window| {
-        let ready = |&(at, returned): &(usize, Nanos)| match &statuses {
+        let ready = |window: &Window<'_>, at: usize, returned: Nanos| match &statuses {
             Some(it) => it.caught_up(&manifest.nodes[at], returned, window).unwrap_or(Nanos::MAX),
             None => returned.saturating_add(nanos(manifest.scenario.recovery_limit.0)),
         };
-        window.from = window.returned.iter().map(ready).fold(window.from, Nanos::max);
         window.to = window.to.min(first_exit);
+        window.await_members(limit, ready);
         window.to.saturating_sub(window.from) >= limit
     });
     Ok(())
@@ -150,13 +150,11 @@ fn stalls(
         let Some((invoked, first)) = pending.remove(&line.process) else { continue };
         let is_served = line.r#type == "ok"
             || matches!(line.error.as_deref(), Some("precondition-failed" | "key-does-not-exist"));
-        // Clients retry refusals until their deadline. An earlier `fail`, such as a conflict, shows
-        // neither progress nor a stall.
+        // Clients retry refusals until their deadline. An earlier `fail`, such as a conflict, is no
+        // progress, but does not prove a stall.
         let is_early =
             line.time.saturating_sub(invoked) < nanos(manifest.scenario.op_timeout.0) / 2;
-        if !is_served && line.r#type == "fail" && is_early {
-            continue;
-        }
+        let is_rejected = !is_served && line.r#type == "fail" && is_early;
         let nodes = if is_served { last } else { first | last };
         let at = windows.partition_point(|window| window.to < line.time);
         let counts = windows.get(at).is_some_and(|window| {
@@ -165,7 +163,9 @@ fn stalls(
         for (class, (_, types)) in CLASSES.iter().enumerate() {
             if types.is_empty() || types.contains(&line.f.as_str()) {
                 ever_served[class] |= is_served;
-                if counts {
+                if counts && is_rejected {
+                    progress[at][class].reject();
+                } else if counts {
                     let attempt = Attempt { invoked, completed: line.time, nodes, is_served };
                     progress[at][class].push(attempt);
                 }
@@ -205,7 +205,10 @@ fn finding(
         terms.stall_limit,
         faults.join(" and "),
     );
-    let check = match why_undecided(manifest, stall) {
+    let lagging = window.lagging.map(|at| {
+        format!("{} may not have caught up from an earlier fault", manifest.nodes[at].as_str())
+    });
+    let check = match lagging.or_else(|| why_undecided(manifest, stall)) {
         None => Check::new(AVAILABILITY, CheckVerdict::Violation, what),
         Some(why) => Check::new(AVAILABILITY, CheckVerdict::Unknown, format!("{what}, but {why}")),
     };
@@ -216,7 +219,9 @@ fn finding(
         "majority": majority,
         "attempts": stall.attempts,
     });
-    if !stall.is_proven {
+    if window.lagging.is_some() {
+        evidence["to_do"] = "Raise --fault-interval.".into();
+    } else if !stall.is_proven {
         evidence["to_do"] = "Raise --clients, --rate or --fault-duration.".into();
     }
     check.with_evidence(evidence)
@@ -225,7 +230,7 @@ fn finding(
 /// Why a stall cannot be held against the system, if it cannot.
 fn why_undecided(manifest: &Manifest, stall: Stall) -> Option<String> {
     if !stall.is_proven {
-        return Some("too few requests reached each node, or none ever succeeded".to_owned());
+        return Some("too few requests timed out at each node, or none ever succeeded".to_owned());
     }
     if !manifest.breaches.is_empty() {
         return Some("some replies could not be parsed: see node-contract".to_owned());

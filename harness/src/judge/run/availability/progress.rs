@@ -66,6 +66,11 @@ impl Progress {
         }
     }
 
+    /// Takes an immediate failure, which makes a stall suspect but never proves it.
+    pub fn reject(&mut self) {
+        self.current.attempts += 1;
+    }
+
     /// Ends the current stall, and returns the worst so far.
     pub fn close(&mut self, to: Nanos) -> Stall {
         let due = self.current.from.saturating_add(self.limit);
@@ -103,6 +108,14 @@ mod tests {
             progress.push(Attempt { invoked: time, completed: time, nodes: 1 << node, is_served });
         }
         progress.close(40)
+    }
+
+    #[test]
+    fn immediate_failures_are_neither_progress_nor_proof() {
+        let mut progress = Progress::new(0, 0b011, 20);
+        (0..40).for_each(|_| progress.reject());
+        let stall = progress.close(40);
+        assert!(stall.is_suspect(20) && !stall.is_proven);
     }
 
     #[test]

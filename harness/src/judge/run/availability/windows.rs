@@ -20,6 +20,19 @@ pub struct Window<'a> {
     pub is_partial: bool,
     /// The members that an earlier fault affected, and when it last did.
     pub returned: Vec<(usize, Nanos)>,
+    /// A member that is not known to have caught up in time, which may explain a stall.
+    pub lagging: Option<usize>,
+}
+
+impl Window<'_> {
+    /// Starts the window when its last member is `ready`, if that leaves `limit`.
+    pub fn await_members(&mut self, limit: Nanos, ready: impl Fn(&Self, usize, Nanos) -> Nanos) {
+        match self.returned.iter().map(|&(at, time)| (ready(self, at, time), at)).max() {
+            Some((time, at)) if self.to.saturating_sub(time) < limit => self.lagging = Some(at),
+            Some((time, _)) => self.from = self.from.max(time),
+            None => {}
+        }
+    }
 }
 
 /// The windows in order, and the fault that ended the demand for the rest of the run, if any.
@@ -48,6 +61,7 @@ pub fn of<'a>(
                 faults: active.values().map(|(event, _)| *event).collect(),
                 majority,
                 is_partial,
+                lagging: None,
                 returned: members(majority).filter_map(|at| Some((at, returned[at]?))).collect(),
             });
         }
@@ -123,6 +137,11 @@ mod tests {
         });
         let terms =
             Terms { tolerates: 1, partial_partitions: false, stall_limit: "1s".parse().unwrap() };
+        for (ready, expected) in [(25, (30, None)), (35, (35, None)), (36, (30, Some(0)))] {
+            let window = &mut of(&events, &nodes, terms).0[1];
+            window.await_members(5, |_, _, _| ready);
+            assert_eq!((window.from, window.lagging), expected);
+        }
         let (windows, ended_by) = of(&events, &nodes, terms);
         let found: Vec<_> =
             windows.into_iter().map(|it| (it.from, it.to, it.majority, it.returned)).collect();
