@@ -223,6 +223,10 @@ fn finding(
         evidence["to_do"] = "Raise --fault-interval.".into();
     } else if !stall.is_proven {
         evidence["to_do"] = "Raise --clients, --rate or --fault-duration.".into();
+    } else if check.verdict == CheckVerdict::Unknown && manifest.breaches.is_empty() {
+        let timeout = Span(OP_TIMEOUT_MIN);
+        evidence["to_do"] =
+            format!("Rerun on an idle machine, with --op-timeout {timeout} or more.").into();
     }
     check.with_evidence(evidence)
 }
