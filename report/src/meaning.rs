@@ -266,6 +266,17 @@ impl Remedy {
     }
 }
 
+/// Explains the disk model that the losses in a verdict's `stats.power_loss` need.
+pub fn disk_model(summary: &serde_json::Value) -> &'static str {
+    match summary["model"] == "posix" {
+        true => {
+            "Disk model: posix. Some losses go beyond ext4 and XFS; run with `--disk-model \
+                 ext4-xfs` to see whether the violation needs them."
+        }
+        false => "Disk model: ext4-xfs. These losses are possible on ext4 or XFS.",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use checker::invariants::Invariant;

@@ -10,7 +10,7 @@ use results::{Check, CheckVerdict, Error, Overall, RunDir, RunVerdict, ShouldSto
 use serde_json::{Value as Json, json};
 
 use crate::activity::{self, Activity};
-use crate::meaning::{headline, meaning};
+use crate::meaning::{disk_model, headline, meaning};
 use crate::missing::Missing;
 use crate::overview::{self, Overview, Picked, Wanted};
 use crate::records::records;
@@ -426,6 +426,22 @@ impl Parts<'_> {
         }
     }
 
+    /// The writes that power loss discarded before the first violation.
+    fn lost_writes(&self) -> Markup {
+        let Some(summary) = self.verdict.stats.get(results::power_loss::KEY) else {
+            return html! {};
+        };
+        let lost = summary["lost"].as_array().into_iter().flatten().filter_map(Json::as_str);
+        html! {
+            section {
+                h2 { "Writes lost to power loss" }
+                p .hint { "The latest before the violation; see faults.jsonl for earlier ones." }
+                ul { @for write in lost { li { code { (Shown(write)) } } } }
+                p { (disk_model(summary)) }
+            }
+        }
+    }
+
     /// The first finding is shown; the others may follow from it, and are folded.
     fn findings(&self) -> Markup {
         let (first, others) = match &self.findings[..] {
@@ -434,6 +450,7 @@ impl Parts<'_> {
         };
         html! {
             (self.finding(first))
+            (self.lost_writes())
             @if !others.is_empty() {
                 section {
                     h2 { "Later violations" }

@@ -164,3 +164,16 @@ fn a_cycle_has_an_arrow_from_each_transaction_to_the_next() {
     });
     assert_eq!(arrows.collect::<Vec<_>>(), [(0, 1), (1, 2), (2, 3), (3, 0)], "{picture}");
 }
+
+#[test]
+fn lost_writes_are_listed_with_their_disk_model() {
+    assert!(!page().contains("Writes lost"));
+    let run = RunDir::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run")).unwrap();
+    let mut verdict = RunVerdict::read(&run.verdict()).unwrap();
+    let summary = json!({ "lost": ["1.000s n1 <wal>: bytes 481..510"], "model": "posix" });
+    verdict.stats.insert(results::power_loss::KEY.to_owned(), summary);
+    let page = report::of_run(&run, &verdict, &[]).unwrap();
+    let section = between(&page, "Writes lost to power loss", "</section>");
+    assert!(section.contains("n1 &lt;wal&gt;: bytes 481..510"), "{section}");
+    assert!(section.contains("Disk model: posix."), "{section}");
+}

@@ -209,14 +209,7 @@ fn lost_writes(page: &mut Page, verdict: &RunVerdict) {
     let Some(summary) = verdict.stats.get(results::power_loss::KEY) else { return };
     page.line(format!("{BOLD}Writes lost to power loss{BOLD:#} (the latest; see faults.jsonl)"));
     outline(page, &summary["lost"], "", 2);
-    let model = match summary["model"] == "posix" {
-        true => {
-            "Disk model: posix. Some losses go beyond ext4 and XFS; run with `--disk-model \
-                 ext4-xfs` to see whether the violation needs them."
-        }
-        false => "Disk model: ext4-xfs. These losses are possible on ext4 or XFS.",
-    };
-    page.paragraph(2, model);
+    page.paragraph(2, report::meaning::disk_model(summary));
     page.gap();
 }
 

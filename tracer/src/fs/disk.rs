@@ -34,7 +34,7 @@ pub(crate) struct Disk {
 }
 
 /// The changes that a sync makes durable when it completes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     start: Seq,
     /// `None`: all files and directories.
@@ -135,13 +135,17 @@ impl Disk {
 
     /// After a failed fsync, as on ext4: the file's dirty pages stay readable, but no sync makes
     /// them durable unless they are written again.
-    pub(crate) fn drop_dirty(&mut self, descriptor: &OwnedFd) {
-        let seq = self.next_seq();
-        if let Some(file) = inode_of(descriptor).ok().and_then(|it| self.files.get_mut(&it)) {
-            match file.scan(seq, &WHOLE) {
-                Ok(()) => file.unsynced.drop_dirty(),
-                Err(_) => file.leave_intact("the tracer cannot read it"),
+    ///
+    /// The syncs in flight will report success, so those of this file take effect first.
+    pub(crate) fn drop_dirty(&mut self, inode: Inode, in_flight: Vec<Barrier>) {
+        for barrier in in_flight {
+            if barrier.ranges.as_ref().is_none_or(|all| all.iter().any(|it| it.0 == inode)) {
+                self.finish_sync(barrier);
             }
+        }
+        // A store of identical bytes dirties a mapped page again, and no scan can detect it.
+        if let Some(file) = self.files.get_mut(&inode).filter(|it| !it.has_shadow()) {
+            file.unsynced.drop_dirty();
         }
     }
 

@@ -17,6 +17,8 @@ use crate::limits;
 use crate::random::Random;
 
 pub(crate) const WHOLE: Range<u64> = 0..i64::MAX as u64;
+/// Sectors per read.
+const BATCH: u64 = 128;
 const ZEROS: &[u8] = &[0; SECTOR as usize];
 
 /// A pending change to a file.
@@ -162,6 +164,8 @@ impl TrackedFile {
         if self.shadow.is_some() || self.not_covered.is_some() {
             return Ok(());
         }
+        // From now on, dropped pages can be rewritten unnoticed.
+        self.unsynced.redirty(self.changed, &WHOLE);
         let shadow = self.shadow.insert(BTreeMap::new());
         let copy = |sector, now: &[u8]| shadow.extend(content(now).map(|now| (sector, now)));
         if !read_data(&self.file, page_sectors(&WHOLE), limits::MAPPED_BYTES_MAX, copy)? {
@@ -205,8 +209,8 @@ impl TrackedFile {
             self.file.set_len(size_after)?;
         }
         let mut ranges: Vec<Range<u64>> = Vec::new();
-        let mut report = |bytes: Range<u64>| match ranges.last_mut() {
-            Some(last) if last.end == bytes.start => last.end = bytes.end,
+        let mut report = |bytes: Range<u64>, gap_max: u64| match ranges.last_mut() {
+            Some(last) if bytes.start - last.end <= gap_max => last.end = bytes.end,
             _ => ranges.push(bytes),
         };
         for (sector, old) in rollback.sectors.range(..size_after.div_ceil(SECTOR)) {
@@ -215,13 +219,15 @@ impl TrackedFile {
             let old = &old.as_deref().unwrap_or(ZEROS)[..length as usize];
             let now = &mut [0; SECTOR as usize][..old.len()];
             self.file.read_exact_at(now, start)?;
-            if now != old {
+            let mut changed = (0..length).filter(|at| now[*at as usize] != old[*at as usize]);
+            if let Some(first) = changed.next() {
                 self.file.write_all_at(old, start)?;
-                report(start..start + length);
+                let last = changed.next_back().unwrap_or(first);
+                report(start + first..start + last + 1, SECTOR - 1);
             }
         }
         if size_after < size_before {
-            report(size_after..size_before);
+            report(size_after..size_before, 0);
         }
         if size_after != size_before || !ranges.is_empty() {
             loss.needs_posix |= rollback.needs_posix;
@@ -238,7 +244,6 @@ fn read_sectors(
     size: u64,
     visit: &mut impl FnMut(u64, &[u8]),
 ) -> io::Result<()> {
-    const BATCH: u64 = 128;
     for first in sectors.clone().step_by(BATCH as usize) {
         let length = BATCH.min(sectors.end - first) * SECTOR;
         let mut bytes = vec![0; length as usize];
@@ -249,7 +254,8 @@ fn read_sectors(
     Ok(())
 }
 
-/// Visits the sectors outside holes. Returns false if they exceed `bytes_max`.
+/// Visits the sectors outside holes. Returns false if the non-zero ones exceed `bytes_max`: which
+/// zeros are holes depends on the host's file system, and must not affect a run.
 fn read_data(
     file: &File,
     mut sectors: Range<u64>,
@@ -263,11 +269,15 @@ fn read_data(
             start => start?,
         };
         let end = seek(file, SeekFrom::Hole(start))?.div_ceil(SECTOR).min(sectors.end);
-        total += (end * SECTOR).saturating_sub(start);
-        if total > bytes_max {
-            return Ok(false);
+        for first in (start / SECTOR..end).step_by(BATCH as usize) {
+            read_sectors(file, first..end.min(first + BATCH), size, &mut |sector, bytes| {
+                total += if bytes == ZEROS { 0 } else { SECTOR };
+                visit(sector, bytes);
+            })?;
+            if total > bytes_max {
+                return Ok(false);
+            }
         }
-        read_sectors(file, start / SECTOR..end, size, &mut visit)?;
         sectors.start = end;
     }
     Ok(true)

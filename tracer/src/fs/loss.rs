@@ -23,7 +23,8 @@ pub struct PowerLoss {
 pub struct FileLoss {
     /// Its path before the power loss.
     pub path: PathBuf,
-    /// Byte ranges that were reverted, rounded to sectors, or cut off.
+    /// Byte ranges that were reverted or cut off. Both ends are exact; changes less than a sector
+    /// apart form one range.
     pub ranges: Vec<Range<u64>>,
     /// Its size before the power loss.
     pub size_before: u64,

@@ -10,6 +10,7 @@ use super::directory::{Change, DirEntry, inode_of};
 use super::disk::{Barrier, Disk};
 use super::file::{Edit, WHOLE};
 use super::loss::PowerLoss;
+use crate::limits::MAPPED_BYTES_MAX;
 use crate::random::Random;
 
 /// A disk with one durable, empty file.
@@ -45,6 +46,10 @@ impl Scene {
     fn sync(&mut self, bytes: Range<u64>) {
         let barrier = self.begin(bytes);
         self.disk.finish_sync(barrier);
+    }
+
+    fn fail_sync(&mut self, in_flight: Vec<Barrier>) {
+        self.disk.drop_dirty(inode_of(&self.fd).unwrap(), in_flight);
     }
 
     fn read(&self) -> Vec<u8> {
@@ -138,12 +143,59 @@ fn a_sync_covers_only_its_range_and_earlier_writes() {
 fn dropped_pages_persist_only_if_written_again() {
     let found = outcomes(|it| {
         it.write(0..8_192, 2);
-        it.disk.drop_dirty(&it.fd);
+        it.fail_sync(Vec::new());
         assert_eq!(it.read(), [2; 8_192]);
         it.write(8_000..8_001, 3);
         it.sync(WHOLE);
     });
     assert_eq!(found, [[1, 2]]);
+}
+
+#[test]
+fn a_failed_sync_drops_only_what_no_sync_in_flight_covers() {
+    let found = outcomes(|it| {
+        it.write(0..1, 2);
+        let barrier = it.begin(WHOLE);
+        it.write(0..8_192, 3);
+        it.fail_sync(vec![barrier.clone()]);
+        it.disk.finish_sync(barrier);
+    });
+    assert_eq!(found, [[2, 1]]);
+}
+
+#[test]
+fn an_identical_store_after_a_failed_sync_persists() {
+    for is_mapped_before in [true, false] {
+        let found = outcomes(|it| {
+            it.disk.before_map(&it.fd, is_mapped_before).unwrap();
+            it.write(0..1, 2);
+            it.fail_sync(Vec::new());
+            it.disk.before_map(&it.fd, true).unwrap();
+            it.file.write_all_at(&[2], 0).unwrap();
+            it.sync(WHOLE);
+        });
+        assert_eq!(found, [[2, 1]]);
+    }
+}
+
+#[test]
+fn allocated_zeros_do_not_count_towards_the_mapping_limit() {
+    for value in [0, 1] {
+        let mut scene = Scene::new(false);
+        scene.file.write_all_at(&vec![value; MAPPED_BYTES_MAX as usize + 1], 0).unwrap();
+        scene.disk.before_map(&scene.fd, true).unwrap();
+        assert_eq!(scene.crash(0).not_covered.len(), usize::from(value));
+    }
+}
+
+#[test]
+fn lost_ranges_have_exact_ends() {
+    let (mut scene, ranges) = (Scene::new(false), [481..510, 2_000..5_000, 7_000..7_001]);
+    scene.write(0..8_192, 1);
+    scene.sync(WHOLE);
+    ranges.iter().for_each(|bytes| scene.write(bytes.clone(), 2));
+    scene.fail_sync(Vec::new());
+    assert_eq!(scene.crash(0).files[0].ranges, ranges);
 }
 
 #[test]

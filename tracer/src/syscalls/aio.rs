@@ -3,6 +3,7 @@
 //! The tracer transfers the data at submission, and completes the request later in virtual time.
 //! Events go into the ring that `io_setup` mapped, because libaio and others read it directly.
 
+use std::io::IoSlice;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -10,8 +11,9 @@ use nix::errno::Errno;
 use nix::libc;
 use nix::poll::PollFlags;
 use nix::sys::eventfd::{EfdFlags, EventFd};
-use nix::sys::uio::{pread, pwrite};
+use nix::sys::uio::pread;
 use nix::unistd::Pid;
+use rustix::io::{ReadWriteFlags, pwritev2};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
@@ -20,6 +22,7 @@ use crate::fs::in_flight::{Flush, Request};
 use crate::fs::unsynced::PAGE;
 use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
+use crate::process::table::ProcessIndex;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::disk_faults::{self, Outcome};
@@ -144,7 +147,7 @@ impl Iocb {
             IOCB_CMD_FSYNC | IOCB_CMD_FDSYNC => disk_faults::SYNC,
             _ => disk_faults::write(&self.file, Some(self.offset), self.length(), self.rw_flags),
         };
-        disk_faults::decide(kernel, at, &self.file.fd, operation)
+        disk_faults::decide(kernel, at, &self.file, operation)
     }
 
     /// Calls `copy` with the address of each buffer and its part of `bytes`.
@@ -192,7 +195,9 @@ pub(super) fn sys_submit(
         let (result, flush) = perform(kernel, at, &iocb)?;
         let result = result.map_or_else(|errno| -(errno as i64), |bytes| bytes as i64);
         let latency = flush.as_ref().and_then(|_| sync::latency(kernel, at));
-        let done = kernel.scheduler.now() + latency.unwrap_or(limits::AIO_NS);
+        // No later sync may report success before the error that dropped its pages.
+        let latency = if result < 0 { 0 } else { latency.unwrap_or(limits::AIO_NS) };
+        let done = kernel.scheduler.now() + latency;
         let event = [iocb.data, iocb.address, result.cast_unsigned(), 0];
         let (eventfd, flush) = (iocb.eventfd, flush.unwrap_or_default());
         kernel.in_flight.submit(done, Request { process, context, event, eventfd, flush });
@@ -231,7 +236,11 @@ fn perform(
     let offset = iocb.file.write_offset(Some(iocb.offset), iocb.rw_flags).unwrap_or(iocb.offset);
     record(kernel, at, fd, Edit::Write(offset..offset + length))?;
     let gathered = iocb.each_buffer(bytes, |from, part| tracee::read_into(id, from, part));
-    let result = gathered.and_then(|()| pwrite(fd, bytes, offset.cast_signed()));
+    let flags = ReadWriteFlags::from_bits_retain((iocb.rw_flags & libc::RWF_NOAPPEND) as u32);
+    let result = gathered.and_then(|()| {
+        pwritev2(fd, &[IoSlice::new(bytes)], offset, flags)
+            .map_err(|it| Errno::from_raw(it.raw_os_error()))
+    });
     let Ok(written @ 1..) = result else { return Ok((result, None)) };
     if let Some(path) = watched_path(kernel, fd) {
         kernel.report_file(at, path, FileOp::Write(offset, bytes[..written].to_vec()));
@@ -246,6 +255,8 @@ pub(super) fn sys_getevents(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
+    // A thread that polls may keep the machine from going idle.
+    complete_due(kernel)?;
     let (id, least, most) = (kernel.scheduler[at].id, r.arg(1), r.arg(2));
     let ring = Ring::read(id, r.arg(0)).filter(|_| least <= most && most.cast_signed() >= 0);
     let Some(mut ring) = ring else { return Ok(Action::error(Errno::EINVAL)) };
@@ -279,6 +290,8 @@ pub(super) fn sys_destroy(
     for (_, request) in requests.collect::<Vec<_>>() {
         complete(kernel, request)?;
     }
+    // Threads that wait for this context get EINVAL.
+    notify(kernel, own.0, None);
     Ok(Action::Passthrough)
 }
 
@@ -305,10 +318,15 @@ fn complete(kernel: &mut Kernel, request: Request) -> Result<(), TraceError> {
     if let Some(ring) = Ring::read(id, context) {
         ring.push(event);
     }
+    notify(kernel, process, eventfd);
+    Ok(())
+}
+
+/// Signals `eventfd`, and makes the process's threads retry `io_getevents`.
+fn notify(kernel: &mut Kernel, process: ProcessIndex, eventfd: Option<OwnedFd>) {
     let waiters = kernel.in_flight.waiters.extract_if(.., |(owner, _)| *owner == process);
     for eventfd in waiters.filter_map(|(_, it)| it.upgrade()).chain(eventfd.map(Arc::new)) {
         // This fails only if the counter is full, and thus readable.
         let _ = nix::unistd::write(&eventfd, &1_u64.to_ne_bytes());
     }
-    Ok(())
 }

@@ -1,6 +1,6 @@
 //! Makes file syscalls fail, end early or block, as the host's disk faults demand.
 
-use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt as _;
 
 use nix::errno::Errno;
 use nix::libc;
@@ -9,13 +9,16 @@ use nix::unistd::Pid;
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::disk_fault::DiskEffect;
 use crate::error::TraceError;
+use crate::fs::directory::{Inode, inode_of};
 use crate::fs::faults::{Operation, short_length};
 use crate::fs::file::proc_path;
+use crate::fs::unsynced::PAGE;
 use crate::kernel::state::Kernel;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::files::OpenFile;
 use crate::syscalls::io::length;
+use crate::syscalls::sync;
 use crate::time::Nanos;
 use crate::tracee;
 
@@ -57,7 +60,7 @@ pub(super) fn intercept(
         }
         _ => return handler(kernel, at, r),
     };
-    match decide(kernel, at, &file.fd, operation) {
+    match decide(kernel, at, &file, operation) {
         Outcome::Proceed => handler(kernel, at, r),
         Outcome::Fail(errno) => Ok(Action::error(errno)),
         Outcome::Shorten(length) => write_short(kernel, at, r, length, handler),
@@ -69,10 +72,13 @@ pub(super) fn intercept(
 
 /// Describes a write with these `RWF_*` flags.
 pub(super) fn write(file: &OpenFile, offset: Option<u64>, bytes: u64, flags: i32) -> Operation {
+    let short = file.write_offset(offset, flags).and_then(|it| short_length(it, bytes));
+    // An unaligned direct write fails with EINVAL on a disk with 4 KiB sectors.
+    let unit = if file.is_direct() { PAGE } else { 1 };
     Operation {
         writes: bytes > 0,
         syncs: bytes > 0 && file.syncs_data_only(flags).is_some(),
-        short_length: file.write_offset(offset, flags).and_then(|it| short_length(it, bytes)),
+        short_length: short.map(|it| it.next_multiple_of(unit)).filter(|it| *it < bytes),
     }
 }
 
@@ -80,10 +86,10 @@ pub(super) fn write(file: &OpenFile, offset: Option<u64>, bytes: u64, flags: i32
 pub(super) fn decide(
     kernel: &mut Kernel,
     at: usize,
-    file: &OwnedFd,
+    file: &OpenFile,
     operation: Operation,
 ) -> Outcome {
-    let Ok(path) = std::fs::read_link(proc_path(file)) else { return Outcome::Proceed };
+    let Ok(path) = std::fs::read_link(proc_path(&file.fd)) else { return Outcome::Proceed };
     let (host, program) = (kernel.scheduler[at].host, kernel.process(at).program);
     match kernel.disk_faults.decide(host, program, &path, operation) {
         None => Outcome::Proceed,
@@ -94,12 +100,39 @@ pub(super) fn decide(
         Some(DiskEffect::WriteError(errno)) => Outcome::Fail(Errno::from_raw(errno)),
         Some(DiskEffect::SyncError { errno, drop_dirty }) => {
             // A synchronous write flushes only its own range.
-            if let Some(disk) = kernel.disk_of(at).filter(|_| drop_dirty && !operation.writes) {
-                disk.drop_dirty(file);
+            if drop_dirty && !operation.writes {
+                drop_dirty_pages(kernel, at, file);
             }
             Outcome::Fail(Errno::from_raw(errno))
         }
     }
+}
+
+fn drop_dirty_pages(kernel: &mut Kernel, at: usize, file: &OpenFile) {
+    let Ok(inode) = inode_of(&file.fd) else { return };
+    let processes = kernel.processes.live(kernel.process(at).program);
+    let mut writers = 0;
+    for process in processes {
+        let thread = kernel.scheduler.threads_of(process).next();
+        writers += thread.map_or(0, |it| writable_descriptors(it.id, inode));
+    }
+    // Direct writes leave no dirty pages. Linux reports a writeback error to every open file
+    // description (fsync(2)), but the fault only to this one.
+    if file.is_direct() || writers > usize::from(file.is_writable()) {
+        return;
+    }
+    let in_flight = sync::in_flight(kernel, at);
+    if let Some(disk) = kernel.disk_of(at) {
+        disk.drop_dirty(inode, in_flight);
+    }
+}
+
+fn writable_descriptors(thread: Pid, inode: Inode) -> usize {
+    let links = std::fs::read_dir(format!("/proc/{thread}/fd")).into_iter().flatten().flatten();
+    links
+        .filter(|link| link.metadata().is_ok_and(|it| it.mode() & libc::S_IWUSR != 0))
+        .filter(|link| link.path().metadata().is_ok_and(|it| (it.dev(), it.ino()) == inode))
+        .count()
 }
 
 /// Writes the first `length` bytes, and restores the caller's arguments.

@@ -41,6 +41,10 @@ impl OpenFile {
         self.flags & libc::O_ACCMODE != libc::O_RDONLY
     }
 
+    pub(super) fn is_direct(&self) -> bool {
+        self.flags & libc::O_DIRECT != 0
+    }
+
     /// The start of a write with these `RWF_*` flags. On Linux, pwrite(2) appends too.
     pub(super) fn write_offset(&self, offset: Option<u64>, flags: i32) -> Option<u64> {
         let appends = self.flags & libc::O_APPEND != 0 && flags & libc::RWF_NOAPPEND == 0;

@@ -9,6 +9,7 @@ use nix::libc;
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::fs::directory::inode_of;
+use crate::fs::disk::Barrier;
 use crate::fs::in_flight::{Flush, SLOW_SYNC_NS};
 use crate::fs::mappings::Mapping;
 use crate::fs::unsynced::PAGE;
@@ -66,6 +67,18 @@ pub(super) fn sys_msync(
         disk.begin_sync(Some(ranges), true)
     });
     wait(kernel, at, Flush { barrier: barrier.transpose().map_err(untrackable)?, event: None })
+}
+
+/// The syncs that the thread's program has begun and not completed.
+pub(super) fn in_flight(kernel: &mut Kernel, at: usize) -> Vec<Barrier> {
+    let mut flushes = Vec::new();
+    for process in kernel.processes.live(kernel.process(at).program) {
+        let threads = kernel.scheduler.threads_of(process);
+        flushes.extend(threads.filter_map(|it| kernel.in_flight.syncs.get(&it.number)));
+        let requests = kernel.in_flight.requests.values();
+        flushes.extend(requests.filter(|it| it.process == process).map(|it| &it.flush));
+    }
+    flushes.into_iter().filter_map(|it| it.barrier.clone()).collect()
 }
 
 /// Draws the duration of a sync, if syncs take time.

@@ -32,7 +32,7 @@ pub fn main() -> ExitCode {
         eprintln!("SKIPPED machine: this computer allows no namespaces");
         return ExitCode::SUCCESS;
     }
-    let tests: [(&str, fn()); 32] = [
+    let tests: [(&str, fn()); 34] = [
         ("clocks_show_virtual_time", clocks_show_virtual_time),
         ("the_same_seed_gives_the_same_run", the_same_seed_gives_the_same_run),
         ("programs_read_the_same_in_proc", programs_read_the_same_in_proc),
@@ -53,6 +53,8 @@ pub fn main() -> ExitCode {
             "a_loss_of_power_leaves_what_the_kernel_synced_by_itself",
             a_loss_of_power_leaves_what_the_kernel_synced_by_itself,
         ),
+        ("a_failed_sync_does_not_undo_another", a_failed_sync_does_not_undo_another),
+        ("io_destroy_wakes_waiters", io_destroy_wakes_waiters),
         ("much_data_passes_whole", much_data_passes_whole),
         ("a_port_without_a_listener_refuses", a_port_without_a_listener_refuses),
         ("a_killed_program_ends_its_connections", a_killed_program_ends_its_connections),
@@ -259,6 +261,24 @@ fn a_loss_of_power_leaves_what_the_kernel_synced_by_itself() {
         cluster.kill(0);
         assert_eq!(cluster.files(0), "a 1", "seed {seed}");
     }
+}
+
+fn a_failed_sync_does_not_undo_another() {
+    let cases = [("threads", "a 1"), ("aio", "a 1"), ("reopen", "a 1"), ("retry", "a \0")];
+    for (seed, (how, files)) in (0..12).zip(cases.into_iter().cycle()) {
+        let mut cluster = Cluster::with_disks(seed, &[&["fail-sync", how]], true);
+        cluster.fail_second_sync(0);
+        cluster.run(SECOND);
+        assert_eq!(cluster.printed(0), "synced\n", "{how}");
+        cluster.kill(0);
+        assert_eq!(cluster.files(0), files, "{how}, seed {seed}");
+    }
+}
+
+fn io_destroy_wakes_waiters() {
+    let mut cluster = Cluster::new(1, &[&["destroy-aio"]]);
+    cluster.run(SECOND);
+    assert_eq!(cluster.printed(0), "Err(EINVAL)\n");
 }
 
 fn a_paused_host_does_nothing() {

@@ -42,6 +42,8 @@ pub fn run_if_asked() -> Option<ExitCode> {
         ("look", []) => look(),
         ("sync-itself", []) => sync_itself(),
         ("sync-by-aio", []) => sync_by_aio(),
+        ("fail-sync", [how]) => fail_sync(how),
+        ("destroy-aio", []) => destroy_aio(),
         ("sync-mapping", []) => sync_mapping(),
         ("gather", [port]) => gather(port.parse().unwrap()),
         ("drip", [address]) => drip(address),
@@ -207,6 +209,63 @@ fn sync_by_aio() {
         libc::syscall(libc::SYS_io_getevents, context, 1_u64, 1_u64, &raw mut event, 0_u64);
     }
     assert_eq!(event, [7, list[0] as u64, 1, 0]);
+    await_power_loss();
+}
+
+fn aio_context() -> u64 {
+    let mut context = 0_u64;
+    // SAFETY: the pointer is valid.
+    assert_eq!(unsafe { libc::syscall(libc::SYS_io_setup, 2_u64, &raw mut context) }, 0);
+    context
+}
+
+/// Waits for an event, and returns its result.
+fn aio_result(context: u64) -> nix::Result<i64> {
+    let mut event = [0_i64; 4];
+    // SAFETY: the buffer holds one event.
+    let count = unsafe {
+        libc::syscall(libc::SYS_io_getevents, context, 1_u64, 1_u64, &raw mut event, 0_u64)
+    };
+    nix::errno::Errno::result(count).map(|_| event[2])
+}
+
+fn destroy_aio() {
+    let context = aio_context();
+    let waiter = thread::spawn(move || aio_result(context));
+    thread::sleep(Duration::from_millis(100));
+    // SAFETY: nothing refers to the ring.
+    unsafe { libc::syscall(libc::SYS_io_destroy, context) };
+    println!("{:?}", waiter.join().unwrap());
+}
+
+/// Writes a byte and syncs it twice. One of these syncs fails.
+fn fail_sync(how: &str) {
+    let mut file = File::create("a").unwrap();
+    if matches!(how, "retry" | "reopen") {
+        file.sync_all().unwrap();
+    }
+    file.write_all(b"1").unwrap();
+    match how {
+        "threads" => thread::scope(|scope| {
+            let other = scope.spawn(|| file.sync_all().is_ok());
+            assert_ne!(file.sync_all().is_ok(), other.join().unwrap());
+        }),
+        "aio" => {
+            let iocb = [0, 0, (file.as_raw_fd() as u64) << 32 | 2, 0, 0, 0, 0, 0];
+            let (context, list) = (aio_context(), [iocb.as_ptr(); 2]);
+            // SAFETY: the buffers have the kernel's layout, and outlive the requests.
+            unsafe { libc::syscall(libc::SYS_io_submit, context, 2_u64, list.as_ptr()) };
+            assert_eq!(
+                [aio_result(context), aio_result(context)],
+                [Ok(-i64::from(libc::EIO)), Ok(0)]
+            );
+        }
+        _ => {
+            let other = (how == "reopen").then(|| File::options().write(true).open("a").unwrap());
+            other.as_ref().unwrap_or(&file).sync_all().unwrap_err();
+            file.sync_all().unwrap();
+        }
+    }
     await_power_loss();
 }
 

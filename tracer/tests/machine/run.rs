@@ -6,7 +6,9 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
-use whitewater_tracer::{Courier, Exit, Host, Machine, Nanos, Output, Program};
+use whitewater_tracer::{
+    Courier, DiskEffect, DiskFault, Exit, Host, Machine, Nanos, Output, Program,
+};
 
 use super::programs::SUBCOMMAND;
 
@@ -95,6 +97,13 @@ impl Cluster {
 
     pub fn kill(&mut self, program: usize) {
         self.machine.kill(program).unwrap();
+    }
+
+    /// Makes syncs take time, and the host's second one fail and drop the dirty pages.
+    pub fn fail_second_sync(&mut self, host: usize) {
+        let effect = DiskEffect::SyncError { errno: nix::libc::EIO, drop_dirty: true };
+        self.machine.delay_syncs();
+        self.machine.add_disk_fault(0, host, "/mnt".into(), DiskFault::new(effect, 1, true));
     }
 
     pub fn lost_operations(&mut self, program: usize) -> Vec<String> {
