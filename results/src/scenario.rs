@@ -4,6 +4,7 @@
 //! gaps (but the seed, which is drawn) and is what `run.json` keeps. All defaults stand in the one
 //! table below. Unknown keys are refused: a misspelt key would silently test something else.
 
+mod branch;
 mod choices;
 mod overrides;
 
@@ -16,6 +17,7 @@ use protocol::launch::{Disk, Timing};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use branch::Branch;
 pub use choices::{Draws, Mark, Mode, TimingKeys};
 pub use overrides::Overrides;
 
@@ -91,6 +93,8 @@ macro_rules! scenario_keys {
             binary: Option<String>,
             upgrade_to: Option<String>,
             rollback: bool,
+            branch: Vec<Branch>,
+            variants: Option<u32>,
             env: BTreeMap<String, String>,
         }
 
@@ -104,7 +108,7 @@ macro_rules! scenario_keys {
                     timing: file.timing,
                     options: Overrides::new(file.binary, file.env)
                         .with_upgrade(file.upgrade_to, file.rollback).with_availability(file.availability).with_disk_model(file.disk_model)
-                        .over(file.options),
+                        .over(branch::stored(file.options, &file.branch, file.variants)),
                     fault: file.fault,
                     op: file.op,
                     expect: file.expect,
@@ -355,6 +359,7 @@ impl Resolved {
                 Err(Error::setting(&format!("{key} = {value}"), format!("from 1 to {max}")))
             }
         };
+        self.check_branches()?;
         within("nodes", self.nodes, NODES_MAX)?;
         within("clients", self.clients, CLIENTS_MAX)?;
         within("keys", self.keys, u32::MAX)?;

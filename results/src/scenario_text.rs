@@ -37,6 +37,7 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
     line(&mut out, "binary", &binary.into());
     line(&mut out, "upgrade_to", &upgrade_to.into());
     line(&mut out, "rollback", &rollback.then_some(true).into());
+    line(&mut out, "variants", &scenario.variants().into());
     if let Some(mark) = all.get("mark") {
         line(&mut out, "mark", mark);
     }
@@ -53,6 +54,9 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
     }
     if let Some(expect) = all.get("expect") {
         table(&mut out, "[expect]", expect);
+    }
+    for branch in scenario.branches() {
+        table(&mut out, "[[branch]]", &serde_json::json!(branch));
     }
     for (name, header) in [("fault", "[[fault]]"), ("op", "[[op]]")] {
         for item in all.get(name).and_then(Json::as_array).into_iter().flatten() {

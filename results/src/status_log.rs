@@ -39,17 +39,25 @@ pub struct StatusRecord {
 /// Writes `status.jsonl`.
 pub type StatusLogWriter = JsonLogWriter<StatusRecord>;
 
+/// Reads the records of a run; none if they were not recorded.
+///
+/// # Errors
+/// As for [`read_samples`].
+pub fn read_status_log(path: &Path) -> Result<Vec<StatusRecord>, Error> {
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let what = "a sample {v, time, node, incarnation, role, term, commit, applied}";
+    Ok(read_json_log(path, what)?.records)
+}
+
 /// Hands the samples of a run to the judge; none if they were not recorded.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Line`] for a line that is no sample (a cut last line is left out).
 pub fn read_samples(path: &Path) -> Result<Samples, Error> {
     let mut samples = Samples::default();
-    if !path.exists() {
-        return Ok(samples);
-    }
-    let what = "a sample {v, time, node, incarnation, role, term, commit, applied}";
-    for record in read_json_log::<StatusRecord>(path, what)?.records {
+    for record in read_status_log(path)? {
         samples.push(&Sample {
             leads: record.role == "leader",
             node: record.node,

@@ -46,6 +46,10 @@ impl Bank {
 const READ: Operation = Operation { f: "read", key: None, value: Json::Null };
 
 impl Behaviour for Bank {
+    fn reseed(&mut self, seed: u64) {
+        self.turns.reseed(seed);
+    }
+
     fn judged_by(&self) -> JudgedBy {
         JudgedBy::model("ledger")
     }

@@ -22,6 +22,9 @@ pub trait Behaviour: Send {
     /// The client's next operation.
     fn next(&mut self, client: usize) -> Operation;
 
+    /// Draws all further operations from this seed. By default they keep the initial one.
+    fn reseed(&mut self, _seed: u64) {}
+
     /// The request that asks a node for the operation.
     fn request(&self, client: usize, operation: &Operation) -> AnyRequest;
 
@@ -101,6 +104,10 @@ impl Plain {
 }
 
 impl Behaviour for Plain {
+    fn reseed(&mut self, seed: u64) {
+        self.workload.reseed(seed);
+    }
+
     fn judged_by(&self) -> JudgedBy {
         let spec = self.workload.model();
         JudgedBy { init: spec.init, ..JudgedBy::model(spec.kind.name()) }
@@ -207,6 +214,11 @@ impl Behaviours {
     pub fn next(&mut self, client: usize) -> Operation {
         let (part, client) = self.part(client);
         part.next(client)
+    }
+
+    /// [`Behaviour::reseed`].
+    pub fn reseed(&mut self, seed: u64) {
+        self.parts.iter_mut().for_each(|(_, part)| part.reseed(seed));
     }
 
     /// [`Behaviour::request`].

@@ -103,6 +103,9 @@ pub trait Workload: Send {
     /// The next operation of this client, counted from 0.
     fn next(&mut self, client: usize) -> Operation;
 
+    /// Draws all further operations from this seed. By default they keep the initial one.
+    fn reseed(&mut self, _seed: u64) {}
+
     /// The request that asks a node for the operation.
     fn request(&self, operation: &Operation) -> Request;
 

@@ -148,6 +148,10 @@ impl<O: Object> Objects<O> {
 }
 
 impl<O: Object> Behaviour for Objects<O> {
+    fn reseed(&mut self, seed: u64) {
+        self.turns.reseed(seed);
+    }
+
     fn judged_by(&self) -> JudgedBy {
         JudgedBy::model(O::MODEL)
     }

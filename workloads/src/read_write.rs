@@ -22,6 +22,10 @@ impl ReadWrite {
 }
 
 impl Workload for ReadWrite {
+    fn reseed(&mut self, seed: u64) {
+        self.0.reseed(seed);
+    }
+
     fn model(&self) -> ModelSpec {
         self.0.model()
     }

@@ -57,6 +57,10 @@ impl Register {
 }
 
 impl Workload for Register {
+    fn reseed(&mut self, seed: u64) {
+        self.turns.reseed(seed);
+    }
+
     fn model(&self) -> ModelSpec {
         ModelSpec { kind: ModelKind::CasRegister, init: None }
     }

@@ -91,6 +91,10 @@ fn touched(steps: &Json) -> Vec<Json> {
 }
 
 impl Behaviour for Transactions {
+    fn reseed(&mut self, seed: u64) {
+        self.turns.reseed(seed);
+    }
+
     fn judged_by(&self) -> JudgedBy {
         JudgedBy::model(self.model)
     }

@@ -19,9 +19,15 @@ pub(crate) struct Turn {
 
 impl Turns {
     pub fn new(settings: &Settings) -> Turns {
-        let stream = |client: usize| Stream::new(settings.seed, &format!("client-{client}"));
-        let streams = (0..settings.clients).map(stream).collect();
-        Turns { streams, issued: vec![0; settings.clients] }
+        let mut turns = Turns { streams: Vec::new(), issued: vec![0; settings.clients] };
+        turns.reseed(settings.seed);
+        turns
+    }
+
+    /// Draws all further turns from this seed.
+    pub fn reseed(&mut self, seed: u64) {
+        let stream = |client: usize| Stream::new(seed, &format!("client-{client}"));
+        self.streams = (0..self.issued.len()).map(stream).collect();
     }
 
     /// How many clients there are.

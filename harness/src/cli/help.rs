@@ -88,12 +88,29 @@ pub fn replay() -> String {
         &[
             ("whitewater replay results/runs/latest", "replay the latest run"),
             ("whitewater replay results/runs/latest --times 50", "measure the reproduction rate"),
+            ("whitewater replay results/runs/latest --variants 40", "test a fix on variations"),
         ],
         &[
             ("0", "replayed without a violation"),
             ("1", "a replay found a violation"),
             ("2", "usage or configuration error, or the nodes never became ready"),
             ("3", "the replay diverged, or the violation was not reproduced"),
+            ("4", "harness failure: whitewater itself failed"),
+        ],
+    )
+}
+
+/// Of `explain`.
+pub fn explain() -> String {
+    help(
+        &[
+            ("whitewater explain results/runs/latest", "the run that has just failed"),
+            ("whitewater explain results/runs/latest --samples 40", "resolve a smaller rise"),
+        ],
+        &[
+            ("0", "a rise of the failure rate was found"),
+            ("2", "usage or configuration error"),
+            ("3", "the failure was not reproduced, or no rise is significant"),
             ("4", "harness failure: whitewater itself failed"),
         ],
     )

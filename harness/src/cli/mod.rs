@@ -6,6 +6,7 @@ mod diff;
 mod doctor;
 #[cfg(test)]
 mod documented;
+mod explain;
 mod export;
 mod help;
 mod json_array;
@@ -24,6 +25,7 @@ mod shrink;
 mod soak;
 mod terminal;
 mod text;
+mod variants;
 mod verdict_table;
 mod verdict_text;
 
@@ -55,6 +57,8 @@ enum Command {
     Replay(replay::Arguments),
     /// Minimise a failing run or scenario and print its timeline.
     Shrink(shrink::Arguments),
+    /// Find the moment at which a lockstep failure became likely.
+    Explain(explain::Arguments),
     /// Check run directories and history files (JSON Lines, also .zst; EDN).
     Check(check::Arguments),
     /// Write the HTML report of a run.
@@ -114,6 +118,7 @@ pub fn main() -> ExitCode {
         Command::Soak(arguments) => soak::main(&arguments).unwrap_or_else(failed),
         Command::Replay(arguments) => replay::main(&arguments).unwrap_or_else(failed),
         Command::Shrink(arguments) => shrink::main(&arguments).unwrap_or_else(failed),
+        Command::Explain(arguments) => explain::main(&arguments).unwrap_or_else(failed),
         Command::Check(arguments) => check::main(&arguments),
         Command::Report(arguments) => report::main(&arguments),
         Command::Export(arguments) => export::main(&arguments),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use results::scenario::Branch;
 use results::{DEFAULT_OUT, RunVerdict, exit_code};
 use serde_json::{Value as Json, json};
 
@@ -11,7 +12,7 @@ use super::output::{BOLD, GREEN, YELLOW};
 use super::scenario_flags::OverrideFlags;
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
-use super::{Format, help, output, runtime};
+use super::{Format, help, output, runtime, variants};
 use crate::run::{Finished, RunResult};
 use crate::search::frontend::usage;
 use crate::search::launcher::violations;
@@ -30,6 +31,12 @@ pub struct Arguments {
     /// Number of replays [default: 10 in real time, 1 in lockstep].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     times: Option<u32>,
+    /// Run N variations around the failure, and report the failure rate.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "times")]
+    variants: Option<u32>,
+    /// Keep a lockstep run identical up to TIME, and draw everything after it from SEED.
+    #[arg(long, value_name = "TIME:SEED", conflicts_with_all = ["times", "variants"])]
+    branch: Option<Branch>,
     /// Override the recorded system, for example if its file has moved.
     #[arg(long)]
     system: Option<String>,
@@ -54,6 +61,13 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         &arguments.overrides.get(),
         &Terminal,
     )?;
+    if let Some(count) = arguments.variants {
+        return variants::rate(replay, count, &arguments.out, arguments.format);
+    }
+    if let Some(branch) = arguments.branch {
+        let Arguments { out, verbose, format, .. } = arguments;
+        return variants::branch(replay, branch, out, *verbose, *format);
+    }
     match replay.prepared.backend().is_deterministic() {
         true => same_again(&replay, arguments),
         false => how_often(&replay, arguments),

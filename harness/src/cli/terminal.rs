@@ -1,15 +1,20 @@
 //! The terminal frontend of a search: diagnostics and build progress.
 
 use std::io::IsTerminal as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use results::exit_code;
 use results::scenario::Resolved;
+use tokio::runtime::Runtime;
 
 use super::output;
 use super::text::{self, plain, shortened};
 use crate::run::{Prepared, UsageError};
 use crate::search::frontend::Frontend;
+use crate::search::interrupts::Signals;
 
 /// Where lines are not drawn over, there is one this often.
 const LINE_EVERY: Duration = Duration::from_secs(10);
@@ -77,4 +82,23 @@ impl Drop for Progress {
             bar.finish_and_clear();
         }
     }
+}
+
+/// The first Ctrl-C sets the flag, the second ends at once.
+pub fn listen(runtime: &Runtime) -> Arc<AtomicBool> {
+    let stop = Arc::new(AtomicBool::new(false));
+    let _inside = runtime.enter();
+    if let Some(mut signals) = Signals::listen() {
+        let stop = Arc::clone(&stop);
+        tokio::spawn(async move {
+            loop {
+                signals.next().await;
+                if stop.swap(true, Ordering::Relaxed) {
+                    std::process::exit(exit_code::HARNESS_FAILURE.into());
+                }
+                output::print_note("stopping with the results so far");
+            }
+        });
+    }
+    stop
 }

@@ -82,6 +82,10 @@ pub enum Stage {
     },
 }
 
+fn routing(seed: u64, client: usize) -> Stream {
+    Stream::new(seed, &format!("routing-{client}"))
+}
+
 impl Client {
     /// The client of this number, which has not begun.
     pub fn new(seed: u64, number: usize, nodes: usize) -> Self {
@@ -89,7 +93,7 @@ impl Client {
             process: number as i64,
             home: number % nodes,
             former_home: number % nodes,
-            routing: Stream::new(seed, &format!("routing-{number}")),
+            routing: routing(seed, number),
             routings: 0,
             next_msg_id: 1,
             due: 0,
@@ -99,6 +103,11 @@ impl Client {
             last_look: None,
             current: None,
         }
+    }
+
+    /// Draws the further routing of the client of this number from this seed.
+    pub fn reseed(&mut self, seed: u64, number: usize) {
+        self.routing = routing(seed, number);
     }
 
     /// An operation begins that was due at this time of the workload. What is drawn for it depends

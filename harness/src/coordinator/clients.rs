@@ -123,6 +123,13 @@ impl Clients {
         self.totals
     }
 
+    /// Draws all further routing from this seed.
+    pub fn reseed(&mut self, seed: u64) {
+        for (number, client) in self.clients.iter_mut().enumerate() {
+            client.reseed(seed, number);
+        }
+    }
+
     /// What is answered since [`Clients::hasten`].
     pub fn answers(&self) -> &Answers {
         &self.answers

@@ -1,6 +1,7 @@
 //! The faults: brings due ones into force, heals them, and records what they did ([`evidence`]).
 
 mod evidence;
+mod source;
 mod storage;
 mod tolerance;
 
@@ -25,14 +26,18 @@ use crate::nemesis::focus::{Focus, focus};
 use crate::nemesis::impact::Impact;
 use crate::nemesis::moments::{Condition, Moment, Seen};
 use crate::nemesis::operators::request;
-use crate::nemesis::relay::Relay;
-use crate::nemesis::schedule::{Due, Pace, Turn, follow, schedule};
+use crate::nemesis::schedule::{Pace, Turn};
 use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Restart, Skip, View};
 use crate::net::{Effect, FaultId, Link, LinkTable};
+use source::Source;
 
 /// Share of faults at whose beginning all clients that are free do something: what a node takes in just
 /// when it is cut off stays in its log alone.
 const RUSH_SHARE: f64 = 0.4;
+
+/// Names of random streams.
+const CHOICES: &str = "nemesis";
+const RUSHES: &str = "nemesis-rush";
 
 /// What fixes the faults of a run.
 pub struct Setup {
@@ -76,6 +81,7 @@ pub struct Faults {
     /// Set when such a fault is injected; cleared when clients have learnt of it.
     sets_off_rush: bool,
     agenda: Agenda,
+    source: Source,
     availability: Option<Terms>,
     clients: Vec<NodeId>,
     can_halt: bool,
@@ -132,24 +138,20 @@ impl Faults {
             true => focus(seed, setup.kinds, &moments, pace),
             false => Focus { kinds: setup.kinds, moments: moments.clone() },
         };
-        let drawn = schedule(seed, kinds.len(), pace, &awaited);
         // Nodes need others to catch up from, and short runs have no time for that.
-        let relay = Relay::new(seed, &kinds).filter(|_| setup.nodes > 2 && setup.has_relays);
-        let drawn = drawn.with_relay(relay);
-        let drawn: Box<dyn Iterator<Item = Due> + Send> = match setup.availability {
-            Some(terms) => Box::new(terms.schedule(seed, kinds.len(), pace, &awaited)),
-            None => Box::new(follow(drawn, seed, kinds.clone(), moments)),
-        };
-        let drawn = drawn.map(move |due| PendingFault::drawn(due, &kinds));
+        let has_relays = setup.nodes > 2 && setup.has_relays;
+        let availability = setup.availability;
+        let source = Source { kinds, awaited, moments, pace, has_relays, availability };
         let scripted =
             (0..).zip(script).map(|(at, (script, kind))| PendingFault::scripted(script, kind, at));
         Faults {
             operator,
             restarts: Restarts::default(),
-            choices: Stream::new(seed, "nemesis"),
-            rushes: Stream::new(seed, "nemesis-rush"),
+            choices: Stream::new(seed, CHOICES),
+            rushes: Stream::new(seed, RUSHES),
             sets_off_rush: false,
-            agenda: Agenda::new(scripted, drawn),
+            agenda: Agenda::new(scripted, source.draw(seed)),
+            source,
             availability: setup.availability,
             clients: (0..clients).map(client_name).collect(),
             can_halt,
@@ -165,6 +167,12 @@ impl Faults {
     pub fn with_upgrade_hook(mut self, versions: Option<[Option<String>; 2]>) -> Self {
         self.restarts.hook = versions;
         self
+    }
+
+    /// Continues with the schedule of another seed. Scripted faults and those in force stay.
+    pub fn reseed(&mut self, now: Nanos, seed: u64) {
+        (self.choices, self.rushes) = (Stream::new(seed, CHOICES), Stream::new(seed, RUSHES));
+        self.agenda.redraw(now, self.source.draw(seed));
     }
 
     /// The workload begins now.

@@ -37,6 +37,7 @@ use std::time::Duration;
 use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::launch::Timing;
+use results::scenario::Branch;
 use results::script::{FaultScript, OpScript};
 use workloads::Operation;
 use workloads::behaviour::Behaviours;
@@ -135,6 +136,8 @@ impl Plan {
 /// Decides what happens in a run.
 pub struct Coordinator {
     time_limit: Nanos,
+    /// The time at which a branch ends the workload early.
+    heal_at: Nanos,
     start_limit: Duration,
     recovery_limit: Nanos,
     durable: bool,
@@ -195,6 +198,7 @@ impl Coordinator {
             probes_from: if probes_faults { Note::WorkloadBegan } else { Note::Healed },
             replicas,
             support: Some(Support::new(&plan.workload, plan.clients, plan.nodes.len())),
+            heal_at: Nanos::MAX,
             time_limit: nanos(plan.pace.length),
             start_limit: plan.start_limit,
             recovery_limit: nanos(plan.recovery_limit),
@@ -236,6 +240,25 @@ impl Coordinator {
         self.phase = Phase::Starting { until: now.saturating_add(nanos(self.start_limit)) };
         self.nodes.start_missing(&mut out);
         out
+    }
+
+    /// Takes all further draws from the branch's seed.
+    pub fn branch(&mut self, now: Nanos, branch: Branch) {
+        self.clients.reseed(branch.seed);
+        self.workload.reseed(branch.seed);
+        self.heal_at = branch.heal_at.map_or(self.heal_at, |at| nanos(at.0));
+        let now = match &mut self.phase {
+            // The schedule's clock is at 0 until the workload begins.
+            Phase::Starting { .. } => 0,
+            Phase::Running { until } => {
+                *until = self.heal_at.min(*until);
+                now
+            }
+            _ => return,
+        };
+        if !branch.keep_faults {
+            self.faults.reseed(now, branch.seed);
+        }
     }
 
     /// Whether [`Action::Finish`] has been given.

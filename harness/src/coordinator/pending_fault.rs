@@ -151,6 +151,8 @@ pub struct Agenda {
     waiting: Vec<(Option<Nanos>, PendingFault)>,
     /// Those that are drawn, in the order of time; the next one is in `timed`.
     drawn: Box<dyn Iterator<Item = PendingFault> + Send>,
+    /// The lowest id above those of all faults drawn so far.
+    next_id: u32,
 }
 
 impl Agenda {
@@ -161,7 +163,8 @@ impl Agenda {
         drawn: impl Iterator<Item = PendingFault> + Send + 'static,
     ) -> Agenda {
         let timed = scripted.into_iter().map(|fault| ((fault.at, fault.id), fault)).collect();
-        let mut agenda = Agenda { began: 0, timed, waiting: Vec::new(), drawn: Box::new(drawn) };
+        let mut agenda =
+            Agenda { began: 0, timed, waiting: Vec::new(), drawn: Box::new(drawn), next_id: 0 };
         agenda.draw();
         agenda
     }
@@ -169,8 +172,23 @@ impl Agenda {
     /// Draws one more fault.
     fn draw(&mut self) {
         if let Some(fault) = self.drawn.next() {
+            self.next_id = fault.id.0 + 1;
             self.timed.insert((self.began.saturating_add(fault.at), fault.id), fault);
         }
+    }
+
+    /// Replaces the random faults that are still to come with the rest of another schedule.
+    pub fn redraw(
+        &mut self,
+        now: Nanos,
+        drawn: impl Iterator<Item = PendingFault> + Send + 'static,
+    ) {
+        self.timed.retain(|_, fault| fault.is_scripted);
+        self.waiting.retain(|(_, fault)| fault.is_scripted);
+        let elapsed = now.saturating_sub(self.began);
+        let rest = drawn.skip_while(move |fault| fault.at < elapsed).zip(self.next_id..);
+        self.drawn = Box::new(rest.map(|(fault, id)| PendingFault { id: FaultId(id), ..fault }));
+        self.draw();
     }
 
     /// The workload begins now.

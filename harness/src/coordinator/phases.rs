@@ -160,7 +160,8 @@ impl Coordinator {
                     out.push(Action::Note(Note::WorkloadBegan));
                     self.faults.begin(now);
                     self.clients.begin(now);
-                    return Some(Phase::Running { until: now.saturating_add(self.time_limit) });
+                    let until = now.saturating_add(self.time_limit).min(self.heal_at);
+                    return Some(Phase::Running { until });
                 }
                 (now >= *until).then(|| {
                     let breach = self.breach.as_ref();

@@ -175,6 +175,16 @@ impl<M: Clone> Router<M> {
         }
     }
 
+    /// Draws the latency and fate of all further messages from this seed.
+    pub fn reseed(&mut self, seed: u64) {
+        self.seed = seed;
+        self.edition += 1;
+        let name = |end: Endpoint| self.names[end as usize].clone();
+        for (&(from, to), link) in &mut self.links {
+            link.latency = latency_stream(seed, &Link::new(name(from), name(to)));
+        }
+    }
+
     pub fn name(&self, endpoint: Endpoint) -> &NodeId {
         &self.names[endpoint as usize]
     }
@@ -338,7 +348,7 @@ impl<M: Clone> Router<M> {
         let (delivery, seed) = (self.delivery(from, to), self.seed);
         let name = || Link::new(self.names[from as usize].clone(), self.names[to as usize].clone());
         let link = self.links.entry((from, to)).or_insert_with(|| LinkState {
-            latency: Stream::new(seed, &format!("latency {}", name())),
+            latency: latency_stream(seed, &name()),
             sent: 0,
             last_arrival_ns: 0,
             edition: 0,
@@ -395,6 +405,10 @@ impl<M: Clone> Router<M> {
         }
         leaves_ns.saturating_add(takes).div_ceil(grid_ns).saturating_mul(grid_ns)
     }
+}
+
+fn latency_stream(seed: u64, link: &Link) -> Stream {
+    Stream::new(seed, &format!("latency {link}"))
 }
 
 #[cfg(test)]

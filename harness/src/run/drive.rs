@@ -114,6 +114,7 @@ impl Prepared {
                     disk: self.disk(seed),
                     disk_model: self.overrides().disk_model.unwrap_or_default(),
                     draws: scenario.draws,
+                    branches: scenario.branches(),
                     can_halt: self.can_halt(),
                     transcript: repeatable.transcript.take(),
                     stops: self.stops.clone(),
@@ -244,7 +245,7 @@ impl Prepared {
             seed,
             scenario: Resolved {
                 seed: Some(seed),
-                options: self.overrides().over(self.options(seed)),
+                options: self.recorded_options(seed),
                 ..self.scenario.clone()
             },
             model: WorkloadModel { name: first.model.clone(), init: first.init.clone() },

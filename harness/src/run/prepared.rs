@@ -214,6 +214,12 @@ impl Prepared {
         self
     }
 
+    /// The same, but runs are not ended early.
+    #[must_use]
+    pub fn without_stops(self) -> Prepared {
+        Prepared { stops: Vec::new(), ..self }
+    }
+
     /// The same, but clients call their keys as they did in a recorded run, and options that a
     /// product has gained since keep their defaults.
     #[must_use]
@@ -258,6 +264,9 @@ impl Prepared {
             && (!self.backend().is_traced() || scenario.disk == Disk::Real)
         {
             warnings.push("`disk_model` is ignored: it needs power loss in traced lockstep".into());
+        }
+        if scenario.variants().is_some() {
+            warnings.push("`variants` is ignored: it applies to `run --corpus`".into());
         }
         warnings
     }
@@ -324,6 +333,14 @@ impl Prepared {
             true => Draws::All,
         };
         self.options.settle(&self.scenario.options, seed, draws)
+    }
+
+    /// The node options of the run with this seed, and the scenario keys stored among them.
+    pub(super) fn recorded_options(&self, seed: u64) -> Values {
+        let mut options = self.scenario.options.clone();
+        options.retain(|name, _| Overrides::is_reserved(name));
+        options.extend(self.options(seed));
+        options
     }
 
     /// Whether clocks of nodes are set in real time.

@@ -6,11 +6,12 @@
 use std::path::{Path, PathBuf};
 
 use results::scenario::{Mark, Overrides};
-use results::{CheckVerdict, Resolved, RunVerdict, Scenario, exit_code};
+use results::{CheckVerdict, Resolved, RunDir, RunVerdict, Scenario, exit_code};
 use serde::Serialize;
 use tokio::runtime::Handle;
 
 use super::executor;
+use super::variants::{Rate, Variations};
 use crate::host::scratch::Scratch;
 use crate::run::{Prepared, RunResult, UsageError};
 use crate::search::launcher::{Launcher, violations};
@@ -32,6 +33,9 @@ pub struct Row {
     pub found: Vec<String>,
     /// What it violates without its seeded bugs; null if it has none, or a mark.
     pub without_bug: Option<Vec<String>>,
+    /// The failure rate of its variations, if it has `variants`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variants: Option<Rate>,
     /// Whether all is as it should be.
     pub ok: bool,
     /// Why it could not be decided, if so.
@@ -74,6 +78,38 @@ impl Seen {
                 Seen { violated: violations(verdict), problem: undecided(verdict, expected) }
             }
         }
+    }
+
+    /// Adds the results of the scenario's variations, and returns their failure rate.
+    fn vary(
+        &mut self,
+        scenario: &Resolved,
+        run: &RunDir,
+        count: u32,
+        launcher: &Launcher<'_>,
+    ) -> Option<Rate> {
+        let variations = match Variations::of(scenario, run, None) {
+            Ok(variations) => variations,
+            Err(error) => {
+                let (code, reason) = (exit_code::HARNESS_FAILURE, error.to_string());
+                self.problem.get_or_insert(Problem { code, reason });
+                return None;
+            }
+        };
+        let checks: Vec<String> = scenario.expect.iter().map(|it| it.violation.clone()).collect();
+        let tally = variations.measure(count, &checks, launcher, |_| ());
+        for check in tally.examples.keys().flat_map(|checks| checks.split(", ")) {
+            if !self.violated.iter().any(|known| known == check) {
+                self.violated.push(check.to_owned());
+            }
+        }
+        let code = tally.exit_code(count);
+        if !matches!(code, exit_code::VALID | exit_code::VIOLATION) {
+            let why = tally.undecided_because.unwrap_or_default();
+            let reason = format!("{} of {count} variations are undecided: {why}", tally.undecided);
+            self.problem.get_or_insert(Problem { code, reason });
+        }
+        Some(tally.all)
     }
 
     /// What was violated. A system that does not even serve is not as it should be either.
@@ -120,6 +156,7 @@ impl Row {
             expected,
             found: seen.violated,
             without_bug: without,
+            variants: None,
             ok,
             problem: seen.problem.filter(|_| !ok),
         }
@@ -170,6 +207,9 @@ impl Row {
                 true => format!("inconclusive: {}", problem.reason),
                 false => format!("was fixed and fails again: it violates {found}"),
             };
+        }
+        if let Some(Rate { failed, runs }) = self.variants {
+            text += &format!("; {failed} of {runs} variations fail");
         }
         match &self.without_bug {
             Some(violated) if !violated.is_empty() => {
@@ -270,7 +310,8 @@ fn row(name: &str, scenario: &Resolved, times: Option<u32>, launcher: &Launcher<
     };
     let is_once = scenario.mark.is_none() || launcher.prepared.backend().is_deterministic();
     let times = if is_once { 1 } else { times.unwrap_or(TIMES_IN_REAL_TIME) };
-    let mut seen = run(scenario);
+    let first = launcher.run(scenario);
+    let mut seen = Seen::of(first.as_ref().map(|run| &run.result), expected(scenario));
     for _ in 1..times {
         if !seen.violated.is_empty() {
             break;
@@ -279,13 +320,17 @@ fn row(name: &str, scenario: &Resolved, times: Option<u32>, launcher: &Launcher<
         let problem = seen.problem.or(next.problem);
         seen = Seen { violated: next.violated, problem };
     }
+    let mut variants = None;
+    if let (Some(count), Some(first)) = (scenario.variants().filter(|it| *it > 0), &first) {
+        variants = seen.vary(scenario, &first.run_dir, count, launcher);
+    }
     if scenario.mark.is_some() {
-        return Row::new(name, scenario, seen, None);
+        return Row { variants, ..Row::new(name, scenario, seen, None) };
     }
     let without = (!scenario.bug.is_empty())
         .then(|| run(&Resolved { bug: Vec::new(), ..scenario.clone() }).or_not_run());
     let seen = Seen { violated: seen.clone().or_not_run(), ..seen };
-    Row::new(name, scenario, seen, without)
+    Row { variants, ..Row::new(name, scenario, seen, without) }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
+use super::branch::{BRANCH, VARIANTS};
 use crate::Error;
 use crate::power_loss::DiskModel;
 
@@ -89,9 +90,9 @@ impl Overrides {
         options
     }
 
-    /// Whether an entry of `options` is an override rather than a node option.
+    /// Whether an entry of `options` is a scenario key rather than a node option.
     pub fn is_reserved(name: &str) -> bool {
-        [AVAILABILITY, BINARY, DISK_MODEL, UPGRADE_TO, ROLLBACK].contains(&name)
+        [AVAILABILITY, BINARY, DISK_MODEL, UPGRADE_TO, ROLLBACK, BRANCH, VARIANTS].contains(&name)
             || name.starts_with(ENV)
     }
 

@@ -63,6 +63,18 @@ impl Machine {
         })
     }
 
+    /// Draws all further scheduling decisions, random bytes, sync times and outcomes of power loss
+    /// from this seed. The scheduling strategy and the speeds of the disks stay.
+    pub fn reseed(&mut self, seed: u64) {
+        // Mixing keeps random bytes fresh even if a seed is used twice.
+        let mut random = Random::new(Random::new(self.seed).next() ^ seed);
+        self.seed = random.next();
+        self.kernel.scheduler.reseed(random.next());
+        for program in &mut self.kernel.programs {
+            *program.random() = Random::new(random.next());
+        }
+    }
+
     /// Sets CLOCK_REALTIME at virtual time 0. Call this before starting any program.
     pub fn begin_at(&mut self, unix_ns: u64) {
         for host in &mut self.kernel.hosts {

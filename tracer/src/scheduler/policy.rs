@@ -123,6 +123,11 @@ impl Policy {
         (0..LOOKAHEAD_MAX).take_while(|_| random.below(one_in) != 0).count() as u64
     }
 
+    /// Keeps the strategy, and draws its further decisions from this seed.
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.random = Random::new(seed);
+    }
+
     /// Consumes the random draws of syscalls that bypassed the tracer.
     pub(crate) fn skip(&mut self, calls: u64) {
         if let Strategy::RandomPreemption | Strategy::Delay(..) = self.rule {

@@ -35,6 +35,10 @@ impl Scheduler {
         Scheduler { policy, paused, ..Scheduler::default() }
     }
 
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.policy.reseed(seed);
+    }
+
     pub(crate) fn now(&self) -> Nanos {
         self.now
     }

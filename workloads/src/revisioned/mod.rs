@@ -97,6 +97,10 @@ impl Revisioned {
 }
 
 impl Behaviour for Revisioned {
+    fn reseed(&mut self, seed: u64) {
+        self.turns.reseed(seed);
+    }
+
     fn judged_by(&self) -> JudgedBy {
         JudgedBy::model(NAME)
     }

@@ -4,22 +4,19 @@ mod conclude;
 mod display;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use anyhow::Context as _;
 use clap::Args;
+use results::Span;
 use results::scenario::{Mark, Seeds};
-use results::{Span, exit_code};
-use tokio::runtime::Runtime;
 
 use super::scenario_flags::OverrideFlags;
-use super::terminal::Terminal;
+use super::terminal::{Terminal, listen};
 use super::{Format, help, output, runtime};
 use crate::host::scratch::Scratch;
 use crate::search::frontend::{Frontend as _, usage};
-use crate::search::interrupts::Signals;
 use crate::search::launcher::Launcher;
 use crate::search::replay::filled_in;
 use crate::search::shrink::job::{Job, target};
@@ -115,23 +112,4 @@ fn beside(target: &Path) -> PathBuf {
     }
     let stem = target.file_stem().map(|stem| stem.to_string_lossy().into_owned());
     target.with_file_name(format!("{}-shrunk.toml", stem.unwrap_or_default()))
-}
-
-/// The first Ctrl-C keeps the best so far, the second ends at once.
-fn listen(runtime: &Runtime) -> Arc<AtomicBool> {
-    let stop = Arc::new(AtomicBool::new(false));
-    let _inside = runtime.enter();
-    if let Some(mut signals) = Signals::listen() {
-        let stop = Arc::clone(&stop);
-        tokio::spawn(async move {
-            loop {
-                signals.next().await;
-                if stop.swap(true, Ordering::Relaxed) {
-                    std::process::exit(exit_code::HARNESS_FAILURE.into());
-                }
-                output::print_note("stopping with the best so far");
-            }
-        });
-    }
-    stop
 }

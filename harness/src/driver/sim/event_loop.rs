@@ -26,6 +26,8 @@ pub(super) trait Driver {
     fn sim(&mut self) -> &mut Sim<Self::Timer>;
     /// Advances the run. Increments `Sim::turns` unless it only waited for a node.
     fn turn(&mut self);
+    /// Takes all further draws from this seed.
+    fn reseed(&mut self, seed: u64);
     /// Handles an expired timer.
     fn on_timer(&mut self, timer: Self::Timer);
     /// Returns `Started`, unless the driver posts it later.
@@ -117,6 +119,11 @@ pub(super) trait Driver {
         while self.sim().is_running() {
             match self.sim().timers.pop_expired(now) {
                 Some(Timer::Event(event)) => self.dispatch(event),
+                Some(Timer::Branch(branch)) => {
+                    self.reseed(branch.seed);
+                    self.sim().coordinator.branch(now, branch);
+                    self.dispatch(Event::Wakeup);
+                }
                 Some(Timer::Driver(timer)) => self.on_timer(timer),
                 None if self.sim().wakeup.is_some_and(|at| at <= now) => {
                     return self.dispatch(Event::Wakeup);

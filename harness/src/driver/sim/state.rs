@@ -9,7 +9,7 @@ use protocol::NodeId;
 use protocol::launch::Disk;
 use results::fault_log::FaultEvent;
 use results::power_loss::{self, DiskModel, PowerLoss};
-use results::scenario::Draws;
+use results::scenario::{Branch, Draws};
 use tokio::sync::mpsc;
 
 use super::damage::{self, Undo};
@@ -17,7 +17,7 @@ use super::excuses::Excuses;
 use super::limits;
 use super::timers::TimerQueue;
 use super::transcript::Transcript;
-use crate::coordinator::event::{Ending, Event, Nanos};
+use crate::coordinator::event::{Ending, Event, Nanos, nanos};
 use crate::coordinator::{Coordinator, Plan};
 use crate::driver::record::kept_data::keep_data;
 use crate::driver::record::records::Records;
@@ -47,6 +47,8 @@ pub struct LockstepSetup {
     pub disk_model: DiskModel,
     /// How random latencies, losses and sync times are keyed.
     pub draws: Draws,
+    /// Changes of seed during the run.
+    pub branches: Vec<Branch>,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
     /// Answers to keep, or to compare with.
@@ -92,9 +94,10 @@ pub struct Driven {
     pub stopped: Option<Vec<u64>>,
 }
 
-/// An entry of the timer queue: an event for the coordinator, or a driver's own timer.
+/// An entry of the timer queue: an event for the coordinator, a change of seed, or a driver's own timer.
 pub(super) enum Timer<T> {
     Event(Event),
+    Branch(Branch),
     Driver(T),
 }
 
@@ -142,13 +145,17 @@ impl<T> Sim<T> {
     ) -> Result<Self, DriveError> {
         let scratch = Scratch::new_unless(scratch_name, storage::is_nearly_full);
         let Launcher { observe, run_dir, nodes, .. } = &setup.launcher;
+        let mut timers = TimerQueue::new();
+        for branch in setup.branches {
+            timers.insert(nanos(branch.at.0), Timer::Branch(branch));
+        }
         Ok(Sim {
             observer: observe.as_ref().map(|it| Observer::start(it, run_dir, nodes)).transpose()?,
             coordinator: Coordinator::new(setup.plan),
             launcher: setup.launcher,
             records: Records::new(setup.recorder),
             now: 0,
-            timers: TimerQueue::new(),
+            timers,
             wakeup: None,
             last_msg_id: 0,
             transcript: setup.transcript,

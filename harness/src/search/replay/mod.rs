@@ -9,7 +9,7 @@ use std::path::Path;
 
 use results::manifest::{Manifest, SYSTEM_VERSION, file_digest};
 use results::scenario::{KEYS, Mode, Overrides};
-use results::{Resolved, RunDir};
+use results::{Resolved, RunDir, RunVerdict};
 use serde_json::Value as Json;
 use tokio::runtime::Handle;
 
@@ -17,6 +17,7 @@ use super::executor;
 use super::frontend::{Frontend, usage};
 use super::launcher::Launcher;
 use super::shrink::explicit;
+use crate::judge;
 use crate::run::{Finished, Prepared, UsageError};
 use crate::system::{System, split_version};
 pub use difference::{Difference, first_difference};
@@ -63,6 +64,30 @@ impl Replay {
         let changes = changes(&manifest, prepared.backend().is_deterministic());
         changes.into_iter().chain(filled_in(&recorded)).for_each(|note| frontend.note(&note));
         Ok(Replay { recorded, manifest, scenario, prepared })
+    }
+
+    /// The same for variations, which do not end where the recorded run was interrupted.
+    #[must_use]
+    pub fn for_variations(self) -> Replay {
+        Replay { prepared: self.prepared.without_stops(), ..self }
+    }
+
+    /// The verdict of the recorded run. It is judged again if none was stored.
+    pub fn verdict(&self) -> Result<RunVerdict, UsageError> {
+        RunVerdict::read(&self.recorded.verdict())
+            .or_else(|_| judge::run_dir(&self.recorded, judge::Options::default()).map_err(usage))
+    }
+
+    /// Refuses a real-time run for `feature`.
+    pub fn require_lockstep(&self, feature: &str) -> Result<(), UsageError> {
+        if self.prepared.backend().is_deterministic() {
+            return Ok(());
+        }
+        Err(usage(format!(
+            "{feature} needs a lockstep run, and {} ran in real time: search for the failure with \
+             `--mode lockstep`",
+            self.recorded.id()
+        )))
     }
 
     /// Replays `times` times in sequence, and stops at the first error.

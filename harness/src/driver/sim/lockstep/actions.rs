@@ -35,6 +35,11 @@ impl Driver for Lockstep {
         self.advance();
     }
 
+    fn reseed(&mut self, seed: u64) {
+        self.router.reseed(seed);
+        self.disks.reseed(seed);
+    }
+
     fn on_timer(&mut self, due: Timer) {
         match due {
             Timer::Reply { client, msg_id, node, message } => {

@@ -47,6 +47,14 @@ impl Disks {
         Disks { disks: (0..nodes).map(disk).collect(), draws }
     }
 
+    /// Keeps the speeds of the disks, and draws further sync times from this seed.
+    pub(super) fn reseed(&mut self, seed: u64) {
+        let other = Disks::new(seed, self.disks.len(), self.draws);
+        for (disk, other) in self.disks.iter_mut().zip(other.disks) {
+            disk.1 = other.1;
+        }
+    }
+
     /// How long a node's sync takes; `number` counts all of the node's.
     pub(super) fn takes(&self, node: usize, number: u64, now: Nanos) -> Nanos {
         let (longest, draws) = &self.disks[node];

@@ -35,6 +35,12 @@ impl Driver for Traced {
         }
     }
 
+    fn reseed(&mut self, seed: u64) {
+        self.router.reseed(seed);
+        self.datagrams.reseed(seed);
+        self.machine.reseed(seed);
+    }
+
     fn on_timer(&mut self, due: Timer) {
         match due {
             Timer::Packet(segment) => self.arrive(segment),

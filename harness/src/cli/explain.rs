@@ -1,0 +1,162 @@
+//! `whitewater explain`.
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use anyhow::Context as _;
+use clap::Args;
+use results::timeline::Step;
+use results::{Span, exit_code};
+use serde_json::{Value as Json, json};
+
+use super::output::{BOLD, YELLOW};
+use super::scenario_flags::OverrideFlags;
+use super::terminal::{Terminal, listen};
+use super::text::Page;
+use super::verdict_text::TEXT_AT;
+use super::{Format, help, output, runtime};
+use crate::host::scratch::Scratch;
+use crate::search::explain::{Explanation, Probe, explain};
+use crate::search::frontend::usage;
+use crate::search::launcher::{Launcher, violations};
+use crate::search::replay::Replay;
+
+/// Events printed from before the rise, and from each of its ends.
+const EVENTS_SHOWN: usize = 10;
+/// Width of the bar of a rate of 100 %.
+const BAR: f64 = 20.0;
+
+/// Flags of `explain`.
+#[derive(Args)]
+#[command(after_long_help = help::explain())]
+pub struct Arguments {
+    /// The directory of a failing lockstep run.
+    run: PathBuf,
+    /// The violated check to explain [default: the first].
+    #[arg(long)]
+    check: Option<String>,
+    /// Branches per probed time [default: 16; 6 for unmodified binaries].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(4..))]
+    samples: Option<u32>,
+    /// Time budget. When it ends, the result is less precise.
+    #[arg(long, default_value = "10m")]
+    budget: Span,
+    /// Override the recorded system, for example if its file has moved.
+    #[arg(long)]
+    system: Option<String>,
+    #[command(flatten)]
+    overrides: OverrideFlags,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+}
+
+/// Bisects and prints; returns the exit code.
+pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
+    let replay = Replay::open(&arguments.run, system, &overrides, &Terminal)?.for_variations();
+    replay.require_lockstep("explain")?;
+    let violated = violations(&replay.verdict()?);
+    let check = match arguments.check.as_ref().or(violated.first()) {
+        Some(check) if violated.contains(check) => check,
+        Some(check) if !violated.is_empty() => {
+            return Err(
+                usage(format!("the run violates {}, not {check}", violated.join(", "))).into()
+            );
+        }
+        _ => return Err(usage("the run violates no check: there is nothing to explain").into()),
+    };
+    let runtime = runtime()?;
+    let scratch = Scratch::new("explain").context("cannot create a temporary directory")?;
+    let (stop, began) = (listen(&runtime), Instant::now());
+    let launcher = Launcher {
+        should_stop: &|| stop.load(Ordering::Relaxed) || began.elapsed() >= arguments.budget.0,
+        ..Launcher::new(&replay.prepared, scratch.path(), runtime.handle())
+    };
+    let samples =
+        arguments.samples.unwrap_or(if replay.prepared.backend().is_traced() { 6 } else { 16 });
+    let found = explain(&replay, check, samples, &launcher, &Terminal)?;
+    match arguments.format {
+        Format::Text => print(&found, check),
+        Format::Json => output::print_json(&json!({
+            "of": replay.recorded.id(), "check": check, "found_at": found.found_at,
+            "probes": found.probes,
+            "rise": found.rise.map(|(from, to)| json!({ "from": from, "to": to })),
+            "before": to_json(&found.before), "events": to_json(&found.events),
+            "after": to_json(&found.after), "incomplete": found.incomplete,
+        })),
+    }
+    Ok(if found.rise.is_some() { exit_code::VALID } else { exit_code::UNKNOWN })
+}
+
+fn to_json(steps: &[Step]) -> Json {
+    steps
+        .iter()
+        .map(|step| json!({ "time": step.time, "at": step.at, "text": step.text }))
+        .collect()
+}
+
+fn seconds(ns: u64) -> String {
+    format!("{:.3} s", ns as f64 / 1e9)
+}
+
+fn print(found: &Explanation, check: &str) {
+    let mut page = output::results_page();
+    page.line(format!(" branch at   violate {check}"));
+    for Probe { time, rate } in &found.probes {
+        let bar = "#".repeat((rate.share() * BAR).round() as usize);
+        let line = format!("{:>10}  {:3} of {:<3} {bar}", seconds(*time), rate.failed, rate.runs);
+        page.line(line.trim_end());
+    }
+    page.gap();
+    let is_common = found.probes.first().is_some_and(|first| first.rate.share() >= 0.5);
+    let summary = match found.rise {
+        Some((from, to)) => format!(
+            "The failure became likely between {} and {}: its rate rose from {:.0}% to {:.0}%.",
+            seconds(from.time),
+            seconds(to.time),
+            from.rate.share() * 100.0,
+            to.rate.share() * 100.0
+        ),
+        None if is_common => "The failure is likely from the start: it needs no rare event.".into(),
+        None => "No rise of the failure rate is significant. Try more --samples.".into(),
+    };
+    let seen = found.found_at.map_or(String::new(), |it| format!(" It showed at {}.", seconds(it)));
+    page.paragraph(0, &(summary + &seen));
+    let earlier = found.before.len().saturating_sub(EVENTS_SHOWN);
+    list(&mut page, "Faults and elections before:", &found.before[earlier..]);
+    list(&mut page, "In that interval:", &found.events);
+    list(&mut page, "Just after it:", &found.after);
+    if let Some(why) = found.incomplete {
+        page.gap();
+        page.item(0, (YELLOW, "incomplete"), TEXT_AT, &format!("bisection ended early: {why}"));
+    }
+    if let Some((from, _)) = found.rise {
+        page.gap();
+        let at = from.time / 1_000_000;
+        page.item(
+            0,
+            (BOLD, "next"),
+            TEXT_AT,
+            &format!("`whitewater debug RUN --at {at}ms` stops there"),
+        );
+    }
+    output::print(page);
+}
+
+fn list(page: &mut Page, title: &str, steps: &[Step]) {
+    if steps.is_empty() {
+        return;
+    }
+    page.gap();
+    page.line(title);
+    let omitted = EVENTS_SHOWN..steps.len().saturating_sub(EVENTS_SHOWN);
+    for (at, step) in steps.iter().enumerate() {
+        if !omitted.contains(&at) {
+            page.item(2, (Default::default(), &seconds(step.time)), 12, &step.text);
+        } else if at == omitted.start {
+            page.paragraph(12, &format!("… {} more in --format json", omitted.len()));
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! `whitewater replay --variants` and `--branch`.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use results::scenario::Branch;
+use results::{Span, exit_code};
+use serde_json::json;
+
+use super::output::{BOLD, GREEN, RED, YELLOW};
+use super::terminal::listen;
+use super::verdict_text::{self, TEXT_AT, plural, shown};
+use super::{Format, output, runtime};
+use crate::run::RunResult;
+use crate::search::explain::found_at;
+use crate::search::frontend::usage;
+use crate::search::launcher::{Launcher, violations};
+use crate::search::replay::Replay;
+use crate::search::variants::{Kind, Rate, Tally, Variations};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs one branch as an ordinary run.
+pub fn branch(
+    replay: Replay,
+    branch: Branch,
+    out: &Path,
+    verbose: bool,
+    format: Format,
+) -> anyhow::Result<u8> {
+    replay.require_lockstep("--branch")?;
+    if let Some(end) = replay.manifest.times.end.map(|end| Span(Duration::from_nanos(end)))
+        && branch.at >= end
+    {
+        return Err(usage(format!("cannot branch at {}: the run ended at {end}", branch.at)).into());
+    }
+    let mut replay = replay.for_variations();
+    replay.scenario = replay.scenario.branched(branch);
+    let mut code = exit_code::UNKNOWN;
+    replay.run(1, out, runtime()?.handle(), |finished| {
+        let verdict = match finished.result {
+            RunResult::Judged(verdict) => verdict,
+            RunResult::NeverServed(why) | RunResult::Unsupported(why) => return Err(usage(why)),
+        };
+        code = verdict.exit_code();
+        match format {
+            Format::Json => output::print_json(&verdict),
+            Format::Text => {
+                let mut page = output::results_page();
+                verdict_text::write(&mut page, &verdict, verbose);
+                output::print(page);
+            }
+        }
+        Ok(())
+    })?;
+    Ok(code)
+}
+
+/// Runs `count` variations and prints their failure rate.
+pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::Result<u8> {
+    let replay = replay.for_variations();
+    let verdict = replay.verdict()?;
+    let checks = violations(&verdict);
+    let found = checks.iter().filter_map(|check| found_at(&replay.recorded, &verdict, check)).min();
+    let variations = Variations::of(&replay.scenario, &replay.recorded, found).map_err(usage)?;
+    let runtime = runtime()?;
+    let stop = listen(&runtime);
+    // A directory of their own, so that `latest` still names the recorded run afterwards.
+    let out = out.join("variants");
+    let launcher = Launcher {
+        should_stop: &|| stop.load(Ordering::Relaxed),
+        ..Launcher::new(&replay.prepared, &out, runtime.handle())
+    };
+    let mut shown = Instant::now();
+    let tally = variations.measure(count, &checks, &launcher, |tally| {
+        if shown.elapsed() >= PROGRESS_INTERVAL {
+            shown = Instant::now();
+            let done = tally.all.runs + tally.undecided;
+            output::print_progress(&format!("{done} of {count} done, {} failed", tally.all.failed));
+        }
+    });
+    let _ = std::fs::remove_file(out.join("latest"));
+    let _ = std::fs::remove_dir(&out);
+    let interrupted =
+        if stop.load(Ordering::Relaxed) { exit_code::UNKNOWN } else { exit_code::VALID };
+    let code = exit_code::worst(tally.exit_code(count), interrupted);
+    match format {
+        Format::Json => output::print_json(&json!({
+            "of": replay.recorded.id(), "violated": checks, "variants": tally,
+            "rate": (tally.all.runs > 0).then(|| tally.all.share()),
+            "interval_95": tally.all.interval(),
+        })),
+        Format::Text => print(&tally, &checks, code),
+    }
+    Ok(code)
+}
+
+fn print(tally: &Tally, checks: &[String], code: u8) {
+    let mut page = output::results_page();
+    let label = match code {
+        exit_code::VALID => (GREEN, "valid"),
+        exit_code::VIOLATION => (RED, "violation"),
+        _ => (YELLOW, "unknown"),
+    };
+    let what = if checks.is_empty() { "a check".to_owned() } else { checks.join(" or ") };
+    let (Rate { failed, runs }, (low, high)) = (tally.all, tally.all.interval());
+    let text = format!(
+        "{failed} of {runs} variations violate {what} (95% confidence interval {:.0} to {:.0}%)",
+        low * 100.0,
+        high * 100.0
+    );
+    page.item(0, label, TEXT_AT, &text);
+    for (kind, Rate { failed, runs }) in &tally.by_kind {
+        let kind = match kind {
+            Kind::Unchanged => "the recorded scenario",
+            Kind::Branch => "the same start, then other timing and operations",
+            Kind::OtherSeed => "the same faults under other seeds",
+        };
+        page.paragraph(TEXT_AT, &format!("{failed} of {runs}: {kind}"));
+    }
+    if tally.other_violations > 0 {
+        let count = plural(tally.other_violations.into(), "variation");
+        page.item(0, (RED, "other"), TEXT_AT, &format!("{count} violated only other checks"));
+    }
+    if let Some(why) = &tally.undecided_because {
+        let count = plural(tally.undecided.into(), "variation");
+        page.item(0, (YELLOW, "undecided"), TEXT_AT, &format!("{count}, for example {why}"));
+    }
+    for (checks, path) in &tally.examples {
+        page.item(0, (BOLD, "run"), TEXT_AT, &format!("{} ({checks})", shown(path)));
+    }
+    output::print(page);
+}

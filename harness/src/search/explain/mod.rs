@@ -1,0 +1,138 @@
+//! Finds the moment at which a lockstep run's failure became likely, by branching it.
+
+mod bisect;
+
+use std::time::Duration;
+
+use results::manifest::Manifest;
+use results::scenario::Branch;
+use results::timeline::{self, Step};
+use results::{Resolved, RunVerdict, Span, evidence};
+use workloads::random::Stream;
+
+use super::executor;
+use super::frontend::{Frontend, usage};
+use super::launcher::{Launcher, says};
+use super::replay::Replay;
+use super::shrink::job::NotReproduced;
+use super::variants::Rate;
+use crate::run::RunResult;
+pub use bisect::Probe;
+
+/// A branch heals this long plus a client timeout after the time of the finding. Otherwise an
+/// unrelated later occurrence of the bug would count as this failure.
+const MARGIN: Duration = Duration::from_millis(500);
+/// Events listed after the rise: draws made in it take effect slightly later.
+const EVENTS_AFTER: usize = 6;
+
+/// The result of `explain`.
+pub struct Explanation {
+    /// The time of the finding, if its evidence has one.
+    pub found_at: Option<u64>,
+    pub probes: Vec<Probe>,
+    pub rise: Option<(Probe, Probe)>,
+    /// The faults, restarts and elections before the rise.
+    pub before: Vec<Step>,
+    /// The events during the rise.
+    pub events: Vec<Step>,
+    pub after: Vec<Step>,
+    /// Why bisection ended early, if it did.
+    pub incomplete: Option<&'static str>,
+}
+
+/// Replays the run, then bisects with `samples` branches per probe.
+pub fn explain(
+    replay: &Replay,
+    check: &str,
+    samples: u32,
+    launcher: &Launcher<'_>,
+    frontend: &dyn Frontend,
+) -> anyhow::Result<Explanation> {
+    let base = &replay.scenario;
+    let replayed = launcher.run(base).ok_or_else(|| usage("cannot create a run directory"))?;
+    let verdict = match &replayed.result {
+        RunResult::Judged(verdict) if says(verdict, check) == Some(true) => verdict,
+        _ if (launcher.should_stop)() => {
+            return Err(NotReproduced("stopped during the replay: raise --budget".into()).into());
+        }
+        RunResult::Judged(_) => {
+            let why = format!("the replay does not violate {check}: `whitewater replay` says why");
+            return Err(NotReproduced(why).into());
+        }
+        RunResult::NeverServed(why) | RunResult::Unsupported(why) => return Err(usage(why).into()),
+    };
+    if replayed.digest != replay.manifest.digest {
+        frontend.note("the replay differs from the recording: times and events are the replay's");
+    }
+    let run = &replayed.run_dir;
+    let end = Manifest::read(&run.manifest())?.times.end.unwrap_or(0);
+    let found_at = found_at(run, verdict, check).map(|time| time.min(end));
+    let heal_at = found_at.map(|time| Duration::from_nanos(time) + base.op_timeout.0 + MARGIN);
+    let mut incomplete = None;
+    let last = heal_at.map_or(end, |time| end.min(time.as_nanos() as u64));
+    let probes = bisect::bisect(last, |time| {
+        let rate = measure(base, time, heal_at, check, samples, launcher);
+        if rate.runs <= samples / 2 {
+            incomplete = Some(match (launcher.should_stop)() {
+                true => "it was interrupted, or --budget ran out",
+                false => "most branches could not be completed",
+            });
+            return None;
+        }
+        let seconds = time as f64 / 1e9;
+        frontend
+            .step(&format!("branches at {seconds:.3} s: {} of {} fail", rate.failed, rate.runs));
+        Some(rate)
+    });
+    let rise = bisect::rise(&probes);
+    let (mut before, mut events, mut after) = (Vec::new(), Vec::new(), Vec::new());
+    if let Some((from, to)) = rise {
+        let finding = verdict.checks.iter().find(|it| it.name == check);
+        let run = &finding.map_or_else(|| run.clone(), |it| evidence::in_group(run, &it.evidence));
+        before = timeline::outline_between(run, &(0..=from.time.saturating_sub(1)));
+        // Completions are described with their invocations, which may be earlier.
+        let context = base.op_timeout.0.as_nanos() as u64;
+        events = timeline::between(run, &(from.time.saturating_sub(context)..=to.time + context));
+        events.retain(|step| step.time >= from.time);
+        after = events.split_off(events.partition_point(|step| step.time < to.time));
+        after.truncate(EVENTS_AFTER);
+    }
+    Ok(Explanation { found_at, probes, rise, before, events, after, incomplete })
+}
+
+/// The time of the last event in a check's evidence.
+pub fn found_at(run: &results::RunDir, verdict: &RunVerdict, check: &str) -> Option<u64> {
+    let check = verdict.checks.iter().find(|it| it.name == check)?;
+    evidence::times(run, &check.evidence).into_iter().max()
+}
+
+/// Runs branches at one time. All probes use the same seeds, which reduces the variance of their
+/// differences.
+fn measure(
+    base: &Resolved,
+    time: u64,
+    heal_at: Option<Duration>,
+    check: &str,
+    samples: u32,
+    launcher: &Launcher<'_>,
+) -> Rate {
+    let seeds = Stream::new(base.seed.unwrap_or(0), "explain");
+    let fails = |number: u32| {
+        let seed = seeds.at(number.into()).bits();
+        let mut branch = Branch::new(Span(Duration::from_nanos(time)), seed);
+        branch.heal_at = heal_at.map(Span);
+        let finished = launcher.run(&base.branched(branch))?;
+        let _ = std::fs::remove_dir_all(finished.run_dir.path());
+        let RunResult::Judged(verdict) = finished.result else { return None };
+        let is_undecided =
+            |it: &results::Check| it.name == check && it.verdict == results::CheckVerdict::Unknown;
+        says(&verdict, check).filter(|_| !verdict.checks.iter().any(is_undecided))
+    };
+    let numbers = (0..samples).take_while(|_| !(launcher.should_stop)());
+    let mut rate = Rate::default();
+    executor::map(numbers, executor::processors(), fails)
+        .into_iter()
+        .flatten()
+        .for_each(|it| rate.add(it));
+    rate
+}

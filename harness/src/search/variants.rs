@@ -1,0 +1,239 @@
+//! Variations of a failing run, to measure how often a possibly changed system still fails.
+//!
+//! A small change often leaves a lockstep run identical up to the failure, and branches with other
+//! timing test that state. After a larger change the run takes another path from the start. For
+//! that case the recorded faults are repeated under other seeds, aimed at the same roles.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use results::manifest::Manifest;
+use results::scenario::{Branch, Mode};
+use results::script::{FaultScript, SCRIPT_IDS, fault_scripts};
+use results::status_log::{StatusRecord, read_status_log};
+use results::{CheckVerdict, Error, Resolved, RunDir, RunVerdict, Span, exit_code, fault_log};
+use serde::Serialize;
+use workloads::random::Stream;
+
+use super::executor;
+use super::launcher::{Launcher, violations};
+use crate::run::RunResult;
+
+/// How a variation differs from the recorded run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Kind {
+    Unchanged,
+    /// A branch before the finding, with the same fault schedule.
+    Branch,
+    /// The recorded faults under another seed.
+    OtherSeed,
+}
+
+/// An endless, deterministic sequence of variations.
+pub struct Variations {
+    base: Resolved,
+    with_roles: Resolved,
+    /// Branches begin before this time of the run, in ns.
+    horizon: u64,
+}
+
+impl Variations {
+    /// The variations of a scenario, given a run of it and the time of its finding.
+    pub fn of(base: &Resolved, run: &RunDir, found_at: Option<u64>) -> Result<Variations, Error> {
+        let times = Manifest::read(&run.manifest())?.times;
+        let mut events = fault_log::read_fault_log(&run.faults())?.records;
+        if base.mode == Mode::Lockstep && base.overrides().upgrade_to.is_none() {
+            // The fault log of a deterministic run does not name the leader.
+            let mut samples = read_status_log(&run.statuses())?.into_iter().peekable();
+            let mut leader: Option<StatusRecord> = None;
+            for event in &mut events {
+                while let Some(sample) = samples.next_if(|it| it.time <= event.time) {
+                    let is_newest = leader.as_ref().is_none_or(|it| it.term <= sample.term);
+                    if sample.role == "leader" && is_newest {
+                        leader = Some(sample);
+                    }
+                }
+                // Faults that destroy data must stay on the same minority.
+                if !["restart-", "damage-"].iter().any(|group| event.fault.starts_with(group)) {
+                    event.leader = leader.as_ref().map(|it| it.node.clone());
+                }
+            }
+        }
+        let mut fault = fault_scripts(&events, times.ready.unwrap_or(0));
+        // A scripted fault whose trigger did not fire in this run may fire in another.
+        for (default, script) in (SCRIPT_IDS..).zip(&base.fault) {
+            let id = script.id.or(Some(default));
+            if !fault.iter().any(|injected| injected.id == id) {
+                fault.push(FaultScript { id, ..script.clone() });
+            }
+        }
+        let with_roles = Resolved { faults: vec!["none".into()], fault, ..base.clone() };
+        let horizon = found_at.into_iter().chain(times.healed_at).min().or(times.end).unwrap_or(0);
+        Ok(Variations { base: base.clone(), with_roles: with_roles.unbranched(), horizon })
+    }
+
+    /// The variation with this number. Number 0 is the scenario itself.
+    pub fn get(&self, number: u32) -> (Kind, Resolved) {
+        let mut draw = Stream::new(self.base.seed.unwrap_or(0), "variants").at(number.into());
+        let seed = draw.below(1 << 32);
+        if number == 0 {
+            (Kind::Unchanged, self.base.clone())
+        } else if self.base.mode == Mode::Lockstep && number % 2 == 1 {
+            let at = Duration::from_micros(draw.below(self.horizon / 1_000 + 1));
+            let mut branch = Branch::new(Span(at), seed);
+            branch.keep_faults = true;
+            (Kind::Branch, self.base.branched(branch))
+        } else {
+            (Kind::OtherSeed, Resolved { seed: Some(seed), ..self.with_roles.clone() })
+        }
+    }
+
+    /// Runs the first `count` variations. Keeps one run per set of violated checks.
+    pub fn measure(
+        &self,
+        count: u32,
+        checks: &[String],
+        launcher: &Launcher<'_>,
+        mut progress: impl FnMut(&Tally),
+    ) -> Tally {
+        let is_parallel = launcher.prepared.backend().is_deterministic();
+        let workers = if is_parallel { executor::processors() } else { 1 };
+        let mut tally = Tally::default();
+        let run = |(kind, scenario): (Kind, Resolved)| (kind, launcher.run(&scenario));
+        executor::for_each((0..count).map(|it| self.get(it)), workers, run, |(kind, finished)| {
+            let Some(finished) = finished else {
+                tally.undecide(exit_code::USAGE, "the run could not be started".to_owned());
+                return false;
+            };
+            let path = finished.run_dir.path();
+            let mut is_kept = false;
+            match &finished.result {
+                RunResult::Judged(verdict) => {
+                    tally.add(kind, verdict, checks);
+                    let violated = violations(verdict).join(", ");
+                    is_kept = !violated.is_empty()
+                        && tally.examples.entry(violated).or_insert(path.to_owned()) == path;
+                }
+                RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
+                    tally.undecide(exit_code::USAGE, why.clone());
+                }
+            }
+            if !is_kept {
+                let _ = std::fs::remove_dir_all(path);
+            }
+            progress(&tally);
+            !(launcher.should_stop)()
+        });
+        tally
+    }
+}
+
+/// Failures among decided runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Rate {
+    pub failed: u32,
+    pub runs: u32,
+}
+
+impl Rate {
+    pub fn add(&mut self, has_failed: bool) {
+        self.failed += u32::from(has_failed);
+        self.runs += 1;
+    }
+
+    pub fn share(self) -> f64 {
+        f64::from(self.failed) / f64::from(self.runs.max(1))
+    }
+
+    /// The 95 % confidence interval of the share.
+    pub fn interval(self) -> (f64, f64) {
+        super::statistics::wilson(self.failed, self.runs)
+    }
+}
+
+/// The results of variations.
+#[derive(Debug, Default, Serialize)]
+pub struct Tally {
+    /// Violations of the recorded checks.
+    #[serde(flatten)]
+    pub all: Rate,
+    pub by_kind: BTreeMap<Kind, Rate>,
+    /// Runs that violated only other checks.
+    pub other_violations: u32,
+    pub undecided: u32,
+    /// The reason of the worst undecided run.
+    pub undecided_because: Option<String>,
+    /// A run directory for each set of violated checks.
+    pub examples: BTreeMap<String, PathBuf>,
+    #[serde(skip)]
+    worst_undecided: u8,
+}
+
+impl Tally {
+    fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[String]) {
+        let violated = violations(verdict);
+        if violated.is_empty() {
+            if let Some(failure) = verdict.harness_failures.first() {
+                return self.undecide(exit_code::HARNESS_FAILURE, failure.reason.clone());
+            }
+            let with = |wanted| verdict.checks.iter().filter(move |it| it.verdict == wanted);
+            if let Some(open) = with(CheckVerdict::Unknown).next() {
+                return self
+                    .undecide(exit_code::UNKNOWN, format!("{}: {}", open.name, open.reason));
+            }
+            if let Some(skipped) = with(CheckVerdict::Skipped).find(|it| checks.contains(&it.name))
+            {
+                return self.undecide(exit_code::UNKNOWN, format!("{} was skipped", skipped.name));
+            }
+        }
+        let has_failed = violated.iter().any(|it| checks.is_empty() || checks.contains(it));
+        self.other_violations += u32::from(!has_failed && !violated.is_empty());
+        self.all.add(has_failed);
+        self.by_kind.entry(kind).or_default().add(has_failed);
+    }
+
+    fn undecide(&mut self, code: u8, reason: String) {
+        self.undecided += 1;
+        if exit_code::worst(self.worst_undecided, code) != self.worst_undecided {
+            (self.worst_undecided, self.undecided_because) = (code, Some(reason));
+        }
+    }
+
+    /// 0 only without violations and harness failures, and if most of `wanted` runs were decided.
+    pub fn exit_code(&self, wanted: u32) -> u8 {
+        match self.worst_undecided {
+            _ if self.all.failed + self.other_violations > 0 => exit_code::VIOLATION,
+            exit_code::HARNESS_FAILURE => exit_code::HARNESS_FAILURE,
+            _ if self.all.runs > wanted / 2 => exit_code::VALID,
+            exit_code::USAGE => exit_code::USAGE,
+            _ => exit_code::UNKNOWN,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use CheckVerdict::{Skipped, Unknown, Valid, Violation};
+    use results::Check;
+
+    use super::*;
+
+    #[test]
+    fn only_decided_runs_show_that_a_failure_is_gone() {
+        let code = |runs: &[(&str, CheckVerdict)]| {
+            let mut tally = Tally::default();
+            for (name, verdict) in runs {
+                let verdict = RunVerdict::new("x", vec![Check::new(name, *verdict, "")], vec![]);
+                tally.add(Kind::Branch, &verdict, &["a".into()]);
+            }
+            (tally.exit_code(3), tally.all.failed)
+        };
+        assert_eq!(code(&[("a", Valid), ("a", Valid), ("b", Unknown)]), (exit_code::VALID, 0));
+        assert_eq!(code(&[("a", Valid), ("a", Skipped), ("b", Unknown)]), (exit_code::UNKNOWN, 0));
+        assert_eq!(code(&[("a", Valid)]), (exit_code::UNKNOWN, 0));
+        assert_eq!(code(&[("a", Violation)]), (exit_code::VIOLATION, 1));
+        assert_eq!(code(&[("b", Violation)]), (exit_code::VIOLATION, 0));
+    }
+}
