@@ -11,6 +11,7 @@ mod availability;
 #[cfg(target_arch = "x86_64")]
 mod backends;
 mod bad_input;
+mod branching;
 mod checking;
 #[cfg(target_arch = "x86_64")]
 mod clocks;
