@@ -30,7 +30,7 @@ pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
             (key, value) => line(&mut out, key, value),
         }
     }
-    let Overrides { binary, env, disk_model, upgrade_to, rollback, availability } =
+    let Overrides { binary, env, disk_model, upgrade_to, rollback, availability, .. } =
         scenario.overrides();
     line(&mut out, "availability", &availability.into());
     line(&mut out, "disk_model", &disk_model.map(|it| it.to_string()).into());

@@ -21,6 +21,7 @@ use crate::search::interrupts::Interrupts;
 /// Flags of `run`. Each key of a scenario file has one; flags win.
 #[derive(Args)]
 #[command(after_long_help = help::run())]
+#[command(mut_arg("trust_embedded", super::scenario_flags::no_embedded))]
 pub struct Arguments {
     /// A scenario file (TOML), or with --corpus a directory of them.
     scenario: Option<PathBuf>,

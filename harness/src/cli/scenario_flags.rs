@@ -26,6 +26,15 @@ pub struct OverrideFlags {
     /// After the upgrade, switch all nodes back.
     #[arg(long, help_heading = "System", hide_short_help = true)]
     rollback: bool,
+    /// Run commands from the system and workload files embedded in the run directory.
+    #[arg(long, help_heading = "System")]
+    trust_embedded: bool,
+}
+
+/// Hides and rejects `--trust-embedded` in a command that reads no run directory.
+pub fn no_embedded(flag: clap::Arg) -> clap::Arg {
+    flag.hide(true)
+        .value_parser(|it: &str| (it == "false").then_some(false).ok_or("it needs a run directory"))
 }
 
 impl OverrideFlags {
@@ -33,6 +42,7 @@ impl OverrideFlags {
         let overrides = Overrides::new(self.binary.clone(), self.env.iter().cloned().collect());
         crate::run::absolute(overrides.with_upgrade(self.upgrade_to.clone(), self.rollback))
             .with_disk_model(self.disk_model)
+            .with_trust_embedded(self.trust_embedded)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use protocol::NodeId;
@@ -16,6 +17,7 @@ use workloads::Settings;
 use workloads::behaviour::Behaviours;
 
 use super::faults::clock_errors_max;
+use super::inputs::{self, INPUTS, Snapshot};
 use super::prepared::KEYS;
 use super::prepared::STOPS;
 use super::wall_limit::WallLimit;
@@ -30,6 +32,7 @@ use crate::judge::note_parts;
 use crate::nemesis::schedule::Pace;
 use crate::net::Subnet;
 use crate::observe;
+use crate::programs::OwnWorkload;
 use crate::system::{self, Backend};
 
 /// Size and time of files; `None` for one that cannot be read.
@@ -65,7 +68,11 @@ impl Prepared {
             Err(why) => return Ok(Ending::NeverServed(why)),
         };
         let subnet_name = subnet.as_ref().map(|subnet| format!("{}/24", subnet.ip(0)));
-        let manifest = self.manifest(seed, run_dir, epoch_ns, &nodes, subnet_name, &workload);
+        let mut manifest = self.manifest(seed, run_dir, epoch_ns, &nodes, subnet_name, &workload);
+        // Copies first: a manifest never lists one that is incomplete.
+        let snapshot = self.snapshot();
+        snapshot.write(run_dir).map_err(|e| storage::explain(&e))?;
+        manifest.set(INPUTS, snapshot.inputs.clone());
         let recorder = Recorder::create(run_dir.clone(), manifest);
         let recorder = recorder.map_err(|e| storage::explain(&e))?;
         let plan = self.plan(seed, nodes, workload);
@@ -326,11 +333,49 @@ impl Prepared {
 
     /// Size and time of the system's files: as long as these stay, its version is the same.
     pub fn system_stamps(&self) -> FileStamps {
-        let stamp = |path: PathBuf| {
-            let file = std::fs::metadata(path).ok()?;
-            Some((file.len(), file.modified().ok()?))
-        };
-        self.system_files().into_iter().map(stamp).collect()
+        self.system_files().iter().map(|path| inputs::stamp(path)).collect()
+    }
+
+    /// The current inputs. Files are read again only after one has changed.
+    pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
+        let mut all = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = || Arc::new(self.read_inputs());
+        let snapshot = all.entry(self.scenario.workload.clone()).or_insert_with(read);
+        if !snapshot.is_current() {
+            *snapshot = read();
+        }
+        Arc::clone(snapshot)
+    }
+
+    fn read_inputs(&self) -> Snapshot {
+        let mut snapshot = Snapshot::default();
+        let (name, _) = system::split_version(self.system_name());
+        if !system::built_in_names().contains(&name) {
+            snapshot.add_bundle(name, "{system_dir}/");
+        }
+        let mut commands = vec![self.system.command.clone()];
+        commands.extend(self.system.client.iter().map(|it| it.command.clone()));
+        if self.overrides().binary.is_none() {
+            // The product behind a wrapper script.
+            commands.extend([&self.system.binary, &self.system.builds].map(|it| vec![it.clone()]));
+        }
+        for name in self.scenario.workload.split(',').map(str::trim) {
+            if OwnWorkload::is_path(name)
+                && let Ok(own) = OwnWorkload::load(name)
+            {
+                snapshot.add_bundle(name, "{dir}/");
+                commands.extend([own.generator, own.checker]);
+            }
+        }
+        // The manifest's `binaries` covers these.
+        let covered = [std::env::current_exe().ok(), self.overrides().binary.map(PathBuf::from)];
+        let names = commands.iter().filter_map(|it| system::fill(it.first()?, &self.places).ok());
+        for path in names.map(|name| program(&name)).chain(self.system_files()) {
+            if !covered.iter().flatten().any(|it| *it == path) {
+                snapshot.add_program(&path);
+            }
+        }
+        snapshot
     }
 
     fn system_files(&self) -> Vec<PathBuf> {
@@ -361,9 +406,9 @@ impl Prepared {
             programs.push(("whitewater", exe));
         }
         let command = self.system.command.first();
-        let program = command.and_then(|part| system::fill(part, &self.places).ok());
-        if let Some(program) = self.overrides().binary.or(program) {
-            programs.push(("node", program.into()));
+        let name = command.and_then(|part| system::fill(part, &self.places).ok());
+        if let Some(name) = self.overrides().binary.or(name) {
+            programs.push(("node", program(&name)));
         }
         if let Some(path) = self.overrides().upgrade_to.filter(|it| Overrides::is_path(it)) {
             programs.push(("upgrade", path.into()));

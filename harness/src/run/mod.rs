@@ -3,6 +3,7 @@
 mod availability;
 mod drive;
 mod faults;
+pub(crate) mod inputs;
 mod prepared;
 mod wall_limit;
 mod workloads;

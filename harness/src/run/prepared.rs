@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use protocol::describe::Describe;
@@ -17,6 +17,7 @@ use workloads::{Keys, Operation};
 
 use super::UsageError;
 use super::faults::{self, Faults};
+use super::inputs::Snapshot;
 use super::workloads::Workloads;
 use crate::host::command::Watch;
 use crate::host::machine;
@@ -50,6 +51,8 @@ pub struct Prepared {
     pub(super) left_out: Vec<String>,
     /// Digests of the programs that take part; the same for every run.
     pub(super) programs: OnceLock<BTreeMap<String, String>>,
+    /// The inputs by workload, shared by all scenarios of this system.
+    pub(super) snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
     /// Which runs `latest` links to while they go on.
     links: Links,
     /// After which turns a run in lockstep is to end early.
@@ -124,6 +127,7 @@ impl Prepared {
             outside_model,
             left_out,
             programs: OnceLock::new(),
+            snapshots: Arc::default(),
             links: Links::default(),
             stops: Vec::new(),
         })
@@ -166,6 +170,7 @@ impl Prepared {
             outside_model: outside,
             left_out,
             programs: self.programs.clone(),
+            snapshots: Arc::clone(&self.snapshots),
             links: Links::default(),
             stops: self.stops.clone(),
         })

@@ -15,10 +15,19 @@ fn root() -> PathBuf {
 }
 
 /// Where a version of a system is built.
-pub(super) fn folder(system: &str, version: &str) -> PathBuf {
+pub fn folder(system: &str, version: &str) -> PathBuf {
     let plain =
         |name: &str| name.replace(|one: char| !one.is_alphanumeric() && !"._-".contains(one), "_");
     root().join(format!("{}-{}", plain(system), plain(version)))
+}
+
+/// The local counterpart of a built-in system's file in another machine's cache.
+pub fn relocate(system: &str, path: &Path) -> Option<PathBuf> {
+    let folder = path.parent()?.file_name()?.to_str()?;
+    if path.exists() || !folder.starts_with(&format!("files-{system}-")) {
+        return None;
+    }
+    Some(write_files(system).ok()??.join(path.file_name()?)).filter(|it| it.is_file())
 }
 
 /// Writes the files that belong to a built-in system, and says where; `None` if there are none.

@@ -7,7 +7,7 @@
 mod backend;
 mod binary;
 mod build;
-mod cache;
+pub(crate) mod cache;
 mod client;
 mod error;
 mod http;

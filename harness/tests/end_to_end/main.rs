@@ -33,6 +33,7 @@ mod members;
 mod observers;
 mod own_networks;
 mod platforms;
+mod portable;
 mod replay;
 mod reports;
 mod run_evidence;

@@ -33,6 +33,8 @@ pub struct Overrides {
     pub rollback: bool,
     /// Whether faults stay within `model.tolerates`, and the majority must make progress.
     pub availability: Option<bool>,
+    /// Whether a replay may execute files from the run directory. Never stored or read from a file.
+    pub trust_embedded: bool,
 }
 
 impl Overrides {
@@ -45,6 +47,12 @@ impl Overrides {
     #[must_use]
     pub fn with_disk_model(self, disk_model: Option<DiskModel>) -> Overrides {
         Overrides { disk_model, ..self }
+    }
+
+    /// Sets `trust_embedded`.
+    #[must_use]
+    pub fn with_trust_embedded(self, trust_embedded: bool) -> Overrides {
+        Overrides { trust_embedded, ..self }
     }
 
     /// The same with a rolling upgrade.

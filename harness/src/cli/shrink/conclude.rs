@@ -28,6 +28,8 @@ pub fn conclude(found: &Found, format: Format) -> u8 {
                 "fault_events": least.fault.len(), "operations": least.op.len(),
                 "nodes": least.nodes, "seed": least.seed,
                 "is_least": is_least, "failed": tally.failed, "confirmations": tally.runs, "interval_95": [low, high],
+                "depends_on_seed": found.depends_on_seed(),
+                "other_seeds": found.other_seeds.map(|it| json!({ "runs": it.runs, "failed": it.failed })),
                 "account": steps,
             }));
         }
@@ -63,6 +65,9 @@ fn tell(page: &mut Page, found: &Found, size: &str, how_often: &str) {
     page.gap();
     let effort = format!("{} in {:.1} s", plural(*runs, "run"), took.as_secs_f64());
     page.item(0, (BOLD, "size"), TEXT_AT, &format!("{size}; it {how_often}"));
+    if let Some(text) = found.seed_dependence() {
+        page.item(0, (BOLD, "seed"), TEXT_AT, &text);
+    }
     page.item(0, (BOLD, "search"), TEXT_AT, &effort);
     let path = shown(path);
     page.item(0, (BOLD, "scenario"), TEXT_AT, &path);

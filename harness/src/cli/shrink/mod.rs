@@ -11,7 +11,7 @@ use std::time::Instant;
 use anyhow::Context as _;
 use clap::Args;
 use results::scenario::{Mark, Seeds};
-use results::{Span, exit_code};
+use results::{Resolved, Span, exit_code};
 use tokio::runtime::Runtime;
 
 use super::scenario_flags::OverrideFlags;
@@ -21,7 +21,7 @@ use crate::host::scratch::Scratch;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::interrupts::Signals;
 use crate::search::launcher::Launcher;
-use crate::search::replay::filled_in;
+use crate::search::replay::{compare_programs, filled_in, locate};
 use crate::search::shrink::job::{Job, target};
 use crate::search::shrink::minimize;
 
@@ -69,13 +69,17 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let path = arguments.target.canonicalize().unwrap_or_else(|_| arguments.target.clone());
     let out = arguments.out.clone().unwrap_or_else(|| beside(&path));
     let mut target = target(&path).map_err(usage)?;
-    if let Some(system) = &arguments.system {
-        target.scenario.system.clone_from(system);
-    }
-    let overrides = arguments.overrides.get();
-    target.scenario.apply(&overrides);
-    if let Some((_, manifest, _)) = &mut target.run {
-        manifest.scenario.apply(&overrides);
+    let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
+    if let Some((run, manifest, _)) = &mut target.run {
+        manifest.scenario = locate(run, manifest, system, &overrides, &Terminal)?;
+        target.scenario = Resolved { seed: Some(manifest.seed), ..manifest.scenario.clone() };
+    } else if overrides.trust_embedded {
+        return Err(usage("--trust-embedded needs a run directory").into());
+    } else {
+        if let Some(system) = system {
+            system.clone_into(&mut target.scenario.system);
+        }
+        target.scenario.apply(&overrides);
     }
     if let Some(note) = target.run.as_ref().and_then(|(run, ..)| filled_in(run)) {
         output::print_note(&note);
@@ -83,6 +87,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let mut prepared = Terminal.prepare(target.scenario.clone())?;
     if let Some((_, manifest, _)) = &target.run {
         prepared = prepared.with_keys_of(manifest);
+        compare_programs(manifest, &prepared, &Terminal);
     }
     let runtime = runtime()?;
     let scratch = Scratch::new("shrink").context("cannot create a temporary directory")?;

@@ -29,6 +29,7 @@ const DEFAULT_OUT: &str = "results/soaks";
 /// Flags of `soak`. Each key of a scenario file has one; flags win.
 #[derive(Args)]
 #[command(after_long_help = help::soak(), args_conflicts_with_subcommands = true)]
+#[command(mut_arg("trust_embedded", super::scenario_flags::no_embedded))]
 pub struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,

@@ -4,6 +4,8 @@
 //! recorded faults are injected again several times, and the result is a reproduction rate.
 
 mod difference;
+mod embedded;
+mod locate;
 
 use std::path::Path;
 
@@ -20,10 +22,12 @@ use super::shrink::explicit;
 use crate::run::{Finished, Prepared, UsageError};
 use crate::system::{System, split_version};
 pub use difference::{Difference, first_difference};
+pub use locate::{compare_programs, locate};
 
 /// A recorded run, ready to be replayed.
 pub struct Replay {
     pub recorded: RunDir,
+    /// Its scenario has local paths and the overrides.
     pub manifest: Manifest,
     pub scenario: Resolved,
     pub prepared: Prepared,
@@ -38,28 +42,17 @@ impl Replay {
         frontend: &dyn Frontend,
     ) -> Result<Replay, UsageError> {
         let recorded = RunDir::open(run).map_err(usage)?;
-        let manifest = Manifest::read(&recorded.manifest()).map_err(usage)?;
-        let mut scenario = match manifest.scenario.mode {
+        let mut manifest = Manifest::read(&recorded.manifest()).map_err(usage)?;
+        manifest.scenario = locate(&recorded, &manifest, system, overrides, frontend)?;
+        let scenario = match manifest.scenario.mode {
             Mode::Lockstep => Resolved { seed: Some(manifest.seed), ..manifest.scenario.clone() },
             Mode::Tcp | Mode::Stdio => {
                 explicit::with_faults(&recorded, &manifest).map_err(usage)?
             }
         };
-        scenario.system = with_recorded_version(system.unwrap_or(&scenario.system), &manifest);
-        scenario.apply(overrides);
-        let Overrides { binary, upgrade_to, .. } = scenario.overrides();
-        for (role, path) in [("node", binary), ("upgrade", upgrade_to)] {
-            if let Some(path) = path
-                && let Ok(now) = file_digest(Path::new(&path))
-                && manifest.binaries.get(role).is_some_and(|then| *then != now)
-            {
-                frontend.note(&format!(
-                    "{path} differs from the recorded binary: the replay may diverge"
-                ));
-            }
-        }
         let prepared = frontend.prepare(scenario.clone())?;
         let prepared = prepared.with_keys_of(&manifest).with_stops_of(&manifest);
+        compare_programs(&manifest, &prepared, frontend);
         let changes = changes(&manifest, prepared.backend().is_deterministic());
         changes.into_iter().chain(filled_in(&recorded)).for_each(|note| frontend.note(&note));
         Ok(Replay { recorded, manifest, scenario, prepared })

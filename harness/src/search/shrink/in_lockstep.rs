@@ -15,10 +15,11 @@ use super::finding_time::{cut, finding_time};
 use super::job::{BUDGET, Job};
 use super::outcome::{Confirmed, Found, keep, once_more};
 use super::passes::shrink as least_of;
-use super::shrinker::Shrinker;
+use super::shrinker::{Runner as _, Shrinker};
 use super::smaller;
 use super::smaller_runs::SmallerRuns;
 use super::trial::Tally;
+use crate::search::executor;
 use crate::search::launcher::Launcher;
 
 /// Seeds that fewer faults are tried with where the nodes are programs as they are shipped: which of their threads
@@ -30,6 +31,8 @@ const SEARCH_LENGTH: Duration = Duration::from_secs(8);
 const SEARCH_RATE: f64 = 200.0;
 /// Times that the result is run to see whether it fails every time.
 const CONFIRMATIONS: u32 = 3;
+/// Other seeds that the result is run with.
+const OTHER_SEEDS: u64 = 8;
 /// Seeds that the faults of a run in real time are tried with, before drawn ones are.
 const SEEDS_OF_RECORDED: u64 = 24;
 /// How long the failure of a run in real time is looked for: the rest is needed to shrink it there.
@@ -177,9 +180,39 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Found>, String> {
             confirmed.tally.runs
         ));
     }
+    let other_seeds = Some(with_other_seeds(job, &least, &check));
     let (path, took) = (job.out.to_owned(), job.began.elapsed());
     let least = job.marked(&least);
-    Ok(Some(Found { path, least, check, runs, took, is_least, confirmed, is_deterministic: true }))
+    Ok(Some(Found {
+        path,
+        least,
+        check,
+        runs,
+        took,
+        is_least,
+        confirmed,
+        is_deterministic: true,
+        other_seeds,
+    }))
+}
+
+/// Measures whether the scenario also fails with other seeds.
+fn with_other_seeds(job: &Job<'_>, scenario: &Resolved, check: &str) -> Tally {
+    let began = Instant::now();
+    let is_over = || (job.is_interrupted)() || began.elapsed() >= job.budget() / SHARE_OF_SEARCH;
+    let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
+    let run = |offset: u64| {
+        let seed = Some(scenario.seed.unwrap_or_default().wrapping_add(offset));
+        launcher.violates(&Resolved { seed, ..scenario.clone() }, check)
+    };
+    let mut tally = Tally::default();
+    executor::for_each((1..=OTHER_SEEDS).take_while(|_| !is_over()), job.workers(), run, |fails| {
+        if let Some(fails) = fails {
+            tally.add(fails);
+        }
+        true
+    });
+    tally
 }
 
 /// Whether a scenario names its operations, so that they can be left out one by one.

@@ -97,7 +97,17 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Found> {
     let (least, confirmed) = confirm(job, &check, at_once, trail);
     let (path, took) = (job.out.to_owned(), job.began.elapsed());
     let least = job.marked(&least);
-    Ok(Found { path, least, check, runs, took, is_least, confirmed, is_deterministic: false })
+    Ok(Found {
+        path,
+        least,
+        check,
+        runs,
+        took,
+        is_least,
+        confirmed,
+        is_deterministic: false,
+        other_seeds: None,
+    })
 }
 
 /// Says what is ahead and gives the scenarios to try, the cheapest first.

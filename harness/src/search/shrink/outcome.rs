@@ -29,6 +29,8 @@ pub struct Found {
     pub confirmed: Confirmed,
     /// Whether it must fail in every run.
     pub is_deterministic: bool,
+    /// In lockstep: runs of the result with other seeds.
+    pub other_seeds: Option<Tally>,
 }
 
 impl Found {
@@ -41,13 +43,34 @@ impl Found {
         }
     }
 
+    /// Whether another seed avoids the violation; `None` if that was not measured.
+    pub fn depends_on_seed(&self) -> Option<bool> {
+        self.other_seeds.filter(|it| it.runs > 0).map(|it| it.failed < it.runs)
+    }
+
+    /// The same in a sentence, in lockstep.
+    pub fn seed_dependence(&self) -> Option<String> {
+        let Tally { runs, failed } = self.other_seeds?;
+        Some(match self.depends_on_seed() {
+            Some(true) => format!(
+                "It depends on its seed: it fails with {failed} of {runs} other seeds, so another \
+                 build may pass by chance."
+            ),
+            Some(false) => format!("It also fails with {failed} of {runs} other seeds."),
+            None => {
+                "It may depend on its seed: no run with another seed was conclusive.".to_owned()
+            }
+        })
+    }
+
     /// Writes the final scenario file.
     pub(super) fn written(self) -> anyhow::Result<Found> {
         let mut comments = vec![
             format!("Violates {}; shrunk to {}.", self.check, size(&self.least)),
             format!("It {}.", self.how_often()),
-            String::new(),
         ];
+        comments.extend(self.seed_dependence());
+        comments.push(String::new());
         comments.extend(self.confirmed.steps.iter().cloned());
         write(&self.path, self.least.clone(), &self.check, &comments)
             .map_err(anyhow::Error::msg)?;

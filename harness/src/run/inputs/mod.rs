@@ -1,0 +1,203 @@
+//! The inputs of a run: copies of small text files, and digests of programs.
+
+mod references;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use results::RunDir;
+use results::manifest::{Field, file_digest};
+use serde::{Deserialize, Serialize};
+
+/// The field of `run.json`. Older runs lack it.
+pub const INPUTS: Field<Inputs> = Field::new("inputs");
+
+/// Limits of one copy, and of all copies of a run.
+pub const FILE_BYTES_MAX: u64 = 256 << 10;
+const TOTAL_BYTES_MAX: u64 = 1 << 20;
+pub const FILES_MAX: usize = 64;
+
+/// What a run depends on besides whitewater.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Inputs {
+    pub bundles: Vec<Bundle>,
+    /// Digests by file name; `None` for a program that was not found.
+    pub programs: BTreeMap<String, Option<String>>,
+}
+
+/// A system file or workload file, followed by the files that it refers to.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Bundle {
+    /// The first file, as the scenario names it.
+    pub name: String,
+    /// The common ancestor of the originals.
+    pub root: String,
+    pub files: Vec<Input>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Input {
+    /// Relative to the bundle's root.
+    pub path: String,
+    pub digest: Option<String>,
+    pub executable: bool,
+    /// Why there is no copy.
+    pub omitted: Option<String>,
+}
+
+/// The directory of a bundle's copies, relative to the run directory.
+pub fn directory(bundle: usize) -> PathBuf {
+    format!("inputs/{bundle}").into()
+}
+
+/// Inputs in memory, shared by runs until a file changes.
+#[derive(Default)]
+pub struct Snapshot {
+    pub inputs: Inputs,
+    /// Path in the run directory, mode and content.
+    copies: Vec<(PathBuf, u32, String)>,
+    stamps: BTreeMap<PathBuf, Option<(u64, SystemTime)>>,
+}
+
+impl Snapshot {
+    /// Adds a file, those that it names after `prefix`, and their imports.
+    pub fn add_bundle(&mut self, name: &str, prefix: &str) {
+        let Ok(main) = Path::new(name).canonicalize() else { return };
+        let (Some(base), Ok(main_file)) = (main.parent(), main.metadata()) else { return };
+        let (mut root, first_copy) = (base.to_owned(), self.copies.len());
+        let (mut seen, mut files) = (BTreeSet::new(), Vec::new());
+        // Python resolves imports from the directory of the entry script.
+        let mut queue = VecDeque::from([(main.clone(), None::<PathBuf>)]);
+        while let Some((path, entry)) = queue.pop_front() {
+            let path = references::normalized(&path);
+            let Ok(file) = path.metadata() else { continue };
+            if base.starts_with(&path) || !seen.insert(path.clone()) {
+                continue;
+            }
+            while !path.starts_with(&root) && root.pop() {}
+            self.stamps.insert(path.clone(), stamp(&path));
+            let executable = file.mode() & 0o100 != 0;
+            let is_restricted = file.mode() & 0o044 == 0 && main_file.mode() & 0o044 != 0;
+            let content = match path != main && (is_secret(&path) || is_restricted && !executable) {
+                true => Err(SECRET),
+                false => self.read(&path, &file),
+            };
+            let digest = match &content {
+                Ok(text) => Some(blake3::hash(text.as_bytes()).to_hex().to_string()),
+                Err(SECRET) => None,
+                Err(_) => digest(&path),
+            };
+            let omitted = content.as_ref().err().map(|why| (*why).to_owned());
+            files.push(Input { path: path.display().to_string(), digest, executable, omitted });
+            let Ok(text) = content else { continue };
+            if path == main
+                && let Ok(table) = toml::from_str(&text)
+            {
+                let named = references::named(&toml::Value::Table(table), prefix);
+                queue.extend(named.iter().map(|it| (base.join(it), None)));
+            } else {
+                let parent = path.parent().unwrap_or(base);
+                let entry = entry.as_deref().unwrap_or(parent);
+                for import in references::imported(&text).iter().filter(|it| it.is_relative()) {
+                    let found = [parent, entry].map(|it| it.join(import));
+                    let found = found.into_iter().find(|it| it.is_file());
+                    queue.extend(found.map(|it| (it, Some(entry.to_owned()))));
+                }
+            }
+            self.copies.push((path, file.mode() & 0o777, text));
+        }
+        let relative = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
+        for (path, ..) in &mut self.copies[first_copy..] {
+            *path = directory(self.inputs.bundles.len()).join(relative(path));
+        }
+        for file in &mut files {
+            file.path = relative(Path::new(&file.path)).display().to_string();
+        }
+        let (name, root) = (name.to_owned(), root.display().to_string());
+        self.inputs.bundles.push(Bundle { name, root, files });
+    }
+
+    fn read(&self, path: &Path, file: &fs::Metadata) -> Result<String, &'static str> {
+        let used: u64 = self.copies.iter().map(|(.., text)| text.len() as u64).sum();
+        if !file.is_file() {
+            return Err("not a regular file");
+        }
+        if file.len() > FILE_BYTES_MAX.min(TOTAL_BYTES_MAX.saturating_sub(used))
+            || self.copies.len() >= FILES_MAX
+        {
+            return Err("over the size limit");
+        }
+        match fs::read_to_string(path) {
+            Ok(text) if text.contains("PRIVATE KEY") => Err(SECRET),
+            Ok(text) => Ok(text),
+            Err(_) => Err("not readable as text"),
+        }
+    }
+
+    /// Adds the digest of a program that is not in a bundle.
+    pub fn add_program(&mut self, path: &Path) {
+        let is_known = self.stamps.contains_key(&references::normalized(path))
+            || path.canonicalize().is_ok_and(|it| self.stamps.contains_key(&it));
+        if let Some(name) = path.file_name().filter(|_| !is_known && !is_secret(path)) {
+            self.stamps.insert(path.to_owned(), stamp(path));
+            self.inputs.programs.insert(name.display().to_string(), digest(path));
+        }
+    }
+
+    /// Whether all files still have their size and modification time.
+    pub fn is_current(&self) -> bool {
+        self.stamps.iter().all(|(path, then)| stamp(path) == *then)
+    }
+
+    /// Writes the copies, which are no more widely readable than their originals.
+    pub fn write(&self, run: &RunDir) -> Result<(), results::Error> {
+        for (path, mode, text) in &self.copies {
+            let path = run.path().join(path);
+            create(&path, *mode, text.as_bytes()).map_err(|source| results::Error::Io {
+                doing: "write",
+                path,
+                source,
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Creates a new file and its parent directories.
+pub fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::File::options().write(true).create_new(true).mode(mode).open(path)?.write_all(bytes)
+}
+
+/// The digest of a regular file. Devices, FIFOs and procfs files may never end, and are not read.
+pub fn digest(path: &Path) -> Option<String> {
+    match path.metadata().ok().filter(fs::Metadata::is_file)?.len() {
+        0 => Some(blake3::hash(&[]).to_hex().to_string()),
+        _ => file_digest(path).ok(),
+    }
+}
+
+pub(super) fn stamp(path: &Path) -> Option<(u64, SystemTime)> {
+    let file = path.metadata().ok()?;
+    Some((file.len(), file.modified().ok()?))
+}
+
+const SECRET: &str = "may hold a secret";
+
+/// Whether the name of a file, or of a link's target, suggests credentials.
+fn is_secret(path: &Path) -> bool {
+    const SUFFIXES: [&str; 9] =
+        ["key", "keyfile", "token", ".env", ".p12", ".pfx", ".jks", ".creds", ".keytab"];
+    const PARTS: [&str; 5] = ["secret", "passw", "credential", "_key.", "-key."];
+    let paths = [path.to_owned(), path.canonicalize().unwrap_or_default()];
+    paths.iter().filter_map(|it| it.file_name()).any(|name| {
+        let name = name.to_string_lossy().to_lowercase();
+        name.starts_with('.')
+            || SUFFIXES.iter().any(|it| name.ends_with(it))
+            || PARTS.iter().any(|it| name.contains(it))
+    })
+}

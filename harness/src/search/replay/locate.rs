@@ -1,0 +1,222 @@
+//! Finds a recorded run's inputs on this machine, and reports what is missing or differs.
+
+use std::path::{Path, PathBuf};
+
+use results::manifest::Manifest;
+use results::scenario::Overrides;
+use results::{Resolved, RunDir};
+
+use super::{embedded, with_recorded_version};
+use crate::programs::OwnWorkload;
+use crate::run::inputs::{self, Bundle, INPUTS, Input};
+use crate::run::{Prepared, UsageError, absolute};
+use crate::search::frontend::{Frontend, usage};
+use crate::system::{built_in_names, cache, split_version};
+
+/// The recorded scenario with local paths, the recorded version and the user's overrides.
+/// Nothing is executed.
+pub fn locate(
+    run: &RunDir,
+    manifest: &Manifest,
+    system: Option<&str>,
+    overrides: &Overrides,
+    frontend: &dyn Frontend,
+) -> Result<Resolved, UsageError> {
+    let bundles = manifest.get(INPUTS).unwrap_or_default().bundles;
+    let mut locator = Locator {
+        run: run.path().canonicalize().map_err(usage)?,
+        bundles: &bundles,
+        is_trusted: overrides.trust_embedded,
+        frontend,
+        problems: Vec::new(),
+    };
+    let mut scenario = manifest.scenario.clone();
+    let name = locator.system(&scenario.system, system);
+    let workloads = scenario.workload.split(',').map(|it| locator.workload(it, &name));
+    scenario.workload = workloads.collect::<Vec<_>>().join(",");
+    scenario.apply(&absolute(scenario.overrides()));
+    scenario.apply(overrides);
+    locator.settings(&scenario, overrides);
+    locator.binaries(scenario.overrides(), manifest);
+    if !locator.problems.is_empty() {
+        return Err(usage(locator.problems.join("\n")));
+    }
+    scenario.system = with_recorded_version(&name, manifest);
+    Ok(scenario)
+}
+
+/// Reports the programs of a built system that are missing or differ from the recorded ones.
+pub fn compare_programs(manifest: &Manifest, prepared: &Prepared, frontend: &dyn Frontend) {
+    let Some(recorded) = manifest.get(INPUTS) else { return };
+    for (name, now) in &prepared.snapshot().inputs.programs {
+        match (recorded.programs.get(name), now) {
+            (Some(Some(_)), None) => frontend.note(&format!("program {name} is missing")),
+            (Some(Some(then)), Some(now)) if then != now => frontend.note(&differs(name)),
+            _ => {}
+        }
+    }
+}
+
+fn differs(binary: &str) -> String {
+    format!("{binary} differs from the recorded binary: the replay may diverge")
+}
+
+struct Locator<'a> {
+    run: PathBuf,
+    bundles: &'a [Bundle],
+    is_trusted: bool,
+    frontend: &'a dyn Frontend,
+    /// Everything that prevents the replay.
+    problems: Vec<String>,
+}
+
+impl Locator<'_> {
+    fn system(&mut self, recorded: &str, given: Option<&str>) -> String {
+        // The path of a missing file may contain an `@`.
+        let is_path = self.bundles.iter().any(|it| it.name == recorded);
+        let (name, version) = if is_path { (recorded, None) } else { split_version(recorded) };
+        if let Some(given) = given {
+            if let Some(bundle) = self.bundles.iter().find(|it| it.name == name) {
+                self.compare(bundle, Path::new(split_version(given).0));
+            }
+            return given.to_owned();
+        }
+        let found = match built_in_names().contains(&name) {
+            true => name.to_owned(),
+            false => self.file("system file", name, "give its path with --system"),
+        };
+        let found = version.map_or_else(|| found.clone(), |version| format!("{found}@{version}"));
+        self.guard("system file", split_version(&found).0);
+        found
+    }
+
+    fn workload(&mut self, name: &str, system: &str) -> String {
+        if !OwnWorkload::is_path(name.trim()) {
+            return name.to_owned();
+        }
+        let found = match cache::relocate(split_version(system).0, Path::new(name.trim())) {
+            Some(path) => path.display().to_string(),
+            None => self.file("workload file", name.trim(), "restore it"),
+        };
+        // The path from `inputs` may itself be a list.
+        found.split(',').for_each(|it| self.guard("workload file", it.trim()));
+        found
+    }
+
+    /// Chooses between the original of a file and its embedded copy.
+    fn file(&mut self, role: &str, name: &str, remedy: &str) -> String {
+        let mut missing = format!("the {role} {name:?} is missing: {remedy}");
+        let Some(at) = self.bundles.iter().position(|it| it.name == name && !it.files.is_empty())
+        else {
+            self.problems.extend((!Path::new(name).is_file()).then_some(missing));
+            return name.to_owned();
+        };
+        let bundle = &self.bundles[at];
+        let (main, copies) = (&bundle.files[0], self.run.join(inputs::directory(at)));
+        let originals = [name.into(), Path::new(&bundle.root).join(&main.path)];
+        let mut found = originals.into_iter().find(|it| it.is_file());
+        let is_outdated = |path: &PathBuf| {
+            differences(bundle, path).iter().any(|(file, _)| file.omitted.is_none())
+        };
+        if let Some(why) = &main.omitted {
+            missing = format!("{missing} (not embedded: {})", why.escape_debug());
+        } else if !self.is_trusted {
+            missing =
+                format!("{missing}, or review {} and pass --trust-embedded", copies.display());
+        } else if found.as_ref().is_none_or(is_outdated) {
+            match embedded::extract(bundle, &copies) {
+                Ok(root) => {
+                    self.frontend.note(&format!("using the embedded {role} in {}", root.display()));
+                    found = Some(root.join(&main.path));
+                }
+                Err(problems) => {
+                    self.problems.extend(problems);
+                    return name.to_owned();
+                }
+            }
+        }
+        let Some(found) = found else {
+            self.problems.push(missing);
+            let omitted = bundle.files[1..].iter().filter(|it| it.omitted.is_some());
+            self.problems.extend(omitted.map(|it| describe(it, Path::new(&it.path), "is needed")));
+            return name.to_owned();
+        };
+        self.compare(bundle, &found);
+        found.display().to_string()
+    }
+
+    fn compare(&self, bundle: &Bundle, main: &Path) {
+        for (file, path) in differences(bundle, main) {
+            let state = if path.exists() { "differs from the recorded file" } else { "is missing" };
+            self.frontend.note(&describe(file, &path, state));
+        }
+    }
+
+    /// Guards the recorded `binary`, `upgrade_to`, environment and options that remain in effect.
+    fn settings(&mut self, scenario: &Resolved, overrides: &Overrides) {
+        let given = overrides.over(std::collections::BTreeMap::new());
+        for (name, value) in scenario.options.iter().filter(|it| !given.contains_key(it.0)) {
+            let Some(value) = value.as_str() else { continue };
+            let role = name.trim_start_matches('@').escape_debug().to_string();
+            let parts = value.split([':', ' ', '=']).filter(|it| *it != value);
+            for path in parts.chain([value]).filter(|it| it.contains('/')) {
+                self.guard(&role, path);
+            }
+            if role == "binary" || role.starts_with("env.") {
+                self.frontend.note(&format!("the recorded run sets {role} = {value:?}"));
+            }
+        }
+    }
+
+    fn binaries(&mut self, overrides: Overrides, manifest: &Manifest) {
+        let upgrade = overrides.upgrade_to.filter(|it| Overrides::is_path(it));
+        for (role, flag, path) in
+            [("node", "--binary", overrides.binary), ("upgrade", "--upgrade-to", upgrade)]
+        {
+            let Some(path) = path else { continue };
+            let then = manifest.binaries.get(role);
+            if !Path::new(&path).exists() {
+                let hash = then.map(|it| format!(" (recorded BLAKE3 {})", it.escape_debug()));
+                let hash = hash.unwrap_or_default();
+                self.problems.push(format!(
+                    "the binary {path:?} is missing{hash}: give its path with {flag}"
+                ));
+            } else if then.zip(inputs::digest(Path::new(&path))).is_some_and(|(a, b)| *a != b) {
+                self.frontend.note(&differs(&path));
+            }
+        }
+    }
+
+    /// Rejects a recorded path that resolves into an untrusted run directory.
+    fn guard(&mut self, role: &str, path: &str) {
+        if !self.is_trusted
+            && Path::new(path).canonicalize().is_ok_and(|it| it.starts_with(&self.run))
+        {
+            self.problems.push(format!(
+                "the {role} {path:?} is inside the run directory: review it and pass --trust-embedded"
+            ));
+        }
+    }
+}
+
+fn describe(file: &Input, path: &Path, state: &str) -> String {
+    let copy = file.omitted.as_ref().map_or("the run has a copy: --trust-embedded".into(), |why| {
+        format!("not embedded: {}", why.escape_debug())
+    });
+    format!("{} {state} ({copy})", path.to_string_lossy().escape_debug())
+}
+
+/// The missing and changed files of a bundle whose first file is now at `main`.
+fn differences<'a>(bundle: &'a Bundle, main: &Path) -> Vec<(&'a Input, PathBuf)> {
+    let (Some((first, rest)), Ok(main)) = (bundle.files.split_first(), main.canonicalize()) else {
+        return Vec::new();
+    };
+    let depth = Path::new(&first.path).components().count();
+    let root = main.ancestors().nth(depth).unwrap_or(Path::new("/"));
+    let mut files = vec![(first, main.clone())];
+    files.extend(rest.iter().map(|file| (file, root.join(&file.path))));
+    files.retain(|(file, path)| {
+        !path.exists() || (file.digest.is_some() && file.digest != inputs::digest(path))
+    });
+    files
+}
