@@ -14,7 +14,7 @@ use super::find::find;
 use super::finding_time::{cut, finding_time};
 use super::job::{BUDGET, Job};
 use super::outcome::{Confirmed, Found, keep, once_more};
-use super::passes::shrink as least_of;
+use super::passes::{reseeded, shrink as least_of};
 use super::shrinker::{Runner as _, Shrinker};
 use super::smaller;
 use super::smaller_runs::SmallerRuns;
@@ -203,7 +203,7 @@ fn with_other_seeds(job: &Job<'_>, scenario: &Resolved, check: &str) -> Tally {
     let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
     let run = |offset: u64| {
         let seed = Some(scenario.seed.unwrap_or_default().wrapping_add(offset));
-        launcher.violates(&Resolved { seed, ..scenario.clone() }, check)
+        launcher.violates(&reseeded(scenario, seed), check)
     };
     let mut tally = Tally::default();
     executor::for_each((1..=OTHER_SEEDS).take_while(|_| !is_over()), job.workers(), run, |fails| {

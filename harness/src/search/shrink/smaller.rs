@@ -47,7 +47,8 @@ pub fn scenarios(
         expect: None,
         mark: None,
         ..failed.clone()
-    };
+    }
+    .unbranched();
     let lowered = lowered(options, &base.options);
     let of = |length: Duration, nodes: u32, options: &Values| Resolved {
         time_limit: Span(length.min(longest)),
@@ -135,7 +136,8 @@ pub fn steadied(
         options: steady(&best.options, options),
         ..best.clone()
     };
-    let candidates: Vec<Resolved> = (0..SEEDS_OF_STEADIED).map(steady).collect();
+    let candidates: Vec<Resolved> =
+        (0..SEEDS_OF_STEADIED).map(steady).map(Resolved::unbranched).collect();
     let at = shrinker.first_failing(&candidates)?;
     candidates.into_iter().nth(at)
 }
@@ -160,7 +162,7 @@ pub fn released(shrinker: &Shrinker<'_>, best: Resolved, recovery_limit: Span) -
     let free = |more: u64| {
         let mut free = patient.clone();
         free.options.remove(STEADY_TIMEOUTS.0);
-        Resolved { draws: usual.draws, seed: Some(seed.wrapping_add(more)), ..free }
+        Resolved { draws: usual.draws, seed: Some(seed.wrapping_add(more)), ..free.unbranched() }
     };
     let candidates = match best.draws == usual.draws {
         true => vec![patient],
