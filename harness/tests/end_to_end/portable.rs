@@ -25,7 +25,7 @@ fn recorded(name: &str) -> Scene {
     scene.file("own/unrelated.sh", "");
     let flags = "--nodes 3 --clients 3 --rate 60 --time-limit 1s --min-ok 1 --faults none --seed 4";
     scene
-        .whitewater(&format!("run --system own/system.toml {flags} --no-trace --out out"))
+        .whitewater(&format!("run --system own/system.toml {flags} --env A=1 --no-trace --out out"))
         .expect(VALID);
     fs::rename(scene.only_run("out"), scene.path("moved")).unwrap();
     scene
