@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use results::{Resolved, RunVerdict};
 
+use super::passes::reseeded;
 use crate::run::{Finished, RunResult};
 use crate::search::executor;
 use crate::search::launcher::{Launcher, violations};
@@ -28,7 +29,7 @@ pub fn find(
     should_stop: &(dyn Fn() -> bool + Sync),
 ) -> Option<Found> {
     let run = |seed| {
-        let finished = launcher.run(&Resolved { seed: Some(seed), ..scenario.clone() })?;
+        let finished = launcher.run(&reseeded(scenario, Some(seed)))?;
         let violated = match &finished.result {
             RunResult::Judged(verdict) => matching(verdict, check),
             RunResult::NeverServed(_) | RunResult::Unsupported(_) => Vec::new(),

@@ -43,6 +43,7 @@ pub fn shrink(shrinker: &Shrinker<'_>, failing: Resolved) -> Resolved {
     let mut best = failing;
     for _ in 0..ROUNDS_MAX {
         let before = best.clone();
+        best = better(shrinker, best, vec![before.clone().unbranched()]);
         best = lower_numbers(shrinker, best);
         best = thinner(shrinker, best);
         best = shorten(shrinker, best, &LENGTHS);
@@ -60,6 +61,14 @@ pub fn shrink(shrinker: &Shrinker<'_>, failing: Resolved) -> Resolved {
         }
     }
     tidy(shrinker, best)
+}
+
+/// The scenario with this seed. Another seed drops the branches, which would override it.
+pub(super) fn reseeded(scenario: &Resolved, seed: Option<u64>) -> Resolved {
+    match seed == scenario.seed {
+        true => scenario.clone(),
+        false => Resolved { seed, ..scenario.clone().unbranched() },
+    }
 }
 
 /// The first candidate that fails, or what there was.
@@ -144,7 +153,7 @@ pub(super) fn fewer_faults(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved 
         };
         let candidates: Vec<Resolved> = seeds
             .flat_map(with)
-            .map(|(fault, seed)| Resolved { fault, seed, ..best.clone() })
+            .map(|(fault, seed)| Resolved { fault, ..reseeded(&best, seed) })
             .collect();
         let at = shrinker.first_failing(&candidates)?;
         seed = candidates[at].seed;
@@ -156,7 +165,7 @@ pub(super) fn fewer_faults(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved 
         fault = first_failing(&few).map_or(fault, |at| few[at].clone());
     }
     let fault = ddmin(fault, first_failing);
-    Resolved { fault, seed, ..best }
+    Resolved { fault, ..reseeded(&best, seed) }
 }
 
 /// One fault, or a few that follow each other, from the last ones back: the finding came after those.
@@ -210,7 +219,7 @@ fn fewer_nodes(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
     let candidates = (0..SEEDS_PER_SIZE)
         .map(|more| Resolved {
             seed: Some(seed.wrapping_add(more)),
-            ..without_nodes_above(&best, NODES_LEAST)
+            ..without_nodes_above(&best, NODES_LEAST).unbranched()
         })
         .collect();
     better(shrinker, best, candidates)
