@@ -10,7 +10,7 @@
  * @typedef {{id: number, name: string, targets: string[], from: number, to: number, effective: boolean}} Fault
  * @typedef {{name: string, leads: Span[], away: Span[]}} RaftNode
  * @typedef {{count: number, texts: number, cells: number, hasTimes: boolean, unit: number, span: [number, number], history: [number, number],
- *   names: string[], keys: string[], clients: string[], activity: {faults: Fault[], nodes: RaftNode[]}, finding: number[]}} Data
+ *   names: string[], keys: string[], clients: string[], activity: {faults: Fault[], nodes: RaftNode[]}, finding: number[], found: number | null}} Data
  * @typedef {{began: Float64Array, ended: Float64Array, row: Float64Array, kind: Float64Array, key: Float64Array,
  *   value: Float64Array, line: Float64Array, lines: Float64Array, texts: (at: number) => string}} Operations
  * @typedef {{begun: Float64Array, latencies: Float64Array, outcomes: Float64Array, busy: Float64Array}} Cells

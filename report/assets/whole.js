@@ -387,6 +387,23 @@ function showWhole(place, data, cells, operations) {
     height = y + 6;
   };
 
+  /** A labelled line through all rows. A bare history has it at the end of the finding's last operation. */
+  const drawFinding = () => {
+    const endOf = (/** @type {number} */ at) => (all.ended[at] === Infinity ? all.began[at] : all.ended[at]);
+    const time = data.found ?? data.finding.reduce((latest, at) => Math.max(latest, endOf(at)), -Infinity);
+    if (!(time >= from && time <= to)) return;
+    const label = `finding at ${clock(time)}`;
+    const room = context.measureText(label).width + 10;
+    const left = Math.min(x(time) - room / 2, width - room);
+    context.fillStyle = colour.ground;
+    context.fillRect(x(time) - 2, 0, 4, height);
+    context.fillStyle = colour.marked;
+    context.fillRect(x(time) - 1, 0, 2, height);
+    context.fillRect(left, 0, room, 17);
+    context.fillStyle = colour.ground;
+    context.fillText(label, left + 5, 9);
+  };
+
   const draw = () => {
     drawn = true;
     const style = getComputedStyle(document.documentElement);
@@ -414,6 +431,7 @@ function showWhole(place, data, cells, operations) {
       context.fillStyle = colour.text;
       context.fillText(part.label, 4, part.y + Math.min(part.height, 18) / 2, GUTTER - 58);
     }
+    drawFinding();
     canvas.dataset.drawn = String(Number(canvas.dataset.drawn ?? 0) + 1);
   };
   const later = () => {
@@ -477,7 +495,8 @@ function showWhole(place, data, cells, operations) {
   };
   const toFinding = () => {
     const marked = data.finding;
-    if (all.began.length === 0) return;
+    if (data.found !== null) view(data.found - 5e5, data.found + 1e5);
+    if (all.began.length === 0 || marked.length === 0) return;
     const start = Math.min(...marked.map((at) => all.began[at]));
     const end = Math.max(...marked.map((at) => Math.min(all.ended[at], last)));
     const room = Math.max(end - start, 100 * data.unit) * 0.3;
@@ -492,12 +511,12 @@ function showWhole(place, data, cells, operations) {
     controls.append(button);
   };
   control("whole", () => view(first, last));
-  if (data.finding.length > 0) control("finding", toFinding);
+  if (data.finding.length > 0 || data.found !== null) control("finding", toFinding);
   control("−", () => zoom(2));
   control("+", () => zoom(0.5));
   control("◀", () => view(from - (to - from) / 2, to - (to - from) / 2));
   control("▶", () => view(from + (to - from) / 2, to + (to - from) / 2));
-  controls.append(element("span", "Drag to move, Ctrl and the wheel or two fingers to zoom. Lines: p50 and p99 latency. Pink: operations of the finding.", { class: "hint" }));
+  controls.append(element("span", "Drag to move, Ctrl and the wheel or two fingers to zoom. Lines: p50 and p99 latency. Pink: the finding and its operations.", { class: "hint" }));
 
   /** @type {Map<number, number>} */
   const pointers = new Map();

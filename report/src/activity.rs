@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use protocol::trace::Fact;
 use results::fault_group::Group;
 use results::manifest::{Manifest, OBSERVED};
+use results::marks::RunTimes;
 use results::status_log::StatusRecord;
 use results::timeline::describe_fault;
+use results::window::ALWAYS;
 use results::{FaultEvent, FaultOp, RunDir, compressed};
 use serde::Serialize;
 use serde_json::Value as Json;
@@ -68,7 +70,8 @@ pub fn of_run(run: &RunDir, manifest: &Manifest, end: u64) -> Activity {
     let events = results::fault_log::read_fault_log(&run.faults());
     let mut faults = faults(&events.map(|log| log.records).unwrap_or_default(), end);
     let left_out = faults.len().saturating_sub(FAULTS_MAX);
-    let mut leads = leaders(run, manifest, end);
+    let clock = RunTimes::read(run);
+    let mut leads = leaders(run, &clock, manifest, end);
     let nodes = manifest.nodes.iter().map(|id| {
         let away = |fault: &Fault| {
             let what = match Group::of_fault(&fault.name)? {
@@ -77,7 +80,9 @@ pub fn of_run(run: &RunDir, manifest: &Manifest, end: u64) -> Activity {
                 _ => return None,
             };
             let is_hit = fault.effective && fault.targets.iter().any(|node| node == id.as_str());
-            is_hit.then(|| Span { from: fault.from, to: fault.to, what: what.to_owned() })
+            let exit = clock.exit_in(id, &(fault.from * 1_000..=fault.to.saturating_mul(1_000)));
+            let from = exit.filter(|_| what == "killed").map_or(fault.from, |ns| ns / 1_000);
+            is_hit.then(|| Span { from, to: fault.to, what: what.to_owned() })
         };
         Node {
             name: id.as_str().to_owned(),
@@ -123,24 +128,32 @@ fn faults(events: &[FaultEvent], end: u64) -> Vec<Fault> {
 }
 
 /// When each node led, by its name.
-fn leaders(run: &RunDir, manifest: &Manifest, end: u64) -> BTreeMap<String, Vec<Span>> {
+fn leaders(
+    run: &RunDir,
+    clock: &RunTimes,
+    manifest: &Manifest,
+    end: u64,
+) -> BTreeMap<String, Vec<Span>> {
     let incarnations = |node| manifest.incarnations.get(node).map_or(1, Vec::len).max(1) as u32;
     let traces: Vec<_> = manifest
         .nodes
         .iter()
-        .flat_map(|id| (0..incarnations(id)).map(move |at| (id, run.node_trace(id, at))))
+        .flat_map(|id| (0..incarnations(id)).map(move |at| (id, at)))
         .collect();
-    let bytes: u64 = traces.iter().filter_map(|(_, path)| compressed::length(path).ok()).sum();
+    let bytes: u64 = traces
+        .iter()
+        .filter_map(|(id, at)| compressed::length(&run.node_trace(id, *at)).ok())
+        .sum();
     if bytes == 0 || bytes > TRACES_BYTES_MAX {
         return asked(run, end);
     }
     let mut leads: BTreeMap<String, Vec<Span>> = BTreeMap::new();
-    for (id, path) in traces {
+    for (id, at) in traces {
         let spans = leads.entry(id.as_str().to_owned()).or_default();
-        let text = compressed::read(&path).unwrap_or_default();
+        let lines = clock.trace(run, id, at, ALWAYS).map(|(ns, line)| (ns / 1_000, line));
         match manifest.has(OBSERVED) {
-            true => spans.extend(of_observed(&text)),
-            false => of_trace(&text, end, spans),
+            true => spans.extend(of_observed(lines)),
+            false => of_trace(lines, spans),
         }
     }
     // Log lines show when a leadership began, and `status` how long it lasted. It knows no groups.
@@ -161,11 +174,11 @@ fn leaders(run: &RunDir, manifest: &Manifest, end: u64) -> BTreeMap<String, Vec<
 }
 
 /// An observer may miss the end of a leadership, so a span ends at the last event of its term.
-fn of_observed(text: &[u8]) -> impl Iterator<Item = Span> {
+fn of_observed(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Iterator<Item = Span> {
     let mut terms: BTreeMap<u64, (Span, bool)> = BTreeMap::new();
-    for (event, fact) in text.split(|&byte| byte == b'\n').filter_map(|line| Fact::parse(line).ok())
-    {
-        let (term, time) = (event.head.term, event.head.t_ns.max(0) as u64 / 1_000);
+    for (time, line) in lines {
+        let Ok((event, fact)) = Fact::parse(&line) else { continue };
+        let term = event.head.term;
         match terms.get_mut(&term) {
             Some((span, is_open)) if *is_open => {
                 span.to = span.to.max(time);
@@ -184,21 +197,21 @@ fn of_observed(text: &[u8]) -> impl Iterator<Item = Span> {
 }
 
 /// When the node led, by what one incarnation of it traced.
-fn of_trace(text: &[u8], end: u64, spans: &mut Vec<Span>) {
+fn of_trace(lines: impl Iterator<Item = (u64, Vec<u8>)>, spans: &mut Vec<Span>) {
     let tells = [&b"\"leader\""[..], b"\"step\"", b"\"start\""];
     let finders = tells.map(memchr::memmem::Finder::new);
     let mut leads: Option<Span> = None;
-    let lines = text.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
-    for line in lines {
-        if !finders.iter().any(|finder| finder.find(line).is_some()) {
+    let mut ended = 0;
+    for (time, line) in lines {
+        ended = time.max(ended);
+        if !finders.iter().any(|finder| finder.find(&line).is_some()) {
             continue;
         }
-        let Ok(event) = serde_json::from_slice::<Json>(line) else { continue };
-        let time = event["t_ns"].as_i64().unwrap_or(0).max(0) as u64 / 1_000;
+        let Ok(event) = serde_json::from_slice::<Json>(&line) else { continue };
         match event["ev"].as_str() {
             Some("leader") => {
                 let what = format!("term {}", event["term"]);
-                leads = Some(Span { from: time, to: end.max(time), what });
+                leads = Some(Span { from: time, to: time, what });
             }
             Some("step") if event["role"] != "leader" => {
                 spans.extend(leads.take().map(|span| Span { to: time.max(span.from), ..span }));
@@ -207,14 +220,7 @@ fn of_trace(text: &[u8], end: u64, spans: &mut Vec<Span>) {
         }
     }
     // The incarnation ended while it led.
-    let ended = last_time(text).map_or(end, |ns| ns / 1_000);
     spans.extend(leads.map(|span| Span { to: ended.max(span.from), ..span }));
-}
-
-/// The time of the last whole event.
-fn last_time(text: &[u8]) -> Option<u64> {
-    let mut lines = text.rsplit(|&byte| byte == b'\n');
-    lines.find_map(|line| serde_json::from_slice::<Json>(line).ok()?.get("t_ns")?.as_u64())
 }
 
 /// The same from the answers to `status`, a few a second.

@@ -4,31 +4,40 @@ use std::f64::consts::TAU;
 
 use maud::{Markup, html};
 
-use crate::shown::Shown;
+use crate::shown::{Shown, first};
 
 /// Transactions in the graph; of longer cycles the sentences tell enough.
 const NODES_MAX: usize = 24;
 const RADIUS_NODE: f64 = 22.0;
+/// Characters of an edge label, and the room for labels on each side.
+const LABEL_CHARS: usize = 16;
+const MARGIN: f64 = 130.0;
 
 /// The graph of a cycle, whose step number n leads from transaction n to the one behind it.
-pub fn picture(steps: &[&str]) -> Markup {
+pub fn picture(steps: &[&str], edges: &[&str]) -> Markup {
     let count = steps.len();
     let radius = (count as f64 * 16.0).max(70.0);
-    let middle = radius + RADIUS_NODE + 8.0;
+    let middle = radius + RADIUS_NODE + 16.0;
     let place = |at: usize| {
         let angle = TAU * (at % count) as f64 / count as f64 - TAU / 4.0;
         (middle + radius * angle.cos(), middle + radius * angle.sin())
     };
+    let width = 2.0 * (middle + MARGIN);
+    // Older verdicts have no edge types.
+    let label = |at: usize| match edges.get(at) {
+        Some(edge) => format!("{}. {}", at + 1, first(edge, LABEL_CHARS)),
+        None => (at + 1).to_string(),
+    };
     html! {
         @if (2..=NODES_MAX).contains(&count) {
-            svg .cycle viewBox=(format!("0 0 {0:.0} {0:.0}", middle * 2.0)) width=(format!("{:.0}", middle * 2.0))
+            svg .cycle viewBox=(format!("-{MARGIN} 0 {width:.0} {:.0}", middle * 2.0)) width=(format!("{width:.0}"))
                 role="img" aria-label="Dependency cycle; its edges are listed below" {
                 defs {
                     marker id="arrow" viewBox="0 0 10 10" refX="9" refY="5" markerWidth="7" markerHeight="7" orient="auto-start-reverse" {
                         path d="M0 0L10 5L0 10z" {}
                     }
                 }
-                @for at in 0..count { (arrow(place(at), place(at + 1), at + 1)) }
+                @for at in 0..count { (arrow(place(at), place(at + 1), &label(at))) }
                 @for at in 0..count {
                     @let (x, y) = place(at);
                     g .transaction {
@@ -38,12 +47,15 @@ pub fn picture(steps: &[&str]) -> Markup {
                 }
             }
         }
+        @if !edges.is_empty() {
+            p .hint { "The next transaction overwrote this one's write (ww), read it (wr), or overwrote what this one read (rw)." }
+        }
         ol .steps { @for step in steps { li { (Shown(step)) } } }
     }
 }
 
 /// An arrow between two places, bent to its right, so that two that lead back and forth stay apart.
-fn arrow(from: (f64, f64), to: (f64, f64), number: usize) -> Markup {
+fn arrow(from: (f64, f64), to: (f64, f64), text: &str) -> Markup {
     let (dx, dy) = (to.0 - from.0, to.1 - from.1);
     let length = dx.hypot(dy).max(1.0);
     let (ux, uy) = (dx / length, dy / length);
@@ -60,8 +72,13 @@ fn arrow(from: (f64, f64), to: (f64, f64), number: usize) -> Markup {
         start.0, start.1, control.0, control.1, end.0, end.1
     );
     let label = (control.0 + uy * 6.0, control.1 - ux * 6.0 + 5.0);
+    let anchor = match uy {
+        0.1.. => "start",
+        ..-0.1 => "end",
+        _ => "middle",
+    };
     html! {
         path .arrow d=(path) marker-end="url(#arrow)" {}
-        text .step x=(format!("{:.1}", label.0)) y=(format!("{:.1}", label.1)) text-anchor="middle" { (number) }
+        text .step x=(format!("{:.1}", label.0)) y=(format!("{:.1}", label.1)) text-anchor=(anchor) { (text) }
     }
 }

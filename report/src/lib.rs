@@ -23,6 +23,7 @@ mod expected;
 pub mod folder;
 mod layout;
 pub mod meaning;
+mod merged;
 mod missing;
 mod operation;
 mod overview;

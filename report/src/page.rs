@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use checker::invariants::Invariant;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use results::coverage::Coverage;
 use results::history::HistorySource;
 use results::manifest::{Manifest, RunOutcome};
 use results::{Check, CheckVerdict, Error, Overall, RunDir, RunVerdict, ShouldStop, evidence};
@@ -15,7 +16,7 @@ use crate::missing::Missing;
 use crate::overview::{self, Overview, Picked, Wanted};
 use crate::records::records;
 use crate::shown::{Lines, Shown, first, json as script_json, seconds};
-use crate::{Command, counterexample, cycle, expected, sequence, story};
+use crate::{Command, counterexample, cycle, expected, merged, sequence, story};
 
 const SCRIPTS: [&str; 2] =
     [include_str!("../assets/whole.js"), include_str!("../assets/report.js")];
@@ -47,6 +48,8 @@ pub struct Parts<'a> {
     pub run: Option<(&'a RunDir, &'a Manifest)>,
     /// The diagram of messages; `None` if there is nothing to show in it.
     sequence: Option<Markup>,
+    /// The time of the first finding.
+    found: Option<u64>,
     pub missing: Missing,
     next: &'a [Command],
     pub records: Vec<(u64, String)>,
@@ -91,6 +94,7 @@ pub fn of_run(
         activity,
         run: Some((run, manifest)),
         sequence: None,
+        found: None,
         missing: Missing::of_run(run, is_running(verdict)),
         next,
         records,
@@ -100,6 +104,8 @@ pub fn of_run(
         by_place: false,
     };
     if !is_partial {
+        let times = parts.findings.first().map(|check| evidence::times(run, &check.evidence));
+        parts.found = times.into_iter().flatten().max();
         parts.sequence = parts.sequence(run, manifest);
     }
     parts.page().into_string()
@@ -137,6 +143,7 @@ pub fn of_history(
         run: None,
         group: None,
         sequence: None,
+        found: None,
         missing: Missing::default(),
         next: &[],
         records: Vec::new(),
@@ -206,6 +213,9 @@ impl Parts<'_> {
                     main {
                         (self.top())
                         (self.findings())
+                        @if let (Some((run, manifest)), Some(found)) = (self.run, self.found) {
+                            (merged::section(run, manifest, found, &self.findings[0].name))
+                        }
                         @if let Some(sequence) = &self.sequence { (sequence) }
                         (self.whole())
                         (self.checks())
@@ -242,6 +252,7 @@ impl Parts<'_> {
             "clients": overview.clients,
             "activity": self.activity,
             "unit": overview.unit_ns as f64 / 1e3,
+            "found": self.found.map(|ns| ns as f64 / 1e3),
             "finding": overview.picked.values().filter_map(|one| one.at).collect::<Vec<_>>(),
         })
     }
@@ -265,6 +276,9 @@ impl Parts<'_> {
                 dl .facts {
                     @for (name, value) in self.facts() { div { dt { (name) } dd { (Shown(&value)) } } }
                     @if let Some(group) = self.group { div { dt { "Raft group shown" } dd { (Shown(group)) } } }
+                }
+                @if let Some(coverage) = Coverage::of(verdict).filter(|it| *it != Coverage::default()) {
+                    p { "Exercised: " (Shown(&coverage.report().headline())) }
                 }
                 @if !self.next.is_empty() {
                     dl .commands {
@@ -407,7 +421,7 @@ impl Parts<'_> {
                 }
                 @if !cycle.is_empty() {
                     h3 { "Dependency cycle: each transaction must precede the next" }
-                    (cycle::picture(&cycle))
+                    (cycle::picture(&cycle, &texts("edges")))
                 } @else if !picked.is_empty() {
                     (counterexample::picture(&picked, marked, !self.records.is_empty()))
                 }
@@ -468,10 +482,7 @@ impl Parts<'_> {
 
     /// The messages up to the first finding; of a run without one, up to the first fault that took effect.
     fn sequence(&mut self, run: &RunDir, manifest: &Manifest) -> Option<Markup> {
-        let found = self.findings.iter().find_map(|check| {
-            let times = evidence::times(run, &check.evidence);
-            times.into_iter().max()
-        });
+        let found = self.found;
         let fault = self.activity.faults.iter().find(|fault| fault.effective);
         let what = match (found, fault) {
             (Some(_), _) => "up to the finding",

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use maud::{Markup, html};
 use results::manifest::Manifest;
+use results::marks::RunTimes;
 use results::message_log::{self, Fate, MessageRecord};
 use results::status_log::StatusRecord;
 use results::{RunDir, timeline, window};
@@ -48,8 +49,16 @@ pub fn diagram(run: &RunDir, manifest: &Manifest, until: u64, is_about_clients: 
     let (messages, is_cut) = last.map(|last| (last.messages, last.is_cut)).unwrap_or_default();
     let first = messages.first().map(|message| message.time);
     let from = first.unwrap_or_else(|| until.saturating_sub(WITHOUT_MESSAGES_NS));
-    let mut lines: Vec<Line> =
-        messages.iter().map(|message| of_message(message, &column, clients)).collect();
+    let clock = RunTimes::read(run);
+    let line = |message: &MessageRecord| {
+        let mut line = of_message(message, &column, clients);
+        // Messages are recorded when they are forwarded.
+        if clock.is_down(&message.src.as_str().into(), message.time) {
+            line.text += " (in flight when its sender exited)";
+        }
+        line
+    };
+    let mut lines: Vec<Line> = messages.iter().map(line).collect();
     lines.extend(timeline::between(run, &(from..=until)).into_iter().map(|step| {
         let columns = (!step.at.is_empty()).then(|| (column(&step.at), column(&step.at)));
         let class = match columns {
@@ -64,7 +73,7 @@ pub fn diagram(run: &RunDir, manifest: &Manifest, until: u64, is_about_clients: 
     }
     lines.sort_by_key(|line| line.time);
     let lines = &lines[lines.len().saturating_sub(LINES_MAX)..];
-    let states = states(run, &nodes, from, until);
+    let states = states(run, &clock, &nodes, from, until);
     let width = (clients + 1) * COLUMN;
     let markup = html! {
         div #sequence .sequence data-columns=(clients + 1) {
@@ -152,7 +161,13 @@ fn drawing(line: &Line, width: usize) -> Markup {
 }
 
 /// What each node was and from when on: time, column, words.
-fn states(run: &RunDir, nodes: &[&str], from: u64, until: u64) -> Vec<(u64, usize, String)> {
+fn states(
+    run: &RunDir,
+    clock: &RunTimes,
+    nodes: &[&str],
+    from: u64,
+    until: u64,
+) -> Vec<(u64, usize, String)> {
     let mut known: HashMap<usize, BTreeMap<&str, String>> = HashMap::new();
     let mut states = Vec::new();
     let column = |name: &str| nodes.iter().position(|node| *node == name);
@@ -214,6 +229,21 @@ fn states(run: &RunDir, nodes: &[&str], from: u64, until: u64) -> Vec<(u64, usiz
             states.push((time(event), at, new));
         }
     }
+    for (at, &node) in nodes.iter().enumerate() {
+        let node = node.into();
+        if clock.is_down(&node, from) {
+            states.push((from, at, "down".to_owned()));
+        }
+        for (_, start, exit) in clock.lifetimes(&node) {
+            // Before any state that the new incarnation reports at the same time.
+            let start = (!clock.is_estimated()).then(|| start.saturating_sub(1));
+            for (time, state) in [(start, "started"), (exit, "down")] {
+                let time = time.filter(|time| (from..=until).contains(time));
+                states.extend(time.map(|time| (time, at, state.to_owned())));
+            }
+        }
+    }
+    states.sort_by_key(|(time, ..)| *time);
     states
 }
 

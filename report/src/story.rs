@@ -49,21 +49,40 @@ pub fn list(
             false => carried.named_again(&step.text),
         };
     }
-    let outline = timeline::outline_between(run, &times).into_iter();
-    steps.extend(outline.map(|step| Step {
+    let mut nodes: Vec<_> =
+        evidence::places(&check.evidence).into_iter().map(|it| it.node).collect();
+    let named = check.evidence.get("nodes").and_then(Json::as_array).into_iter().flatten();
+    nodes.extend(named.filter_map(Json::as_str).map(Into::into));
+    let causes = timeline::faults_before(run, last, &nodes);
+    let mut outline = timeline::faults_before(run, *times.start(), &nodes);
+    outline.extend(timeline::outline_between(run, &times));
+    let context = |step: timeline::Step| Step {
         time: step.time,
         text: step.text,
         is_evidence: false,
         is_event: false,
-    }));
+    };
+    // Among simultaneous steps, a restart precedes the evidence and a kill follows it.
+    let mut earlier = Vec::new();
+    for tied in outline.chunk_by(|a, b| a.time == b.time) {
+        let split = tied.iter().rposition(|step| !step.at.is_empty()).map_or(0, |at| at + 1);
+        earlier.extend(tied[..split].iter().cloned().map(context));
+        steps.extend(tied[split..].iter().cloned().map(context));
+    }
+    steps.splice(..0, earlier);
     steps.extend(two_leaders(activity, &times));
     steps.sort_by_key(|step| step.time);
-    steps.dedup_by(|a, b| a.time == b.time && a.text == b.text);
-    // What the finding rests on stays; of the rest the latest.
+    steps.dedup_by(|next, kept| {
+        let is_same = next.time == kept.time && next.text == kept.text;
+        kept.is_evidence |= is_same && next.is_evidence;
+        is_same
+    });
+    // Keep the evidence, the faults that may have caused it, and the latest other steps.
     let mut surplus = steps.len().saturating_sub(STEPS_MAX);
     let left_out = surplus;
     steps.retain(|step| {
-        let stays = step.is_evidence || surplus == 0;
+        let is_cause = causes.iter().any(|it| it.time == step.time && it.text == step.text);
+        let stays = step.is_evidence || is_cause || surplus == 0;
         surplus -= usize::from(!stays);
         stays
     });
@@ -134,6 +153,8 @@ pub fn around(run: &RunDir, sentences: &[&str]) -> Markup {
     let places: Vec<_> = sentences.iter().filter_map(|it| evidence::place_in(it)).collect();
     let times = evidence::event_times(run, &places);
     let time = |sentence: &str| times.get(&evidence::place_in(sentence)?).copied();
+    let mut sentences = sentences.to_vec();
+    sentences.sort_by_cached_key(|it| (time(it).unwrap_or(u64::MAX), evidence::place_in(it)));
     let carried = match (times.values().min(), times.values().max()) {
         (Some(first), Some(last)) => Carried::of_run(run, &(*first..=*last)),
         _ => Carried::default(),

@@ -13,8 +13,9 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::window::time_of;
-use crate::{RunDir, compressed};
+use crate::RunDir;
+use crate::marks::RunTimes;
+use crate::window::{ALWAYS, time_of};
 
 /// Where a trace event stands.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -123,13 +124,13 @@ pub fn event_times(run: &RunDir, places: &[EventPlace]) -> BTreeMap<EventPlace, 
         named.entry((node, *incarnation)).or_default().insert(*seq);
     }
     let mut times = BTreeMap::new();
+    let clock = std::cell::LazyCell::new(|| RunTimes::read(run));
     for ((node, incarnation), events) in named {
-        let text = compressed::read(&run.node_trace(node, incarnation)).unwrap_or_default();
         // Events are numbered from 0 without gaps, a line each.
-        let lines = (0..).zip(text.split(|&byte| byte == b'\n'));
-        for (seq, line) in lines.filter(|(seq, _)| events.contains(seq)) {
-            let place = EventPlace { node: node.clone(), incarnation, seq };
-            times.extend(time_of(line, "t_ns").map(|time| (place, time)));
+        let numbers = 0..=events.last().copied().unwrap_or(0);
+        let lines = numbers.zip(clock.trace(run, node, incarnation, ALWAYS));
+        for (seq, (time, _)) in lines.filter(|(seq, _)| events.contains(seq)) {
+            times.insert(EventPlace { node: node.clone(), incarnation, seq }, time);
         }
     }
     times

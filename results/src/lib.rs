@@ -29,6 +29,7 @@ pub mod history;
 pub mod json_log;
 pub mod link;
 pub mod manifest;
+pub mod marks;
 pub mod message_log;
 pub mod observers;
 pub mod power_loss;

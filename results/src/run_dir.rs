@@ -242,6 +242,11 @@ impl RunDir {
         RunDir { group: Some(group), ..self.clone() }
     }
 
+    /// `marks.jsonl`.
+    pub fn marks(&self) -> PathBuf {
+        self.path.join("marks.jsonl")
+    }
+
     /// `observers.json`.
     pub fn observers(&self) -> PathBuf {
         self.path.join("observers.json")

@@ -7,6 +7,8 @@
 //! of the end, where the finding is.
 
 mod faults;
+mod kills;
+pub mod merged;
 
 pub use crate::window::traces_between;
 
@@ -18,11 +20,13 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::carried::{Carried, called};
+use crate::marks::RunTimes;
 use crate::message_log::{Fate, MessageRecord};
 use crate::previous::Previous;
-use crate::window::{self, trace_files};
-use crate::{FaultEvent, RunDir, compressed};
+use crate::window::{self, ALWAYS};
+use crate::{FaultEvent, FaultOp, RunDir};
 use faults::tell_faults;
+use kills::effective_faults;
 
 pub use faults::describe_fault;
 
@@ -59,16 +63,12 @@ pub enum Detail {
 /// The steps of a run, in order. Files that cannot be read are passed over: what they would tell is
 /// missing, nothing else.
 pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
-    let faults = crate::fault_log::read_fault_log(&run.faults());
-    let faults = faults.map(|log| log.records).unwrap_or_default();
-    let mut traces = traces(run);
+    let (faults, mut traces) = records(run, &ALWAYS);
     let mut steps = Vec::new();
     if detail == Detail::Outline {
-        tell_faults(&faults, &mut steps);
         traces.retain(is_outline);
         tell_traces(&traces, &Carried::default(), &mut steps);
-        steps.sort_by_key(|step| step.time);
-        return joined(steps);
+        return joined(in_order(steps, faults));
     }
     let history = lines(&std::fs::read_to_string(run.history()).unwrap_or_default());
     let messages = crate::message_log::read_message_log(&run.messages());
@@ -79,43 +79,69 @@ pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
         Some(sent.any(|message| matches!(message.fate, Fate::Duplicated | Fate::Replayed)))
     };
     tell_history(&history, &mut steps);
-    tell_faults(&faults, &mut steps);
     tell_traces(&traces, &Carried::of(&history, &traces, &is_duplicated), &mut steps);
     tell_messages(&messages, &mut steps);
-    steps.sort_by_key(|step| step.time);
-    joined(steps)
+    joined(in_order(steps, faults))
 }
 
 /// What happened at these times, step by step, without messages. Of large files only the part is read in which
 /// such times stand.
 pub fn between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Step> {
-    let faults = crate::fault_log::read_fault_log(&run.faults());
-    let faults = faults.map(|log| log.records).unwrap_or_default();
-    let faults: Vec<FaultEvent> =
-        faults.into_iter().filter(|event| times.contains(&event.time)).collect();
+    let (faults, traces) = records(run, times);
     let history = window::lines(&run.history(), "time", times);
-    let traces = traces_between(run, times);
     let mut steps = Vec::new();
     tell_history(&history, &mut steps);
-    tell_faults(&faults, &mut steps);
     tell_traces(&traces, &Carried::of(&history, &traces, &|_| None), &mut steps);
-    steps.sort_by_key(|step| step.time);
-    steps
+    in_order(steps, faults)
 }
 
 /// The faults, starts and leaders of these times, and entries that a follower took though they do not fit its log.
 pub fn outline_between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Step> {
-    let faults = crate::fault_log::read_fault_log(&run.faults());
-    let mut faults = faults.map(|log| log.records).unwrap_or_default();
-    faults.retain(|event| times.contains(&event.time));
-    let mut traces = traces_between(run, times);
+    let (faults, mut traces) = records(run, times);
     let mut steps = Vec::new();
     tell_misfits(&traces, &mut steps);
     traces.retain(is_outline);
-    tell_faults(&faults, &mut steps);
     tell_traces(&traces, &Carried::default(), &mut steps);
-    steps.sort_by_key(|step| step.time);
-    steps
+    in_order(steps, faults)
+}
+
+/// Earlier faults that may explain the state at `time`: those still active, and the latest kill of
+/// each of `nodes` with the writes that it lost.
+pub fn faults_before(run: &RunDir, time: u64, nodes: &[protocol::NodeId]) -> Vec<Step> {
+    let mut faults = effective_faults(run, &RunTimes::read(run));
+    faults.retain(|event| event.time < time);
+    let healed = faults.iter().filter(|event| event.op == FaultOp::Heal);
+    let mut omitted: HashSet<u64> = healed.map(|event| event.id).collect();
+    for node in nodes {
+        if let Some(kill) =
+            faults.iter().rfind(|it| kills::is_kill(it) && it.targets.contains(node))
+        {
+            omitted.remove(&kill.id);
+        }
+    }
+    faults.retain(|event| !omitted.contains(&event.id));
+    in_order(Vec::new(), faults)
+}
+
+/// The faults and trace events of an interval, in run time.
+fn records(run: &RunDir, times: &RangeInclusive<u64>) -> (Vec<FaultEvent>, Vec<Json>) {
+    let clock = RunTimes::read(run);
+    let mut faults = effective_faults(run, &clock);
+    faults.retain(|event| times.contains(&event.time));
+    (faults, window::traces(run, &clock, times))
+}
+
+/// Adds the faults and sorts by time. A heal precedes the simultaneous steps that it enables, and an
+/// injection follows those that trigger it.
+fn in_order(steps: Vec<Step>, faults: Vec<FaultEvent>) -> Vec<Step> {
+    let (heals, faults): (Vec<_>, Vec<_>) =
+        faults.into_iter().partition(|event| event.op == FaultOp::Heal);
+    let mut all = Vec::new();
+    tell_faults(&heals, &mut all);
+    all.extend(steps);
+    tell_faults(&faults, &mut all);
+    all.sort_by_key(|step| step.time);
+    all
 }
 
 /// Whether a trace event is part of an outline.
@@ -197,13 +223,6 @@ fn ends_of(mut steps: Vec<Step>) -> Vec<Step> {
 
 fn lines(text: &str) -> Vec<Json> {
     text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
-}
-
-/// All trace events, those of one node in its order.
-fn traces(run: &RunDir) -> Vec<Json> {
-    let read = |path| compressed::read(path).unwrap_or_default();
-    let files = trace_files(run);
-    files.iter().flat_map(|path| lines(&String::from_utf8_lossy(&read(path)))).collect()
 }
 
 fn text<'a>(of: &'a Json, field: &str) -> &'a str {
@@ -426,7 +445,6 @@ mod tests {
     use crate::fault_log::FaultLogWriter;
 
     use super::*;
-    use crate::FaultOp;
 
     #[test]
     fn messages_that_were_lost_at_once_are_one_step() {

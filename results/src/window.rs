@@ -1,18 +1,24 @@
 //! The lines of a file of JSON lines whose times lie in a window.
 //!
 //! Such files grow with the run, and their times with them. So in a large file the window is found by
-//! halving, and only what lies in it is read. A node's clock may be set back by a fault: then a large trace may
-//! give fewer lines than there are, which is why nothing is judged by them.
+//! halving, and only what lies in it is read. If times decrease, a large file may yield fewer
+//! lines than it has, so no verdict depends on them.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use protocol::NodeId;
 
 use serde_json::Value as Json;
 
+use crate::marks::RunTimes;
 use crate::trace_file::traced_incarnations;
-use crate::{RunDir, compressed};
+use crate::{LINE_BYTES_MAX, RunDir, compressed};
+
+/// The whole run.
+pub const ALWAYS: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// Files up to this size are read from the beginning.
 const SMALL_BYTES: u64 = 4 << 20;
@@ -21,67 +27,80 @@ const NEAR_BYTES: u64 = 256 << 10;
 
 /// The lines at which `field` is one of `times`, in nanoseconds. A file that cannot be read has none.
 pub fn lines(path: &Path, field: &str, times: &RangeInclusive<u64>) -> Vec<Json> {
-    let found = compressed::find(path);
-    let read =
-        if found == path { of_plain(path, field, times) } else { of_small(path, field, times) };
-    read.unwrap_or_default()
+    let lines = scan(path, times.clone(), |_, line| time_of(line, field));
+    lines.filter_map(|(_, line)| serde_json::from_slice(&line).ok()).collect()
 }
 
-fn of_small(path: &Path, field: &str, times: &RangeInclusive<u64>) -> io::Result<Vec<Json>> {
-    let text = compressed::read(path).map_err(io::Error::other)?;
-    let lines = text.split(|&byte| byte == b'\n');
-    let is_in = |line: &&[u8]| time_of(line, field).is_some_and(|time| times.contains(&time));
-    Ok(lines.filter(is_in).filter_map(|line| serde_json::from_slice(line).ok()).collect())
+/// Streams the lines of an interval with their times. `time` gets a line's offset and bytes.
+pub(crate) fn scan<F: Fn(u64, &[u8]) -> Option<u64>>(
+    path: &Path,
+    times: RangeInclusive<u64>,
+    time: F,
+) -> impl Iterator<Item = (u64, Vec<u8>)> + use<F> {
+    let is_large = path.metadata().is_ok_and(|file| file.len() > SMALL_BYTES);
+    let mut cursor = match is_large {
+        true => bisect(path, *times.start(), &time).ok(),
+        false => crate::lines::open(&compressed::find(path)).ok().map(|opened| Cursor {
+            source: opened.source,
+            offset: 0,
+            line: Vec::new(),
+        }),
+    };
+    std::iter::from_fn(move || {
+        let cursor = cursor.as_mut()?;
+        loop {
+            match cursor.next_time(&time)? {
+                at if times.contains(&at) => return Some((at, cursor.line.clone())),
+                at if is_large && at > *times.end() => return None,
+                _ => {}
+            }
+        }
+    })
 }
 
-fn of_plain(path: &Path, field: &str, times: &RangeInclusive<u64>) -> io::Result<Vec<Json>> {
-    let file = File::open(path)?;
-    let length = file.metadata()?.len();
-    if length <= SMALL_BYTES {
-        return of_small(path, field, times);
+struct Cursor {
+    source: Box<dyn BufRead + Send>,
+    offset: u64,
+    line: Vec<u8>,
+}
+
+impl Cursor {
+    /// Opens a file at its start, or after the line that contains `offset`.
+    fn open(path: &Path, mut offset: u64) -> io::Result<Cursor> {
+        let mut file = BufReader::new(File::open(path)?);
+        if offset > 0 {
+            file.seek(SeekFrom::Start(offset))?;
+            offset += file.skip_until(b'\n')? as u64;
+        }
+        Ok(Cursor { source: Box::new(file), offset, line: Vec::new() })
     }
-    let mut file = BufReader::new(file);
-    let (mut low, mut high) = (0, length);
+
+    /// Reads the next line that has a time. Lines above [`LINE_BYTES_MAX`] are split.
+    fn next_time(&mut self, time: &impl Fn(u64, &[u8]) -> Option<u64>) -> Option<u64> {
+        loop {
+            self.line.clear();
+            let mut source = (&mut self.source).take(LINE_BYTES_MAX as u64);
+            let read = source.read_until(b'\n', &mut self.line).ok().filter(|read| *read > 0)?;
+            let found = time(self.offset, &self.line);
+            self.offset += read as u64;
+            if found.is_some() {
+                return found;
+            }
+        }
+    }
+}
+
+/// Opens a file shortly before its first line at `from` or later.
+fn bisect(path: &Path, from: u64, time: &impl Fn(u64, &[u8]) -> Option<u64>) -> io::Result<Cursor> {
+    let (mut low, mut high) = (0, path.metadata()?.len());
     while high - low > NEAR_BYTES {
         let middle = low + (high - low) / 2;
-        file.seek(SeekFrom::Start(middle))?;
-        // The line in which the middle lies.
-        file.skip_until(b'\n')?;
-        match next_time(&mut file, field)? {
-            Some(time) if time < *times.start() => low = middle,
+        match Cursor::open(path, middle)?.next_time(time) {
+            Some(at) if at < from => low = middle,
             _ => high = middle,
         }
     }
-    file.seek(SeekFrom::Start(low))?;
-    if low > 0 {
-        file.skip_until(b'\n')?;
-    }
-    let (mut found, mut line) = (Vec::new(), Vec::new());
-    loop {
-        line.clear();
-        if file.read_until(b'\n', &mut line)? == 0 {
-            return Ok(found);
-        }
-        let Some(time) = time_of(&line, field) else { continue };
-        if time > *times.end() {
-            return Ok(found);
-        }
-        if time >= *times.start() {
-            found.extend(serde_json::from_slice::<Json>(&line).ok());
-        }
-    }
-}
-
-/// The time of the next line that has one.
-fn next_time(file: &mut impl BufRead, field: &str) -> io::Result<Option<u64>> {
-    let mut line = Vec::new();
-    while file.read_until(b'\n', &mut line)? > 0 {
-        if let Some(time) = time_of(&line, field) {
-            return Ok(Some(time));
-        }
-        line.clear();
-    }
-    Ok(None)
+    Cursor::open(path, low)
 }
 
 /// The number behind the first `"field":` of a line. The formats that are read here have the time before any
@@ -93,24 +112,35 @@ pub(crate) fn time_of(line: &[u8], field: &str) -> Option<u64> {
     std::str::from_utf8(&number[..digits]).ok()?.parse().ok()
 }
 
-/// The trace events of these times, those of one node in its order.
+/// The trace events of these times, those of one node in its order. Their `t_ns` is run time.
 pub fn traces_between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Json> {
-    trace_files(run).iter().flat_map(|path| lines(path, "t_ns", times)).collect()
+    traces(run, &RunTimes::read(run), times)
 }
 
-/// The plain names of all traces, by node and incarnation.
-pub(crate) fn trace_files(run: &RunDir) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    let Ok(nodes) = std::fs::read_dir(run.nodes_dir()) else { return files };
+pub(crate) fn traces(run: &RunDir, clock: &RunTimes, times: &RangeInclusive<u64>) -> Vec<Json> {
+    let event = |(time, line): (u64, Vec<u8>)| {
+        let mut event: Json = serde_json::from_slice(&line).ok()?;
+        event.as_object_mut()?.insert("t_ns".to_owned(), time.into());
+        Some(event)
+    };
+    let lines = |(node, incarnation)| clock.trace(run, &node, incarnation, times.clone());
+    traced(run).into_iter().flat_map(lines).filter_map(event).collect()
+}
+
+/// The nodes and incarnations that have a trace, in order.
+pub(crate) fn traced(run: &RunDir) -> Vec<(NodeId, u32)> {
+    let mut traced = Vec::new();
+    let Ok(nodes) = std::fs::read_dir(run.nodes_dir()) else { return traced };
     let mut nodes: Vec<_> =
         nodes.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
     nodes.sort();
     for node in nodes {
         let node = node.as_str().into();
-        let incarnations = traced_incarnations(&run.trace_dir(&node)).unwrap_or_default();
-        files.extend(incarnations.into_iter().map(|it| run.node_trace(&node, it)));
+        for incarnation in traced_incarnations(&run.trace_dir(&node)).unwrap_or_default() {
+            traced.push((node.clone(), incarnation));
+        }
     }
-    files
+    traced
 }
 
 #[cfg(test)]
@@ -140,7 +170,11 @@ mod tests {
         }
         std::fs::write(&path, &text).unwrap();
         for times in [7..=7, 0..=700, 7_000..=7_700, time - 70..=time, time + 1..=u64::MAX] {
-            let wanted = of_small(&path, "time", &times).unwrap();
+            let is_in = |line: &&str| {
+                time_of(line.as_bytes(), "time").is_some_and(|at| times.contains(&at))
+            };
+            let wanted: Vec<Json> =
+                text.lines().filter(is_in).map(|it| it.parse().unwrap()).collect();
             assert_eq!(lines(&path, "time", &times), wanted, "{times:?}");
             assert_eq!(wanted.is_empty(), *times.start() > time, "{times:?}");
         }

@@ -63,6 +63,20 @@ pub enum Reason {
     EndedBefore,
 }
 
+impl Reason {
+    /// The dependency type and its key, as Elle names edges: `ww`, `wr`, `rw`, `process`, `realtime`.
+    pub fn label(&self) -> String {
+        match self {
+            Reason::Wrote { key, .. } | Reason::IsOlder { key, .. } => format!("ww {key}"),
+            Reason::CameFirst { key } => format!("ww? {key}"),
+            Reason::WasRead { key, .. } => format!("wr {key}"),
+            Reason::DidNotSee { key, .. } | Reason::ReadOlder { key, .. } => format!("rw {key}"),
+            Reason::SameProcess => "process".to_owned(),
+            Reason::EndedBefore => "realtime".to_owned(),
+        }
+    }
+}
+
 /// A reason in words, for the transactions of these numbers.
 pub(crate) struct Words<'a> {
     pub reason: &'a Reason,

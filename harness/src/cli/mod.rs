@@ -10,6 +10,7 @@ mod export;
 mod help;
 mod json_array;
 mod list;
+mod logs;
 mod manual;
 mod outcomes;
 mod output;
@@ -59,6 +60,8 @@ enum Command {
     Check(check::Arguments),
     /// Write the HTML report of a run.
     Report(report::Arguments),
+    /// Print the node logs, faults and operations of a run in time order.
+    Logs(logs::Arguments),
     /// Export a run for other tools.
     Export(export::Arguments),
     /// Serve a web interface for a directory of runs.
@@ -116,6 +119,7 @@ pub fn main() -> ExitCode {
         Command::Shrink(arguments) => shrink::main(&arguments).unwrap_or_else(failed),
         Command::Check(arguments) => check::main(&arguments),
         Command::Report(arguments) => report::main(&arguments),
+        Command::Logs(arguments) => logs::main(&arguments),
         Command::Export(arguments) => export::main(&arguments),
         Command::Serve(arguments) => serve::main(&arguments),
         Command::Runs(arguments) => runs::main(&arguments),

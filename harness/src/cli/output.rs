@@ -169,9 +169,12 @@ pub fn print_json(value: &impl Serialize) {
     print_line(json_text(value));
 }
 
-/// JSON in which control characters are escaped that it would allow as they are.
 fn json_text(value: &impl Serialize) -> String {
-    let text = serde_json::to_string_pretty(value).expect("results are JSON");
+    escape_json(serde_json::to_string_pretty(value).expect("results are JSON"))
+}
+
+/// Escapes the control characters that JSON allows unescaped.
+pub fn escape_json(text: String) -> String {
     let is_odd = |char: char| char != '\n' && is_control(char);
     if !text.contains(is_odd) {
         return text;

@@ -53,3 +53,6 @@ pub const DISK_FREE_BYTES_MIN: u64 = 1 << 20;
 
 /// Bytes kept for the outcome of a run whose disk fills up.
 pub const RESERVED_BYTES: usize = 64 << 10;
+
+/// How often node logs are polled in real time: the resolution of their times.
+pub const MARK: Duration = Duration::from_millis(5);

@@ -27,6 +27,7 @@ mod histories;
 mod interrupted;
 mod isolation_levels;
 mod lockstep;
+mod logs;
 mod maelstrom;
 mod members;
 #[cfg(target_arch = "x86_64")]

@@ -61,13 +61,16 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     let are = if event.targets.len() == 1 { "is" } else { "are" };
     match group {
+        _ if event.params.contains_key(super::kills::SURVIVED) => {
+            format!("{} is injected on {targets}, with no recorded exit", event.fault)
+        }
         Some(Group::Partition) if event.fault == "partition-flap" => {
             let (down, up) = (text_param(event, "down"), text_param(event, "up"));
             format!("{}, repeatedly: {down} down, {up} up", injected_on_links(event))
         }
         Some(Group::Kill) => match event.params.get("halt_after") {
             Some(after) => {
-                format!("{targets} {are} killed within the next step, after {after} effects")
+                format!("{targets} {are} killed within a step, after {after} effects")
             }
             None if event.params.contains_key("between_syncs") => {
                 format!("{targets} {are} killed between two fsyncs")

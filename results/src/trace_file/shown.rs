@@ -2,7 +2,7 @@
 
 use crate::manifest::Manifest;
 use crate::observers::Observed;
-use crate::window::trace_files;
+use crate::window::traced;
 use crate::{Check, RunDir, compressed, evidence};
 
 /// The run with the traces of one group, and that group's name: the first that one of `checks`
@@ -14,7 +14,9 @@ pub fn shown_group<'a>(
     let observed = Manifest::read(&run.manifest()).and_then(|it| Observed::read(run, &it));
     let groups = observed.ok().flatten().unwrap_or_default().groups;
     let bytes = |group: &usize| -> u64 {
-        trace_files(&run.of_group(*group)).iter().filter_map(|it| compressed::length(it).ok()).sum()
+        let run = run.of_group(*group);
+        let paths = traced(&run).into_iter().map(|(node, number)| run.node_trace(&node, number));
+        paths.filter_map(|path| compressed::length(&path).ok()).sum()
     };
     let accused = checks.into_iter().find_map(|check| evidence::group(&check.evidence));
     match accused.or_else(|| (0..groups.len()).max_by_key(bytes)) {

@@ -300,11 +300,24 @@ impl Machine {
     /// # Errors
     /// A ptrace request fails, or a thread is stuck.
     pub fn run(&mut self, until: Nanos) -> Result<Vec<Output>, TraceError> {
+        self.run_with(until, &mut |_, _| {})
+    }
+
+    /// Like [`Machine::run`], and calls `ran` after each interval of virtual time in which threads ran.
+    ///
+    /// # Errors
+    /// As for [`Machine::run`].
+    pub fn run_with(
+        &mut self,
+        until: Nanos,
+        ran: &mut dyn FnMut(Nanos, Nanos),
+    ) -> Result<Vec<Output>, TraceError> {
         let _guard = block_spawns();
         loop {
             aio::complete_due(&mut self.kernel)?;
             self.kernel.network.advance_to(self.now());
             self.notify_sockets();
+            let since = self.now();
             let mut has_run = false;
             while let Some(at) = self.kernel.scheduler.next_thread() {
                 has_run = true;
@@ -323,6 +336,7 @@ impl Machine {
             self.kernel.outputs.extend(packets.into_iter().map(Output::Packet));
             // Only a thread that ran can have written output.
             if has_run {
+                ran(since, self.now());
                 self.read_stdout();
             }
             let has_file_events =

@@ -76,6 +76,7 @@ impl RealTime {
     pub(super) fn exited(&mut self, exited: Exited) -> Event {
         let Exited { node, incarnation, status, by_us, .. } = exited;
         tracing::info!(%node, incarnation, %status, by_us, "node ended");
+        self.records.recorder.marks.exit(self.now(), &node, incarnation);
         self.running.remove(&node);
         if let Some(observing) = &self.observing {
             observing.feed.exited(&node);

@@ -137,6 +137,7 @@ impl RealTime {
         self.execute(now, first).await;
         self.follow_up().await;
         let mut flush = ticks(limits::FLUSH);
+        let mut mark = ticks(limits::MARK);
         let mut show = ticks(limits::SHOW);
         let mut standstill = Measuring::begin();
         while self.ending.is_none() {
@@ -154,6 +155,10 @@ impl RealTime {
                 _ = flush.tick() => {
                     self.records.write(Recorder::flush);
                     self.records.panic()
+                }
+                _ = mark.tick() => {
+                    self.records.recorder.marks.poll(None, self.now());
+                    None
                 }
                 _ = show.tick() => {
                     let snapshot = self.snapshot();
@@ -349,6 +354,7 @@ impl RealTime {
                     self.command(GuardianCommand::Signal { node, incarnation, signal });
                 }
                 Action::SetClock { node, clock } => {
+                    self.records.recorder.marks.clock_set(&node);
                     self.command(GuardianCommand::SetClock { node, clock });
                 }
                 Action::PrepareRestart { node, change } => {
@@ -402,6 +408,7 @@ impl RealTime {
     }
 
     fn start(&mut self, node: NodeId, incarnation: u32) {
+        self.records.recorder.marks.start(self.now(), &node, incarnation);
         self.records.recorder.begin_incarnation(&node, incarnation);
         if let Some(observing) = &self.observing {
             observing.feed.started(&node, incarnation);

@@ -2,6 +2,7 @@
 
 pub(super) mod digest;
 pub(super) mod kept_data;
+mod marker;
 pub(super) mod recorder;
 pub(super) mod records;
 mod reserve;

@@ -27,6 +27,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TryRecvError;
 use workloads::Outcome;
 
+use super::marker::Marker;
 use super::reserve::Reserve;
 use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
@@ -37,6 +38,7 @@ use crate::net::{MessageFate, MessageRecord};
 /// The records of a run.
 pub struct Recorder {
     run_dir: RunDir,
+    pub(in crate::driver) marks: Marker,
     history: HistoryWriter,
     faults: FaultLogWriter,
     statuses: StatusLogWriter,
@@ -75,6 +77,7 @@ impl Recorder {
             checkpoints: CheckpointWriter::create(&run_dir.checkpoints())?,
             traces: BTreeMap::new(),
             logs: BTreeMap::new(),
+            marks: Marker::create(&run_dir, &manifest.nodes)?,
             has_failed: false,
             history: HistoryWriter::create(&run_dir.history())?,
             faults: FaultLogWriter::create(&run_dir.faults())?,
@@ -360,6 +363,7 @@ impl Recorder {
         self.history.flush()?;
         self.faults.flush()?;
         self.statuses.flush()?;
+        self.marks.flush()?;
         if self.manifest_is_old {
             self.write_manifest()?;
         }

@@ -156,6 +156,7 @@ pub(super) trait Driver {
             Action::Start { node, incarnation } => {
                 let (at, began) = (sim.index(&node)?, Instant::now());
                 sim.records.recorder.begin_incarnation(&node, incarnation);
+                sim.records.recorder.marks.start(sim.now, &node, incarnation);
                 sim.mark_output(&node, incarnation);
                 if let Some(observer) = sim.observer() {
                     observer.read_log(at, u64::MAX);

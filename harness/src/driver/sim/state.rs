@@ -226,6 +226,7 @@ impl<T> Sim<T> {
         if let (Some(at), Some(observer)) = (self.index(&node), self.observer()) {
             observer.exited(at, u64::MAX);
         }
+        self.records.recorder.marks.exit(self.now, &node, incarnation);
         let dirs = [self.launcher.run_dir.path(), self.scratch.path()];
         let mut event = self.records.exited(node, incarnation, status, by_us, has_sent, &dirs);
         if let Event::Exited { node, excuse: excuse @ Some(_), .. } = &mut event

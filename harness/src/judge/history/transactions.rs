@@ -247,6 +247,7 @@ fn evidence_of(finding: &Finding) -> Json {
     if !finding.reasons.is_empty() {
         // Why each transaction comes before the next one, and the last before the first.
         evidence["cycle"] = json!(finding.words);
+        evidence["edges"] = finding.reasons.iter().map(|reason| reason.label()).collect();
     }
     evidence
 }

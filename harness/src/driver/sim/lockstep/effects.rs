@@ -32,6 +32,7 @@ impl Lockstep {
             self.refuse(at, &step.delivered);
             return;
         }
+        self.sim.records.recorder.marks.poll_log(step.at, at);
         self.reached(at, &step.delivered);
         if let Err(difference) = self.compare(at, &step) {
             match difference {
@@ -150,6 +151,8 @@ impl Lockstep {
                 self.sim.records.digest.add_number(Part::Traces, at as u64);
                 self.sim.records.digest.add_number(Part::Traces, u64::from(node.incarnation));
                 self.sim.records.digest.add(Part::Traces, event);
+                let (now, bytes) = (self.sim.now, event.len() as u64 + 1);
+                self.sim.records.recorder.marks.traced(now, at, bytes, node.clock.read(now) != now);
                 if let Some(log) = &mut self.traces[at]
                     && !self.sim.records.has_failed()
                     && let Err(error) = log.add(event)
@@ -374,6 +377,12 @@ impl Lockstep {
 
     /// Clients that wait for an answer of this node will get none.
     pub(super) fn hang_up(&mut self, at: usize) {
+        // The process is reaped later in virtual time.
+        self.sim.records.recorder.marks.exit(
+            self.sim.now,
+            &self.nodes[at].id,
+            self.nodes[at].incarnation,
+        );
         let node = &self.nodes[at];
         let due = self.sim.now + self.lookahead();
         for ended in self.tries.hang_up(at, node.incarnation, &node.id) {

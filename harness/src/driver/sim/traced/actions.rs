@@ -63,6 +63,7 @@ impl Driver for Traced {
     }
 
     fn set_clock(&mut self, at: usize, clock: ClockSetting) {
+        self.sim.records.recorder.marks.clock_set(&self.nodes[at].id);
         self.machine.skew_clock(at, clock.into());
     }
 

@@ -224,7 +224,9 @@ impl Traced {
         if self.follow_traces() {
             until = until.min(before + limits::TRACE_POLL);
         }
-        let outputs = self.machine.run(until)?;
+        let marks = &mut self.sim.records.recorder.marks;
+        let outputs =
+            self.machine.run_with(until, &mut |since, now| marks.poll(Some(since), now))?;
         self.sim.now = self.machine.now().max(before);
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();

@@ -1,0 +1,188 @@
+//! `whitewater logs`.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use protocol::NodeId;
+use regex_lite::Regex;
+use results::checkpoints::Lengths;
+use results::marks::RunTimes;
+use results::timeline::merged::{self, Entry, Filter, Kind};
+use results::trace_file::shown_group;
+use results::{CheckVerdict, Manifest, RunDir, RunVerdict, Span, evidence, exit_code};
+
+use super::{Format, output, text, usage_error};
+use crate::browse::page::verdict_of;
+
+/// Output is written in chunks of about this size.
+const CHUNK_BYTES: usize = 32 << 10;
+
+/// Flags of `logs`.
+#[derive(Args)]
+pub struct Arguments {
+    /// The run directory.
+    #[arg(default_value = "results/runs/latest")]
+    run: PathBuf,
+    /// Comma-separated nodes. Faults are shown regardless [default: all].
+    #[arg(long, value_delimiter = ',', value_name = "NODES")]
+    node: Vec<String>,
+    /// Begin at this time since the start of the run, such as `2.5s`.
+    #[arg(long, value_name = "TIME", value_parser = nanos)]
+    from: Option<u64>,
+    /// End at this time.
+    #[arg(long, value_name = "TIME", value_parser = nanos)]
+    to: Option<u64>,
+    /// Show the interval around a time, or around the first `finding`.
+    #[arg(long, value_name = "TIME", value_parser = moment, conflicts_with_all = ["from", "to"])]
+    around: Option<Moment>,
+    /// How much to show on each side of `--around`.
+    #[arg(long, value_name = "TIME", value_parser = nanos, default_value = "500ms")]
+    #[arg(requires = "around", conflicts_with_all = ["from", "to"])]
+    window: u64,
+    /// Comma-separated kinds of lines [default: all].
+    #[arg(long, value_delimiter = ',', value_name = "KINDS", value_parser = kind())]
+    only: Vec<Kind>,
+    /// Omit operations that do not name this key.
+    #[arg(long)]
+    key: Option<String>,
+    /// Show only lines whose text matches this regular expression.
+    #[arg(long, value_name = "REGEX")]
+    grep: Option<Regex>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+}
+
+#[derive(Clone, Copy)]
+enum Moment {
+    At(u64),
+    Finding,
+}
+
+fn nanos(text: &str) -> Result<u64, results::Error> {
+    Ok(text.parse::<Span>()?.0.as_nanos().try_into().unwrap_or(u64::MAX))
+}
+
+fn moment(text: &str) -> Result<Moment, results::Error> {
+    if text == "finding" { Ok(Moment::Finding) } else { nanos(text).map(Moment::At) }
+}
+
+fn kind() -> impl TypedValueParser<Value = Kind> {
+    PossibleValuesParser::new(Kind::ALL.iter().map(|kind| kind.name())).try_map(|name| {
+        Kind::ALL.iter().copied().find(|kind| kind.name() == name).ok_or("unknown kind")
+    })
+}
+
+/// Prints the merged records of a run.
+pub fn main(arguments: &Arguments) -> u8 {
+    logs(arguments).map_or_else(|why| usage_error(&why), |()| exit_code::VALID)
+}
+
+fn logs(arguments: &Arguments) -> Result<(), String> {
+    let run = RunDir::open(&arguments.run).map_err(|error| error.to_string())?;
+    let manifest = Manifest::read(&run.manifest()).map_err(|error| error.to_string())?;
+    let mut filter = Filter::new(&nodes(arguments, &manifest)?, interval(arguments, &run)?);
+    filter.key.clone_from(&arguments.key);
+    filter.kinds.retain(|kind| arguments.only.is_empty() || arguments.only.contains(kind));
+    let checks = RunVerdict::read(&run.verdict()).map(|it| it.checks).unwrap_or_default();
+    let (run, group) = shown_group(&run, &checks);
+    if let Some(group) = group.filter(|_| filter.kinds.contains(&Kind::Trace)) {
+        output::print_note(&format!("trace events are those of Raft group {group}"));
+    }
+    for file in Lengths::read(&run).ok().flatten().unwrap_or_default().shortened(&run) {
+        output::print_note(&file.to_string());
+    }
+    let clock = RunTimes::read(&run);
+    if clock.is_estimated() {
+        output::print_note(
+            "this run has no time marks: times of log lines and trace events are approximate (~) \
+             or unknown (?); lines of unknown time come last, unless --to or --around is given",
+        );
+    }
+    let matches = |entry: &Entry| arguments.grep.as_ref().is_none_or(|it| it.is_match(&entry.text));
+    let entries = merged::entries(&run, &clock, &filter).filter(matches);
+    match arguments.format {
+        Format::Text => {
+            let width = filter.nodes.iter().map(|it| it.as_str().len()).max().unwrap_or(0);
+            print(entries.map(|entry| line(&entry, width)));
+        }
+        Format::Json => {
+            let mut entries = entries.peekable();
+            let elements = std::iter::from_fn(|| {
+                let json = serde_json::to_string(&entries.next()?).expect("entries are JSON");
+                Some(output::escape_json(json) + entries.peek().map_or("", |_| ","))
+            });
+            print(std::iter::once("[".to_owned()).chain(elements).chain(["]".to_owned()]));
+        }
+    }
+    Ok(())
+}
+
+fn nodes(arguments: &Arguments, manifest: &Manifest) -> Result<Vec<NodeId>, String> {
+    let mut names: Vec<&str> = manifest.nodes.iter().map(NodeId::as_str).collect();
+    if let Some(name) = arguments.node.iter().find(|name| !names.contains(&name.as_str())) {
+        return Err(format!("unknown node `{name}`: this run has {}", names.join(", ")));
+    }
+    names.retain(|name| arguments.node.is_empty() || arguments.node.iter().any(|it| it == name));
+    Ok(names.into_iter().map(NodeId::new).collect())
+}
+
+fn interval(arguments: &Arguments, run: &RunDir) -> Result<RangeInclusive<u64>, String> {
+    let middle = match arguments.around {
+        Some(Moment::At(time)) => time,
+        Some(Moment::Finding) => first_finding(run)?,
+        None => {
+            let times = arguments.from.unwrap_or(0)..=arguments.to.unwrap_or(u64::MAX);
+            return if times.is_empty() { Err("--from is after --to".into()) } else { Ok(times) };
+        }
+    };
+    Ok(middle.saturating_sub(arguments.window)..=middle.saturating_add(arguments.window))
+}
+
+fn first_finding(run: &RunDir) -> Result<u64, String> {
+    let mut checks = verdict_of(run).checks;
+    checks.retain(|check| check.verdict == CheckVerdict::Violation);
+    let first = checks.first().ok_or("this run has no finding: give --around a time")?;
+    let timed = checks.iter().filter_map(|check| {
+        Some((evidence::times(run, &check.evidence).into_iter().max()?, &check.name))
+    });
+    let untimed = || format!("the finding of {} has no time: give --around one", first.name);
+    let (time, name) = timed.min_by_key(|(time, _)| *time).ok_or_else(untimed)?;
+    output::print_note(&format!("the first finding ({name}) is at {}", seconds(time)));
+    Ok(time)
+}
+
+fn seconds(ns: u64) -> String {
+    format!("{}.{:06}s", ns / 1_000_000_000, ns % 1_000_000_000 / 1_000)
+}
+
+fn line(entry: &Entry, width: usize) -> String {
+    let time = match entry.time {
+        Some(time) if entry.approximate => format!("~{}", seconds(time)),
+        Some(time) => seconds(time),
+        None => "?".to_owned(),
+    };
+    let node = text::plain(entry.node.as_ref().map_or("-", NodeId::as_str));
+    let style = if entry.kind == Kind::Fault { output::YELLOW } else { output::PLAIN };
+    let (kind, text) = (entry.kind.name(), text::plain(&entry.text));
+    format!("{style}{time:>12} {node:width$} {kind:7} {text}{style:#}")
+}
+
+/// Prints lines until they end or the reader leaves.
+fn print(lines: impl Iterator<Item = String>) {
+    let (mut page, mut bytes) = (output::results_page(), 0);
+    for line in lines {
+        bytes += line.len();
+        page.line(line);
+        if bytes >= CHUNK_BYTES {
+            output::print(page);
+            if output::lost().is_some() {
+                return;
+            }
+            (page, bytes) = (output::results_page(), 0);
+        }
+    }
+    output::print(page);
+}

@@ -1,0 +1,140 @@
+//! Writes `marks.jsonl`: polls the lengths of node logs and, under clock faults, of traces.
+
+use std::fs::File;
+use std::io::{Seek as _, SeekFrom};
+use std::path::PathBuf;
+
+use protocol::NodeId;
+use results::json_log::JsonLogWriter;
+use results::marks::{Line, Mark};
+use results::{Error, RunDir};
+
+use crate::coordinator::event::Nanos;
+
+/// A file that a node appends to. It may not exist yet.
+#[derive(Default)]
+struct Growing {
+    path: PathBuf,
+    file: Option<File>,
+    length: u64,
+}
+
+impl Growing {
+    fn new(path: PathBuf) -> Growing {
+        Growing { path, file: None, length: 0 }
+    }
+
+    /// The previous and the current length, if the file has grown. Costs one `lseek`.
+    fn poll(&mut self) -> Option<(u64, u64)> {
+        if self.file.is_none() {
+            self.file = File::open(&self.path).ok();
+        }
+        let length = self.file.as_mut()?.seek(SeekFrom::End(0)).ok()?;
+        (length > self.length).then(|| (std::mem::replace(&mut self.length, length), length))
+    }
+}
+
+struct Node {
+    id: NodeId,
+    log: Growing,
+    trace: Growing,
+    /// Its clock has been set, so the timestamps in its trace need bounds.
+    is_skewed: bool,
+}
+
+/// Records marks. A write error stops it, and is returned by the next flush.
+pub struct Marker {
+    run: RunDir,
+    out: Option<JsonLogWriter<Line>>,
+    error: Option<Error>,
+    nodes: Vec<Node>,
+    /// The time of the latest poll of all nodes.
+    polled: Nanos,
+}
+
+impl Marker {
+    pub fn create(run: &RunDir, nodes: &[NodeId]) -> Result<Marker, Error> {
+        let node = |id: &NodeId| Node {
+            id: id.clone(),
+            log: Growing::new(run.node_log(id)),
+            trace: Growing::default(),
+            is_skewed: false,
+        };
+        Ok(Marker {
+            run: run.clone(),
+            out: Some(JsonLogWriter::create(&run.marks())?),
+            error: None,
+            nodes: nodes.iter().map(node).collect(),
+            polled: 0,
+        })
+    }
+
+    fn index(&self, node: &NodeId) -> Option<usize> {
+        self.nodes.iter().position(|it| it.id == *node)
+    }
+
+    fn write(&mut self, now: Nanos, at: usize, mark: Mark) {
+        if let Some(out) = &mut self.out
+            && let Err(error) = out.write(&(now, self.nodes[at].id.clone(), mark))
+        {
+            (self.out, self.error) = (None, Some(error));
+        }
+    }
+
+    pub fn start(&mut self, now: Nanos, node: &NodeId, incarnation: u32) {
+        let Some(at) = self.index(node) else { return };
+        self.poll_log(now, at);
+        self.nodes[at].trace = Growing::new(self.run.node_trace(node, incarnation));
+        self.write(now, at, Mark::Start(incarnation));
+    }
+
+    pub fn exit(&mut self, now: Nanos, node: &NodeId, incarnation: u32) {
+        let Some(at) = self.index(node) else { return };
+        self.poll_node(self.polled, now, at);
+        self.write(now, at, Mark::Exit(incarnation));
+    }
+
+    /// Starts polling the trace of a node that writes it itself.
+    pub fn clock_set(&mut self, node: &NodeId) {
+        if let Some(node) = self.nodes.iter_mut().find(|it| it.id == *node && !it.is_skewed) {
+            node.is_skewed = true;
+            node.trace.poll();
+        }
+    }
+
+    /// Accounts for bytes that the harness appends to a trace.
+    pub fn traced(&mut self, now: Nanos, at: usize, bytes: u64, is_skewed: bool) {
+        let from = self.nodes[at].trace.length;
+        self.nodes[at].trace.length += bytes;
+        if is_skewed {
+            self.write(now, at, Mark::Trace(from, from + bytes, 0));
+        }
+    }
+
+    pub fn poll_log(&mut self, now: Nanos, at: usize) {
+        if let Some((_, length)) = self.nodes[at].log.poll() {
+            self.write(now, at, Mark::Log(length));
+        }
+    }
+
+    fn poll_node(&mut self, since: Nanos, now: Nanos, at: usize) {
+        self.poll_log(now, at);
+        if self.nodes[at].is_skewed
+            && let Some((from, to)) = self.nodes[at].trace.poll()
+        {
+            self.write(now, at, Mark::Trace(from, to, now.saturating_sub(since)));
+        }
+    }
+
+    /// Marks the new output of all nodes, which was written after `since` or else the previous poll.
+    pub fn poll(&mut self, since: Option<Nanos>, now: Nanos) {
+        let since = since.unwrap_or(self.polled);
+        self.polled = now;
+        (0..self.nodes.len()).for_each(|at| self.poll_node(since, now, at));
+    }
+
+    pub fn flush(&mut self) -> Result<(), Error> {
+        self.error.take().map_or(Ok(()), Err)?;
+        self.out.as_mut().map_or(Ok(()), JsonLogWriter::flush)
+    }
+}

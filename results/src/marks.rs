@@ -1,0 +1,163 @@
+//! `marks.jsonl`: the run time of node output, and of the start and exit of each incarnation.
+//!
+//! Timestamps in logs and traces come from the node's clock, which faults skew. The harness therefore
+//! records when these files grew. [`RunTimes`] maps their lines to run time, for display only.
+
+mod estimate;
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use protocol::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::manifest::OBSERVED;
+use crate::window::{self, ALWAYS, time_of};
+use crate::{Manifest, RunDir};
+
+/// The time of log lines that no mark covers. It sorts last.
+pub(crate) const UNKNOWN: u64 = u64::MAX;
+
+/// One line of `marks.jsonl`: run time, node, and what was observed.
+pub type Line = (u64, NodeId, Mark);
+
+/// An observation of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Mark {
+    /// This incarnation starts.
+    Start(u32),
+    /// This incarnation has exited.
+    Exit(u32),
+    /// The log has grown to this length.
+    Log(u64),
+    /// The current trace grew from the first offset to the second, within so many nanoseconds.
+    Trace(u64, u64, u64),
+}
+
+#[derive(Debug, Default)]
+struct Incarnation {
+    start: u64,
+    exit: Option<u64>,
+    /// Byte ranges of the trace, and bounds on the time at which they were written.
+    written: Vec<([u64; 2], [u64; 2])>,
+}
+
+impl Incarnation {
+    fn time(&self, offset: u64, own: u64) -> u64 {
+        let at = self.written.partition_point(|([_, to], _)| *to <= offset);
+        let time = match self.written.get(at) {
+            Some(&([from, _], [since, until])) if from <= offset => own.clamp(since, until),
+            _ => own,
+        };
+        time.max(self.start).min(self.exit.unwrap_or(u64::MAX))
+    }
+}
+
+#[derive(Debug, Default)]
+struct Node {
+    incarnations: BTreeMap<u32, Incarnation>,
+    /// Lengths of the log, and when it had reached them.
+    log: Vec<(u64, u64)>,
+}
+
+/// The marks of a run. Takes at most 32 bytes per mark.
+#[derive(Debug, Default)]
+pub struct RunTimes {
+    nodes: BTreeMap<NodeId, Node>,
+    is_estimated: bool,
+}
+
+impl RunTimes {
+    /// Reads the marks, skipping malformed ones. Without any, estimates them from the other records.
+    pub fn read(run: &RunDir) -> RunTimes {
+        let manifest = Manifest::read(&run.manifest()).ok();
+        // The harness stamps observed events itself, and writes them later.
+        let is_observed = manifest.as_ref().is_some_and(|it| it.has(OBSERVED));
+        let mut this = RunTimes::default();
+        window::scan(&run.marks(), ALWAYS, |_, _| Some(0))
+            .filter_map(|(_, line)| serde_json::from_slice::<Line>(&line).ok())
+            .filter(|(.., mark)| !(is_observed && matches!(mark, Mark::Trace(..))))
+            .for_each(|line| this.add(line));
+        this.is_estimated = this.nodes.is_empty();
+        if let Some(manifest) = manifest.filter(|_| this.is_estimated) {
+            estimate::marks(run, &manifest).into_iter().for_each(|line| this.add(line));
+        }
+        this
+    }
+
+    fn add(&mut self, (time, node, mark): Line) {
+        let node = self.nodes.entry(node).or_default();
+        match (mark, node.incarnations.values_mut().next_back()) {
+            (Mark::Start(number), previous) => {
+                // An exit sorts last among simultaneous events, but must precede the restart.
+                if let Some(exit) = previous.and_then(|it| it.exit.as_mut()) {
+                    *exit = time.saturating_sub(1).min(*exit);
+                    let late = node.log.iter_mut().rev().take_while(|(_, at)| *at > *exit);
+                    late.for_each(|(_, at)| *at = *exit);
+                }
+                node.incarnations.entry(number).or_default().start = time;
+            }
+            (Mark::Exit(number), _) => {
+                node.incarnations.entry(number).or_default().exit.get_or_insert(time);
+            }
+            (Mark::Log(length), current) => {
+                node.log.push((length, current.and_then(|it| it.exit).unwrap_or(time)));
+            }
+            (Mark::Trace(from, to, within), Some(current)) => {
+                current.written.push(([from, to], [time.saturating_sub(within), time]));
+            }
+            (Mark::Trace(..), None) => {}
+        }
+    }
+
+    /// Whether the run has no marks, so that times are approximate or unknown.
+    pub fn is_estimated(&self) -> bool {
+        self.is_estimated
+    }
+
+    /// Each incarnation of a node with the times of its start and exit.
+    pub fn lifetimes(&self, node: &NodeId) -> impl Iterator<Item = (u32, u64, Option<u64>)> {
+        let incarnations = self.nodes.get(node).into_iter().flat_map(|it| &it.incarnations);
+        incarnations.map(|(number, it)| (*number, it.start, it.exit))
+    }
+
+    /// Whether the node had exited before this time, and not restarted.
+    pub fn is_down(&self, node: &NodeId, time: u64) -> bool {
+        let latest = self.lifetimes(node).take_while(|(_, start, _)| *start <= time).last();
+        latest.is_some_and(|(.., exit)| exit.is_some_and(|exit| exit < time))
+    }
+
+    /// The node's first exit in an interval.
+    pub fn exit_in(&self, node: &NodeId, times: &RangeInclusive<u64>) -> Option<u64> {
+        self.lifetimes(node).filter_map(|(.., exit)| exit).find(|exit| times.contains(exit))
+    }
+
+    /// Streams the lines of a trace in an interval, with their run times.
+    pub fn trace<'a>(
+        &'a self,
+        run: &RunDir,
+        node: &NodeId,
+        incarnation: u32,
+        times: RangeInclusive<u64>,
+    ) -> impl Iterator<Item = (u64, Vec<u8>)> + use<'a> {
+        let known = self.nodes.get(node).and_then(|it| it.incarnations.get(&incarnation));
+        let is_outside = known.is_some_and(|it| {
+            it.start > *times.end() || it.exit.is_some_and(|exit| exit < *times.start())
+        });
+        let time = move |offset, line: &[u8]| {
+            // A clock that was set back may read less than zero.
+            let own = time_of(line, "t_ns").unwrap_or(0);
+            Some(known.map_or(own, |it| it.time(offset, own)))
+        };
+        let path = run.node_trace(node, incarnation);
+        (!is_outside).then(|| window::scan(&path, times, time)).into_iter().flatten()
+    }
+
+    /// The run time of the log line at an offset, or [`UNKNOWN`].
+    pub(crate) fn of_log(&self, node: &NodeId, offset: u64) -> u64 {
+        let log = self.nodes.get(node).map_or(&[][..], |it| &it.log);
+        log.get(log.partition_point(|(length, _)| *length <= offset)).map_or(UNKNOWN, |it| it.1)
+    }
+}

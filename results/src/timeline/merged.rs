@@ -1,0 +1,229 @@
+//! Node logs, traces, faults and operations as one stream in run time: a k-way merge of their files.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::ops::RangeInclusive;
+
+use protocol::NodeId;
+use serde::Serialize;
+use serde_json::Value as Json;
+
+use super::{effective_faults, tell_faults, text};
+use crate::carried::called;
+use crate::marks::{RunTimes, UNKNOWN};
+use crate::trace_file::traced_incarnations;
+use crate::window::{self, time_of};
+use crate::{FaultEvent, FaultOp, RunDir};
+
+/// How far before the interval invocations are read, for the client and keys of their completions.
+const LOOK_BACK_NS: u64 = 30_000_000_000;
+
+/// The source of an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Kind {
+    /// A line of a node's log.
+    Log,
+    /// An event of the fault log.
+    Fault,
+    /// An invocation or completion.
+    Op,
+    /// A trace event.
+    Trace,
+    /// The start or exit of an incarnation.
+    Process,
+}
+
+impl Kind {
+    /// All kinds.
+    pub const ALL: &[Kind] = &[Kind::Log, Kind::Fault, Kind::Op, Kind::Trace, Kind::Process];
+
+    /// Its name in flags and output.
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Log => "log",
+            Kind::Fault => "fault",
+            Kind::Op => "op",
+            Kind::Trace => "trace",
+            Kind::Process => "process",
+        }
+    }
+}
+
+/// A line of the merged view.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Entry {
+    /// Nanoseconds since the start of the run, if known.
+    pub time: Option<u64>,
+    /// Whether the time is an estimate.
+    pub approximate: bool,
+    /// Its source.
+    pub kind: Kind,
+    /// The node that wrote it, or that the operation was sent to.
+    pub node: Option<NodeId>,
+    /// The log line, or a description. Not escaped.
+    pub text: String,
+    /// The operation's or trace event's record.
+    #[serde(skip_serializing_if = "Json::is_null")]
+    pub record: Json,
+}
+
+impl Entry {
+    fn new(time: u64, kind: Kind, node: Option<&NodeId>, text: String) -> Entry {
+        let time = (time != UNKNOWN).then_some(time);
+        Entry { time, approximate: false, kind, node: node.cloned(), text, record: Json::Null }
+    }
+}
+
+/// Selects entries.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Filter {
+    /// The interval. Lines of unknown time are included if it ends at `u64::MAX`.
+    pub times: RangeInclusive<u64>,
+    /// The nodes. Does not apply to faults.
+    pub nodes: Vec<NodeId>,
+    /// The kinds.
+    pub kinds: Vec<Kind>,
+    /// Applies to operations only.
+    pub key: Option<String>,
+}
+
+impl Filter {
+    /// Everything about these nodes in an interval.
+    pub fn new(nodes: &[NodeId], times: RangeInclusive<u64>) -> Filter {
+        Filter { times, nodes: nodes.to_vec(), kinds: Kind::ALL.to_vec(), key: None }
+    }
+}
+
+type Source<'a> = Box<dyn Iterator<Item = Entry> + 'a>;
+
+/// Streams the selected entries in time order. Unreadable files contribute none.
+pub fn entries<'a>(
+    run: &'a RunDir,
+    clock: &'a RunTimes,
+    filter: &'a Filter,
+) -> impl Iterator<Item = Entry> + 'a {
+    let (heals, faults): (Vec<_>, Vec<_>) =
+        effective_faults(run, clock).into_iter().partition(|event| event.op == FaultOp::Heal);
+    // The order of the sources breaks ties.
+    let mut sources = vec![(Kind::Fault, of_faults(&heals))];
+    for node in &filter.nodes {
+        sources.push((Kind::Process, of_process(clock, node, false)));
+        sources.push((Kind::Trace, of_traces(run, clock, node, filter)));
+        sources.push((Kind::Log, of_log(run, clock, node, filter)));
+    }
+    sources.push((Kind::Op, of_history(run, filter)));
+    sources.push((Kind::Fault, of_faults(&faults)));
+    sources.extend(filter.nodes.iter().map(|node| (Kind::Process, of_process(clock, node, true))));
+    sources.retain(|(kind, _)| filter.kinds.contains(kind));
+    let mut sources: Vec<_> = sources.into_iter().map(|(_, source)| source.peekable()).collect();
+    let time = |entry: &Entry| entry.time.unwrap_or(UNKNOWN);
+    std::iter::from_fn(move || {
+        let heads = sources.iter_mut().enumerate();
+        let (_, at) = heads.filter_map(|(at, source)| Some((time(source.peek()?), at))).min()?;
+        sources[at].next()
+    })
+    .filter(move |entry| filter.times.contains(&time(entry)))
+}
+
+fn of_faults<'a>(faults: &[FaultEvent]) -> Source<'a> {
+    let mut steps = Vec::new();
+    tell_faults(faults, &mut steps);
+    Box::new(steps.into_iter().map(|step| Entry::new(step.time, Kind::Fault, None, step.text)))
+}
+
+fn of_process<'a>(clock: &'a RunTimes, node: &'a NodeId, exits: bool) -> Source<'a> {
+    let lifetimes = clock.lifetimes(node).filter(|_| !clock.is_estimated());
+    Box::new(lifetimes.filter_map(move |(number, start, exit)| {
+        let (time, verb) = if exits { (exit?, "exits") } else { (start, "starts") };
+        Some(Entry::new(time, Kind::Process, Some(node), format!("incarnation {number} {verb}")))
+    }))
+}
+
+fn of_log<'a>(run: &RunDir, clock: &'a RunTimes, node: &'a NodeId, filter: &Filter) -> Source<'a> {
+    let time = move |offset, _: &[u8]| Some(clock.of_log(node, offset));
+    let lines = window::scan(&run.node_log(node), filter.times.clone(), time);
+    Box::new(lines.map(move |(time, line)| {
+        let text = String::from_utf8_lossy(line.trim_ascii_end()).into_owned();
+        Entry { approximate: clock.is_estimated(), ..Entry::new(time, Kind::Log, Some(node), text) }
+    }))
+}
+
+fn of_traces<'a>(
+    run: &'a RunDir,
+    clock: &'a RunTimes,
+    node: &'a NodeId,
+    filter: &'a Filter,
+) -> Source<'a> {
+    let incarnations = traced_incarnations(&run.trace_dir(node)).unwrap_or_default().into_iter();
+    let lines = incarnations.flat_map(move |it| clock.trace(run, node, it, filter.times.clone()));
+    let mut latest = 0;
+    Box::new(lines.filter_map(move |(time, line)| {
+        let record: Json = serde_json::from_slice(&line).ok()?;
+        let mut words = format!("{} term={}", text(&record, "ev"), record["term"]);
+        for (name, value) in record.as_object()? {
+            if !["v", "node", "inc", "seq", "t_ns", "ev", "term"].contains(&name.as_str()) {
+                let _ = write!(words, " {name}={value}");
+            }
+        }
+        // Threads may write their events out of timestamp order.
+        latest = time.max(latest);
+        let entry = Entry::new(latest, Kind::Trace, Some(node), words);
+        Some(Entry { record, approximate: clock.is_estimated(), ..entry })
+    }))
+}
+
+fn of_history<'a>(run: &RunDir, filter: &'a Filter) -> Source<'a> {
+    let times = filter.times.start().saturating_sub(LOOK_BACK_NS)..=*filter.times.end();
+    let lines = window::scan(&run.history(), times, |_, line| time_of(line, "time"));
+    // Invocations by process, parsed only when they are needed.
+    let mut open: HashMap<u64, Vec<u8>> = HashMap::new();
+    Box::new(lines.filter_map(move |(time, line)| {
+        let process = time_of(&line, "process")?;
+        if time < *filter.times.start() {
+            open.insert(process, line);
+            return None;
+        }
+        let record: Json = serde_json::from_slice(&line).ok()?;
+        let invocation = if record["type"] == "invoke" {
+            open.insert(process, line);
+            None
+        } else {
+            open.remove(&process).and_then(|line| serde_json::from_slice::<Json>(&line).ok())
+        };
+        let both = [&record, invocation.as_ref().unwrap_or(&record)];
+        let field = |name: &str| both.iter().find_map(|event| event[name].as_str());
+        let node = field("node").map(NodeId::new);
+        if node.as_ref().is_some_and(|node| !filter.nodes.contains(node))
+            || filter.key.as_ref().is_some_and(|key| !both.iter().any(|it| has_key(it, key)))
+        {
+            return None;
+        }
+        let client = field("client").map_or_else(|| format!("process {process}"), str::to_owned);
+        let mut words = format!("{client} {} {}", text(&record, "type"), called(&record));
+        if let Some(error) = record.get("error") {
+            let _ = write!(words, " error={error}");
+        }
+        Some(Entry { record, ..Entry::new(time, Kind::Op, node.as_ref(), words) })
+    }))
+}
+
+/// Looks for a `key` field at any depth, and for micro-operations `[f, key, …]`.
+fn has_key(value: &Json, key: &str) -> bool {
+    let is_key = |value: &Json| match value {
+        Json::Number(number) => key.parse().is_ok_and(|key: serde_json::Number| key == *number),
+        other => other == key,
+    };
+    match value {
+        Json::Object(fields) => {
+            is_key(&value["key"]) || fields.values().any(|field| has_key(field, key))
+        }
+        Json::Array(items) => {
+            items.iter().any(|item| (item[0].is_string() && is_key(&item[1])) || has_key(item, key))
+        }
+        _ => false,
+    }
+}
