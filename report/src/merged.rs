@@ -13,7 +13,7 @@ const BEFORE_NS: u64 = 2_000_000_000;
 const AFTER_NS: u64 = 100_000_000;
 /// Lines of each kind before the finding, so that operations do not displace logs and faults.
 const BEFORE_MAX: usize = 60;
-const AFTER_MAX: usize = 8;
+const AFTER_MAX: usize = 4;
 const LINE_CHARS: usize = 400;
 
 pub fn section(run: &RunDir, manifest: &Manifest, found: u64, check: &str) -> Markup {

@@ -236,7 +236,7 @@ fn states(
         }
         for (_, start, exit) in clock.lifetimes(&node) {
             // Before any state that the new incarnation reports at the same time.
-            let start = (!clock.is_estimated()).then(|| start.saturating_sub(1));
+            let start = start.checked_sub(1);
             for (time, state) in [(start, "started"), (exit, "down")] {
                 let time = time.filter(|time| (from..=until).contains(time));
                 states.extend(time.map(|time| (time, at, state.to_owned())));

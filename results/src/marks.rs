@@ -99,8 +99,10 @@ impl RunTimes {
                 }
                 node.incarnations.entry(number).or_default().start = time;
             }
-            (Mark::Exit(number), _) => {
-                node.incarnations.entry(number).or_default().exit.get_or_insert(time);
+            (Mark::Exit(number), latest) => {
+                let start = latest.map_or(0, |it| it.start);
+                let unseen = Incarnation { start, ..Incarnation::default() };
+                node.incarnations.entry(number).or_insert(unseen).exit.get_or_insert(time);
             }
             (Mark::Log(length), current) => {
                 node.log.push((length, current.and_then(|it| it.exit).unwrap_or(time)));

@@ -1,11 +1,12 @@
 //! Approximate marks for runs that recorded none.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use super::{Line, Mark};
 use crate::checkpoints::{Checkpoint, name_within};
+use crate::fault_group::Group;
 use crate::fault_log::read_fault_log;
 use crate::json_log::read_json_log;
 use crate::window::time_of;
@@ -18,24 +19,31 @@ pub(super) fn marks(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
     marks
 }
 
-/// Exits from the fault log and the manifest, for nodes whose restarts they all explain.
+/// Pairs the kills in the fault log with the killed incarnations, where their numbers agree.
 fn lifetimes(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
     let faults = read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
+    let heals = faults
+        .iter()
+        .filter(|it| it.op == FaultOp::Heal && Group::of_fault(&it.fault) == Some(Group::Kill));
+    let heals: BTreeMap<u64, u64> = heals.map(|event| (event.id, event.time)).collect();
     let mut marks = Vec::new();
     for (node, incarnations) in &manifest.incarnations {
         let caused = faults.iter().filter(|event| {
             let names = |key: &&str| event.evidence[*key] == node.as_str();
             event.op == FaultOp::Evidence
                 && event.evidence.get("exit").is_some()
-                && ["node", "terminated", "refused_by"].iter().any(names)
+                && ["node", "terminated"].iter().any(names)
         });
-        let mut exits: BTreeSet<u64> = caused.map(|event| event.time).collect();
-        exits.extend(manifest.exits.iter().filter(|it| it.node == *node).map(|it| it.time));
-        if exits.len() + 1 == incarnations.len() {
-            for (number, time) in (0..).zip(exits) {
-                let restart = [Mark::Exit(number), Mark::Start(number + 1)];
-                marks.extend(restart.map(|mark| (time, node.clone(), mark)));
-            }
+        let kills: BTreeMap<u64, u64> = caused.map(|event| (event.time, event.id)).collect();
+        let killed = (0..).zip(incarnations).filter(|(_, it)| it.killed == Some(true));
+        // The last incarnation is usually killed by the end of the run.
+        if !(kills.len()..=kills.len() + 1).contains(&killed.clone().count()) {
+            continue;
+        }
+        for ((number, _), (time, fault)) in killed.zip(kills) {
+            let restart = heals.get(&fault).map_or(time, |heal| time.max(*heal));
+            marks.push((time, node.clone(), Mark::Exit(number)));
+            marks.push((restart, node.clone(), Mark::Start(number + 1)));
         }
     }
     marks
