@@ -26,7 +26,9 @@ pub(super) fn effective_faults(run: &RunDir, clock: &RunTimes) -> Vec<FaultEvent
     let mut faults = Vec::new();
     for event in &log {
         if !is_kill(event) {
-            let time = second_kill(event, clock).unwrap_or(event.time);
+            let time = second_kill(event, clock)
+                .or_else(|| reported_exit(event, clock))
+                .unwrap_or(event.time);
             faults.push(FaultEvent { time, ..event.clone() });
             continue;
         }
@@ -52,6 +54,14 @@ pub(super) fn is_kill(event: &FaultEvent) -> bool {
     event.op == FaultOp::Inject
         && (matches!(Group::of_fault(&event.fault), Some(Group::Kill | Group::Damage))
             || matches!(&*event.fault, "restart-crash" | "restart-empty" | "restart-stale"))
+}
+
+/// The exit that evidence reports, which may be recorded at the time of the restart.
+fn reported_exit(event: &FaultEvent, clock: &RunTimes) -> Option<u64> {
+    event.evidence.get("exit").filter(|_| !clock.is_estimated())?;
+    let keys = ["node", "terminated", "refused_by"];
+    let node = NodeId::new(keys.iter().find_map(|key| event.evidence[*key].as_str())?);
+    clock.lifetimes(&node).take_while(|(_, start, _)| *start < event.time).last()?.2
 }
 
 /// The exit that the evidence of a crash during recovery refers to.
