@@ -13,6 +13,7 @@
 pub mod browse;
 pub mod cli;
 pub mod coordinator;
+pub mod debug;
 pub mod driver;
 pub mod host;
 mod judge;

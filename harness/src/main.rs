@@ -14,6 +14,9 @@ fn main() -> ExitCode {
     if let Some(code) = whitewater::net::netns::run_if_asked() {
         return code;
     }
+    if let Some(code) = whitewater::debug::foreground::run_if_asked() {
+        return code;
+    }
     if let Some(code) = tracer::run_if_asked() {
         return code;
     }

@@ -17,6 +17,7 @@
 //! The tracer is implemented for x86-64 only; see [`check_architecture`].
 
 mod disk_fault;
+pub mod inspect;
 pub mod limits;
 mod namespaces;
 mod skew;
@@ -50,6 +51,8 @@ mod random;
 pub mod real_time;
 #[cfg(target_arch = "x86_64")]
 mod scheduler;
+#[cfg(target_arch = "x86_64")]
+mod strace;
 #[cfg(target_arch = "x86_64")]
 mod syscalls;
 #[cfg(target_arch = "x86_64")]

@@ -24,6 +24,7 @@ const PAGE_BYTES: u64 = 4_096;
 pub(crate) enum Stop {
     /// Entry of an intercepted syscall.
     Seccomp,
+    /// Also a syscall-entry-stop, while syscalls are logged.
     SyscallExit,
     /// It created this thread or process.
     Clone(Pid, CloneKind),
@@ -68,6 +69,30 @@ pub(crate) fn is_sleeping(thread: Pid) -> bool {
 /// Waits for any tracee of the calling thread.
 pub(crate) fn wait_for_any() -> Result<Option<(Pid, Stop)>, TraceError> {
     wait_for(Pid::from_raw(-1), libc::__WNOTHREAD)
+}
+
+/// `None` if all tracees of the calling thread are running.
+pub(crate) fn try_wait_for_any() -> Result<Option<(Pid, Stop)>, TraceError> {
+    wait_for(Pid::from_raw(-1), libc::__WNOTHREAD | libc::WNOHANG)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Entry,
+    Exit,
+}
+
+/// The side of a syscall at which a thread is stopped, if any.
+pub(crate) fn phase(thread: Pid) -> Option<Phase> {
+    let mut op = 0_u8;
+    // SAFETY: the kernel writes one byte, the first field of `ptrace_syscall_info`.
+    unsafe { libc::ptrace(libc::PTRACE_GET_SYSCALL_INFO, thread.as_raw(), 1_usize, &raw mut op) };
+    match op {
+        // PTRACE_SYSCALL_INFO_ENTRY and PTRACE_SYSCALL_INFO_SECCOMP
+        1 | 3 => Some(Phase::Entry),
+        2 => Some(Phase::Exit),
+        _ => None,
+    }
 }
 
 fn wait_with(thread: Pid, options: i32) -> Result<Option<Stop>, TraceError> {

@@ -77,6 +77,30 @@ pub fn soak() -> String {
     )
 }
 
+/// Of `debug`.
+pub fn debug() -> String {
+    help(
+        &[
+            ("whitewater debug results/runs/latest", "a shell, just before the first finding"),
+            ("whitewater debug results/runs/latest --node n2 --at 2s --gdb", "gdb on n2"),
+            (
+                "whitewater debug results/runs/latest --syscalls 2s..2.1s",
+                "syscalls in virtual time",
+            ),
+            (
+                "whitewater debug results/runs/latest --before rename --ex bt",
+                "the stack at a syscall",
+            ),
+        ],
+        &[
+            ("0", "done; a shell, command or gdb passes on its own exit code"),
+            ("2", "usage error, or the node has no process at that time"),
+            ("3", "the replay diverged, or ended before that moment"),
+            ("4", "harness failure: whitewater itself failed"),
+        ],
+    )
+}
+
 /// Of `soak merge`.
 pub fn merge() -> String {
     help(&[("whitewater soak merge shards/", "all soaks below this folder")], SOAK_CODES)

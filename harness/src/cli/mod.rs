@@ -2,6 +2,7 @@
 
 mod check;
 mod corpus;
+mod debug;
 mod diff;
 mod doctor;
 #[cfg(test)]
@@ -55,6 +56,8 @@ enum Command {
     Replay(replay::Arguments),
     /// Minimise a failing run or scenario and print its timeline.
     Shrink(shrink::Arguments),
+    /// Freeze a lockstep run at any moment and inspect a node.
+    Debug(Box<debug::Arguments>),
     /// Check run directories and history files (JSON Lines, also .zst; EDN).
     Check(check::Arguments),
     /// Write the HTML report of a run.
@@ -114,6 +117,7 @@ pub fn main() -> ExitCode {
         Command::Soak(arguments) => soak::main(&arguments).unwrap_or_else(failed),
         Command::Replay(arguments) => replay::main(&arguments).unwrap_or_else(failed),
         Command::Shrink(arguments) => shrink::main(&arguments).unwrap_or_else(failed),
+        Command::Debug(arguments) => debug::main(&arguments).unwrap_or_else(failed),
         Command::Check(arguments) => check::main(&arguments),
         Command::Report(arguments) => report::main(&arguments),
         Command::Export(arguments) => export::main(&arguments),

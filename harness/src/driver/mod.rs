@@ -5,7 +5,7 @@
 
 mod antithesis;
 mod client_program;
-mod data_dir;
+pub(crate) mod data_dir;
 mod drive_error;
 mod health_check;
 mod limits;

@@ -2,10 +2,16 @@
 
 use std::time::Duration;
 
+use super::sim::freeze::Debugger;
 use crate::coordinator::Snapshot;
 
 /// Receives snapshots of a run in progress.
 pub trait Watcher {
     /// Called a few times a second.
     fn show(&mut self, elapsed: Duration, snapshot: &Snapshot);
+
+    /// The debugger of a run in virtual time.
+    fn debugger(&mut self) -> Option<&mut dyn Debugger> {
+        None
+    }
 }

@@ -25,8 +25,9 @@ use crate::random::Random;
 use crate::scheduler::run_queue::Scheduler;
 use crate::scheduler::thread::{Sink, Thread};
 use crate::scheduler::watchdog::Watchdog;
+use crate::strace::log::SyscallLog;
 use crate::tracee;
-use crate::tracee::{Stop, Until};
+use crate::tracee::{Phase, Stop, Until};
 
 pub(crate) struct HostState {
     pub(crate) address: IpAddr,
@@ -48,6 +49,8 @@ pub(crate) struct Kernel {
     pub(crate) outputs: Vec<Output>,
     pub(crate) watch: Option<Watch>,
     pub(crate) in_flight: InFlight,
+    /// The host under a debugger, and its syscall log.
+    pub(crate) inspected: Option<(usize, SyscallLog)>,
     /// Stops that waitpid reported while another thread was awaited.
     pub(super) pending_stops: BTreeMap<Pid, Stop>,
     page: SharedPage,
@@ -73,6 +76,7 @@ impl Kernel {
             outputs: Vec::new(),
             watch: None,
             in_flight: InFlight::default(),
+            inspected: None,
             pending_stops: BTreeMap::new(),
             page,
             patched_calls: 0,
@@ -115,8 +119,45 @@ impl Kernel {
         self.programs[program].random()
     }
 
+    /// Calls `write` with the TID and the time, if the thread's syscalls are being logged.
+    pub(crate) fn log<T>(
+        &mut self,
+        at: usize,
+        write: impl FnOnce(&mut SyscallLog, Pid, u64) -> T,
+    ) -> Option<T> {
+        let (host, log) = self.inspected.as_mut()?;
+        let (thread, now) = (&self.scheduler[at], self.scheduler.now());
+        (thread.host == *host && log.request.follows(now)).then(|| write(log, thread.id, now))
+    }
+
+    /// Whether the debugger's time or breakpoint has been reached.
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.inspected.as_ref().is_some_and(|(_, log)| {
+            log.hit.is_some() || log.request.deadline().is_some_and(|at| self.scheduler.now() >= at)
+        })
+    }
+
+    /// Resumes a thread until its next intercepted syscall or ptrace event.
+    pub(crate) fn run_to_stop(&mut self, at: usize, signal: i32) -> Result<Stop, TraceError> {
+        let logged = self.log(at, |log, id, now| {
+            // A handler has executed the syscall, and its result is final now.
+            if tracee::phase(id) == Some(Phase::Exit) {
+                log.exit(id, now);
+            }
+        });
+        self.prepare_resume(at);
+        self.scheduler[at]
+            .resume(logged.map_or(Until::Seccomp, |()| Until::SyscallExit), signal)?;
+        self.wait_logging(at, logged.is_some())
+    }
+
     /// Waits for the next ptrace stop of the running thread.
     pub(crate) fn wait(&mut self, at: usize) -> Result<Stop, TraceError> {
+        self.wait_logging(at, false)
+    }
+
+    /// With `logs`, syscall-stops only go to the log: the scheduler and the clocks must not see them.
+    fn wait_logging(&mut self, at: usize, logs: bool) -> Result<Stop, TraceError> {
         let Thread { id, process, .. } = self.scheduler[at];
         self.watchdog.slice(Some((id, self.processes[process].id)));
         let sink = self.scheduler[at].writes_to.take();
@@ -132,6 +173,13 @@ impl Kernel {
                 None => tracee::wait(id)?,
             };
             match (stop, sink) {
+                (Some(Stop::SyscallExit), _) if logs => {
+                    self.log(at, SyscallLog::on_syscall);
+                    if self.is_frozen() {
+                        break Stop::SyscallExit;
+                    }
+                    tracee::resume(id, Until::SyscallExit, 0)?;
+                }
                 (Some(stop), _) => break stop,
                 // Drain only once the write blocks; otherwise real timing would leak in.
                 (None, Some(sink)) if tracee::is_sleeping(id) => self.drain_blocked_write(at, sink),

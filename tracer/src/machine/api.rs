@@ -16,6 +16,7 @@ use crate::fs::disk::Disk;
 use crate::fs::faults::DiskFaultHit;
 use crate::fs::loss::PowerLoss;
 use crate::fs::watch::{FileEvent, FileFilter, Watch};
+use crate::inspect::{Hit, Request};
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
 use crate::launch::helper::launch;
@@ -29,6 +30,8 @@ use crate::process::program::{Host, Output, ProcessId, Program};
 use crate::process::table::Process;
 use crate::random::Random;
 use crate::skew::ClockError;
+use crate::strace::log::SyscallLog;
+use crate::strace::release::release;
 use crate::syscalls::aio;
 use crate::time::Nanos;
 
@@ -161,6 +164,46 @@ impl Machine {
     /// Whether this end of a connection can still produce data.
     pub fn may_send(&self, connection: ConnectionId, side: Side) -> bool {
         self.kernel.network.may_send(connection, side)
+    }
+
+    /// Logs a host's syscalls and freezes the machine as requested, without changing the schedule.
+    /// Call this before starting the host's programs.
+    pub fn inspect(&mut self, host: usize, request: Request) {
+        // Trampolines hide futex wakeups, and debuggers cannot unwind through them.
+        self.kernel.patcher.disable();
+        self.kernel.inspected = Some((host, SyscallLog::new(request)));
+    }
+
+    /// Whether the moment of [`Machine::inspect`] has come. A frozen machine never runs again.
+    pub fn is_frozen(&self) -> bool {
+        self.kernel.is_frozen()
+    }
+
+    /// Detaches from the inspected host of a frozen machine, and returns its stopped processes.
+    /// They still die with the tracer, which stays attached to PID 1 of their namespace.
+    ///
+    /// # Errors
+    /// A ptrace request fails.
+    pub fn release(&mut self) -> Result<(Vec<i32>, Option<Hit>), TraceError> {
+        let is_frozen = self.is_frozen();
+        let Kernel { inspected, processes, scheduler, programs, .. } = &mut self.kernel;
+        let Some((host, log)) = inspected.as_mut().filter(|_| is_frozen) else {
+            return Ok((Vec::new(), None));
+        };
+        log.flush();
+        let live = (0..programs.len()).flat_map(|program| processes.live(program));
+        let mut released = Vec::new();
+        for process in live.filter(|it| processes[*it].host == *host) {
+            for thread in scheduler.threads_of(process) {
+                match release(thread.id) {
+                    // A thread in vfork is not in a ptrace stop.
+                    Err(error) if error.is_tracee_gone() => {}
+                    done => done?,
+                }
+            }
+            released.push(processes[process].id.as_raw());
+        }
+        Ok((released, log.hit.clone()))
     }
 
     /// Virtual time.
@@ -302,6 +345,9 @@ impl Machine {
     pub fn run(&mut self, until: Nanos) -> Result<Vec<Output>, TraceError> {
         let _guard = block_spawns();
         loop {
+            if self.is_frozen() {
+                return Ok(Vec::new());
+            }
             aio::complete_due(&mut self.kernel)?;
             self.kernel.network.advance_to(self.now());
             self.notify_sockets();
@@ -314,7 +360,7 @@ impl Machine {
                     }
                     done => done?,
                 }
-                if self.kernel.scheduler.now() >= until {
+                if self.kernel.scheduler.now() >= until || self.is_frozen() {
                     break;
                 }
             }

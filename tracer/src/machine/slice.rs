@@ -10,6 +10,7 @@ use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::scheduler::spin::{Loop, LoopFinder, first_instruction};
 use crate::scheduler::watchdog::INTERRUPT;
+use crate::strace::log::SyscallLog;
 use crate::syscalls::dispatch::{handle_syscall, invalidate_fds};
 use crate::syscalls::sync;
 use crate::syscalls::time::emulate_rdtsc;
@@ -17,6 +18,9 @@ use crate::tracee::{CloneKind, Stop, Until};
 
 /// Runs a thread until it blocks, is preempted or exits.
 pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceError> {
+    if kernel.scheduler[at].at_syscall_entry {
+        kernel.log(at, |log, id, _| log.adopt(id));
+    }
     if !sync::resume(kernel, at)? {
         return Ok(());
     }
@@ -36,15 +40,14 @@ pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceErro
         }
         (None, false) => _ = kernel.scheduler[at].spin_state().take_loop(),
     }
-    loop {
+    while !kernel.is_frozen() {
         let signal = std::mem::take(&mut kernel.scheduler[at].signal);
-        kernel.prepare_resume(at);
-        kernel.scheduler[at].resume(Until::Seccomp, signal)?;
-        let stop = kernel.wait(at)?;
+        let stop = kernel.run_to_stop(at, signal)?;
         if !handle_stop(kernel, at, stop)? {
-            return Ok(());
+            break;
         }
     }
+    Ok(())
 }
 
 /// Handles a ptrace stop. Returns whether the thread keeps running.
@@ -52,6 +55,10 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
     match stop {
         Stop::Seccomp => {
             kernel.scheduler[at].at_syscall_entry = true;
+            kernel.log(at, SyscallLog::on_syscall);
+            if kernel.is_frozen() {
+                return Ok(false);
+            }
             let r = kernel.scheduler[at].registers()?;
             if changes_fds(r.number()) && kernel.scheduler.exempts_fd_change() {
                 invalidate_fds(kernel, at, &r);
@@ -78,6 +85,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             kernel.digest.mix(signal as u64);
             if signal != libc::SIGSEGV || !emulate_rdtsc(kernel, at)? {
                 kernel.scheduler[at].signal = signal;
+                kernel.log(at, |log, id, now| log.on_signal(id, now, signal));
             }
             Ok(true)
         }

@@ -72,6 +72,11 @@ impl Patcher {
         Ok(true)
     }
 
+    /// Leaves the syscall sites of later programs unpatched.
+    pub(crate) fn disable(&mut self) {
+        self.patches_syscalls = false;
+    }
+
     pub(crate) fn reset(&mut self, process: ProcessIndex) {
         self.processes.remove(&process);
     }

@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use tokio::sync::mpsc;
+use tracer::inspect::Request;
 
+use super::freeze::{Debugger, Stopped};
 use super::limits;
 use super::state::{Sim, Timer};
 use crate::coordinator::event::{
-    Action, Change, ClientIndex, ClockSetting, DataChange, Event, HaltPoint,
+    Action, Change, ClientIndex, ClockSetting, DataChange, Ending, Event, HaltPoint,
 };
 use crate::driver::Watcher;
 use crate::host::guardian::NodeSignal;
@@ -37,6 +39,10 @@ pub(super) trait Driver {
     fn abandon(&mut self, client: ClientIndex, msg_id: u64) -> Option<Event>;
     fn publish_links(&mut self, table: &LinkTable) -> Result<(), TableError>;
     fn counters(&self, fault: FaultId) -> FaultCounters;
+    /// Prepares to freeze. Called before any node starts.
+    fn inspect(&mut self, at: usize, request: Request);
+    /// Stops the inspected node, if the requested moment has come.
+    fn freeze(&mut self) -> Result<Option<Stopped>, String>;
 
     fn fail_disk(&mut self, node: &NodeId, _: FaultId, _: tracer::DiskFault) {
         self.sim().records.fail(format!("this backend cannot make the disk of {node} fail"));
@@ -55,6 +61,9 @@ pub(super) trait Driver {
     fn drive(&mut self, interrupts: &mut mpsc::Receiver<()>, watcher: &mut dyn Watcher) {
         let (began, cpu_before) = (Instant::now(), thread_cpu());
         let (mut flushed, mut shown) = (began, began);
+        if let Some((at, request)) = watcher.debugger().map(|it| it.request()) {
+            self.inspect(at, request);
+        }
         let actions = self.sim().coordinator.begin(0);
         let events: Vec<Event> = actions.into_iter().filter_map(|it| self.execute(it)).collect();
         self.sim().wakeup = self.sim().coordinator.next_wakeup(0);
@@ -85,7 +94,7 @@ pub(super) trait Driver {
                     shown = now;
                     watcher.show(Duration::from_nanos(sim.now), &sim.coordinator.snapshot());
                 }
-                if interrupts.try_recv().is_ok() {
+                if interrupts.try_recv().is_ok() && watcher.debugger().is_none() {
                     interrupt = Some(now);
                 }
                 if interrupt.take_if(|at| now.duration_since(*at) > limits::STOP).is_some() {
@@ -96,6 +105,9 @@ pub(super) trait Driver {
             }
             let before = self.sim().turns;
             self.turn();
+            if let Some(debugger) = watcher.debugger() {
+                self.offer(debugger);
+            }
             let sim = self.sim();
             if sim.turns != before
                 && sim.ending.is_none()
@@ -109,6 +121,18 @@ pub(super) trait Driver {
         stats.real = began.elapsed();
         stats.cpu = thread_cpu().saturating_sub(cpu_before);
         stats.virtual_ns = *now;
+    }
+
+    /// Hands the run to the debugger once it is frozen, and then ends it.
+    fn offer(&mut self, debugger: &mut dyn Debugger) {
+        if let Some(stopped) = self.freeze().transpose() {
+            self.flush();
+            let (at, _) = debugger.request();
+            debugger.inspect(stopped.and_then(|node| self.sim().frozen(at, node)));
+        } else if !debugger.is_cancelled() {
+            return;
+        }
+        self.sim().ending = Some(Ending::Unsupported("a frozen run cannot continue".to_owned()));
     }
 
     /// Fires all expired timers, then wakes the coordinator if its deadline has passed.

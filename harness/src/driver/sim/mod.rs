@@ -6,6 +6,7 @@
 mod damage;
 mod event_loop;
 mod excuses;
+pub mod freeze;
 mod health;
 mod limits;
 pub mod lockstep;

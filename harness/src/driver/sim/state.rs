@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 
 use super::damage::{self, Undo};
 use super::excuses::Excuses;
+use super::freeze::{Frozen, Stopped};
 use super::limits;
 use super::timers::TimerQueue;
 use super::transcript::Transcript;
@@ -307,6 +308,15 @@ impl<T> Sim<T> {
         }
         self.flush_messages();
         self.records.write(Recorder::flush);
+    }
+
+    /// Closes the flushed records of a frozen run.
+    pub fn frozen(&mut self, at: usize, node: Stopped) -> Result<Frozen, String> {
+        // The message log is complete only when its channel closes.
+        self.message_log = mpsc::channel(1).0;
+        self.records.recorder.finish().map_err(|error| storage::explain(&error))?;
+        let data = self.scratch.path().join(self.launcher.nodes[at].as_str());
+        Ok(Frozen { run_dir: self.launcher.run_dir.clone(), recorded_until: self.now, data, node })
     }
 
     /// Harness failures to report to the coordinator.

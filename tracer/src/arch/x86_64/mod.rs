@@ -1,6 +1,7 @@
 //! x86-64: registers, syscall numbers and injected machine code.
 
 pub(crate) mod registers;
+pub(crate) mod signatures;
 pub(crate) mod sites;
 pub(crate) mod syscall_table;
 pub(crate) mod trampoline;

@@ -10,6 +10,7 @@ use protocol::lockstep::{Breach, LOCKSTEP_VERSION};
 use protocol::message::{Body, Envelope, Request};
 use results::script::Point;
 
+use super::inspect::Inspection;
 use super::limits;
 use super::machine::{Lockstep, Timer};
 use super::node::{CrashPoint, Message};
@@ -17,6 +18,7 @@ use super::pipe::Pipe;
 use super::trace_log::TraceLog;
 use crate::coordinator::event::{ClientIndex, ClockSetting, Event, HaltPoint, client_name};
 use crate::driver::sim::event_loop::Driver;
+use crate::driver::sim::freeze::Stopped;
 use crate::driver::sim::state::Sim;
 use crate::driver::storage;
 use crate::host::guardian::{GuardianCommand, NodeSignal};
@@ -50,6 +52,14 @@ impl Driver for Lockstep {
     fn start(&mut self, at: usize, incarnation: u32) -> Result<Option<Event>, String> {
         // `Started` follows the reply to `init`.
         self.try_start(at, incarnation).map(|()| None)
+    }
+
+    fn inspect(&mut self, at: usize, request: tracer::inspect::Request) {
+        self.inspection = Some(Inspection::new(at, request));
+    }
+
+    fn freeze(&mut self) -> Result<Option<Stopped>, String> {
+        self.stop_if_due()
     }
 
     fn set_clock(&mut self, at: usize, clock: ClockSetting) {

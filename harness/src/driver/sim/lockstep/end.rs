@@ -38,6 +38,7 @@ impl Lockstep {
             }
             GuardianEvent::Started { node, incarnation, pid, host_pid } => {
                 tracing::info!(%node, incarnation, pid = host_pid.unwrap_or(pid), "node started");
+                self.host_pids.insert((node, incarnation), host_pid);
             }
             GuardianEvent::SignalFailed { node, signal, why, .. } => {
                 // A node that has just exited cannot be signalled; its exit is reported as well.
@@ -137,6 +138,7 @@ impl Lockstep {
 
     /// Reaps the nodes in index order, so that the real order of exits does not affect the run.
     pub(super) fn end_nodes(&mut self) {
+        self.inspection = None;
         for node in &mut self.nodes {
             node.in_flight = None;
             node.dying = node.pipe.take().or(node.dying.take());

@@ -11,6 +11,7 @@ use results::script::Point;
 use tokio::sync::mpsc;
 
 use super::disk::Disks;
+use super::inspect::Inspection;
 use super::limits;
 use super::node::{Message, Names, Node, StepEnd};
 use super::trace_log::TraceLog;
@@ -80,6 +81,8 @@ pub struct Lockstep {
     /// Ends of processes that the guardian has reported and that were not taken yet.
     pub(super) exits: BTreeMap<(NodeId, u32), Exited>,
     pub(super) start_failures: BTreeMap<(NodeId, u32), String>,
+    pub(super) host_pids: BTreeMap<(NodeId, u32), Option<i32>>,
+    pub(super) inspection: Option<Inspection>,
 }
 
 impl Lockstep {
@@ -145,6 +148,8 @@ impl Lockstep {
             can_halt,
             exits: BTreeMap::new(),
             start_failures: BTreeMap::new(),
+            host_pids: BTreeMap::new(),
+            inspection: None,
             sim: Sim::new(setup, messages, "lockstep")?,
         };
         let directory = this.sim.scratch.path().to_path_buf();
@@ -174,6 +179,14 @@ impl Lockstep {
                 }
                 _ => self.wait(),
             },
+            None if self
+                .freezes_at()
+                .is_some_and(|at| self.sim.next_deadline().is_none_or(|next| next >= at)) =>
+            {
+                if let Some(inspection) = &mut self.inspection {
+                    inspection.is_due = true;
+                }
+            }
             None => match self.sim.next_deadline() {
                 Some(at) => {
                     self.sim.turns += 1;
@@ -189,6 +202,10 @@ impl Lockstep {
         }
     }
 
+    fn freezes_at(&self) -> Option<Nanos> {
+        self.inspection.as_ref()?.request.deadline()
+    }
+
     /// The node whose in-flight step is earliest in virtual time.
     fn earliest_step(&self) -> Option<usize> {
         let steps = self.nodes.iter().enumerate();
@@ -202,6 +219,7 @@ impl Lockstep {
         let Some(earliest) = self.nodes.iter().filter_map(first).min() else { return };
         let horizon = earliest.saturating_add(self.lookahead());
         let horizon = self.sim.next_deadline().map_or(horizon, |at| at.min(horizon));
+        let horizon = self.freezes_at().map_or(horizon, |at| at.min(horizon));
         if self.sim.coordinator.armed() != Armed::default() {
             self.begin_one_step(earliest, horizon);
             return;
@@ -238,6 +256,7 @@ impl Lockstep {
     }
 
     fn begin_step(&mut self, node: usize, at: Nanos) {
+        self.follow_step(node, at);
         let question = self.question(node, at);
         self.nodes[node].step(at, question.as_deref());
         if self.nodes[node].hung_up

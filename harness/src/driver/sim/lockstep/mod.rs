@@ -24,6 +24,7 @@ mod clock;
 mod disk;
 mod effects;
 mod end;
+mod inspect;
 mod limits;
 mod machine;
 mod node;

@@ -16,6 +16,7 @@ use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::driver::node_files::log_tail;
 use crate::driver::reply::Expected;
 use crate::driver::sim::event_loop::Driver;
+use crate::driver::sim::freeze::Stopped;
 use crate::driver::sim::state::Sim;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::net::{Effect, FaultCounters, FaultId, Link, LinkTable, TableError};
@@ -60,6 +61,18 @@ impl Driver for Traced {
                 }
             }
         }
+    }
+
+    fn inspect(&mut self, at: usize, request: tracer::inspect::Request) {
+        self.machine.inspect(at, request);
+    }
+
+    fn freeze(&mut self) -> Result<Option<Stopped>, String> {
+        if !self.machine.is_frozen() {
+            return Ok(None);
+        }
+        let (processes, hit) = self.machine.release().map_err(|error| error.to_string())?;
+        Ok(Some(Stopped { processes, hit }))
     }
 
     fn set_clock(&mut self, at: usize, clock: ClockSetting) {

@@ -225,6 +225,9 @@ impl Traced {
             until = until.min(before + limits::TRACE_POLL);
         }
         let outputs = self.machine.run(until)?;
+        if self.machine.is_frozen() {
+            return Ok(());
+        }
         self.sim.now = self.machine.now().max(before);
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();

@@ -1,0 +1,319 @@
+//! `whitewater debug`.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
+
+use anyhow::Context as _;
+use clap::Args;
+use protocol::NodeId;
+use results::{Span, exit_code};
+use serde_json::{Value as Json, json};
+use tracer::inspect::{Line, Request, Sink};
+
+use super::scenario_flags::OverrideFlags;
+use super::terminal::Terminal;
+use super::{Format, help, output, runtime};
+use crate::debug::recording::{Finding, divergence, first_finding};
+use crate::debug::{Outcome, foreground, freeze, tools};
+use crate::driver::sim::freeze::Frozen;
+use crate::run::UsageError;
+use crate::search::frontend::usage;
+use crate::search::replay::{Difference, Replay};
+
+/// Flags of `debug`.
+#[derive(Args)]
+#[command(after_long_help = help::debug())]
+pub struct Arguments {
+    /// The directory of a lockstep run, such as `results/runs/latest`.
+    run: PathBuf,
+    /// Time since the start of the run [default: just before the first finding].
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    at: Option<u64>,
+    /// Run on from --at (default 0) to the node's first syscall or signal that contains TEXT.
+    #[arg(long, value_name = "TEXT")]
+    before: Option<String>,
+    /// The node to inspect [default: that of the first finding, or the first node].
+    #[arg(long)]
+    node: Option<String>,
+    /// Run a command in the node's directory, instead of a shell.
+    #[arg(long, value_name = "COMMAND", group = "tool")]
+    exec: Option<String>,
+    /// Attach gdb to the node.
+    #[arg(long, group = "tool")]
+    gdb: bool,
+    /// Run this gdb command and exit; repeatable. Implies --gdb.
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["exec", "pid"])]
+    ex: Vec<String>,
+    /// Print the node's process id for another debugger, and wait for Ctrl-C.
+    #[arg(long, group = "tool")]
+    pid: bool,
+    /// Write a core dump of the node; needs gdb.
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "core")]
+    core: Option<PathBuf>,
+    /// Print the node's syscalls in this interval. --at defaults to its end.
+    #[arg(long, value_name = "FROM..TO", value_parser = interval)]
+    syscalls: Option<Range<u64>>,
+    /// Override the recorded system, for example if its file has moved.
+    #[arg(long)]
+    system: Option<String>,
+    #[command(flatten)]
+    overrides: OverrideFlags,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+}
+
+impl Arguments {
+    fn uses_gdb(&self) -> bool {
+        self.gdb || !self.ex.is_empty()
+    }
+
+    fn needs_process(&self) -> bool {
+        self.uses_gdb() || self.pid || self.core.is_some()
+    }
+
+    fn only_logs(&self) -> bool {
+        self.syscalls.is_some()
+            && !self.needs_process()
+            && self.exec.is_none()
+            && self.before.is_none()
+    }
+}
+
+/// A duration. Seconds need no unit, and are exact to the nanosecond.
+fn time(text: &str) -> Result<u64, String> {
+    match text.strip_suffix('s').unwrap_or(text).parse::<f64>() {
+        Ok(seconds) if seconds >= 0.0 => Ok((seconds * 1e9).round() as u64),
+        _ => {
+            let span = text.parse::<Span>().map_err(|error| error.to_string())?;
+            Ok(span.0.as_nanos().try_into().unwrap_or(u64::MAX))
+        }
+    }
+}
+
+fn interval(text: &str) -> Result<Range<u64>, String> {
+    let (from, to) = text.split_once("..").ok_or("expected FROM..TO, such as 1.5s..2s")?;
+    Some(time(from)?..time(to)?)
+        .filter(|it| !it.is_empty())
+        .ok_or_else(|| "FROM must be before TO".to_owned())
+}
+
+fn seconds(ns: u64) -> String {
+    format!("{}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000)
+}
+
+/// Replays, freezes and inspects; returns the exit code.
+pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    check(arguments)?;
+    let replay = Replay::open(
+        &arguments.run,
+        arguments.system.as_deref(),
+        &arguments.overrides.get(),
+        &Terminal,
+    )?;
+    if !replay.prepared.backend().is_deterministic() {
+        return Err(
+            usage("only lockstep runs replay exactly: record one with --mode lockstep").into()
+        );
+    }
+    let finding = first_finding(&replay.recorded);
+    let index = node_index(arguments, &replay.manifest.nodes, finding.as_ref())?;
+    let node = &replay.manifest.nodes[index];
+    let at = moment(arguments, replay.manifest.times.end, finding.as_ref())?;
+    let (sender, syscalls) = mpsc::channel();
+    let format = arguments.format;
+    let sink: Sink = Arc::new(move |Line { time, thread, text, .. }| match format {
+        Format::Json => drop(sender.send(json!({ "time": time, "thread": thread, "text": text }))),
+        Format::Text if output::lost().is_some() => foreground::interrupt(),
+        Format::Text => output::print_line(format!("[pid {thread:5}] {} {text}", seconds(time))),
+    });
+    let mut request = Request::default();
+    request.at = at;
+    request.before.clone_from(&arguments.before);
+    request.log = arguments.syscalls.clone().map(|times| (times, sink));
+    let report = |difference: Option<Difference>| {
+        json!({
+            "run": replay.recorded.id(), "node": node, "frozen": false, "same": difference.is_none(),
+            "difference": difference.map(tell_difference),
+            "syscalls": arguments.syscalls.as_ref().map(|_| syscalls.try_iter().collect::<Json>()),
+        })
+    };
+    output::print_step(&format!("replaying to {}s", seconds(at)));
+    let outcome = freeze(&replay, index, request, &runtime()?, &mut |frozen| {
+        let difference =
+            divergence(&replay, &frozen.run_dir, frozen.recorded_until).map_err(usage)?;
+        let is_same = difference.is_none();
+        if is_same {
+            output::print_step("the replay matches the recording so far");
+        }
+        let code = inspect(arguments, frozen, node, at, report(difference))?;
+        Ok(if is_same { code } else { exit_code::UNKNOWN })
+    })?;
+    match outcome {
+        Outcome::Inspected(code) => return Ok(code),
+        Outcome::Cancelled if output::lost().is_some() => return Ok(exit_code::VALID),
+        Outcome::Cancelled => output::print_error(&"the replay was interrupted"),
+        Outcome::NotReached(difference) => {
+            let is_done = difference.is_none() && arguments.only_logs();
+            let report = report(difference);
+            if format == Format::Json {
+                output::print_json(&report);
+            }
+            if is_done {
+                return Ok(exit_code::VALID);
+            }
+            output::print_error(&match &arguments.before {
+                Some(text) => {
+                    format!("no syscall of {node} from {}s on contains {text:?}", seconds(at))
+                }
+                None => format!("the replay ended before {}s", seconds(at)),
+            });
+        }
+    }
+    Ok(exit_code::UNKNOWN)
+}
+
+/// Rejects what would otherwise fail only after the replay.
+fn check(arguments: &Arguments) -> Result<(), UsageError> {
+    if arguments.format == Format::Json && arguments.gdb && arguments.ex.is_empty() {
+        return Err(usage("an interactive gdb has no JSON output: pass its commands with --ex"));
+    }
+    if arguments.syscalls.is_some() || arguments.before.is_some() {
+        tracer::check_architecture().map_err(usage)?;
+    }
+    if let Some(core) = &arguments.core {
+        let core = std::path::absolute(core).map_err(usage)?;
+        if (core.exists() && !core.is_file()) || !core.parent().is_some_and(|it| it.is_dir()) {
+            return Err(usage("--core must name a regular file in an existing directory"));
+        }
+    }
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    if (arguments.uses_gdb() || arguments.core.is_some())
+        && !std::env::split_paths(&path).any(|dir| dir.join("gdb").is_file())
+    {
+        return Err(usage("gdb is not in PATH: install it, or use --pid with another debugger"));
+    }
+    Ok(())
+}
+
+fn node_index(
+    arguments: &Arguments,
+    nodes: &[NodeId],
+    finding: Option<&Finding>,
+) -> Result<usize, UsageError> {
+    let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
+    let found = finding.and_then(|it| it.node.as_ref()).filter(|it| nodes.contains(it));
+    let name = arguments
+        .node
+        .as_deref()
+        .or(found.or(nodes.first()).map(NodeId::as_str))
+        .unwrap_or_default();
+    let index = names.iter().position(|it| *it == name);
+    index.ok_or_else(|| usage(format!("the run has no node {name:?}, only {}", names.join(", "))))
+}
+
+fn moment(
+    arguments: &Arguments,
+    end: Option<u64>,
+    finding: Option<&Finding>,
+) -> Result<u64, UsageError> {
+    let Arguments { at, before, syscalls, .. } = arguments;
+    let from = syscalls.as_ref().map(|times| times.start);
+    if let Some(end) = end.filter(|end| from.max(*at) > Some(*end)) {
+        return Err(usage(format!("the run ends at {}s", seconds(end))));
+    }
+    match (*at, syscalls, finding) {
+        _ if before.is_some() => Ok(at.or(from).unwrap_or(0)),
+        (Some(at), Some(times), _) if at < times.end => {
+            Err(usage("--syscalls must not end after --at"))
+        }
+        (Some(at), ..) => Ok(at),
+        (_, Some(times), _) => Ok(times.end),
+        (.., Some(Finding { check, time, .. })) => {
+            output::print_step(&format!("first finding: {check}, at {}s", seconds(*time)));
+            Ok(*time)
+        }
+        _ => Err(usage("the run has no finding with a time: pass --at")),
+    }
+}
+
+fn tell_difference(Difference { of, file, line, time, recorded, now }: Difference) -> Json {
+    let at = time.map(|time| format!(" at {}s", seconds(time))).unwrap_or_default();
+    output::print_note(&format!(
+        "the replay diverged{at}, so this is not the recorded state. The first difference is in \
+         {of}: {}:{line}",
+        file.display()
+    ));
+    json!({ "of": of, "file": file.to_string_lossy(), "line": line, "time": time, "recorded": recorded, "now": now })
+}
+
+/// Runs the requested tools, and returns their exit code.
+fn inspect(
+    arguments: &Arguments,
+    frozen: &Frozen,
+    node: &NodeId,
+    at: u64,
+    mut report: Json,
+) -> anyhow::Result<u8> {
+    let (pid, is_json) = (tools::main_process(&frozen.node), arguments.format == Format::Json);
+    let hit = frozen.node.hit.as_ref().map(|hit| &hit.line);
+    let at = hit.map_or(at, |line| line.time);
+    let state = pid.map_or("down".to_owned(), |pid| format!("process {pid}"));
+    output::print_step(&format!("frozen at {}s; {node} is {state}", seconds(at)));
+    if let Some(line) = hit {
+        output::print_step(&format!("before {}", line.text));
+    }
+    if pid.is_none() && arguments.needs_process() {
+        return Err(usage(format!(
+            "{node} is down: inspect its files with --exec, or pass an earlier --at"
+        ))
+        .into());
+    }
+    report["frozen"] = json!(true);
+    report["at"] = json!(at);
+    report["before"] = json!(hit.map(|line| &line.text));
+    report["pid"] = json!(pid);
+    report["pids"] = json!(frozen.node.processes);
+    if let (Some(pid), Some(path)) = (pid, &arguments.core) {
+        tools::core(frozen, pid, path)
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        let executable = tools::executable(pid);
+        output::print_step(&format!(
+            "wrote {}, a core dump of {}",
+            path.display(),
+            executable.display()
+        ));
+        report["core"] = json!(path.to_string_lossy());
+        report["executable"] = json!(executable.to_string_lossy());
+    }
+    let command = match (pid, arguments.exec.as_deref()) {
+        (Some(pid), _) if arguments.uses_gdb() => Some(tools::gdb(frozen, pid, &arguments.ex)?),
+        (_, Some(line)) => Some(tools::shell(frozen, node, Some(line))?),
+        _ if is_json || arguments.needs_process() || arguments.syscalls.is_some() => None,
+        _ => {
+            output::print_step(&format!("starting a shell in a copy of {node}'s directory"));
+            Some(tools::shell(frozen, node, None)?)
+        }
+    };
+    let code = match command {
+        Some(command) if is_json => {
+            let (code, output) = foreground::capture(command)?;
+            report["command"] = json!({ "exit_code": code, "output": output });
+            code
+        }
+        Some(command) => foreground::run(command)?,
+        None => exit_code::VALID,
+    };
+    if is_json {
+        output::print_json(&report);
+    }
+    if let Some(pid) = pid.filter(|_| arguments.pid) {
+        if !is_json {
+            output::print_line(pid);
+        }
+        output::print_step("attach a debugger; Ctrl-C ends the cluster");
+        foreground::wait_for_interrupt();
+    }
+    Ok(code)
+}

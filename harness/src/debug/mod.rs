@@ -1,0 +1,89 @@
+//! Replays a lockstep run to a moment, and freezes it for inspection.
+
+pub mod foreground;
+pub mod recording;
+pub mod tools;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow};
+use tokio::runtime::Runtime;
+use tracer::inspect::Request;
+
+use crate::coordinator::Snapshot;
+use crate::driver::sim::freeze::{Debugger, Frozen};
+use crate::driver::{Watcher, storage};
+use crate::host::scratch::Scratch;
+use crate::run::RunResult;
+use crate::search::frontend::usage;
+use crate::search::replay::{Difference, Replay};
+
+/// How a replay ended.
+pub enum Outcome<T> {
+    Inspected(T),
+    /// The run ended first, perhaps after diverging.
+    NotReached(Option<Difference>),
+    Cancelled,
+}
+
+struct Session<'a, T> {
+    node: usize,
+    request: Request,
+    inspect: &'a mut dyn FnMut(&Frozen) -> anyhow::Result<T>,
+    result: Option<anyhow::Result<T>>,
+}
+
+impl<T> Watcher for Session<'_, T> {
+    fn show(&mut self, _: Duration, _: &Snapshot) {}
+
+    fn debugger(&mut self) -> Option<&mut dyn Debugger> {
+        Some(self)
+    }
+}
+
+impl<T> Debugger for Session<'_, T> {
+    fn request(&self) -> (usize, Request) {
+        (self.node, self.request.clone())
+    }
+
+    fn is_cancelled(&self) -> bool {
+        foreground::is_interrupted()
+    }
+
+    fn inspect(&mut self, frozen: Result<Frozen, String>) {
+        self.result = Some(frozen.map_err(|why| anyhow!(why)).and_then(|frozen| {
+            tools::wait_until_stopped(&frozen.node)?;
+            (self.inspect)(&frozen)
+        }));
+        // Reaping the node blocks while a debugger is attached; Ctrl-C must work then.
+        foreground::catch_signals(false);
+    }
+}
+
+/// Replays into a temporary directory, and calls `inspect` while the cluster is frozen.
+pub fn freeze<T>(
+    replay: &Replay,
+    node: usize,
+    request: Request,
+    runtime: &Runtime,
+    inspect: &mut dyn FnMut(&Frozen) -> anyhow::Result<T>,
+) -> anyhow::Result<Outcome<T>> {
+    let out = Scratch::new_unless("debug", storage::is_nearly_full)
+        .context("cannot create a temporary directory")?;
+    let mut session = Session { node, request, inspect, result: None };
+    let (_sender, interrupts) = tokio::sync::mpsc::channel(1);
+    foreground::catch_signals(true);
+    let run = replay.prepared.run(replay.manifest.seed, out.path(), interrupts, &mut session);
+    let finished = runtime.block_on(run)?;
+    match (session.result, finished.result) {
+        (Some(result), _) => result.map(Outcome::Inspected),
+        _ if foreground::is_interrupted() => Ok(Outcome::Cancelled),
+        (_, RunResult::NeverServed(why) | RunResult::Unsupported(why)) => Err(usage(why).into()),
+        (_, RunResult::Judged(verdict)) => match verdict.harness_failures.first() {
+            Some(failure) => Err(anyhow!("the replay failed: {}", failure.reason)),
+            None => {
+                Ok(Outcome::NotReached(recording::divergence(replay, &finished.run_dir, u64::MAX)?))
+            }
+        },
+    }
+}

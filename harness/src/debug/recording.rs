@@ -1,0 +1,58 @@
+//! Finds the first finding of a recorded run, and compares a partial replay with it.
+
+use protocol::NodeId;
+use results::{CheckVerdict, RunDir, RunVerdict, evidence, window};
+
+use crate::search::replay::{Difference, Replay, first_difference};
+
+/// The last event in the evidence of a violation.
+pub struct Finding {
+    pub check: String,
+    pub time: u64,
+    pub node: Option<NodeId>,
+}
+
+/// The violation whose evidence is complete first.
+pub fn first_finding(run: &RunDir) -> Option<Finding> {
+    let checks = RunVerdict::read(&run.verdict()).ok()?.checks;
+    let violations = checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
+    let timed = violations
+        .filter_map(|it| Some((evidence::times(run, &it.evidence).into_iter().max()?, it)));
+    let (time, check) = timed.min_by_key(|it| it.0)?;
+    let places = evidence::places(&check.evidence);
+    let events = evidence::event_times(&evidence::in_group(run, &check.evidence), &places);
+    let node = events.into_iter().max_by_key(|it| it.1).map(|it| it.0.node).or_else(|| {
+        let exits = check.evidence.as_array().into_iter().flatten().filter(|it| it["time"] == time);
+        let operations = window::lines(&run.history(), "time", &(time..=time));
+        exits.chain(&operations).find_map(|it| it["node"].as_str().map(NodeId::new))
+    });
+    Some(Finding { check: check.name.clone(), time, node })
+}
+
+/// The first difference between the recording and a replay that is complete before `until`.
+pub fn divergence(
+    replay: &Replay,
+    now: &RunDir,
+    until: u64,
+) -> Result<Option<Difference>, results::Error> {
+    let recorded = &replay.recorded;
+    // The roles are swapped, because the replay is the run that was cut off.
+    let changed = first_difference(now, recorded, true)?.map(|it| Difference {
+        file: recorded.path().join(it.file.strip_prefix(now.path()).unwrap_or(&it.file)),
+        recorded: it.now,
+        now: it.recorded,
+        ..it
+    });
+    let records = [
+        ("history", recorded.history(), now.history()),
+        ("faults", recorded.faults(), now.faults()),
+    ];
+    let missing = records.into_iter().filter_map(|(of, file, replayed)| {
+        let times = 0..=until.checked_sub(1)?;
+        let count = window::lines(&replayed, "time", &times).len();
+        let line = window::lines(&file, "time", &times).into_iter().nth(count)?;
+        let (time, recorded) = (line["time"].as_u64(), Some(line.to_string()));
+        Some(Difference { of: of.to_owned(), file, line: count + 1, time, recorded, now: None })
+    });
+    Ok(changed.into_iter().chain(missing).min_by_key(|it| it.time.unwrap_or(u64::MAX)))
+}

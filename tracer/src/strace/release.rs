@@ -1,0 +1,31 @@
+//! Detaches from a thread without letting it run.
+
+use nix::libc;
+use nix::sys::ptrace;
+use nix::unistd::Pid;
+
+use crate::arch::registers::{Registers, SYSCALL_BYTES, SyscallAbi as _};
+use crate::arch::vdso_stubs::{PAGE, PAGE_BYTES};
+use crate::error::TraceError;
+use crate::tracee::{self, Phase};
+
+/// Moves a thread from its ptrace stop into group-stop, so that a debugger can attach.
+pub(crate) fn release(thread: Pid) -> Result<(), TraceError> {
+    let mut r = tracee::registers(thread)?;
+    if tracee::phase(thread) == Some(Phase::Entry) {
+        // Detaching would execute the syscall.
+        r = r.calling(r.ip() - SYSCALL_BYTES, r.number()).with_number(-1);
+    }
+    // The vDSO stubs have no unwind tables, and no frames: show their caller.
+    if (PAGE..PAGE + PAGE_BYTES).contains(&r.ip())
+        && let Some(rip) = tracee::read_u64(thread, r.sp())
+    {
+        r = Registers { rip, rsp: r.sp() + 8, ..r };
+    }
+    tracee::set_registers(thread, r)?;
+    // SAFETY: the call only sends a signal. A tracee's TID cannot be reused.
+    unsafe { libc::syscall(libc::SYS_tkill, thread.as_raw(), libc::SIGSTOP) };
+    let refused =
+        |errno| TraceError::Refused { what: "detach from", thread: thread.as_raw(), errno };
+    ptrace::detach(thread, None).map_err(refused)
+}
