@@ -21,6 +21,9 @@ use crate::run::UsageError;
 use crate::search::frontend::usage;
 use crate::search::replay::{Difference, Replay};
 
+/// An exit is recorded at most this long after it happened.
+const EXIT_DELAY_NS: u64 = 10_000_000;
+
 /// Flags of `debug`.
 #[derive(Args)]
 #[command(after_long_help = help::debug())]
@@ -131,6 +134,13 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let mut request = Request::default();
     request.at = at;
     request.before.clone_from(&arguments.before);
+    if (arguments.at, &arguments.before, &arguments.syscalls) == (None, &None, &None)
+        && let Some(exit) =
+            finding.filter(|it| it.node.as_ref() == Some(node)).and_then(|it| it.exit)
+    {
+        request.at = at.saturating_sub(EXIT_DELAY_NS);
+        request.before = tracer::check_architecture().ok().and(Some(exit));
+    }
     request.log = arguments.syscalls.clone().map(|times| (times, sink));
     let report = |difference: Option<Difference>| {
         json!({
@@ -145,7 +155,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             divergence(&replay, &frozen.run_dir, frozen.recorded_until).map_err(usage)?;
         let is_same = difference.is_none();
         if is_same {
-            output::print_step("the replay matches the recording so far");
+            output::print_progress("the replay matches the recording so far");
         }
         let code = inspect(arguments, frozen, node, at, report(difference))?;
         Ok(if is_same { code } else { exit_code::UNKNOWN })
@@ -231,7 +241,7 @@ fn moment(
         (Some(at), ..) => Ok(at),
         (_, Some(times), _) => Ok(times.end),
         (.., Some(Finding { check, time, .. })) => {
-            output::print_step(&format!("first finding: {check}, at {}s", seconds(*time)));
+            output::print_progress(&format!("first finding: {check}, at {}s", seconds(*time)));
             Ok(*time)
         }
         _ => Err(usage("the run has no finding with a time: pass --at")),
@@ -260,9 +270,9 @@ fn inspect(
     let hit = frozen.node.hit.as_ref().map(|hit| &hit.line);
     let at = hit.map_or(at, |line| line.time);
     let state = pid.map_or("down".to_owned(), |pid| format!("process {pid}"));
-    output::print_step(&format!("frozen at {}s; {node} is {state}", seconds(at)));
+    output::print_progress(&format!("frozen at {}s; {node} is {state}", seconds(at)));
     if let Some(line) = hit {
-        output::print_step(&format!("before {}", line.text));
+        output::print_command(&format!("before {}", line.text));
     }
     if pid.is_none() && arguments.needs_process() {
         return Err(usage(format!(
@@ -279,7 +289,7 @@ fn inspect(
         tools::core(frozen, pid, path)
             .with_context(|| format!("cannot write {}", path.display()))?;
         let executable = tools::executable(pid);
-        output::print_step(&format!(
+        output::print_progress(&format!(
             "wrote {}, a core dump of {}",
             path.display(),
             executable.display()
@@ -292,7 +302,7 @@ fn inspect(
         (_, Some(line)) => Some(tools::shell(frozen, node, Some(line))?),
         _ if is_json || arguments.needs_process() || arguments.syscalls.is_some() => None,
         _ => {
-            output::print_step(&format!("starting a shell in a copy of {node}'s directory"));
+            output::print_progress(&format!("starting a shell in a copy of {node}'s directory"));
             Some(tools::shell(frozen, node, None)?)
         }
     };
@@ -312,7 +322,7 @@ fn inspect(
         if !is_json {
             output::print_line(pid);
         }
-        output::print_step("attach a debugger; Ctrl-C ends the cluster");
+        output::print_progress("attach a debugger; Ctrl-C ends the cluster");
         foreground::wait_for_interrupt();
     }
     Ok(code)

@@ -10,14 +10,18 @@ pub struct Finding {
     pub check: String,
     pub time: u64,
     pub node: Option<NodeId>,
+    /// For a crash: the text of the syscall or signal that ends the node.
+    pub exit: Option<String>,
 }
 
 /// The violation whose evidence is complete first.
 pub fn first_finding(run: &RunDir) -> Option<Finding> {
     let checks = RunVerdict::read(&run.verdict()).ok()?.checks;
     let violations = checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-    let timed = violations
-        .filter_map(|it| Some((evidence::times(run, &it.evidence).into_iter().max()?, it)));
+    let timed = violations.filter_map(|it| {
+        let first_exit = it.evidence[0]["time"].as_u64();
+        Some((first_exit.or_else(|| evidence::times(run, &it.evidence).into_iter().max())?, it))
+    });
     let (time, check) = timed.min_by_key(|it| it.0)?;
     let places = evidence::places(&check.evidence);
     let events = evidence::event_times(&evidence::in_group(run, &check.evidence), &places);
@@ -26,7 +30,13 @@ pub fn first_finding(run: &RunDir) -> Option<Finding> {
         let operations = window::lines(&run.history(), "time", &(time..=time));
         exits.chain(&operations).find_map(|it| it["node"].as_str().map(NodeId::new))
     });
-    Some(Finding { check: check.name.clone(), time, node })
+    let status = check.evidence[0]["status"].as_str().and_then(|it| it.split(' ').next());
+    let exit = status.and_then(|word| match word {
+        "exit" => Some("exit_group(".to_owned()),
+        "SIGKILL" | "signal" => None,
+        signal => Some(format!("--- {signal} ---")),
+    });
+    Some(Finding { check: check.name.clone(), time, node, exit })
 }
 
 /// The first difference between the recording and a replay that is complete before `until`.

@@ -16,6 +16,8 @@ mod checking;
 mod clocks;
 mod command_line;
 mod compatibility;
+#[cfg(target_arch = "x86_64")]
+mod debugging;
 mod detection;
 mod documentation;
 mod ended_early;

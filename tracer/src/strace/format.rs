@@ -66,7 +66,9 @@ impl Call {
             (-516..=-512, _) => format!("{args}) = ? (interrupted by a signal)"),
             (-4095..0, _) => {
                 let errno = Errno::from_raw(-result as i32);
-                format!("{args}) = -1 {errno:?} ({})", errno.desc())
+                let text = std::io::Error::from(errno).to_string();
+                let strerror = text.split(" (os error").next().unwrap_or_default();
+                format!("{args}) = -1 {errno:?} ({strerror})")
             }
             (_, libc::SYS_mmap | libc::SYS_mremap | libc::SYS_brk) => {
                 format!("{args}) = {result:#x}")

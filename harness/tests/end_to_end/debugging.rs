@@ -1,0 +1,101 @@
+//! `whitewater debug` on the reference node, in protocol and traced lockstep.
+
+use std::process::Command;
+
+use nix::sys::signal::{Signal, kill};
+use results::exit_code::{UNKNOWN, USAGE, VALID};
+use serde_json::Value as Json;
+use whitewater::host::guardian::Process;
+
+use crate::own_networks::{allows_with, raft};
+use crate::scene::{Running, Scene};
+use crate::support::{wait_until, whitewater};
+
+const RUN: &str = "run --mode lockstep --nodes 3 --time-limit 3s --rate 50 --min-ok 1 --seed 1";
+const DEBUG: &str = "debug results/runs/latest";
+
+/// Starts the program with arguments in shell syntax.
+fn start(scene: &Scene, arguments: &str) -> Running {
+    let mut shell = Command::new("sh");
+    shell.arg("-c").arg(format!("exec \"$0\" {arguments}")).arg(whitewater());
+    scene.spawn(shell, arguments, &[("SHELL", "sh")])
+}
+
+/// Runs the page's `logs` and `debug` commands, with the reference node's times and file names.
+fn follow_the_page(scene: &Scene) {
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/DEBUGGING.md"))
+            .unwrap();
+    let mut output = String::new();
+    for line in page.lines().filter_map(|line| line.strip_prefix("whitewater ")) {
+        // The reference run is valid, and stands in for the failing one.
+        if line.starts_with("run ") || line.starts_with("explain ") {
+            continue;
+        }
+        let line = line
+            .replace("..26.", "..2.")
+            .replace(" 26.", " 2.")
+            .replace("snap/db>", ".wal>")
+            .replace("/member/snap", "");
+        let outcome = start(scene, &line).finish().expect(VALID);
+        assert!(
+            line.starts_with("logs ") || outcome.stderr.contains("matches the recording"),
+            "{outcome:?}"
+        );
+        output += &outcome.stdout;
+    }
+    for expected in ["[pid ", ") = ", "#1 ", "node/raft/src/", "-rw"] {
+        assert!(output.contains(expected), "no {expected:?} in {output}");
+    }
+}
+
+/// The node is stopped, and neither it nor the command's children survive the harness.
+fn kill_while_frozen(scene: &Scene) {
+    let running =
+        start(scene, &format!("{DEBUG} --at 1s --exec 'sleep 600 & echo $NODE_PID; wait'"));
+    wait_until("the cluster is frozen", || running.printed().ends_with('\n'));
+    let pid = running.printed().trim().parse().unwrap();
+    assert_eq!(Process::read(pid).unwrap().state, 'T');
+    kill(running.pid(), Signal::SIGKILL).unwrap();
+    running.finish();
+    wait_until("the node is gone", || Process::read(pid).is_none_or(|it| !it.is_alive()));
+    scene.wait_nothing_left();
+}
+
+#[test]
+fn the_how_to_works_in_both_kinds_of_lockstep() {
+    let scene = Scene::new("debug-how-to");
+    if !["gdb", "python3"].iter().all(|it| allows_with(&scene, "traced-programs", Some(it))) {
+        return;
+    }
+    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/forward.py");
+    let traced = raft(&scene, &format!("[client]\ncommand = [\"python3\", {client:?}, \"agree\"]"));
+    for system in ["raft", &traced] {
+        scene.whitewater(&format!("{RUN} --faults none --system {system}")).expect(VALID);
+        follow_the_page(&scene);
+        kill_while_frozen(&scene);
+    }
+}
+
+#[test]
+fn a_crashed_node_has_files_and_a_divergence_is_reported() {
+    let scene = Scene::new("debug-down");
+    scene.whitewater(&format!("{RUN} --faults kill-one")).expect(VALID);
+    let path = scene.path("results/runs/latest/faults.jsonl");
+    let faults = std::fs::read_to_string(&path).unwrap();
+    let exit: Json = faults.lines().find(|it| it.contains("SIGKILL")).unwrap().parse().unwrap();
+    let (node, time) = (&exit["evidence"]["node"], exit["time"].as_f64().unwrap());
+    let debug = |more: &str| {
+        start(&scene, &format!("{DEBUG} --node {node} --at {} {more}", (time + 1.0) / 1e9)).finish()
+    };
+    let report = debug("--exec 'ls -l data; exit 7' --format json").expect(7).json();
+    assert!(report["pid"].is_null() && report["same"] == true, "{report}");
+    assert!(report["command"]["output"].as_str().unwrap().contains("-rw"), "{report}");
+    debug("--pid").expect(USAGE);
+    for bad in ["", "--at 1h", "--at 1s --node n9", "--syscalls 2..1", "--syscalls 1..2 --at 1"] {
+        scene.whitewater(&format!("{DEBUG} {bad}")).expect(USAGE);
+    }
+    std::fs::write(&path, faults.replace("SIGKILL", "SIGTERM")).unwrap();
+    assert_eq!(debug("--format json").expect(UNKNOWN).json()["difference"]["of"], "faults");
+    scene.wait_nothing_left();
+}
