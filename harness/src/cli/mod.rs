@@ -7,6 +7,7 @@ mod diff;
 mod doctor;
 #[cfg(test)]
 mod documented;
+mod explain;
 mod export;
 mod help;
 mod json_array;
@@ -25,6 +26,7 @@ mod shrink;
 mod soak;
 mod terminal;
 mod text;
+mod variants;
 mod verdict_table;
 mod verdict_text;
 
@@ -58,6 +60,8 @@ enum Command {
     Shrink(shrink::Arguments),
     /// Freeze a lockstep run at any moment and inspect a node.
     Debug(Box<debug::Arguments>),
+    /// Find the moment at which a lockstep failure became likely.
+    Explain(explain::Arguments),
     /// Check run directories and history files (JSON Lines, also .zst; EDN).
     Check(check::Arguments),
     /// Write the HTML report of a run.
@@ -118,6 +122,7 @@ pub fn main() -> ExitCode {
         Command::Replay(arguments) => replay::main(&arguments).unwrap_or_else(failed),
         Command::Shrink(arguments) => shrink::main(&arguments).unwrap_or_else(failed),
         Command::Debug(arguments) => debug::main(&arguments).unwrap_or_else(failed),
+        Command::Explain(arguments) => explain::main(&arguments).unwrap_or_else(failed),
         Command::Check(arguments) => check::main(&arguments),
         Command::Report(arguments) => report::main(&arguments),
         Command::Export(arguments) => export::main(&arguments),
