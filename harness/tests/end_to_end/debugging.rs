@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
-use results::exit_code::{UNKNOWN, USAGE, VALID};
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
 use whitewater::host::guardian::Process;
 
@@ -28,7 +28,7 @@ fn follow_the_page(scene: &Scene) {
             .unwrap();
     let mut output = String::new();
     for line in page.lines().filter_map(|line| line.strip_prefix("whitewater ")) {
-        // The reference run is valid, and stands in for the failing one.
+        // These need a failing run: see the last test.
         if line.starts_with("run ") || line.starts_with("explain ") {
             continue;
         }
@@ -98,4 +98,16 @@ fn a_crashed_node_has_files_and_a_divergence_is_reported() {
     std::fs::write(&path, faults.replace("SIGKILL", "SIGTERM")).unwrap();
     assert_eq!(debug("--format json").expect(UNKNOWN).json()["difference"]["of"], "faults");
     scene.wait_nothing_left();
+}
+
+#[test]
+fn a_failing_run_is_explained_and_freezes_before_its_finding() {
+    let scene = Scene::new("debug-finding");
+    scene.whitewater("run --mode lockstep --nodes 3 --bug ack-before-write --time-limit 3s --seed 1..200 --until violation").expect(VIOLATION);
+    let explained = scene.whitewater("explain results/runs/latest --samples 2 --format json");
+    assert!(explained.json().is_object(), "{explained:?}");
+    let outcome = scene.whitewater(&format!("{DEBUG} --format json")).expect(VALID);
+    assert!(outcome.stderr.contains("first finding"), "{outcome:?}");
+    let report = outcome.json();
+    assert!(report["same"] == true && report["at"].as_u64() > Some(0), "{report}");
 }
