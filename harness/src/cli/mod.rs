@@ -2,6 +2,7 @@
 
 mod check;
 mod corpus;
+mod debug;
 mod diff;
 mod doctor;
 #[cfg(test)]
@@ -58,6 +59,8 @@ enum Command {
     Replay(replay::Arguments),
     /// Minimise a failing run or scenario and print its timeline.
     Shrink(shrink::Arguments),
+    /// Freeze a lockstep run at any moment and inspect a node.
+    Debug(Box<debug::Arguments>),
     /// Find the moment at which a lockstep failure became likely.
     Explain(explain::Arguments),
     /// Check run directories and history files (JSON Lines, also .zst; EDN).
@@ -121,6 +124,7 @@ pub fn main() -> ExitCode {
         Command::Soak(arguments) => soak::main(&arguments).unwrap_or_else(failed),
         Command::Replay(arguments) => replay::main(&arguments).unwrap_or_else(failed),
         Command::Shrink(arguments) => shrink::main(&arguments).unwrap_or_else(failed),
+        Command::Debug(arguments) => debug::main(&arguments).unwrap_or_else(failed),
         Command::Explain(arguments) => explain::main(&arguments).unwrap_or_else(failed),
         Command::Check(arguments) => check::main(&arguments),
         Command::Report(arguments) => report::main(&arguments),

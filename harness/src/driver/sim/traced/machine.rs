@@ -227,6 +227,9 @@ impl Traced {
         let marks = &mut self.sim.records.recorder.marks;
         let outputs =
             self.machine.run_with(until, &mut |since, now| marks.poll(Some(since), now))?;
+        if self.machine.is_frozen() {
+            return Ok(());
+        }
         self.sim.now = self.machine.now().max(before);
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();
