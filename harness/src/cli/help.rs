@@ -88,6 +88,7 @@ pub fn replay() -> String {
         &[
             ("whitewater replay results/runs/latest", "replay the latest run"),
             ("whitewater replay results/runs/latest --times 50", "measure the reproduction rate"),
+            ("whitewater replay history.edn --system etcd", "reproduce a history's anomaly"),
         ],
         &[
             ("0", "replayed without a violation"),

@@ -16,6 +16,7 @@ mod output;
 mod progress;
 mod replay;
 mod report;
+mod reproduce;
 mod run;
 mod runs;
 mod scenario_flags;
@@ -51,8 +52,8 @@ enum Command {
     Run(Box<run::Arguments>),
     /// Run many seeds in parallel and summarise the results.
     Soak(Box<soak::Arguments>),
-    /// Replay a recorded run: exactly in lockstep, repeatedly in real time.
-    Replay(replay::Arguments),
+    /// Replay a recorded run, or reproduce the anomaly of a history.
+    Replay(Box<replay::Arguments>),
     /// Minimise a failing run or scenario and print its timeline.
     Shrink(shrink::Arguments),
     /// Check run directories and history files (JSON Lines, also .zst; EDN).

@@ -8,7 +8,7 @@ use results::{DEFAULT_OUT, RunVerdict, exit_code};
 use serde_json::{Value as Json, json};
 
 use super::output::{BOLD, GREEN, YELLOW};
-use super::scenario_flags::OverrideFlags;
+use super::reproduce::{self, HistoryFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime};
@@ -24,17 +24,15 @@ const TIMES_DEFAULT: u32 = 10;
 /// Flags of `replay`.
 #[derive(Args)]
 #[command(after_long_help = help::replay())]
+#[command(mut_arg("system", |arg| arg.help("The system under test [default: the run's own; raft for a history]")))]
+#[command(mut_arg("mode", |arg| arg.help("`tcp`, `stdio` or `lockstep` [default: lockstep if the system runs in it]")))]
+#[command(mut_arg("budget", |arg| arg.help("Time limit of the search [default: 2m]").help_heading("History").hide_short_help(false)))]
 pub struct Arguments {
-    /// The run directory, such as `results/runs/latest`.
+    /// A run directory, such as `results/runs/latest`, or a history in any form that `check` reads.
     run: PathBuf,
-    /// Number of replays [default: 10 in real time, 1 in lockstep].
+    /// Number of replays [default: 10 in real time, 1 in lockstep]; for a history, the most runs.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     times: Option<u32>,
-    /// Override the recorded system, for example if its file has moved.
-    #[arg(long)]
-    system: Option<String>,
-    #[command(flatten)]
-    overrides: OverrideFlags,
     /// Parent directory for run directories.
     #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT)]
     out: PathBuf,
@@ -44,14 +42,26 @@ pub struct Arguments {
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
+    #[command(flatten)]
+    flags: HistoryFlags,
 }
 
 /// Replays, compares, prints; gives the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    if let Some(history) = reproduce::history_at(&arguments.run)? {
+        if arguments.variants.is_some() || arguments.branch.is_some() {
+            return Err(usage("--variants and --branch need a run directory").into());
+        }
+        let Arguments { flags, times, out, verbose, format, .. } = arguments;
+        return reproduce::main(&history, flags, *times, out, *verbose, *format);
+    }
+    if arguments.run.exists() {
+        arguments.flags.refuse_for_run()?;
+    }
     let replay = Replay::open(
         &arguments.run,
-        arguments.system.as_deref(),
-        &arguments.overrides.get(),
+        arguments.flags.scenario.system.as_deref(),
+        &arguments.flags.scenario.overrides.get(),
         &Terminal,
     )?;
     match replay.prepared.backend().is_deterministic() {

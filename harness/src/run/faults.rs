@@ -10,7 +10,7 @@ use results::scenario::Mode;
 use results::script::{FaultScript, OpScript};
 use workloads::Operation;
 
-use super::UsageError;
+use super::{Prepared, UsageError};
 use crate::coordinator::event::Nanos;
 use crate::judge::By;
 use crate::nemesis::moments::Condition;
@@ -28,6 +28,18 @@ pub struct Faults {
     pub outside: Vec<String>,
     /// Faults that were asked for by group and are not fair to the system, and why.
     pub left_out: Vec<String>,
+}
+
+impl Prepared {
+    /// The promises that the scenario's faults rely on and the system does not make.
+    pub(crate) fn outside_model(&self) -> &[String] {
+        &self.outside_model
+    }
+
+    /// The scripted triggers that cannot fire.
+    pub(crate) fn unsupported_triggers(&self) -> Vec<String> {
+        unsupported_triggers(&self.scenario, &self.system, self.describe.as_ref())
+    }
 }
 
 /// The faults of a run, and which promises of the system they go beyond. Groups stay inside the

@@ -11,6 +11,7 @@ pub(crate) mod frontend;
 pub(crate) mod interrupts;
 pub(crate) mod launcher;
 pub(crate) mod replay;
+pub(crate) mod reproduce;
 pub(crate) mod shrink;
 pub(crate) mod soak;
 pub(crate) mod statistics;

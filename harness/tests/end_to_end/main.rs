@@ -35,6 +35,7 @@ mod own_networks;
 mod platforms;
 mod replay;
 mod reports;
+mod reproducing;
 mod run_evidence;
 mod runs;
 mod shrinking;

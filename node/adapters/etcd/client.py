@@ -22,7 +22,7 @@ def execute(node, request):
     if kind == "local-read" and isinstance(request["key"], dict) and "store" in request["key"]:
         return {"value": revisioned.replica(node, request["key"]["store"])}
     if kind in ("read", "local-read"):
-        kvs = call(node, "kv/range", key=key, serializable=kind != "read").get("kvs")
+        kvs = call(node, "kv/range", key=key, serializable=kind != "read" or revisioned.SERIALIZABLE_READS).get("kvs")
         return {"value": json.loads(base64.b64decode(kvs[0]["value"])) if kvs else None}
     if kind == "write":
         return call(node, "kv/put", key=key, value=encode(request["value"])) and {}

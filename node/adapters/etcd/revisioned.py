@@ -3,6 +3,7 @@
 import base64
 import itertools
 import json
+import os
 import select
 import socket
 from typing import Any
@@ -10,6 +11,8 @@ from typing import Any
 from clients import exchange, refusal
 
 Json = dict[str, Any]
+
+SERIALIZABLE_READS = os.environ.get("SERIALIZABLE_READS") == "true"
 
 SUPPORTED = {
     "put": ["key", "value"],
@@ -98,6 +101,8 @@ def pair(kv: Json) -> Json:
 
 def arguments(kind: str, step: Json) -> Json:
     options = {name: step[name] for name in ("lease", "limit", "revision", "serializable") if name in step}
+    if kind == "range" and SERIALIZABLE_READS:
+        options["serializable"] = True
     return {**span(step), **options, **({"value": encode(step["value"])} if kind == "put" else {})}
 
 

@@ -44,6 +44,7 @@ pub fn history_jsonl(bytes: &[u8]) {
 
 /// A history file in EDN: a comment before the bytes says so.
 pub fn history_edn(bytes: &[u8]) {
+    let _ = whitewater_results::history::edn_to_json(&String::from_utf8_lossy(bytes));
     history_file([b";\n", bytes].concat());
 }
 

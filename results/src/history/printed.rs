@@ -161,7 +161,7 @@ fn is_logged(line: &[u8]) -> bool {
 }
 
 /// Where the operation begins that a line tells of; `None` if it tells of none.
-fn start_of(line: &[u8], is_log: bool) -> Option<usize> {
+pub(super) fn start_of(line: &[u8], is_log: bool) -> Option<usize> {
     // The type is the first word of its kind that blanks surround, and the process stands before.
     let mut from = 0;
     loop {

@@ -1,21 +1,29 @@
 //! The history as EDN, a map a line: what Jepsen's `history.edn` holds, and what Knossos and Elle read.
 //!
 //! Names become keywords. An operation on a key has the value `[key value]`, as `jepsen.independent` writes it;
-//! transactions have steps such as `[:append "x" 1]`.
+//! transactions have steps such as `[:append "x" 1]`. Injections carry their parameters, for `replay`.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 
 use results::RunDir;
+use results::fault_log::{FaultOp, read_fault_log};
 use results::history::{is_transaction, json_to_value};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 /// Fields that Jepsen's events have, in its order.
 const PLAIN: [&str; 2] = ["index", "time"];
 
 pub fn write(run: &RunDir, out: &mut dyn Write) -> io::Result<()> {
     let mut file = BufReader::new(File::open(run.history())?);
+    let faults = match run.faults().exists() {
+        true => read_fault_log(&run.faults()).map_err(io::Error::other)?.records,
+        false => Vec::new(),
+    };
+    let injected = faults.iter().filter(|fault| fault.op == FaultOp::Inject);
+    let injected: BTreeMap<u64, _> = injected.map(|fault| (fault.id, fault)).collect();
     let mut line = Vec::new();
     loop {
         line.clear();
@@ -23,7 +31,17 @@ pub fn write(run: &RunDir, out: &mut dyn Write) -> io::Result<()> {
             return Ok(());
         }
         // The last line may be cut.
-        let Ok(event) = serde_json::from_slice::<Json>(&line) else { continue };
+        let Ok(mut event) = serde_json::from_slice::<Json>(&line) else { continue };
+        if event["process"] == "nemesis"
+            && event["value"]["op"] == "inject"
+            && let Some(fault) = event["value"]["id"].as_u64().and_then(|id| injected.get(&id))
+        {
+            let value = &mut event["value"];
+            value["params"] = json!(fault.params);
+            value["trigger"] = json!(fault.trigger);
+            value["lasts_ns"] = json!(fault.lasts_ns);
+            value["leader"] = json!(fault.leader);
+        }
         writeln!(out, "{}", of_event(&event))?;
     }
 }
@@ -52,6 +70,10 @@ fn of_event(event: &Json) -> String {
         if let Some(number) = event.get(field) {
             let _ = write!(text, ", :{field} {number}");
         }
+    }
+    if let Some(node) = event["node"].as_str() {
+        text += ", :node ";
+        write_string(node, &mut text);
     }
     if let Some(error) = event.get("error").filter(|error| !error.is_null()) {
         text += ", :error ";
@@ -146,8 +168,6 @@ fn write_string(plain: &str, text: &mut String) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

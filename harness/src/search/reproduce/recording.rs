@@ -1,0 +1,167 @@
+//! Reads what a history says about its test: operations, nemesis events, clients and nodes.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+
+use checker::history::{Event, EventKind};
+use results::history::{HistoryReader, HistorySource, edn_to_json, for_each_record};
+use serde_json::Value as Json;
+
+/// Operations kept, up to the end of the counterexample.
+const OPERATIONS_MAX: usize = 500_000;
+/// Nemesis events kept.
+const NEMESIS_EVENTS_MAX: usize = 100_000;
+/// Further processes share clients.
+const CLIENTS_MAX: i64 = 100;
+/// Timestamps that are closer on average are not nanoseconds.
+const MEAN_GAP_NS_MIN: u64 = 2_000;
+/// The assumed seconds between events without usable timestamps.
+const UNTIMED_GAP: f64 = 0.05;
+/// The part of `jepsen.log` that is searched for the node list.
+const LOG_BYTES_MAX: u64 = 1 << 20;
+
+/// Seconds since the first invocation.
+pub type Seconds = f64;
+
+pub struct Operation {
+    pub invocation: Event,
+    pub outcome: EventKind,
+    pub start: Seconds,
+    pub end: Seconds,
+    pub client: u32,
+    pub node: Option<String>,
+    /// Whether the counterexample contains it.
+    pub is_cited: bool,
+}
+
+pub struct NemesisEvent {
+    pub at: Seconds,
+    pub f: String,
+    pub value: Json,
+}
+
+#[derive(Default)]
+pub struct Recording {
+    /// In order of invocation.
+    pub operations: Vec<Operation>,
+    pub nemesis: Vec<NemesisEvent>,
+    /// The nodes of `jepsen.log`, or those that operations name.
+    pub nodes: BTreeSet<String>,
+    pub is_timed: bool,
+    /// Operations and nemesis events beyond the limits.
+    pub omitted: usize,
+}
+
+/// An event's position among the client events, and its timestamp.
+type Stamp = (u64, Option<u64>);
+
+impl Recording {
+    /// Reads a history whose counterexample is on the lines `cited`.
+    pub fn read(source: &HistorySource, cited: &BTreeSet<u64>) -> Result<Self, results::Error> {
+        let never: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(|| false);
+        let mut recording = Recording::default();
+        let mut reader = HistoryReader::open_source(source, &never)?;
+        let mut pending: BTreeMap<i64, (Event, Stamp)> = BTreeMap::new();
+        let mut calls = VecDeque::new();
+        let (mut first, mut last, mut unseen) = (None, (0, None), cited.clone());
+        while let Some(event) = reader.next().transpose()? {
+            last = (last.0 + 1, reader.time_ns().max(last.1));
+            first = first.or(last.1);
+            let is_past = unseen.is_empty();
+            unseen.remove(&event.line);
+            if event.kind == EventKind::Invoke {
+                pending.insert(event.process, (event, last));
+            } else if let Some((invocation, start)) = pending.remove(&event.process) {
+                let is_cited = cited.contains(&event.line);
+                calls.push_back((invocation, start, last, event.kind, is_cited));
+                if calls.len() > OPERATIONS_MAX {
+                    calls.remove(if is_past { OPERATIONS_MAX } else { 0 });
+                    recording.omitted += 1;
+                }
+            }
+        }
+        calls.extend(pending.into_values().map(|(it, at)| (it, at, last, EventKind::Info, false)));
+        calls.make_contiguous().sort_by_key(|call| call.1);
+
+        let origin = first.filter(|first| last.1.unwrap_or(0) - first >= last.0 * MEAN_GAP_NS_MIN);
+        recording.is_timed = origin.is_some();
+        let seconds = |(position, time): Stamp| match origin {
+            Some(origin) => time.unwrap_or(0).saturating_sub(origin) as f64 / 1e9,
+            None => position as f64 * UNTIMED_GAP,
+        };
+        for (invocation, start, end, outcome, is_cited) in calls {
+            recording.operations.push(Operation {
+                is_cited: is_cited || cited.contains(&invocation.line),
+                invocation,
+                outcome,
+                start: seconds(start),
+                end: seconds(end),
+                client: 0,
+                node: None,
+            });
+        }
+        assign_clients(&mut recording.operations);
+
+        let place =
+            |(at, op): (usize, &Operation)| ((op.invocation.line, op.invocation.process), at);
+        let places: HashMap<_, _> = recording.operations.iter().enumerate().map(place).collect();
+        let mut now: Stamp = (0, None);
+        for_each_record(source, &never, &mut |line, record| {
+            let text = |names: [&str; 2]| names.into_iter().find_map(|name| record[name].as_str());
+            now.1 = record["time"].as_u64().or(record["call"].as_u64()).or(now.1);
+            if !text(["process", "client"]).is_some_and(|it| it.to_lowercase().contains("nemesis"))
+            {
+                now.0 += 1;
+                let at = record["process"].as_i64().and_then(|it| places.get(&(line, it)));
+                if let (Some(at), Some(node)) = (at, record["node"].as_str()) {
+                    recording.operations[*at].node = Some(node.to_owned());
+                    recording.nodes.insert(node.to_owned());
+                }
+            } else if recording.nemesis.len() < NEMESIS_EVENTS_MAX {
+                let f = text(["f", "op"]).unwrap_or_default().trim_start_matches(':').to_owned();
+                let value = record["value"].clone();
+                recording.nemesis.push(NemesisEvent { at: seconds(now), f, value });
+            } else {
+                recording.omitted += 1;
+            }
+        })?;
+        recording.nodes.extend(logged_nodes(source).unwrap_or_default());
+        Ok(recording)
+    }
+
+    /// The first invocation and the last completion of the counterexample, or else of the history.
+    pub fn window(&self) -> (Seconds, Seconds) {
+        let has_cited = self.operations.iter().any(|op| op.is_cited);
+        let cited = self.operations.iter().filter(|op| op.is_cited || !has_cited);
+        let end = |op: &Operation| if op.outcome == EventKind::Info { op.start } else { op.end };
+        (cited.clone().next().map_or(0.0, |op| op.start), cited.map(end).fold(0.0, f64::max))
+    }
+
+    pub fn has_keys(&self) -> bool {
+        self.operations.iter().any(|op| op.invocation.key.is_some())
+    }
+}
+
+fn logged_nodes(source: &HistorySource) -> Option<Vec<String>> {
+    let log = source.jepsen_log(LOG_BYTES_MAX)?;
+    let nodes = edn_to_json(String::from_utf8_lossy(&log).split_once("\n :nodes")?.1)?;
+    serde_json::from_value(nodes).ok()
+}
+
+/// Jepsen replaces a crashed process `p` by `p + concurrency`. The concurrency is taken to be the
+/// smallest modulus under which the lifetimes of a client's processes are disjoint.
+fn assign_clients(operations: &mut [Operation]) {
+    let fits = |clients: &i64| {
+        let mut latest: HashMap<i64, &Operation> = HashMap::new();
+        operations.iter().all(|op| {
+            let process = op.invocation.process;
+            latest
+                .insert(process.rem_euclid(*clients), op)
+                .is_none_or(|before| before.invocation.process <= process && before.end <= op.start)
+        })
+    };
+    let clients = (1..CLIENTS_MAX).find(fits).unwrap_or(CLIENTS_MAX);
+    for op in operations {
+        op.client = op.invocation.process.rem_euclid(clients) as u32;
+    }
+}

@@ -1,0 +1,194 @@
+//! Runs candidate scenarios until one shows the history's anomaly or the budget ends.
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use results::history::HistorySource;
+use results::{Overall, Resolved, RunDir, RunVerdict};
+use tokio::runtime::Handle;
+
+use super::candidates::Tactic;
+use super::{Anomaly, Reproduction};
+use crate::judge::{self, HistoryRules};
+use crate::run::{Finished, RunResult, UsageError};
+use crate::search::executor::{Strategy, execute, processors};
+use crate::search::frontend::{Frontend, usage};
+use crate::search::interrupts::Interrupts;
+use crate::search::launcher::Launcher;
+
+/// The search is abandoned after so many failed attempts in a row.
+const FAILURES_MAX: u32 = 8;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
+
+/// A run with a violation.
+pub struct Hit {
+    pub run: RunDir,
+    pub verdict: Box<RunVerdict>,
+    pub tactic: Tactic,
+    pub is_same_kind: bool,
+}
+
+#[derive(Default)]
+pub struct Outcome {
+    /// Runs with a verdict.
+    pub runs: u32,
+    /// Those whose verdict is `unknown`.
+    pub inconclusive: u32,
+    /// Attempts without a verdict.
+    pub failed: u32,
+    pub last_failure: Option<String>,
+    pub has_harness_failure: bool,
+    pub hit: Option<Hit>,
+}
+
+struct Search<'a> {
+    reproduction: &'a Reproduction,
+    /// The scenario time given to each tactic; the one with the least is next.
+    spent: Vec<(Tactic, Duration)>,
+    seeds: std::iter::Take<std::ops::RangeInclusive<u64>>,
+    failures_in_a_row: u32,
+    is_done: &'a AtomicBool,
+    should_stop: &'a dyn Fn() -> bool,
+    frontend: &'a dyn Frontend,
+    shown: Instant,
+    outcome: Outcome,
+}
+
+impl Search<'_> {
+    fn fail(&mut self, why: String) {
+        self.outcome.failed += 1;
+        self.outcome.last_failure = Some(why);
+        self.failures_in_a_row += 1;
+        self.is_done.fetch_or(self.failures_in_a_row >= FAILURES_MAX, Ordering::Relaxed);
+    }
+}
+
+impl Strategy for Search<'_> {
+    type Job = (Tactic, Resolved);
+    type Output = (Tactic, Result<Finished, UsageError>);
+
+    fn next(&mut self) -> Option<Self::Job> {
+        let seed = self.seeds.next().filter(|_| !(self.should_stop)())?;
+        let (tactic, spent) = self.spent.iter_mut().min_by_key(|(_, spent)| *spent)?;
+        let scenario = self.reproduction.candidates.scenario(*tactic, seed, spent.is_zero());
+        *spent += scenario.time_limit.0;
+        Some((*tactic, scenario))
+    }
+
+    fn observe(&mut self, (tactic, finished): Self::Output) {
+        let Finished { run_dir: run, result, .. } = match finished {
+            Ok(finished) => finished,
+            Err(why) => return self.fail(why.0),
+        };
+        match result {
+            _ if self.is_done.load(Ordering::Relaxed) => {}
+            RunResult::Judged(verdict) if verdict.verdict == Overall::Violation => {
+                self.outcome.runs += 1;
+                self.failures_in_a_row = 0;
+                let is_same_kind = self.reproduction.is_shown_by(&run, &verdict);
+                self.is_done.store(is_same_kind, Ordering::Relaxed);
+                if is_same_kind || self.outcome.hit.is_none() {
+                    self.outcome.hit = Some(Hit { run, verdict, tactic, is_same_kind });
+                    return;
+                }
+            }
+            // It was cut short.
+            _ if (self.should_stop)() => {}
+            RunResult::Judged(verdict) if verdict.harness_failures.is_empty() => {
+                self.outcome.runs += 1;
+                self.outcome.inconclusive += u32::from(verdict.verdict != Overall::Valid);
+                self.failures_in_a_row = 0;
+            }
+            RunResult::Judged(verdict) => {
+                self.outcome.has_harness_failure = true;
+                self.fail(verdict.harness_failures[0].reason.clone());
+            }
+            RunResult::NeverServed(why) | RunResult::Unsupported(why) => self.fail(why),
+        }
+        let _ = fs::remove_dir_all(run.path());
+    }
+
+    fn tick(&mut self) {
+        if self.shown.elapsed() >= PROGRESS_INTERVAL {
+            self.shown = Instant::now();
+            let other = self.outcome.hit.as_ref().filter(|hit| !hit.is_same_kind);
+            let other = other.map_or("", |_| "; found another kind of anomaly");
+            self.frontend.step(&format!("runs so far: {}{other}", self.outcome.runs));
+        }
+    }
+}
+
+impl Reproduction {
+    /// Searches for at most `budget` and `runs_max` runs. Only the resulting run is kept, in `out`.
+    pub fn search(
+        &self,
+        first_seed: u64,
+        (budget, runs_max): (Duration, Option<u32>),
+        out: &Path,
+        runtime: &Handle,
+        frontend: &'static dyn Frontend,
+    ) -> Result<Outcome, UsageError> {
+        let failed = |error| usage(format!("cannot write to {}: {error}", results::shown(out)));
+        let scratch = out.join(format!(".replay-{}", std::process::id()));
+        fs::create_dir_all(&scratch).map_err(failed)?;
+        let interrupts = Interrupts::listen(runtime, frontend);
+        let (began, is_done) = (Instant::now(), &AtomicBool::new(false));
+        let should_stop =
+            &|| is_done.load(Ordering::Relaxed) || interrupts.came() || began.elapsed() >= budget;
+        let launcher = Launcher { should_stop, ..Launcher::new(&self.prepared, &scratch, runtime) };
+        let mut search = Search {
+            reproduction: self,
+            spent: self.candidates.tactics().into_iter().map(|it| (it, Duration::ZERO)).collect(),
+            seeds: (first_seed..=u64::MAX).take(runs_max.unwrap_or(u32::MAX) as usize),
+            failures_in_a_row: 0,
+            is_done,
+            should_stop,
+            frontend,
+            shown: began,
+            outcome: Outcome::default(),
+        };
+        let workers = if self.prepared.backend().is_deterministic() { processors() } else { 1 };
+        execute(&mut search, workers, |(tactic, it)| (tactic, self.attempt(&launcher, &it)));
+
+        let mut outcome = search.outcome;
+        if let Some(hit) = &mut outcome.hit {
+            let kept = out.join(hit.run.id());
+            fs::rename(hit.run.path(), &kept).map_err(failed)?;
+            hit.run = RunDir::open(&kept).map_err(usage)?;
+            hit.run.make_latest(out).map_err(usage)?;
+        }
+        let _ = fs::remove_dir_all(&scratch);
+        Ok(outcome)
+    }
+
+    fn attempt(
+        &self,
+        launcher: &Launcher<'_>,
+        scenario: &Resolved,
+    ) -> Result<Finished, UsageError> {
+        scenario.check().map_err(usage)?;
+        let (prepared, requested) =
+            (self.prepared.for_scenario(scenario.clone())?, self.prepared.outside_model());
+        if let Some(promise) = prepared.outside_model().iter().find(|it| !requested.contains(it)) {
+            return Err(usage(format!("the scenario is outside the fault model (`{promise}`)")));
+        }
+        launcher.run(scenario).ok_or_else(|| usage("cannot create a run directory"))
+    }
+
+    /// Whether a failing run has the history's kind of anomaly. A workload may have another model
+    /// than the history, such as `lock` for `mutex`; then the history's model decides.
+    fn is_shown_by(&self, run: &RunDir, verdict: &RunVerdict) -> bool {
+        let matches = |verdict: &RunVerdict| {
+            Anomaly::all(verdict).iter().any(|it| self.wanted.iter().any(|w| w.is_same_kind(it)))
+        };
+        let is_checked = |wanted: &Anomaly| verdict.checks.iter().any(|it| it.name == wanted.check);
+        if matches(verdict) || self.wanted.iter().all(is_checked) {
+            return matches(verdict);
+        }
+        let rules = HistoryRules { init: None, ..self.rules.clone() };
+        judge::history_file(&HistorySource::path(&run.history()), &rules, judge::Options::default())
+            .is_ok_and(|verdict| matches(&verdict))
+    }
+}
