@@ -122,7 +122,7 @@ pub fn main(
         output::print_note(&format!("{attempts} gave no verdict; the last: {why}"));
     }
     if let Some(hit) = &outcome.hit {
-        let (run, page) = (Subject::Run(hit.run.clone()), hit.run.path().join("report.html"));
+        let (run, page) = (Subject::Run(hit.run.clone()), hit.run.path().join(::report::FILE_NAME));
         if let Err(error) = report::write_within(&run, &hit.verdict, &page, None) {
             output::print_error(&error);
         }
@@ -161,10 +161,10 @@ fn print_translation(reproduction: &Reproduction, budget: Duration) {
     }
     page.item(0, (BOLD, "scenario"), TEXT_AT, &parts.join("; "));
     for (what, times) in untranslated.iter().take(UNTRANSLATED_SHOWN) {
-        page.item(0, (YELLOW, "omitted"), TEXT_AT, &format!("{times} × {what}"));
+        page.item(0, (YELLOW, "differs"), TEXT_AT, &format!("{times} × {what}"));
     }
     if untranslated.len() > UNTRANSLATED_SHOWN {
-        page.item(0, (YELLOW, "omitted"), TEXT_AT, "more: --format json lists all");
+        page.item(0, (YELLOW, "differs"), TEXT_AT, "more: --format json lists all");
     }
     let search = format!(
         "{}, {}, workload {}, {}, for up to {} (--budget)",
@@ -202,7 +202,6 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
     };
     page.item(0, (BOLD, "replay"), TEXT_AT, &text);
     page.item(0, (BOLD, "found by"), TEXT_AT, hit.tactic.summary());
-    page.item(0, (BOLD, "run"), TEXT_AT, &shown(hit.run.path()));
     output::print(page);
 }
 

@@ -130,7 +130,7 @@ impl Reproduction {
         let lacks_nodes = size > Some(self.candidates.base.nodes);
         let mut groups = BTreeSet::new();
         for mut fault in faults {
-            let mut problem = None;
+            let (recorded, mut problem) = (fault.kind.clone(), None);
             if lacks_nodes || DESTRUCTIVE.iter().any(|it| fault.kind.starts_with(it)) {
                 fault.targets.clear();
                 fault.params.clear();
@@ -138,6 +138,13 @@ impl Reproduction {
             }
             if fault.trigger.is_some() && self.admit(&fault, requested).is_err() {
                 fault.trigger = None;
+            }
+            if matches!(&*recorded, "restart-graceful" | "restart-crash")
+                && self.admit(&fault, requested).is_err()
+            {
+                fault.kind = "kill-one".into();
+                fault.params.clear();
+                problem = Some("replaced by kill-one".to_owned());
             }
             match self.admit(&fault, requested) {
                 Ok(group) => {
@@ -147,8 +154,7 @@ impl Reproduction {
                 Err(why) => problem = Some(why),
             }
             if let Some(why) = problem {
-                *self.untranslated.entry(format!("fault {:?}: {why}", fault.kind)).or_default() +=
-                    1;
+                *self.untranslated.entry(format!("fault {recorded:?}: {why}")).or_default() += 1;
             }
         }
         if requested.is_none() {
@@ -165,6 +171,10 @@ impl Reproduction {
         let kind = nemesis::by_name(&fault.kind).ok_or("unknown to this system")?;
         if kind.group_name() == "upgrade" {
             return Err("upgrades are scheduled by --upgrade-to".into());
+        }
+        let backend = self.prepared.backend();
+        if !kind.is_supported_by(backend) {
+            return Err(format!("unsupported in {} (--mode)", backend.name()));
         }
         let is_requested =
             |name: &str| requested.is_some_and(|all| all.iter().any(|it| it == name));

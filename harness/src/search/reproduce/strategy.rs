@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use results::history::HistorySource;
@@ -12,11 +11,11 @@ use tokio::runtime::Handle;
 use super::candidates::Tactic;
 use super::{Anomaly, Reproduction};
 use crate::judge::{self, HistoryRules};
-use crate::run::{Finished, RunResult, UsageError};
+use crate::run::{Finished, Prepared, RunResult, UsageError};
 use crate::search::executor::{Strategy, execute, processors};
 use crate::search::frontend::{Frontend, usage};
 use crate::search::interrupts::Interrupts;
-use crate::search::launcher::Launcher;
+use crate::search::launcher::Unwatched;
 
 /// The search is abandoned after so many failed attempts in a row.
 const FAILURES_MAX: u32 = 8;
@@ -49,19 +48,25 @@ struct Search<'a> {
     spent: Vec<(Tactic, Duration)>,
     seeds: std::iter::Take<std::ops::RangeInclusive<u64>>,
     failures_in_a_row: u32,
-    is_done: &'a AtomicBool,
-    should_stop: &'a dyn Fn() -> bool,
+    is_done: bool,
+    began: Instant,
+    budget: Duration,
+    interrupts: &'a Interrupts,
     frontend: &'a dyn Frontend,
     shown: Instant,
     outcome: Outcome,
 }
 
 impl Search<'_> {
+    fn should_stop(&self) -> bool {
+        self.is_done || self.interrupts.came() || self.began.elapsed() >= self.budget
+    }
+
     fn fail(&mut self, why: String) {
         self.outcome.failed += 1;
         self.outcome.last_failure = Some(why);
         self.failures_in_a_row += 1;
-        self.is_done.fetch_or(self.failures_in_a_row >= FAILURES_MAX, Ordering::Relaxed);
+        self.is_done |= self.failures_in_a_row >= FAILURES_MAX;
     }
 }
 
@@ -70,7 +75,7 @@ impl Strategy for Search<'_> {
     type Output = (Tactic, Result<Finished, UsageError>);
 
     fn next(&mut self) -> Option<Self::Job> {
-        let seed = self.seeds.next().filter(|_| !(self.should_stop)())?;
+        let seed = self.seeds.next().filter(|_| !self.should_stop())?;
         let (tactic, spent) = self.spent.iter_mut().min_by_key(|(_, spent)| *spent)?;
         let scenario = self.reproduction.candidates.scenario(*tactic, seed, spent.is_zero());
         *spent += scenario.time_limit.0;
@@ -83,19 +88,19 @@ impl Strategy for Search<'_> {
             Err(why) => return self.fail(why.0),
         };
         match result {
-            _ if self.is_done.load(Ordering::Relaxed) => {}
+            _ if self.is_done => {}
             RunResult::Judged(verdict) if verdict.verdict == Overall::Violation => {
                 self.outcome.runs += 1;
                 self.failures_in_a_row = 0;
                 let is_same_kind = self.reproduction.is_shown_by(&run, &verdict);
-                self.is_done.store(is_same_kind, Ordering::Relaxed);
+                self.is_done = is_same_kind;
                 if is_same_kind || self.outcome.hit.is_none() {
                     self.outcome.hit = Some(Hit { run, verdict, tactic, is_same_kind });
                     return;
                 }
             }
             // It was cut short.
-            _ if (self.should_stop)() => {}
+            _ if self.should_stop() => {}
             RunResult::Judged(verdict) if verdict.harness_failures.is_empty() => {
                 self.outcome.runs += 1;
                 self.outcome.inconclusive += u32::from(verdict.verdict != Overall::Valid);
@@ -111,7 +116,9 @@ impl Strategy for Search<'_> {
     }
 
     fn tick(&mut self) {
-        if self.shown.elapsed() >= PROGRESS_INTERVAL {
+        if self.should_stop() {
+            self.interrupts.end_runs_from(0);
+        } else if self.shown.elapsed() >= PROGRESS_INTERVAL {
             self.shown = Instant::now();
             let other = self.outcome.hit.as_ref().filter(|hit| !hit.is_same_kind);
             let other = other.map_or("", |_| "; found another kind of anomaly");
@@ -134,47 +141,53 @@ impl Reproduction {
         let scratch = out.join(format!(".replay-{}", std::process::id()));
         fs::create_dir_all(&scratch).map_err(failed)?;
         let interrupts = Interrupts::listen(runtime, frontend);
-        let (began, is_done) = (Instant::now(), &AtomicBool::new(false));
-        let should_stop =
-            &|| is_done.load(Ordering::Relaxed) || interrupts.came() || began.elapsed() >= budget;
-        let launcher = Launcher { should_stop, ..Launcher::new(&self.prepared, &scratch, runtime) };
+        let began = Instant::now();
         let mut search = Search {
             reproduction: self,
             spent: self.candidates.tactics().into_iter().map(|it| (it, Duration::ZERO)).collect(),
             seeds: (first_seed..=u64::MAX).take(runs_max.unwrap_or(u32::MAX) as usize),
             failures_in_a_row: 0,
-            is_done,
-            should_stop,
+            is_done: false,
+            began,
+            budget,
+            interrupts: &interrupts,
             frontend,
             shown: began,
             outcome: Outcome::default(),
         };
         let workers = if self.prepared.backend().is_deterministic() { processors() } else { 1 };
-        execute(&mut search, workers, |(tactic, it)| (tactic, self.attempt(&launcher, &it)));
+        execute(&mut search, workers, |(tactic, scenario)| {
+            let seed = scenario.seed.unwrap_or_default();
+            let run = |it: Prepared| {
+                runtime.block_on(it.run(seed, &scratch, interrupts.receiver(seed), &mut Unwatched))
+            };
+            (tactic, self.prepare(scenario).and_then(run))
+        });
 
         let mut outcome = search.outcome;
         if let Some(hit) = &mut outcome.hit {
             let kept = out.join(hit.run.id());
             fs::rename(hit.run.path(), &kept).map_err(failed)?;
             hit.run = RunDir::open(&kept).map_err(usage)?;
+            hit.verdict
+                .stats
+                .insert("directory".into(), hit.run.path().display().to_string().into());
+            hit.verdict.write(&hit.run.verdict()).map_err(usage)?;
             hit.run.make_latest(out).map_err(usage)?;
         }
         let _ = fs::remove_dir_all(&scratch);
         Ok(outcome)
     }
 
-    fn attempt(
-        &self,
-        launcher: &Launcher<'_>,
-        scenario: &Resolved,
-    ) -> Result<Finished, UsageError> {
+    /// Refuses a scenario that leaves the fault model further than the user asked for.
+    fn prepare(&self, scenario: Resolved) -> Result<Prepared, UsageError> {
         scenario.check().map_err(usage)?;
         let (prepared, requested) =
-            (self.prepared.for_scenario(scenario.clone())?, self.prepared.outside_model());
+            (self.prepared.for_scenario(scenario)?, self.prepared.outside_model());
         if let Some(promise) = prepared.outside_model().iter().find(|it| !requested.contains(it)) {
             return Err(usage(format!("the scenario is outside the fault model (`{promise}`)")));
         }
-        launcher.run(scenario).ok_or_else(|| usage("cannot create a run directory"))
+        Ok(prepared)
     }
 
     /// Whether a failing run has the history's kind of anomaly. A workload may have another model
