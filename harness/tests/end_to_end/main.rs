@@ -40,6 +40,7 @@ mod platforms;
 mod portable;
 mod replay;
 mod reports;
+mod reproducing;
 mod run_evidence;
 mod runs;
 mod shrinking;
