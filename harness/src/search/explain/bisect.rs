@@ -22,7 +22,7 @@ pub fn bisect(end: u64, mut measure: impl FnMut(u64) -> Option<Rate>) -> Vec<Pro
     let mut probe = |time| measure(time).inspect(|&rate| probes.push(Probe { time, rate }));
     if let Some(first) = probe(0)
         && let Some(last) = probe(end)
-        && is_significant(first, last)
+        && (is_significant(first, last) || last.share() - first.share() >= 0.5)
     {
         let threshold = first.share().midpoint(last.share());
         let (mut low, mut high) = (0, end.div_ceil(RESOLUTION));
