@@ -83,12 +83,11 @@ impl Kernel {
 
     /// Unblocks the `vfork` parent of this process, if any.
     pub(crate) fn end_vfork(&mut self, process: ProcessIndex) -> Result<(), TraceError> {
-        let Some(parent) = self.processes[process].parent else { return Ok(()) };
-        let Some(at) = self.scheduler.in_vfork(parent) else { return Ok(()) };
+        let Some(at) = self.scheduler.in_vfork(self.processes[process].id) else { return Ok(()) };
         match self.wait(at)? {
             Stop::Exited(status) => self.on_thread_exit(at, status),
             _ => {
-                self.scheduler[at].set_in_vfork(false);
+                self.scheduler[at].set_in_vfork(None);
                 Ok(())
             }
         }

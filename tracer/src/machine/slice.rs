@@ -70,7 +70,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             kernel.on_clone(at, child, kind)?;
             if kind == CloneKind::Vfork {
                 kernel.scheduler[at].resume(Until::Seccomp, 0)?;
-                kernel.scheduler[at].set_in_vfork(true);
+                kernel.scheduler[at].set_in_vfork(Some(child));
             }
             Ok(kind != CloneKind::Vfork)
         }

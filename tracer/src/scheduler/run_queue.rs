@@ -77,11 +77,9 @@ impl Scheduler {
             .filter(move |thread| thread.process == process && !thread.has_exited())
     }
 
-    /// The thread of a process that is suspended in `vfork`.
-    pub(crate) fn in_vfork(&self, process: ProcessIndex) -> Option<usize> {
-        self.threads
-            .iter()
-            .position(|it| it.process == process && matches!(it.state, State::InVfork))
+    /// The thread that is suspended in the `vfork` of this child.
+    pub(crate) fn in_vfork(&self, child: Pid) -> Option<usize> {
+        self.threads.iter().position(|it| matches!(it.state, State::InVfork(of) if of == child))
     }
 
     pub(crate) fn remove_exited(&mut self) {

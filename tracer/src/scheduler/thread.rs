@@ -54,7 +54,7 @@ pub(super) enum State {
     Runnable,
     Blocked(Wait),
     /// Suspended by the kernel until its child execs or exits.
-    InVfork,
+    InVfork(Pid),
     Exited,
 }
 
@@ -139,8 +139,8 @@ impl Thread {
         self.state = State::Exited;
     }
 
-    pub(crate) fn set_in_vfork(&mut self, in_vfork: bool) {
-        self.state = if in_vfork { State::InVfork } else { State::Runnable };
+    pub(crate) fn set_in_vfork(&mut self, child: Option<Pid>) {
+        self.state = child.map_or(State::Runnable, State::InVfork);
     }
 
     pub(crate) fn spin_state(&mut self) -> &mut SpinState {

@@ -32,7 +32,7 @@ pub fn main() -> ExitCode {
         eprintln!("SKIPPED machine: this computer allows no namespaces");
         return ExitCode::SUCCESS;
     }
-    let tests: [(&str, fn()); 34] = [
+    let tests: [(&str, fn()); 35] = [
         ("clocks_show_virtual_time", clocks_show_virtual_time),
         ("the_same_seed_gives_the_same_run", the_same_seed_gives_the_same_run),
         ("programs_read_the_same_in_proc", programs_read_the_same_in_proc),
@@ -72,6 +72,7 @@ pub fn main() -> ExitCode {
         ("a_wait_until_a_moment_follows_the_clock", a_wait_until_a_moment_follows_the_clock),
         ("children_are_waited_for", children_are_waited_for),
         ("signals_that_only_a_wait_lets_in_end_it", signals_that_only_a_wait_lets_in_end_it),
+        ("only_its_own_child_ends_a_vfork", only_its_own_child_ends_a_vfork),
         ("closing_takes_no_turn", closing_takes_no_turn),
         ("calls_without_a_stop_do_the_same", calls_without_a_stop_do_the_same),
         ("a_thread_that_spins_lets_others_go_first", a_thread_that_spins_lets_others_go_first),
@@ -98,6 +99,15 @@ pub fn main() -> ExitCode {
         })
     };
     libtest_mimic::run(&Arguments::from_args(), tests.map(trial).into()).exit_code()
+}
+
+/// dash forks background jobs, and uses vfork for other commands.
+fn only_its_own_child_ends_a_vfork() {
+    for seed in 0..8 {
+        let mut cluster = Cluster::new(seed, &[&["sh", "/bin/sleep 2 & /bin/sleep 1; echo done"]]);
+        cluster.run(5 * SECOND);
+        assert_eq!(cluster.printed(0), "done\n", "seed {seed}");
+    }
 }
 
 fn clocks_show_virtual_time() {

@@ -60,6 +60,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
         ("tick", []) => tick(),
         ("parent", []) => parent(),
         ("shell", []) => shell(),
+        ("sh", [script]) => panic!("{}", Command::new("/bin/sh").args(["-c", script]).exec()),
         ("waitid", []) => waitid(),
         ("close", []) => close(),
         ("spin", []) => spin(std::hint::spin_loop),
