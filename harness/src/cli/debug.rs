@@ -213,6 +213,10 @@ fn node_index(
     finding: Option<&Finding>,
 ) -> Result<usize, UsageError> {
     let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
+    // They become the names of directories that are created and removed.
+    if let Some(name) = names.iter().find(|it| it.contains('/') || it.starts_with('.')) {
+        return Err(usage(format!("run.json has an invalid node name: {name:?}")));
+    }
     let found = finding.and_then(|it| it.node.as_ref()).filter(|it| nodes.contains(it));
     let name = arguments
         .node

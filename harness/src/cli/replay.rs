@@ -59,6 +59,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         if arguments.variants.is_some() || arguments.branch.is_some() {
             return Err(usage("--variants and --branch need a run directory").into());
         }
+        if arguments.flags.scenario.overrides.get().trust_embedded {
+            return Err(usage("--trust-embedded needs a run directory").into());
+        }
         let Arguments { flags, times, out, verbose, format, .. } = arguments;
         return reproduce::main(&history, flags, *times, out, *verbose, *format);
     }

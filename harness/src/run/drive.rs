@@ -414,9 +414,10 @@ impl Prepared {
         if let Some(path) = self.overrides().upgrade_to.filter(|it| Overrides::is_path(it)) {
             programs.push(("upgrade", path.into()));
         }
+        let mut digests = self.digests.lock().unwrap_or_else(PoisonError::into_inner);
         programs
             .into_iter()
-            .filter_map(|(role, path)| Some((role.to_owned(), file_digest(&path).ok()?)))
+            .filter_map(|(role, path)| Some((role.to_owned(), digests.of(&path)?)))
             .collect()
     }
 }

@@ -17,7 +17,7 @@ use workloads::{Keys, Operation};
 
 use super::UsageError;
 use super::faults::{self, Faults};
-use super::inputs::Snapshot;
+use super::inputs::{Digests, Snapshot};
 use super::workloads::Workloads;
 use crate::host::command::Watch;
 use crate::host::machine;
@@ -51,6 +51,8 @@ pub struct Prepared {
     pub(super) left_out: Vec<String>,
     /// Digests of the programs that take part; the same for every run.
     pub(super) programs: OnceLock<BTreeMap<String, String>>,
+    /// Shared by all scenarios of this system.
+    pub(super) digests: Arc<Mutex<Digests>>,
     /// The inputs by workload, shared by all scenarios of this system.
     pub(super) snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
     /// Which runs `latest` links to while they go on.
@@ -127,6 +129,7 @@ impl Prepared {
             outside_model,
             left_out,
             programs: OnceLock::new(),
+            digests: Arc::default(),
             snapshots: Arc::default(),
             links: Links::default(),
             stops: Vec::new(),
@@ -170,6 +173,7 @@ impl Prepared {
             outside_model: outside,
             left_out,
             programs: self.programs.clone(),
+            digests: Arc::clone(&self.digests),
             snapshots: Arc::clone(&self.snapshots),
             links: Links::default(),
             stops: self.stops.clone(),

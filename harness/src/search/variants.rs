@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use results::manifest::Manifest;
 use results::scenario::{Branch, Mode};
-use results::script::{FaultScript, SCRIPT_IDS, fault_scripts};
+use results::script::{FaultScript, Roles, SCRIPT_IDS, fault_scripts};
 use results::status_log::{StatusRecord, read_status_log};
 use results::{CheckVerdict, Error, Resolved, RunDir, RunVerdict, Span, exit_code, fault_log};
 use serde::Serialize;
@@ -55,13 +55,11 @@ impl Variations {
                         leader = Some(sample);
                     }
                 }
-                // Faults that destroy data must stay on the same minority.
-                if !["restart-", "damage-"].iter().any(|group| event.fault.starts_with(group)) {
-                    event.leader = leader.as_ref().map(|it| it.node.clone());
-                }
+                event.leader = leader.as_ref().map(|it| it.node.clone());
             }
         }
         let mut fault = fault_scripts(&events, times.ready.unwrap_or(0));
+        fault.iter_mut().for_each(pin_data_loss);
         // A scripted fault whose trigger did not fire in this run may fire in another.
         for (default, script) in (SCRIPT_IDS..).zip(&base.fault) {
             let id = script.id.or(Some(default));
@@ -127,6 +125,14 @@ impl Variations {
             !(launcher.should_stop)()
         });
         tally
+    }
+}
+
+/// Keeps a fault that destroys data on its recorded node. Following the leader or the node of a
+/// trigger, a series of them could reach a majority.
+fn pin_data_loss(script: &mut FaultScript) {
+    if ["restart-empty", "restart-stale", "damage-"].iter().any(|it| script.kind.starts_with(it)) {
+        script.roles = Roles { leader: None, node: None };
     }
 }
 
@@ -202,11 +208,13 @@ impl Tally {
     }
 
     /// 0 only without violations and harness failures, and if most of `wanted` runs were decided.
+    /// Branches alone are such a majority, but do not test a system that takes another path.
     pub fn exit_code(&self, wanted: u32) -> u8 {
+        let is_varied = self.undecided == 0 || self.by_kind.contains_key(&Kind::OtherSeed);
         match self.worst_undecided {
             _ if self.all.failed + self.other_violations > 0 => exit_code::VIOLATION,
             exit_code::HARNESS_FAILURE => exit_code::HARNESS_FAILURE,
-            _ if self.all.runs > wanted / 2 => exit_code::VALID,
+            _ if self.all.runs > wanted / 2 && is_varied => exit_code::VALID,
             exit_code::USAGE => exit_code::USAGE,
             _ => exit_code::UNKNOWN,
         }
@@ -221,12 +229,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn branches_alone_do_not_show_that_a_failure_is_gone() {
+        let mut tally = Tally::default();
+        for (kind, it) in
+            [(Kind::Unchanged, Valid), (Kind::Branch, Valid), (Kind::OtherSeed, Unknown)]
+        {
+            tally.add(kind, &RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]), &[]);
+        }
+        assert_eq!(tally.exit_code(3), exit_code::UNKNOWN);
+    }
+
+    #[test]
     fn only_decided_runs_show_that_a_failure_is_gone() {
         let code = |runs: &[(&str, CheckVerdict)]| {
             let mut tally = Tally::default();
             for (name, verdict) in runs {
                 let verdict = RunVerdict::new("x", vec![Check::new(name, *verdict, "")], vec![]);
-                tally.add(Kind::Branch, &verdict, &["a".into()]);
+                tally.add(Kind::OtherSeed, &verdict, &["a".into()]);
             }
             (tally.exit_code(3), tally.all.failed)
         };

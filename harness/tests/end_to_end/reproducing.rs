@@ -57,4 +57,8 @@ fn a_valid_history_has_nothing_to_reproduce() {
     scene.file("history.txt", "0\t:invoke\t:write\t1\n0\t:ok\t:write\t1\n");
     let refused = scene.whitewater("replay history.txt").expect(USAGE);
     assert!(refused.stderr.contains("nothing to reproduce"), "{}", refused.stderr);
+    for flag in ["--trust-embedded", "--variants 2", "--branch 1s:2"] {
+        let refused = scene.whitewater(&format!("replay history.txt {flag}")).expect(USAGE);
+        assert!(refused.stderr.contains("a run directory"), "{}", refused.stderr);
+    }
 }

@@ -16,7 +16,7 @@ use checker::verify::{verify_linearization, verify_violation};
 use protocol::NodeId;
 use protocol::trace::TraceEvent;
 use whitewater_results::assertions::Assertion;
-use whitewater_results::history::{Folder, HistoryReader, unpack};
+use whitewater_results::history::{Folder, HistoryReader, HistorySource, for_each_record, unpack};
 
 /// How often a budget's callback is asked before a check has to end.
 const QUESTIONS_MAX: u32 = 30;
@@ -51,6 +51,9 @@ pub fn history_edn(bytes: &[u8]) {
 fn history_file(bytes: Vec<u8>) {
     let is_plain = !bytes.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]);
     let length = bytes.len();
+    if is_plain {
+        records(&bytes);
+    }
     let Ok(reader) = HistoryReader::from_bytes(Path::new("fuzz"), bytes) else { return };
     let is_in_line_order = reader.is_in_line_order();
     let mut events = Vec::new();
@@ -72,6 +75,18 @@ fn history_file(bytes: Vec<u8>) {
     // Transactions have no keys: a stream does not look at them.
     events.iter_mut().for_each(|event| event.key = None);
     judge(&events, &ModelSpec::natural(ModelKind::MultiRegister));
+}
+
+/// The reader of whole records, which `replay` uses for nemesis events.
+fn records(bytes: &[u8]) {
+    let name = format!("whitewater-fuzz-{}-{:?}", std::process::id(), std::thread::current().id());
+    let path = std::env::temp_dir().join(name);
+    std::fs::write(&path, bytes).expect("the temporary folder can be written to");
+    let never: whitewater_results::ShouldStop = Arc::new(|| false);
+    let mut lines = Vec::new();
+    let _ = for_each_record(&HistorySource::path(&path), &never, &mut |line, _| lines.push(line));
+    std::fs::remove_file(&path).expect("it was written");
+    assert!(lines.is_sorted(), "lines never decrease");
 }
 
 /// The workload checkers parse any values, and a violation cites an operation.

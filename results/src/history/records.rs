@@ -68,6 +68,7 @@ pub fn for_each_record(
 }
 
 /// The first EDN form of a text as JSON: keywords become strings, and sets become arrays.
+/// Map entries whose key is a collection are dropped.
 pub fn edn_to_json(text: &str) -> Option<Json> {
     one_form(text.as_bytes()).ok().map(|(form, _)| to_json(form))
 }
@@ -83,11 +84,24 @@ fn to_json(form: Form) -> Json {
         Form::List(items) | Form::Set(items) => items.into_iter().map(to_json).collect(),
         Form::Map(entries) => {
             let entry = |(key, value)| match to_json(key) {
-                Json::String(name) => (name, to_json(value)),
-                other => (other.to_string(), to_json(value)),
+                Json::String(name) => Some((name, to_json(value))),
+                // Quoting nested keys would double their length at each level.
+                Json::Array(_) | Json::Object(_) => None,
+                other => Some((other.to_string(), to_json(value))),
             };
-            Json::Object(entries.into_iter().map(entry).collect())
+            Json::Object(entries.into_iter().filter_map(entry).collect())
         }
         Form::Tagged(_, form) => to_json(*form),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn collections_as_keys_are_dropped() {
+        let read = edn_to_json("{{{:a 1} 1} 1, [:b] 2, 3 #{:c}, :d nil}");
+        assert_eq!(read, Some(json!({ "3": ["c"], "d": null })));
     }
 }

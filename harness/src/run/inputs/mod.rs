@@ -2,6 +2,7 @@
 
 mod references;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::io::{self, Write as _};
@@ -82,7 +83,8 @@ impl Snapshot {
             self.stamps.insert(path.clone(), stamp(&path));
             let executable = file.mode() & 0o100 != 0;
             let is_restricted = file.mode() & 0o044 == 0 && main_file.mode() & 0o044 != 0;
-            let content = match path != main && (is_secret(&path) || is_restricted && !executable) {
+            let is_private = is_restricted || is_in_secret_directory(&path, base);
+            let content = match path != main && (is_secret(&path) || is_private && !executable) {
                 true => Err(SECRET),
                 false => self.read(&path, &file),
             };
@@ -181,6 +183,19 @@ pub fn digest(path: &Path) -> Option<String> {
     }
 }
 
+/// Digests of programs, shared by the runs of a search. A file is read again only after a change.
+#[derive(Default)]
+pub(super) struct Digests(BTreeMap<(PathBuf, (u64, SystemTime)), String>);
+
+impl Digests {
+    pub fn of(&mut self, path: &Path) -> Option<String> {
+        Some(match self.0.entry((path.to_owned(), stamp(path)?)) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(new) => new.insert(file_digest(path).ok()?).clone(),
+        })
+    }
+}
+
 pub(super) fn stamp(path: &Path) -> Option<(u64, SystemTime)> {
     let file = path.metadata().ok()?;
     Some((file.len(), file.modified().ok()?))
@@ -192,7 +207,8 @@ const SECRET: &str = "may hold a secret";
 fn is_secret(path: &Path) -> bool {
     const SUFFIXES: [&str; 9] =
         ["key", "keyfile", "token", ".env", ".p12", ".pfx", ".jks", ".creds", ".keytab"];
-    const PARTS: [&str; 5] = ["secret", "passw", "credential", "_key.", "-key."];
+    const PARTS: [&str; 8] =
+        ["secret", "passw", "credential", "_key.", "-key.", "apikey", "token.", "kubeconfig"];
     let paths = [path.to_owned(), path.canonicalize().unwrap_or_default()];
     paths.iter().filter_map(|it| it.file_name()).any(|name| {
         let name = name.to_string_lossy().to_lowercase();
@@ -200,4 +216,37 @@ fn is_secret(path: &Path) -> bool {
             || SUFFIXES.iter().any(|it| name.ends_with(it))
             || PARTS.iter().any(|it| name.contains(it))
     })
+}
+
+/// Whether a file, or a link's target, is in a directory such as `secrets` or `.aws` that does not
+/// also contain `base`.
+fn is_in_secret_directory(path: &Path, base: &Path) -> bool {
+    let is_private = |directory: &Path| {
+        let name = directory.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        name.starts_with('.') || name.contains("secret") || name.contains("credential")
+    };
+    [path.to_owned(), path.canonicalize().unwrap_or_default()]
+        .iter()
+        .any(|path| path.ancestors().skip(1).take_while(|it| !base.starts_with(it)).any(is_private))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_recognised_by_file_and_directory_names() {
+        let dir = tempfile::tempdir().unwrap();
+        let names = ["secrets/db.txt", ".aws/config", "api_token.json", "conf/node.ini"];
+        for name in names {
+            create(&dir.path().join(name), 0o644, b"text").unwrap();
+        }
+        let main = dir.path().join("system.toml");
+        let text = format!("command = {:?}", names.map(|it| format!("DIR/{it}")));
+        create(&main, 0o644, text.as_bytes()).unwrap();
+        let mut snapshot = Snapshot::default();
+        snapshot.add_bundle(main.to_str().unwrap(), "DIR/");
+        let copies: Vec<_> = snapshot.copies.iter().map(|it| it.0.to_str().unwrap()).collect();
+        assert_eq!(copies, ["inputs/0/system.toml", "inputs/0/conf/node.ini"]);
+    }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use results::history::HistorySource;
-use results::{Overall, Resolved, RunDir, RunVerdict};
+use results::{CheckVerdict, Overall, Resolved, RunDir, RunVerdict, evidence};
 use tokio::runtime::Handle;
 
 use super::candidates::Tactic;
@@ -197,7 +197,10 @@ impl Reproduction {
             Anomaly::all(verdict).iter().any(|it| self.wanted.iter().any(|w| w.is_same_kind(it)))
         };
         let is_checked = |wanted: &Anomaly| verdict.checks.iter().any(|it| it.name == wanted.check);
-        if matches(verdict) || self.wanted.iter().all(is_checked) {
+        // After a crash, for example, the history's model may reject what the system never promised.
+        let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
+        let cites_operations = violated.any(|it| !evidence::lines(&it.evidence).is_empty());
+        if matches(verdict) || !cites_operations || self.wanted.iter().all(is_checked) {
             return matches(verdict);
         }
         let rules = HistoryRules { init: None, ..self.rules.clone() };
