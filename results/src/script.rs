@@ -283,6 +283,9 @@ pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
             let waited = armed_ns.map(|armed| event.time.saturating_sub(ready_ns + armed));
             // Planned where that is known: a run that was cut short healed it earlier.
             let lasted = healed.get(&event.id).map(|end| end.saturating_sub(event.time));
+            // Data loss must stay on the same minority, whichever node triggers it.
+            let loses_data = matches!(event.fault.as_str(), "restart-empty" | "restart-stale");
+            let node = actor(&event.trigger).filter(|_| !loses_data);
             FaultScript {
                 id: u32::try_from(event.id).ok(),
                 kind: event.fault.clone(),
@@ -291,7 +294,7 @@ pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
                 patience: waited.map(|ns| Span(Duration::from_nanos(ns) + PATIENCE)),
                 lasts: event.lasts_ns.or(lasted).filter(|ns| *ns > 0).map(span),
                 targets: event.targets.clone(),
-                roles: Roles { leader: event.leader.clone(), node: actor(&event.trigger) },
+                roles: Roles { leader: event.leader.clone(), node },
                 params: event.params.clone(),
             }
         })

@@ -17,7 +17,7 @@ use super::text::Page;
 use super::verdict_text::TEXT_AT;
 use super::{Format, help, output, runtime};
 use crate::host::scratch::Scratch;
-use crate::search::explain::{Explanation, Probe, explain};
+use crate::search::explain::{Explanation, Probe, explain, is_significant};
 use crate::search::frontend::usage;
 use crate::search::launcher::{Launcher, violations};
 use crate::search::replay::Replay;
@@ -82,7 +82,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         Format::Json => output::print_json(&json!({
             "of": replay.recorded.id(), "check": check, "found_at": found.found_at,
             "probes": found.probes,
-            "rise": found.rise.map(|(from, to)| json!({ "from": from, "to": to })),
+            "rise": found.rise.map(|(from, to)| json!({ "from": from, "to": to, "significant": is_significant(from.rate, to.rate) })),
             "before": to_json(&found.before), "events": to_json(&found.events),
             "after": to_json(&found.after), "incomplete": found.incomplete,
         })),
@@ -124,6 +124,9 @@ fn print(found: &Explanation, check: &str) {
     };
     let seen = found.found_at.map_or(String::new(), |it| format!(" It showed at {}.", seconds(it)));
     page.paragraph(0, &(summary + &seen));
+    if found.rise.is_some_and(|(from, to)| !is_significant(from.rate, to.rate)) {
+        page.paragraph(0, "This step alone is not significant: confirm it with more --samples.");
+    }
     let earlier = found.before.len().saturating_sub(EVENTS_SHOWN);
     list(&mut page, "Faults and elections before:", &found.before[earlier..]);
     list(&mut page, "In that interval:", &found.events);

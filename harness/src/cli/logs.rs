@@ -102,14 +102,16 @@ fn logs(arguments: &Arguments) -> Result<(), String> {
         );
     }
     let matches = |entry: &Entry| arguments.grep.as_ref().is_none_or(|it| it.is_match(&entry.text));
-    let entries = merged::entries(&run, &clock, &filter).filter(matches);
+    let mut entries = merged::entries(&run, &clock, &filter).filter(matches).peekable();
+    if entries.peek().is_none() {
+        output::print_note("no record matches");
+    }
     match arguments.format {
         Format::Text => {
             let width = filter.nodes.iter().map(|it| it.as_str().len()).max().unwrap_or(0);
             print(entries.map(|entry| line(&entry, width)));
         }
         Format::Json => {
-            let mut entries = entries.peekable();
             let elements = std::iter::from_fn(|| {
                 let json = serde_json::to_string(&entries.next()?).expect("entries are JSON");
                 Some(output::escape_json(json) + entries.peek().map_or("", |_| ","))

@@ -183,6 +183,9 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
     let runs = plural(outcome.runs.into(), "run");
     let Some(hit) = &outcome.hit else {
         let text = match outcome.inconclusive {
+            _ if outcome.runs == 0 => {
+                "nothing was tested: no run finished (see --budget)".to_owned()
+            }
             0 => format!("not reproduced in {runs}"),
             some => format!("not reproduced in {runs} ({some} inconclusive)"),
         };
@@ -193,7 +196,15 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
     verdict_text::write(&mut page, &hit.verdict, verbose);
     page.gap();
     let text = match hit.is_same_kind {
-        true => format!("reproduced in {runs}: the same kind of anomaly"),
+        true => {
+            let found = Anomaly::all(&hit.verdict);
+            let mut same = reproduction.wanted.clone();
+            same.retain(|wanted| found.iter().any(|it| wanted.is_same_kind(it)));
+            format!(
+                "reproduced in {runs}: the same kind of anomaly, a violation of {}",
+                listed(&same)
+            )
+        }
         false => format!(
             "another kind of anomaly: {}; the violation of {} did not recur in {runs}",
             listed(&Anomaly::all(&hit.verdict)),

@@ -22,7 +22,7 @@ pub fn bisect(end: u64, mut measure: impl FnMut(u64) -> Option<Rate>) -> Vec<Pro
     let mut probe = |time| measure(time).inspect(|&rate| probes.push(Probe { time, rate }));
     if let Some(first) = probe(0)
         && let Some(last) = probe(end)
-        && (is_significant(first, last) || last.share() - first.share() >= 0.5)
+        && is_clear(first, last)
     {
         let threshold = first.share().midpoint(last.share());
         let (mut low, mut high) = (0, end.div_ceil(RESOLUTION));
@@ -39,16 +39,21 @@ pub fn bisect(end: u64, mut measure: impl FnMut(u64) -> Option<Rate>) -> Vec<Pro
     probes
 }
 
-/// The closest two probes between which the rate rises significantly.
+/// The closest two probes with a clear rise between them, if any rise is significant.
 pub fn rise(probes: &[Probe]) -> Option<(Probe, Probe)> {
     let pairs = probes.iter().flat_map(|from| probes.iter().map(move |to| (*from, *to)));
-    let rises =
-        pairs.filter(|(from, to)| from.time < to.time && is_significant(from.rate, to.rate));
+    let rises = pairs.filter(|(from, to)| from.time < to.time && is_clear(from.rate, to.rate));
+    rises.clone().find(|(from, to)| is_significant(from.rate, to.rate))?;
     rises.min_by_key(|(from, to)| to.time - from.time)
 }
 
+/// With few samples, even a large rise is not significant.
+fn is_clear(low: Rate, high: Rate) -> bool {
+    is_significant(low, high) || high.share() - low.share() >= 0.5
+}
+
 /// Whether the 95 % confidence intervals are disjoint.
-fn is_significant(low: Rate, high: Rate) -> bool {
+pub fn is_significant(low: Rate, high: Rate) -> bool {
     low.interval().1 < high.interval().0
 }
 

@@ -17,7 +17,7 @@ use super::replay::Replay;
 use super::shrink::job::NotReproduced;
 use super::variants::Rate;
 use crate::run::RunResult;
-pub use bisect::Probe;
+pub use bisect::{Probe, is_significant};
 
 /// A branch heals this long plus a client timeout after the time of the finding. Otherwise an
 /// unrelated later occurrence of the bug would count as this failure.

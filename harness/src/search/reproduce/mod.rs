@@ -58,6 +58,7 @@ impl Reproduction {
     ) -> Result<Reproduction, UsageError> {
         let is_named = rules.model.is_some();
         let options = judge::Options { limits: flags.budget, ..judge::Options::default() };
+        frontend.step("checking the history");
         let verdict = check(source, &mut rules, options)?;
         let wanted = Anomaly::all(&verdict);
         let violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
