@@ -7,6 +7,7 @@
 mod backend;
 mod binary;
 mod build;
+mod built_in;
 pub(crate) mod cache;
 mod client;
 mod error;
@@ -41,6 +42,7 @@ use crate::host::command::run_within;
 
 pub use backend::Backend;
 pub use build::{build, build_decoder};
+use built_in::{BUILT_IN, File};
 pub use client::{Action, Client};
 pub use error::SystemError;
 pub use http::{Exchange, Http};
@@ -52,81 +54,6 @@ pub use promises::{Promises, Reads};
 pub use templates::Join;
 pub use timing::ElectionTimeouts;
 pub use upgrade::Upgrade;
-
-/// A product that is tested as it is shipped, with the files beside its system file.
-macro_rules! included {
-    ($name:literal $(, $file:literal)*) => {
-        (
-            $name,
-            include_str!(concat!("../../../node/adapters/", $name, "/system.toml")),
-            &[$(($file, include_str!(concat!("../../../node/adapters/", $name, "/", $file)))),*],
-        )
-    };
-}
-
-/// The built-in systems: name and text of the file, and the files beside it.
-const BUILT_IN: [(&str, &str, &[File]); 7] = [
-    ("raft", include_str!("../../systems/raft.toml"), &[]),
-    included!(
-        "etcd",
-        "client.py",
-        "clients.py",
-        "build.sh",
-        "admin.py",
-        "revisioned.py",
-        "upgrade.py",
-        "build-decoder.sh",
-        "decoder/go.mod",
-        "decoder/go.sum",
-        "decoder/cluster.go",
-        "decoder/entries.go",
-        "decoder/http.go",
-        "decoder/leader.go",
-        "decoder/loglines.go",
-        "decoder/main.go",
-        "decoder/members.go",
-        "decoder/messages.go",
-        "decoder/node.go",
-        "decoder/partial.go",
-        "decoder/rafthttp.go",
-        "decoder/restart.go",
-        "decoder/storage.go",
-        "decoder/stream.go",
-        "decoder/wal.go"
-    ),
-    included!(
-        "nats",
-        "client.py",
-        "clients.py",
-        "build.sh",
-        "build-decoder.sh",
-        "decoder/go.mod",
-        "decoder/go.sum",
-        "decoder/disk.go",
-        "decoder/formats.go",
-        "decoder/group.go",
-        "decoder/main.go",
-        "decoder/route.go",
-        "decoder/store.go",
-        "decoder/stream.go",
-        "decoder/wire.go"
-    ),
-    included!("zookeeper", "client.py", "clients.py", "fetch.sh"),
-    included!("consul", "client.py", "clients.py", "build.sh"),
-    included!("cometbft", "client.py", "clients.py", "build.sh"),
-    included!(
-        "btcd",
-        "client.py",
-        "clients.py",
-        "build.sh",
-        "blocks.toml",
-        "generator.py",
-        "checker.py"
-    ),
-];
-
-/// A file that belongs to a built-in system: its name and its text.
-type File = (&'static str, &'static str);
 
 /// A system file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
