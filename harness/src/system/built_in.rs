@@ -73,7 +73,15 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = &[
     // Go libraries.
 
     // Python libraries.
-
+    included!(
+        "pysyncobj",
+        "fetch.sh",
+        "run.sh",
+        "node.py",
+        "network.py",
+        "replica.py",
+        "whitewater.py"
+    ),
     // Rust libraries.
 ];
 
