@@ -7,5 +7,5 @@ case $1 in
 esac
 python3 -m pip --version >/dev/null || { echo "Python 3 with pip is needed to install PySyncObj" >&2; exit 1; }
 rm -rf new
-python3 -m pip install --quiet --disable-pip-version-check --no-deps --no-compile --target new "pysyncobj==$1"
+python3 -m pip install --quiet --disable-pip-version-check --no-deps --target new "pysyncobj==$1"
 mv new lib

@@ -26,7 +26,6 @@ class Server(ww.Handler):
 
     def __init__(self, node: ww.Node) -> None:
         self.node = node
-        syncobj.monotonicTime = lambda: node.now_ns / 1e9
         syncobj.random = SimpleNamespace(random=node.random)
         vars(gzip)["time"] = SimpleNamespace(time=lambda: 0)  # snapshots have a timestamp in their gzip header
         launch = node.launch
@@ -110,12 +109,16 @@ class Server(ww.Handler):
 
         raft = self.raft
         current, target = set(raft.log[-1].voters), set(request.body["voters"])
-        if request.body.get("learners") or self.node.id not in target:
-            request.reply(ww.error(ww.ABORT, "PySyncObj has no learners, and its leader cannot remove itself"))
+        if request.body.get("learners") or not target:
+            request.reply(ww.error(ww.ABORT, "PySyncObj needs a voter, and has no learners"))
         elif raft.role != "leader" or raft.applied.term < raft.raftCurrentTerm or raft.applied.idx < raft.cfg[0]:
             request.reply(ww.error(failure, "a leader or membership change is in progress", raft.leader()))
         elif target == current:
             request.reply({"type": "change_members_ok"})
+        elif target < current and self.node.id not in target:
+            if CAN_TRANSFER:
+                raft.transferLeadership(min(target))
+            request.reply(ww.error(failure, "a leader cannot remove itself"))
         else:
             change = raft.addNodeToCluster if target - current else raft.removeNodeFromCluster
             change(min(target - current or current - target), done)

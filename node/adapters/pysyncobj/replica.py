@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import whitewater as ww
 from network import Network
-from pysyncobj import SyncObj, replicated  # type: ignore[import-not-found]
+from pysyncobj import SyncObj, replicated, syncobj  # type: ignore[import-not-found]
 from pysyncobj.node import Node  # type: ignore[import-not-found]
 
 ROLES = ["follower", "candidate", "leader"]
@@ -52,6 +52,8 @@ class Replica(SyncObj):  # type: ignore[misc]
         self.cfg = self.log[0][4:]
         self.message: ww.Json = {}  # the latest one received
         self.granted_by: set[str] = set()
+        self.spin_time = 0.0
+        syncobj.monotonicTime = lambda: node.now_ns / 1e9 + self.spin_time
         peers = [Node(peer) for peer in node.peers]
         super().__init__(Node(node.id), peers, conf, nodeClass=Node, transport=self.network)
         self.store = ww.Store()
@@ -147,6 +149,10 @@ class Replica(SyncObj):  # type: ignore[misc]
         self.observe()
         if message["type"] == "next_node_idx" and message["success"]:
             self.trace("ack", idx=message["next_node_idx"] - 1, to=peer)
+        if message.get("serialized", True) is None:
+            # While its snapshot is not ready, a leader repeats this message until a heartbeat interval has passed.
+            # Virtual time stands still within a step, so that loop needs its own progress.
+            self.spin_time += self.conf.appendEntriesPeriod / 2
 
     def trace_snapshot(self, op: str) -> None:
         last, state = self.applied, ww.digest(self.store.values)

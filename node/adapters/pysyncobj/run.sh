@@ -1,6 +1,6 @@
 #!/bin/sh
-# Runs the adapter: run.sh CACHE_DIR LIBRARY_DIR ARGUMENT...
+# Runs the adapter: run.sh LIBRARY_DIR ARGUMENT...
 # The library iterates over sets, so lockstep needs a fixed hash seed.
-export PYTHONPYCACHEPREFIX="$1/bytecode" PYTHONPATH="$2" PYTHONHASHSEED=0
-shift 2
-exec python3 -S "${0%/*}/node.py" "$@"
+export PYTHONPATH="$1" PYTHONHASHSEED=0
+shift
+exec python3 -BS "${0%/*}/node.py" "$@"

@@ -224,7 +224,7 @@ class Node:
 
     def set_timer(self, delay_ms: float, callback: Callable[[], None]) -> None:
         """Calls `callback` once, after the delay. Replaces a pending timer with the same callback."""
-        self._timers[callback] = self.now_ns + max(1, int(delay_ms * 1e6))
+        self._timers[callback] = self.now_ns + int(delay_ms * 1e6)
 
     def cancel_timer(self, callback: Callable[[], None]) -> None:
         self._timers.pop(callback, None)
