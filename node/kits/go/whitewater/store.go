@@ -1,27 +1,17 @@
-package contract
+package whitewater
 
 import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"hash/fnv"
 )
-
-// Command is what the log holds for a client's request.
-type Command struct {
-	// Proposal names this entry among all that were ever proposed, where the node that proposed it
-	// needs that to answer its client.
-	Proposal string  `json:"proposal,omitempty"`
-	Client   string  `json:"client"`
-	Request  Request `json:"request"`
-}
 
 // Store is the replicated state: JSON values by key. Its JSON form is the same on all nodes that
 // hold the same values.
 type Store map[string]json.RawMessage
 
-// Apply carries out a read, write or cas.
-func (s Store) Apply(request Request) Reply {
+// Apply executes a read, write or cas.
+func (s Store) Apply(request *Request) Reply {
 	if request.Type == "read" {
 		return s.Read(request.Key)
 	}
@@ -41,7 +31,7 @@ func (s Store) Apply(request Request) Reply {
 	return Reply{"type": "cas_ok"}
 }
 
-// Read returns the answer to a read of this state.
+// Read returns the reply to a read.
 func (s Store) Read(key json.RawMessage) Reply {
 	value, exists := s[canonical(key)]
 	if !exists {
@@ -63,16 +53,4 @@ func canonical(value json.RawMessage) string {
 		return string(value)
 	}
 	return string(text)
-}
-
-// Hash returns the hash of a text as a trace writes it.
-func Hash(text []byte) string {
-	hash := fnv.New64a()
-	hash.Write(text)
-	return fmt.Sprintf("%016x", hash.Sum64())
-}
-
-// ChainHash returns an entry's chain hash, given that of the entry before (empty for the first).
-func ChainHash(before string, term uint64, kind string, payload []byte) string {
-	return Hash(fmt.Appendf(nil, "%s %d %s %s", before, term, kind, payload))
 }

@@ -1,0 +1,82 @@
+package whitewater
+
+import (
+	"bufio"
+	"os"
+	"time"
+)
+
+// Values of Lockstep.Disk. With any other, unsynced writes are lost and syncs are immediate.
+const (
+	realDisk = "real"
+	lateSync = "late-sync"
+)
+
+type step struct {
+	Number    uint64        `json:"step"`
+	Now       time.Duration `json:"now_ns"`
+	Deliver   []envelope    `json:"deliver"`
+	Synced    uint64        `json:"synced"`
+	HaltAfter *int          `json:"halt_after"`
+}
+
+// stepper prints and counts the effects of the current step, and tracks late syncs.
+type stepper struct {
+	out       *bufio.Writer
+	step      step
+	effects   int
+	disk      string
+	requested uint64 // Number of late syncs so far.
+	pending   []completion
+}
+
+type completion struct {
+	sync uint64
+	run  func()
+}
+
+func (n *Node) runLockstep() {
+	s := &stepper{out: bufio.NewWriter(os.Stdout)}
+	n.now = func() time.Duration { return s.step.Now }
+	n.send = func(message envelope) { s.effect(message) }
+	eachLine(os.Stdin, func(line []byte) {
+		s.step, s.effects = Decode[step](line), 0
+		s.haltIfDue()
+		for len(s.pending) > 0 && s.pending[0].sync <= s.step.Synced {
+			next := s.pending[0]
+			s.pending = s.pending[1:]
+			next.run()
+		}
+		for _, message := range s.step.Deliver {
+			n.deliver(message, s)
+		}
+		idle := Fields{"step": s.step.Number}
+		if deadline, exists := n.fireTimers(); exists {
+			idle["wake_ns"] = deadline
+		}
+		Must(s.out.Write(encodeLine(Fields{"idle": idle})))
+		Check(s.out.Flush())
+	})
+}
+
+// effect prints an effect that has just been performed. It does nothing in real time.
+func (s *stepper) effect(effect any) {
+	if s == nil {
+		return
+	}
+	Must(s.out.Write(encodeLine(effect)))
+	s.effects++
+	s.haltIfDue()
+}
+
+// haltIfDue blocks at a crash point until the process is killed.
+func (s *stepper) haltIfDue() {
+	for s.step.HaltAfter != nil && s.effects >= *s.step.HaltAfter {
+		Check(s.out.Flush())
+		time.Sleep(time.Hour)
+	}
+}
+
+func (s *stepper) whenSynced(run func()) {
+	s.pending = append(s.pending, completion{s.requested, run})
+}
