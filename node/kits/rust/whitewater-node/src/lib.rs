@@ -1,0 +1,29 @@
+//! The node side of whitewater's contract (PROTOCOL.md).
+//!
+//! A node without I/O of its own implements [`Node`] and calls [`run`]. A library with its own
+//! threads and sockets uses [`Launch`], [`serve_clients`], [`Trace`] and, optionally, [`Journal`].
+//!
+//! As the contract requires, an invalid configuration exits with code 2, and a failed write with 1.
+
+#![warn(missing_docs)]
+
+mod io;
+mod journal;
+mod launch;
+mod message;
+mod node;
+mod process;
+mod registers;
+mod tcp;
+mod trace;
+
+pub use io::Io;
+pub use journal::Journal;
+pub use launch::Launch;
+pub use message::{Request, code, error, from_hex, not_leader, to_hex};
+pub use node::{Node, run};
+pub use process::{OrExit, invalid_configuration};
+pub use registers::Registers;
+pub use serde_json::{self, Value as Json, json};
+pub use tcp::serve_clients;
+pub use trace::{Trace, chain_hash, hash};
