@@ -359,6 +359,8 @@ pub const CHECKPOINTS: Field<u32> = Field::new("checkpoints");
 pub const HINTS_ONLY: Field<bool> = Field::new("status_is_a_hint");
 /// Present if observers wrote the traces; `observers.json` describes them.
 pub const OBSERVED: Field<bool> = Field::new("observed");
+/// Present if the nodes write partial traces: the events that are judged.
+pub const TRACE_EVENTS: Field<Vec<String>> = Field::new("trace_events");
 /// The result of the final comparison of replicas.
 pub const REPLICAS: Field<Json> = Field::new("replicas");
 /// Optional operation types that the system does not support.

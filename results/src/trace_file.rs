@@ -72,7 +72,7 @@ pub fn stories_until(
     let mut stories: Vec<Option<Story>> =
         findings.iter().map(|finding| Story::of(&finding.outcome)).collect();
     if stories.iter().any(Option::is_some) {
-        let supply = assessment::supply(Observed::read(run, manifest)?.as_ref());
+        let supply = assessment::supply(Observed::read(run, manifest)?.as_ref(), manifest);
         read_to_ends(run, manifest, supply.is_partial(), should_stop, &mut |item, fact| {
             if let TraceItem::Event(event) = item {
                 stories.iter_mut().flatten().for_each(|story| story.push_with(&event, fact));

@@ -125,6 +125,20 @@ pub fn replay() -> String {
     )
 }
 
+/// Of `init`.
+pub fn init() -> String {
+    help(
+        &[
+            ("whitewater init --lang go my-raft", "a node to put your Raft into"),
+            ("whitewater init --product my-db", "a client for an unmodified server"),
+        ],
+        &[
+            ("0", "the kit was written"),
+            ("2", "usage error, or a file exists or cannot be written"),
+        ],
+    )
+}
+
 /// Of `explain`.
 pub fn explain() -> String {
     help(

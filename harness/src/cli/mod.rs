@@ -10,6 +10,7 @@ mod documented;
 mod explain;
 mod export;
 mod help;
+mod init;
 mod json_array;
 mod list;
 mod logs;
@@ -78,6 +79,8 @@ enum Command {
     Runs(runs::Arguments),
     /// Compare two runs and show where they diverge.
     Diff(diff::Arguments),
+    /// Write a starter kit: a system file, a node skeleton or client program, and a CI job.
+    Init(init::Arguments),
     /// List systems, workloads, faults, invariants, models or bugs.
     List(list::Arguments),
     /// Check the kernel features and privileges of this machine.
@@ -134,6 +137,7 @@ pub fn main() -> ExitCode {
         Command::Serve(arguments) => serve::main(&arguments),
         Command::Runs(arguments) => runs::main(&arguments),
         Command::Diff(arguments) => diff::main(&arguments),
+        Command::Init(arguments) => init::main(&arguments),
         Command::List(arguments) => list::main(&arguments),
         Command::Doctor(arguments) => doctor::main(&arguments),
         Command::Completions(arguments) => manual::completions(&arguments),

@@ -288,6 +288,9 @@ impl Prepared {
         if traces && self.system.is_observed() {
             manifest.set(OBSERVED, true);
         }
+        if traces && !self.system.trace_events.is_empty() {
+            manifest.set(results::manifest::TRACE_EVENTS, self.system.trace_events.clone());
+        }
         if self.system.antithesis {
             manifest.set(results::assertions::ANTITHESIS, true);
         }

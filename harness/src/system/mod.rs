@@ -12,6 +12,7 @@ pub(crate) mod cache;
 mod client;
 mod error;
 mod http;
+pub(crate) mod kit;
 mod membership;
 pub mod model;
 pub mod observer;
@@ -102,6 +103,9 @@ pub struct System {
     /// Optional parts of the node contract that its nodes offer, beside those that `describe` lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<Vec<String>>,
+    /// If not empty, the nodes write a partial trace, of which only these events are judged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trace_events: Vec<String>,
     /// What clients call their keys; see [`System::keys`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Keys>,
@@ -306,6 +310,7 @@ impl System {
             peer_framing: Framing::default(),
             env: BTreeMap::new(),
             features: None,
+            trace_events: Vec::new(),
             keys: None,
             options: BTreeMap::new(),
             timing: None,
@@ -361,8 +366,12 @@ impl System {
         system
             .validate_membership()
             .and_then(|()| system.validate_promises())
+            .and_then(|()| system.trace_events.iter().try_for_each(|it| observer::check_event(it)))
             .map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         let wrong = match &system.client {
+            _ if system.trace_events.iter().any(|event| event == "start") => Some(
+                "`trace_events` declares a partial trace: remove `start`, or the key for a complete one",
+            ),
             Some(_) if system.ports.is_empty() => {
                 Some("`client` needs `ports`, the ports that nodes listen on")
             }
@@ -456,6 +465,7 @@ impl System {
     pub fn offers(&self, describe: Option<&Describe>, feature: &str) -> bool {
         let described = describe.map(|describe| &describe.features);
         self.features.iter().chain(described).flatten().any(|name| name == feature)
+            || (feature == "trace" && !self.trace_events.is_empty())
     }
 
     /// What nodes may be sent beside Maelstrom's messages. Where the system file lists `features`,

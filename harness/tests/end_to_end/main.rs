@@ -29,6 +29,7 @@ mod full_disk;
 mod histories;
 mod interrupted;
 mod isolation_levels;
+mod kits;
 mod lockstep;
 mod logs;
 mod maelstrom;

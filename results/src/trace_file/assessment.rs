@@ -8,7 +8,7 @@ use checker::invariants::{
 };
 
 use super::{has_no_traces, read_to_ends, stories_until};
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, TRACE_EVENTS};
 use crate::observers::{Durability, Observed};
 use crate::{Error, RunDir};
 
@@ -124,14 +124,14 @@ pub fn assess(
             return Ok(Assessment::uniform(&Outcome::Unknown { gaps: vec![error.to_string()] }));
         }
     };
+    let supply = supply(observed.as_ref(), manifest);
     // A system without observers or a `describe` command has promised no trace.
-    if observed.is_none()
+    if supply.events.is_none()
         && manifest.versions.protocol.is_none()
         && has_no_traces(run, &manifest.nodes)?
     {
         return skipped("the nodes left no traces");
     }
-    let supply = supply(observed.as_ref());
     let groups = observed.as_ref().map_or(&[][..], |it| &it.groups);
     // The judge reports an unreadable fault log.
     let faults =
@@ -166,11 +166,11 @@ pub fn assess(
             coverage.extend(&covered);
         }
     }
-    if let Some(observed) = &observed {
+    if supply.events.is_some() {
         if supply.has("leader") && manifest.nodes.len() > 1 {
             require_election(&mut assessment);
         }
-        assessment.not_covered = not_covered(&assessment, &coverage, observed);
+        assessment.not_covered = not_covered(&assessment, &coverage, &observed.unwrap_or_default());
     }
     Ok(assessment)
 }
@@ -200,8 +200,9 @@ fn not_covered(assessment: &Assessment, coverage: &Coverage, observed: &Observed
     limits.iter().map(|(check, limit)| format!("{check}: {limit}")).collect()
 }
 
-pub(super) fn supply(observed: Option<&Observed>) -> Supply {
+pub(super) fn supply(observed: Option<&Observed>, manifest: &Manifest) -> Supply {
     let mut supply = Supply::default();
+    supply.events = manifest.get(TRACE_EVENTS).map(BTreeSet::from_iter);
     let Some(observed) = observed else { return supply };
     let events = supply.events.insert(BTreeSet::new());
     for (event, durability) in &observed.supplies {

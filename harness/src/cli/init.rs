@@ -1,0 +1,78 @@
+//! `whitewater init`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use results::exit_code;
+use serde_json::json;
+
+use super::verdict_text::shown;
+use super::{Format, help, output, usage_error};
+use crate::system::kit;
+
+/// Flags of `init`.
+#[derive(Args)]
+#[command(after_long_help = help::init())]
+pub struct Arguments {
+    /// The directory to write [default: my-raft, or my-product].
+    directory: Option<PathBuf>,
+    /// The language of the node skeleton.
+    #[arg(long, value_enum, default_value = "python")]
+    lang: Language,
+    /// Write a client program for an unmodified server, in Python, instead of a node.
+    #[arg(long, conflicts_with = "lang")]
+    product: bool,
+    /// The CI job to write.
+    #[arg(long, value_enum, default_value = "github")]
+    ci: Ci,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Language {
+    Rust,
+    Go,
+    Python,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Ci {
+    Github,
+    Gitlab,
+    None,
+}
+
+/// Writes the kit and prints the next steps; returns the exit code.
+pub fn main(arguments: &Arguments) -> u8 {
+    let (files, default) = match arguments.lang {
+        _ if arguments.product => (kit::PRODUCT, "my-product"),
+        Language::Rust => (kit::RUST, "my-raft"),
+        Language::Go => (kit::GO, "my-raft"),
+        Language::Python => (kit::PYTHON, "my-raft"),
+    };
+    let mut files = files.to_vec();
+    files.extend(match arguments.ci {
+        Ci::Github => Some(kit::GITHUB),
+        Ci::Gitlab => Some(kit::GITLAB),
+        Ci::None => None,
+    });
+    let directory = arguments.directory.clone().unwrap_or_else(|| default.into());
+    if let Err(why) = kit::write(&files, &directory) {
+        return usage_error(&why);
+    }
+    let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
+    if arguments.format == Format::Json {
+        output::print_json(&json!({ "directory": directory.to_string_lossy(), "files": names }));
+        return exit_code::VALID;
+    }
+    let mut page = output::results_page();
+    page.paragraph(0, &format!("Wrote {}: {}", shown(&directory), names.join(", ")));
+    page.gap();
+    page.line("README.md says what to change. In that directory, try:");
+    page.line("  whitewater conform system.toml");
+    page.line("  whitewater run --system system.toml --mode lockstep");
+    output::print(page);
+    exit_code::VALID
+}

@@ -1,0 +1,108 @@
+//! The starter kits of `node/kits`, which `whitewater init` writes.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use results::shown;
+
+use super::File;
+
+macro_rules! files {
+    ($kit:literal $(, $file:literal)*) => {
+        &[$(($file, include_str!(concat!("../../../node/kits/", $kit, "/", $file)))),*]
+    };
+}
+
+pub const GO: &[File] = files!(
+    "go",
+    ".gitignore",
+    "README.md",
+    "go.mod",
+    "main.go",
+    "main_test.go",
+    "system.toml",
+    "whitewater/journal.go",
+    "whitewater/launch.go",
+    "whitewater/lockstep.go",
+    "whitewater/message.go",
+    "whitewater/node.go",
+    "whitewater/realtime.go",
+    "whitewater/store.go",
+    "whitewater/trace.go"
+);
+pub const PYTHON: &[File] =
+    files!("python", ".gitignore", "README.md", "node.py", "system.toml", "whitewater.py");
+pub const RUST: &[File] = files!(
+    "rust",
+    ".gitignore",
+    "Cargo.lock",
+    "Cargo.toml",
+    "README.md",
+    "rustfmt.toml",
+    "src/main.rs",
+    "system.toml",
+    "tests/whitewater.rs",
+    "whitewater-node/Cargo.toml",
+    "whitewater-node/src/io.rs",
+    "whitewater-node/src/journal.rs",
+    "whitewater-node/src/launch.rs",
+    "whitewater-node/src/lib.rs",
+    "whitewater-node/src/message.rs",
+    "whitewater-node/src/node.rs",
+    "whitewater-node/src/process.rs",
+    "whitewater-node/src/registers.rs",
+    "whitewater-node/src/tcp.rs",
+    "whitewater-node/src/trace.rs"
+);
+pub const PRODUCT: &[File] = files!(
+    "product",
+    ".gitignore",
+    "README.md",
+    "client.py",
+    "clients.py",
+    "server.py",
+    "system.toml"
+);
+
+pub const GITHUB: File =
+    (".github/workflows/whitewater.yml", include_str!("../../../node/kits/ci/github.yml"));
+pub const GITLAB: File = (".gitlab-ci.yml", include_str!("../../../node/kits/ci/gitlab.yml"));
+
+/// Writes files into a directory, and names the system after it. Nothing is overwritten. Files that
+/// already have the right content are accepted, so a second call completes an interrupted one.
+pub fn write(files: &[File], directory: &Path) -> Result<(), String> {
+    let mut missing = Vec::new();
+    for &(name, text) in files {
+        let path = directory.join(name);
+        let text = if name == "system.toml" { renamed(text, directory) } else { text.to_owned() };
+        match path.symlink_metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => missing.push((path, text)),
+            Err(error) => return Err(format!("{}: {error}", shown(&path))),
+            Ok(it)
+                if it.is_file() && std::fs::read(&path).is_ok_and(|it| it == text.as_bytes()) => {}
+            Ok(_) => {
+                return Err(format!(
+                    "{} exists, so nothing was written: name a new directory",
+                    shown(&path)
+                ));
+            }
+        }
+    }
+    for (path, text) in missing {
+        let parent = path.parent().unwrap_or(directory);
+        std::fs::create_dir_all(parent).map_err(|error| format!("{}: {error}", shown(parent)))?;
+        results::write_atomically(&path, text.as_bytes()).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// A system file with the directory's name, if that is a plain word.
+fn renamed(system: &str, directory: &Path) -> String {
+    let is_plain =
+        |name: &&str| name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+    let name = directory.file_name().and_then(|it| it.to_str()).filter(is_plain);
+    match (name, system.lines().find(|line| line.starts_with("name = "))) {
+        (Some(name), Some(line)) => system.replacen(line, &format!("name = \"{name}\""), 1),
+        _ => system.to_owned(),
+    }
+}

@@ -1,0 +1,37 @@
+//! `whitewater init`, and the partial traces that a first adapter writes. `.ci/kits` runs the kits.
+
+use std::fs;
+
+use results::exit_code::{USAGE, VALID, VIOLATION};
+
+use crate::scene::{Scene, check};
+
+#[test]
+fn init_completes_a_partial_kit_and_overwrites_nothing() {
+    let scene = Scene::new("init");
+    scene.whitewater("init --lang go mine").expect(VALID);
+    let (system, job) =
+        (scene.path("mine/system.toml"), scene.path("mine/.github/workflows/whitewater.yml"));
+    assert!(fs::read_to_string(&system).unwrap().contains("name = \"mine\""));
+    fs::remove_file(&job).unwrap();
+    scene.whitewater("init --lang go mine").expect(VALID);
+    fs::remove_file(&job).unwrap();
+    fs::write(&system, "edited").unwrap();
+    scene.whitewater("init --lang go mine").expect(USAGE);
+    assert_eq!(fs::read_to_string(&system).unwrap(), "edited");
+    assert!(!job.exists());
+}
+
+#[test]
+fn leader_events_alone_decide_election_safety() {
+    let scene = Scene::new("trace-events");
+    let text = concat!("trace_events = [\"leader\"]\n", include_str!("../../systems/raft.toml"));
+    let run = format!("run --system {} --mode lockstep --format json", scene.file("s.toml", text));
+    let verdict = scene.whitewater(&format!("{run} --seed 1")).expect(VALID).json();
+    assert_eq!(check(&verdict, "election-safety")["verdict"], "valid");
+    assert_eq!(check(&verdict, "log-matching")["verdict"], "skipped");
+    let broken = format!("{run} --seed 1..7 --nodes 3 --faults partition --bug quorum-one-short");
+    let verdicts = scene.whitewater(&broken).expect(VIOLATION).json();
+    let mut verdicts = verdicts.as_array().unwrap().iter();
+    assert!(verdicts.any(|it| check(it, "election-safety")["verdict"] == "violation"));
+}
