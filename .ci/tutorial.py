@@ -48,6 +48,7 @@ def check(whitewater: Path, args: list[str], shown: str, cwd: Path, verbose: boo
     earlier = set(cwd.glob("results/runs/*/verdict.json"))
     # Nodes start often, so bypass version managers' slow shims for python3.
     env = {**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
+    env.pop("PYTHONDONTWRITEBYTECODE", None)
     done = subprocess.run([str(whitewater), *args], cwd=cwd, env=env, capture_output=True, text=True, timeout=600)
     violated = {
         result["name"]
