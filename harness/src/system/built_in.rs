@@ -71,7 +71,48 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = &[
         "checker.py"
     ),
     // Go libraries.
-
+    included!(
+        "etcd-raft",
+        "build.sh",
+        "go.mod",
+        "go.sum",
+        "clients.go",
+        "events.go",
+        "main.go",
+        "peers.go",
+        "proto.go",
+        "proto_gogo.go",
+        "ready.go",
+        "storage.go",
+        "whitewater/journal.go",
+        "whitewater/launch.go",
+        "whitewater/lockstep.go",
+        "whitewater/message.go",
+        "whitewater/node.go",
+        "whitewater/realtime.go",
+        "whitewater/store.go",
+        "whitewater/trace.go"
+    ),
+    included!(
+        "hashicorp-raft",
+        "build.sh",
+        "go.mod",
+        "go.sum",
+        "clients.go",
+        "events.go",
+        "journal.go",
+        "machine.go",
+        "main.go",
+        "transport.go",
+        "whitewater/journal.go",
+        "whitewater/launch.go",
+        "whitewater/lockstep.go",
+        "whitewater/message.go",
+        "whitewater/node.go",
+        "whitewater/realtime.go",
+        "whitewater/store.go",
+        "whitewater/trace.go"
+    ),
     // Python libraries.
 
     // Rust libraries.

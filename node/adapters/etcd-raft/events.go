@@ -1,265 +1,199 @@
 package main
 
 import (
-	"encoding/json"
-	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"whitewater/adapters/contract"
+	ww "etcd-raft/whitewater"
 )
 
-// events derives the contract's trace from what the library asks for and from the messages that go
-// in and out.
+// events derives the trace from Readys and messages.
 type events struct {
 	node  *node
-	trace *contract.Trace
+	trace *ww.Trace
 
-	// Chain hashes of the log, and that of the entry before it, by index.
-	chains map[uint64]string
-	// What the library said last.
+	// log mirrors the library's log, including unstable entries. It starts with the last entry of the
+	// snapshot that was loaded or installed.
+	log []ww.Entry
+	// The state at the last Ready.
 	term, vote, commit uint64
 	role               raft.StateType
-	// Who has granted this node a vote in the current term.
+	// granted holds the votes for this node in the current term.
 	granted map[uint64]bool
-	// The latest request for a vote of each candidate.
-	asked map[uint64]*raftpb.Message
+	// asked is the latest vote or pre-vote request.
+	asked *raftpb.Message
 }
 
-// newEvents looks at what the node found on its disk.
+// newEvents traces the recovered state.
 func newEvents(n *node) *events {
+	stored, _, err := n.storage.InitialState()
+	ww.Check(err)
+	hard := pointer(stored)
+	index, term, _ := metadata(n.storedSnapshot())
 	e := &events{
-		node: n, chains: map[uint64]string{n.applied: n.state.Chain},
-		granted: map[uint64]bool{}, asked: map[uint64]*raftpb.Message{},
+		node: n, trace: ww.OpenTrace(n.Launch), log: []ww.Entry{{Index: index, Term: term, Chain: n.state.Chain}},
+		term: get(hard.Term), vote: get(hard.Vote), commit: max(get(hard.Commit), index), granted: map[uint64]bool{},
 	}
-	e.trace = contract.NewTrace(n.launch, func(event json.RawMessage) {
-		n.answer.effect(map[string]json.RawMessage{"trace": event})
+	if last := ww.Must(n.storage.LastIndex()); last > index {
+		e.extend(ww.Must(n.storage.Entries(index+1, last+1, math.MaxUint64)))
+	}
+	voters := n.names
+	if index > 0 {
+		voters = n.namesOf(n.members.Voters)
+	}
+	e.event("start", ww.Fields{
+		"vote": ww.OrNull(n.name(e.vote)), "first": index + 1, "last": e.last().Index, "last_term": e.last().Term,
+		"commit": e.commit, "applied": index, "snap_idx": index, "snap_term": term, "tail": e.log[1:], "cfg": voters,
 	})
+	e.members()
 	return e
 }
 
-func (e *events) event(name string, fields contract.Fields) {
-	e.trace.Event(e.node.nowNs, e.term, name, fields)
-}
+func (e *events) event(name string, fields ww.Fields) { e.trace.Event(e.term, name, fields) }
 
-func (e *events) start() {
-	storage := e.node.storage
-	hard, _, err := storage.InitialState()
-	if err != nil {
-		fail(1, err)
-	}
-	// What a snapshot covers is committed, whatever was saved of the commit index.
-	e.term, e.vote, e.commit = hard.GetTerm(), hard.GetVote(), max(hard.GetCommit(), e.node.applied)
-	first, last, lastTerm := e.log()
-	tail := [][]any{}
-	if last >= first {
-		entries, err := storage.Entries(first, last+1, 1<<62)
-		if err != nil {
-			fail(1, err)
-		}
-		tail = e.link(entries)
-	}
-	snapshot, err := storage.Snapshot()
-	if err != nil {
-		fail(1, err)
-	}
-	at := snapshot.GetMetadata()
-	e.event("start", contract.Fields{
-		"vote": e.nameOrNil(e.vote), "first": first, "last": last, "last_term": lastTerm,
-		"commit": e.commit, "applied": e.node.applied,
-		"snap_idx": at.GetIndex(), "snap_term": at.GetTerm(), "tail": tail,
-		"cfg": e.node.namesOf(slices.Collect(maps.Keys(e.node.raft.Status().Config.Voters.IDs()))),
-	})
-}
+func (e *events) entry(index uint64) ww.Entry { return e.log[index-e.log[0].Index] }
 
-// log returns the first and the last index of the saved log, and the last entry's term.
-func (e *events) log() (first, last, lastTerm uint64) {
-	storage := e.node.storage
-	first, err := storage.FirstIndex()
-	if err == nil {
-		last, err = storage.LastIndex()
-	}
-	if err == nil {
-		lastTerm, err = storage.Term(last)
-	}
-	if err != nil {
-		fail(1, err)
-	}
-	return first, last, lastTerm
-}
+func (e *events) last() ww.Entry { return e.log[len(e.log)-1] }
 
-// link adds entries to the chain and returns them as the trace writes them.
-func (e *events) link(entries []*raftpb.Entry) [][]any {
-	linked := make([][]any, 0, len(entries))
+// extend appends entries to the mirror and returns them in the trace's format.
+func (e *events) extend(entries entryList) []ww.Entry {
 	for _, entry := range entries {
 		kind := "cmd"
-		if entry.GetType() != raftpb.EntryNormal {
+		if get(entry.Type) != raftpb.EntryNormal {
 			kind = "cfg"
-		} else if len(entry.GetData()) == 0 {
+		} else if len(entry.Data) == 0 {
 			kind = "noop"
 		}
-		index, term := entry.GetIndex(), entry.GetTerm()
-		e.chains[index] = contract.ChainHash(e.chains[index-1], term, kind, entry.GetData())
-		linked = append(linked, []any{index, term, kind, e.chains[index]})
+		e.log = append(e.log, e.last().Next(get(entry.Term), kind, entry.Data))
 	}
-	return linked
+	return e.log[len(e.log)-len(entries):]
 }
 
-func (e *events) chain(index uint64) string { return e.chains[index] }
-
-func (e *events) nameOrNil(id uint64) any {
-	if id == raft.None {
-		return nil
-	}
-	return e.node.name(id)
-}
-
-// received notes what later events need to know of a message.
 func (e *events) received(message *raftpb.Message) {
-	switch message.GetType() {
+	switch get(message.Type) {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
-		e.asked[message.GetFrom()] = message
+		e.asked = message
 	case raftpb.MsgVoteResp:
-		if message.GetTerm() == e.term && !message.GetReject() {
-			e.granted[message.GetFrom()] = true
+		if get(message.Term) == e.term && !get(message.Reject) {
+			e.granted[get(message.From)] = true
 		}
 	}
 }
 
-// before traces what has happened in memory, before any of it is saved.
-func (e *events) before(ready *raft.Ready) {
+// ready traces the in-memory changes of a Ready. Call the result once its record is durable,
+// with the messages that waited for it.
+func (e *events) ready(record *raftpb.Message) (durable func(messageList)) {
 	status := e.node.raft.BasicStatus()
-	hasNewTerm := status.GetTerm() != e.term
-	if hasNewTerm {
-		e.term = status.GetTerm()
-		e.granted = map[uint64]bool{}
+	term, vote := get(status.Term), get(status.Vote)
+	isNewTerm, isNewVote := term != e.term, vote != e.vote
+	e.term, e.vote = term, vote
+	if isNewTerm {
+		clear(e.granted)
 	}
-	_, last, lastTerm := e.log()
-	if status.RaftState != e.role || (hasNewTerm && status.RaftState == raft.StateCandidate) {
+	if status.RaftState != e.role || (isNewTerm && e.role == raft.StateCandidate) {
 		e.role = status.RaftState
-		e.event("step", contract.Fields{"role": role(e.role), "reason": ""})
 		if e.role == raft.StateLeader {
-			e.granted[status.ID] = true
-			grantedBy := slices.Collect(maps.Keys(e.granted))
-			e.event("leader", contract.Fields{
-				"last": last, "last_term": lastTerm, "granted_by": e.node.namesOf(grantedBy),
-			})
+			// With synchronous storage, Advance delivers the node's own vote internally.
+			if !e.node.asyncStorage {
+				e.granted[status.ID] = true
+			}
+			e.trace.Leader(term, e.last().Index, e.last().Term, e.node.namesOf(slices.Collect(maps.Keys(e.granted)))...)
+		} else {
+			e.event("step", ww.Fields{"role": role(e.role)})
 		}
 	}
-	if len(ready.Entries) == 0 {
-		return
+	if len(record.Entries) > 0 {
+		if first := get(record.Entries[0].Index); first <= e.last().Index {
+			e.log = e.log[:first-e.log[0].Index]
+			e.event("trunc", ww.Fields{"from_idx": first, "reason": "conflicts with the leader's log"})
+		}
+		e.event("append", ww.Fields{"src": e.source(), "ents": e.extend(record.Entries)})
 	}
-	if first := ready.Entries[0].GetIndex(); first <= last {
-		e.event("trunc", contract.Fields{"from_idx": first, "reason": "conflicts with the leader's log"})
+	last, asked := e.last(), e.asked
+	return func(responses messageList) {
+		if isNewTerm || isNewVote {
+			e.trace.Event(term, "hard", ww.Fields{"vote": ww.OrNull(e.node.name(vote))})
+			if vote == status.ID {
+				e.trace.Vote(term, e.node.ID, last.Index, last.Term)
+			}
+		}
+		if len(record.Entries) > 0 {
+			e.trace.Event(term, "synced", ww.Fields{"idx": last.Index})
+		}
+		for _, response := range responses {
+			isPre := get(response.Type) == raftpb.MsgPreVoteResp
+			if to := get(response.To); to != status.ID && (isPre || get(response.Type) == raftpb.MsgVoteResp) {
+				e.trace.Event(term, "vote", ww.Fields{
+					"cand": e.node.name(to), "granted": !get(response.Reject), "pre": isPre,
+					"cand_last_idx": get(asked.Index), "cand_last_term": get(asked.LogTerm),
+				})
+			}
+		}
 	}
-	e.event("append", contract.Fields{"src": e.source(), "ents": e.link(ready.Entries)})
 }
 
-// source returns the leader. The entries that a cluster begins with come from no leader: each node
-// wrote and committed its own.
+// source returns the leader, or this node for the bootstrap entries.
 func (e *events) source() string {
 	if leader := e.node.raft.BasicStatus().Lead; leader != raft.None {
 		return e.node.name(leader)
 	}
-	return e.node.launch.ID
+	return e.node.ID
 }
 
-// saved traces what has become durable.
-func (e *events) saved(ready *raft.Ready) {
-	status := e.node.raft.BasicStatus()
-	if !raft.IsEmptySnap(ready.Snapshot) {
-		var state state
-		if err := json.Unmarshal(ready.Snapshot.GetData(), &state); err != nil {
-			fail(1, err)
-		}
-		e.chains = map[uint64]string{ready.Snapshot.GetMetadata().GetIndex(): state.Chain}
-		e.snapshot("install", ready.Snapshot)
+// committed traces a change of the commit index.
+func (e *events) committed() {
+	commit := get(e.node.raft.BasicStatus().Commit)
+	if commit == e.commit {
+		return
 	}
-	hard := ready.HardState
-	if raft.IsEmptyHardState(hard) {
-		hard = hardState(e.term, e.vote, e.commit)
-	}
-	_, last, lastTerm := e.log()
-	if ready.MustSync && !raft.IsEmptyHardState(ready.HardState) {
-		e.event("hard", contract.Fields{"vote": e.nameOrNil(hard.GetVote())})
-		if status.RaftState == raft.StateCandidate && hard.GetVote() == status.ID {
-			e.event("vote", contract.Fields{
-				"cand": e.node.launch.ID, "granted": true, "pre": false,
-				"cand_last_term": lastTerm, "cand_last_idx": last,
-			})
+	e.commit = commit
+	match := map[string]uint64{}
+	for id, progress := range e.node.raft.Status().Progress {
+		if !progress.IsLearner {
+			match[e.node.name(id)] = progress.Match
 		}
 	}
-	if len(ready.Entries) > 0 {
-		e.event("synced", contract.Fields{"idx": last})
-	}
-	if hard.GetCommit() > e.commit {
-		fields := contract.Fields{"idx": hard.GetCommit(), "src": e.source()}
-		if status.RaftState == raft.StateLeader {
-			match := map[string]uint64{}
-			for id, progress := range e.node.raft.Status().Progress {
-				match[e.node.name(id)] = progress.Match
-			}
-			fields["match"] = match
-		}
-		e.event("commit", fields)
-	}
-	e.vote, e.commit = hard.GetVote(), hard.GetCommit()
+	e.event("commit", ww.Fields{"idx": commit, "src": e.source(), "match": match})
 }
 
-// sending traces what a message to a peer says about this node.
 func (e *events) sending(message *raftpb.Message) {
-	switch message.GetType() {
-	case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
-		request := e.asked[message.GetTo()]
-		e.event("vote", contract.Fields{
-			"cand": e.node.name(message.GetTo()), "granted": !message.GetReject(),
-			"pre":            message.GetType() == raftpb.MsgPreVoteResp,
-			"cand_last_term": request.GetLogTerm(), "cand_last_idx": request.GetIndex(),
-		})
+	switch get(message.Type) {
+	case raftpb.MsgAppResp:
+		if index := get(message.Index); index > 0 && !get(message.Reject) {
+			e.trace.Event(get(message.Term), "ack", ww.Fields{"idx": index, "to": e.node.name(get(message.To))})
+		}
 	case raftpb.MsgSnap:
-		e.snapshot("send", message.GetSnapshot())
+		e.snapshot("send", message.Snapshot)
 	}
+}
+
+func (e *events) installed(snapshot *raftpb.Snapshot) {
+	index, term, _ := metadata(snapshot)
+	e.log = []ww.Entry{{Index: index, Term: term, Chain: e.node.state.Chain}}
+	e.snapshot("install", snapshot)
+	e.members()
 }
 
 func (e *events) snapshot(operation string, snapshot *raftpb.Snapshot) {
-	var state state
-	if err := json.Unmarshal(snapshot.GetData(), &state); err != nil {
-		fail(1, err)
+	index, term, members := metadata(snapshot)
+	e.event("snap", ww.Fields{
+		"op": operation, "idx": index, "snap_term": term, "ch": ww.Decode[state](snapshot.Data).Chain,
+		"sm_hash": ww.Hash(snapshot.Data), "cfg": e.node.namesOf(members.Voters),
+	})
+}
+
+// members traces the last applied configuration change, if any.
+func (e *events) members() {
+	if n := e.node; n.state.MembersIndex > 0 {
+		e.event("cfg", ww.Fields{
+			"idx": n.state.MembersIndex, "voters": n.namesOf(n.members.Voters),
+			"voters_old": n.namesOf(n.members.VotersOutgoing), "learners": n.namesOf(n.members.Learners),
+		})
 	}
-	at := snapshot.GetMetadata()
-	e.event("snap", contract.Fields{
-		"op": operation, "idx": at.GetIndex(), "snap_term": at.GetTerm(), "ch": state.Chain,
-		"sm_hash": contract.Hash(snapshot.GetData()), "cfg": e.node.namesOf(at.GetConfState().GetVoters()),
-	})
-}
-
-// members traces a change of the members, which is in force once it is applied.
-func (e *events) members(entry *raftpb.Entry) {
-	members := e.node.members
-	e.event("cfg", contract.Fields{
-		"idx": entry.GetIndex(), "voters": e.node.namesOf(members.GetVoters()),
-		"voters_old": e.node.namesOf(members.GetVotersOutgoing()),
-		"learners":   e.node.namesOf(members.GetLearners()),
-	})
-}
-
-func (e *events) applied(entry *raftpb.Entry, command *contract.Command, reply contract.Reply) {
-	result := reply["type"]
-	if code, isError := reply["code"]; isError {
-		result = fmt.Sprintf("error %d", code)
-	}
-	e.event("apply", contract.Fields{
-		"idx": entry.GetIndex(), "entry_term": entry.GetTerm(), "ch": e.chain(entry.GetIndex()),
-		"req":    map[string]any{"client": command.Client, "msg_id": command.Request.MsgID},
-		"result": result,
-	})
-}
-
-func (e *events) read(read raft.ReadState) {
-	e.event("read", contract.Fields{"mode": "index", "ctx": string(read.RequestCtx), "idx": read.Index, "acks": nil})
 }
 
 // role returns the contract's word for a state.

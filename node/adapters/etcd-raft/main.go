@@ -1,152 +1,119 @@
-// Etcd-raft drives go.etcd.io/raft/v3 behind whitewater's node contract, in lockstep: this program
-// is a loop that reads a step, gives its messages to the library, and prints what follows.
+// Etcd-raft adapts go.etcd.io/raft/v3 to whitewater's node contract.
 package main
 
 import (
-	"bufio"
-	"encoding/json"
-	"fmt"
-	"io"
-	"os"
-	"os/signal"
-	"syscall"
+	"crypto/rand"
+	"errors"
+	"math"
+	"slices"
 
-	"whitewater/adapters/contract"
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	ww "etcd-raft/whitewater"
 )
 
-// step is a line that the harness sends.
-type step struct {
-	Number    uint64              `json:"step"`
-	NowNs     int64               `json:"now_ns"`
-	Deliver   []contract.Envelope `json:"deliver"`
-	HaltAfter *int                `json:"halt_after"`
-}
+// version is the library's version, set by build.sh.
+var version string
 
-// answer is what this node prints during a step: effects, in the order in which they happen.
-type answer struct {
-	out       *bufio.Writer
-	effects   int
-	haltAfter *int
-}
+const ticksPerHeartbeat = 5
 
-// effect prints an effect that has just been carried out, and halts if it was to be the last.
-func (a *answer) effect(effect any) {
-	a.print(effect)
-	a.effects++
-	a.haltIfDue()
-}
+type node struct {
+	*ww.Node
+	// names lists all nodes; the library's id of a node is its position plus 1.
+	names  []string
+	raft   *raft.RawNode
+	events *events
 
-func (a *answer) print(line any) {
-	text, err := json.Marshal(line)
-	if err != nil {
-		fail(1, err)
-	}
-	a.out.Write(append(text, '\n'))
-}
+	// storage mirrors the durable part of journal.
+	storage      *raft.MemoryStorage
+	journal      *ww.Journal[[]byte]
+	asyncStorage bool
+	// While blocked on a sync, the node queues its inputs.
+	blocked bool
+	inputs  []func()
+	running bool
 
-// haltIfDue blocks until the process is killed.
-func (a *answer) haltIfDue() {
-	if a.haltAfter != nil && a.effects >= *a.haltAfter {
-		a.out.Flush()
-		for {
-			syscall.Pause()
-		}
-	}
-}
+	state           state
+	applied         uint64
+	members         *raftpb.ConfState
+	snapshotEntries uint64
+	snapshotting    bool
 
-// fail ends the process: 2 for a launch that cannot be used, 1 for a node that cannot go on.
-func fail(code int, err error) {
-	fmt.Fprintln(os.Stderr, "etcd-raft:", err)
-	os.Exit(code)
+	// waiting holds proposals and reads by a name that is unique in the run.
+	waiting  map[string]*ww.Request
+	requests uint64
+	// reads have a read index that is not yet applied.
+	reads []confirmedRead
+	// The pending change_members and transfer_leader, if any.
+	change, transfer *ww.Request
 }
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == "describe" {
-		describe()
-		return
-	}
-	terminated := make(chan os.Signal, 1)
-	signal.Notify(terminated, syscall.SIGTERM)
-	go func() {
-		<-terminated
-		os.Exit(0)
-	}()
-
-	in := bufio.NewReader(os.Stdin)
-	answer := &answer{out: bufio.NewWriter(os.Stdout)}
-	var node *node
-	for {
-		line, err := in.ReadBytes('\n')
-		if err == io.EOF {
-			return
-		}
-		var step step
-		if err == nil {
-			err = json.Unmarshal(line, &step)
-		}
-		if err != nil {
-			fail(1, err)
-		}
-		answer.effects, answer.haltAfter = 0, step.HaltAfter
-		answer.haltIfDue()
-		if node == nil {
-			node = start(step, answer)
-		} else {
-			node.take(step)
-		}
-		answer.print(map[string]any{"idle": map[string]any{"step": step.Number, "wake_ns": node.tickAtNs}})
-		answer.out.Flush()
-	}
+	ww.Run(ww.Description{
+		Version:  version,
+		Features: []string{"status", "leader-hint", "trace", "transfer", "membership", "late-sync"},
+	}, start)
 }
 
-// start handles step 0, which delivers init and nothing else.
-func start(step step, answer *answer) *node {
-	if len(step.Deliver) != 1 {
-		fail(2, fmt.Errorf("the first step delivers %d messages", len(step.Deliver)))
+func start(host *ww.Node) ww.Handler {
+	rand.Reader = host.Entropy // The source of the library's election timeouts.
+	n := &node{
+		Node: host, names: host.Nodes(), storage: raft.NewMemoryStorage(),
+		asyncStorage:    ww.Option(host.Launch, "async_storage", false),
+		snapshotEntries: max(ww.Option[uint64](host.Launch, "snapshot_entries", 1000), 1),
+		state:           state{Values: ww.Store{}}, waiting: map[string]*ww.Request{},
 	}
-	message := step.Deliver[0]
-	var init struct {
-		MsgID  uint64          `json:"msg_id"`
-		Launch json.RawMessage `json:"launch"`
+	var peers []raft.Peer
+	initial := new(raftpb.ConfState)
+	for _, name := range n.names {
+		peers = append(peers, raft.Peer{ID: n.id(name)})
+		initial.Voters = append(initial.Voters, n.id(name))
 	}
-	if err := json.Unmarshal(message.Body, &init); err != nil {
-		fail(2, err)
+	switch ww.Option(n.Launch, "bootstrap", "entries") {
+	case "entries":
+	case "snapshot":
+		n.state.Chain = ww.Entry{}.Next(1, "snapshot", nil).Chain
+		n.store(&raftpb.Message{Snapshot: newSnapshot(1, 1, initial, n.state)})
+	default:
+		ww.Misconfigured(errors.New("option bootstrap: expected entries or snapshot"))
 	}
-	launch, err := contract.ParseLaunch(init.Launch)
-	if err != nil {
-		fail(2, err)
+	n.journal = ww.OpenJournal(n.Launch, "log", func(record []byte) { n.store(unmarshal(record, new(raftpb.Message))) })
+	n.restore(n.storedSnapshot())
+	n.raft = ww.Must(raft.NewRawNode(&raft.Config{
+		ID: n.id(n.ID), Storage: n.storage, Applied: n.applied,
+		ElectionTick:             int(n.Timing.ElectionMin * ticksPerHeartbeat / n.Timing.Heartbeat),
+		HeartbeatTick:            ticksPerHeartbeat,
+		MaxSizePerMsg:            ww.Option[uint64](n.Launch, "max_append_bytes", 1<<20),
+		MaxCommittedSizePerReady: math.MaxUint64, MaxInflightMsgs: 64,
+		PreVote:            ww.Option(n.Launch, "pre_vote", true),
+		CheckQuorum:        ww.Option(n.Launch, "check_quorum", true),
+		AsyncStorageWrites: n.asyncStorage, DisableProposalForwarding: true, StepDownOnRemoval: true,
+	}))
+	if n.isEmpty() {
+		ww.Check(n.raft.Bootstrap(peers))
 	}
-	if launch.Lockstep == nil {
-		fail(2, fmt.Errorf("this node only runs in lockstep"))
-	}
-	node, err := newNode(launch, answer, step.NowNs)
-	if err != nil {
-		fail(1, err)
-	}
-	answer.effect(contract.Answer(launch.ID, message.Src, init.MsgID, contract.Reply{"type": "init_ok"}))
-	return node
+	n.events = newEvents(n)
+	n.run()
+	n.Every(ww.Milliseconds(n.Timing.Heartbeat)/ticksPerHeartbeat, func() { n.input(n.raft.Tick) })
+	return n
 }
 
-// describe says what this node offers.
-func describe() {
-	text, err := json.Marshal(map[string]any{
-		"version": "0.1.0", "protocol": 1, "family": "raft", "modes": []string{"lockstep"},
-		"features": features, "bugs": []string{},
-		"options": map[string]any{
-			"bootstrap": map[string]any{
-				"summary": "how the first members are known: configuration changes in the log (entries) or a snapshot",
-				"default": "entries", "draw": []string{"entries", "snapshot"},
-			},
-			"snapshot_entries": map[string]any{
-				"summary": "a snapshot is taken after so many entries", "default": 1000, "draw": []int{10, 100, 1000},
-			},
-			"pre_vote": map[string]any{
-				"summary": "ask whether a campaign could succeed before it begins", "default": true, "draw": []bool{true, false},
-			},
-		},
-	})
-	if err != nil {
-		fail(1, err)
+func (n *node) id(name string) uint64 { return uint64(slices.Index(n.names, name) + 1) }
+
+func (n *node) name(id uint64) string {
+	if id == raft.None {
+		return ""
 	}
-	fmt.Println(string(text))
+	return n.names[id-1]
+}
+
+// namesOf returns sorted names.
+func (n *node) namesOf(ids []uint64) []string {
+	names := make([]string, 0, len(ids))
+	for _, id := range ids {
+		names = append(names, n.name(id))
+	}
+	slices.Sort(names)
+	return names
 }

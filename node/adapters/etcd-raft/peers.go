@@ -5,22 +5,46 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
-	"whitewater/adapters/contract"
+	ww "etcd-raft/whitewater"
 )
 
-// peerBody is a message between nodes. Its type is for the harness, which can wait for a kind of
-// message to strike; the library's own message is in Raft.
+// peerBody wraps a message of the library. The other fields are for fault triggers and reports.
 type peerBody struct {
 	Type string `json:"type"`
+	Term uint64 `json:"term"`
 	Pre  bool   `json:"pre,omitempty"`
 	Raft []byte `json:"raft"`
 }
 
+// Message implements ww.Handler.
+func (n *node) Message(_ string, body json.RawMessage) {
+	message := unmarshal(ww.Decode[peerBody](body).Raft, new(raftpb.Message))
+	n.input(func() { n.step(message) })
+}
+
+func (n *node) step(message *raftpb.Message) {
+	n.events.received(message)
+	// Step fails for messages that are safe to drop, such as a response from a removed member.
+	_ = n.raft.Step(field(message))
+}
+
+func (n *node) send(message *raftpb.Message) {
+	n.events.sending(message)
+	to, messageType := get(message.To), get(message.Type)
+	n.Send(n.name(to), peerBody{
+		Type: kind(message), Term: get(message.Term), Raft: marshal(message),
+		Pre: messageType == raftpb.MsgPreVote || messageType == raftpb.MsgPreVoteResp,
+	})
+	if messageType == raftpb.MsgSnap {
+		// After this report the leader probes the follower, and so detects a lost snapshot.
+		n.inputs = append(n.inputs, func() { n.raft.ReportSnapshot(to, raft.SnapshotFinish) })
+	}
+}
+
 // kind returns the contract's name for a kind of message.
 func kind(message *raftpb.Message) string {
-	switch message.GetType() {
+	switch get(message.Type) {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		return "request_vote"
 	case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
@@ -28,7 +52,7 @@ func kind(message *raftpb.Message) string {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
 		return "append_entries"
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
-		if message.GetReject() {
+		if get(message.Reject) {
 			return "append_conflict"
 		}
 		return "append_ok"
@@ -37,38 +61,5 @@ func kind(message *raftpb.Message) string {
 	case raftpb.MsgTimeoutNow:
 		return "timeout_now"
 	}
-	return message.GetType().String()
-}
-
-func (n *node) send(message *raftpb.Message) {
-	n.events.sending(message)
-	text, err := proto.MarshalOptions{Deterministic: true}.Marshal(message)
-	if err != nil {
-		fail(1, err)
-	}
-	isPre := message.GetType() == raftpb.MsgPreVote || message.GetType() == raftpb.MsgPreVoteResp
-	n.answer.effect(map[string]any{
-		"src": n.launch.ID, "dest": n.name(message.GetTo()),
-		"body": peerBody{Type: kind(message), Pre: isPre, Raft: text},
-	})
-	if message.GetType() == raftpb.MsgSnap {
-		// It may get lost. The leader then finds out by probing, which begins with this report.
-		n.raft.ReportSnapshot(message.GetTo(), raft.SnapshotFinish)
-	}
-}
-
-func (n *node) onPeer(envelope contract.Envelope) {
-	var body peerBody
-	message := new(raftpb.Message)
-	err := json.Unmarshal(envelope.Body, &body)
-	if err == nil {
-		err = proto.Unmarshal(body.Raft, message)
-	}
-	if err != nil {
-		fail(1, err)
-	}
-	n.events.received(message)
-	// An error says that the message is of no use here, such as an answer of a node that is no
-	// member any more.
-	_ = n.raft.Step(message)
+	return get(message.Type).String()
 }

@@ -1,17 +1,14 @@
 package main
 
 import (
-	"encoding/json"
-	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
-	"time"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
-	"whitewater/adapters/contract"
+	ww "hashicorp-raft/whitewater"
 )
 
 // Keys under which the library keeps its term and vote.
@@ -24,9 +21,10 @@ const (
 // events derives the contract's trace from what the library saves, observes, answers and applies.
 // The library calls it from several goroutines.
 type events struct {
-	mutex  sync.Mutex
-	trace  *contract.Trace
-	launch *contract.Launch
+	mutex   sync.Mutex
+	trace   *ww.Trace
+	launch  *ww.Launch
+	library atomic.Pointer[raft.Raft]
 
 	// The durable term.
 	term uint64
@@ -39,51 +37,50 @@ type events struct {
 	role     string
 	leader   string
 	commit   uint64
+	// The configuration in effect.
+	members members
 	// Who has granted this node a vote, by term.
 	granted map[uint64][]string
 }
 
 // newEvents traces what the node found on its disk.
-func newEvents(launch *contract.Launch, j *journal) (*events, error) {
-	e := &events{launch: launch, role: "follower", granted: map[uint64][]string{}}
-	if launch.Trace != nil {
-		file, err := os.OpenFile(*launch.Trace, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-		if err != nil {
-			return nil, err
-		}
-		e.trace = contract.NewTrace(launch, func(event json.RawMessage) {
-			if _, err := file.Write(append(event, '\n')); err != nil {
-				fail(1, err)
-			}
-		})
-	}
+func newEvents(launch *ww.Launch, j *journal) *events {
+	e := &events{launch: launch, trace: ww.OpenTrace(launch), role: "follower", granted: map[uint64][]string{}}
 	e.term = j.number(keyTerm)
 	e.vote, e.voteTerm = string(j.values[keyVoteCandidate]), j.number(keyVoteTerm)
 	var tail []*entry
-	voters, votersIndex := j.snapshot.voters, j.snapshot.votersIndex
 	for index := j.first; index <= j.last; index++ {
 		if entry, exists := j.logs[index]; exists {
 			tail = append(tail, entry)
-			if entry.Log.Type == raft.LogConfiguration && index > votersIndex {
-				voters, votersIndex = votersOf(raft.DecodeConfiguration(entry.Log.Data)), index
-			}
 		}
 	}
 	lastTerm := uint64(0)
 	if len(tail) > 0 {
 		lastTerm = tail[len(tail)-1].Log.Term
 	}
-	e.event(e.term, "start", contract.Fields{
+	e.trace.Event(e.term, "start", ww.Fields{
 		"vote": e.voteOf(e.term), "first": max(j.first, 1), "last": j.last, "last_term": lastTerm,
 		"commit": 0, "applied": j.snapshot.index, "snap_idx": j.snapshot.index, "snap_term": j.snapshot.term,
-		"tail": entriesOf(tail), "cfg": voters,
+		"tail": entriesOf(tail), "cfg": j.members().voters,
 	})
-	e.event(e.term, "cfg", contract.Fields{"idx": votersIndex, "voters": voters})
-	return e, nil
+	e.configured(j.members())
+	return e
 }
 
-func (e *events) event(term uint64, name string, fields contract.Fields) {
-	e.trace.Event(time.Now().UnixNano()-e.launch.EpochNs, term, name, fields)
+// configured traces a change of the effective configuration. The caller holds the mutex.
+func (e *events) configured(members members) {
+	if members.index != e.members.index || !slices.Equal(members.voters, e.members.voters) {
+		e.members = members
+		e.trace.Event(e.now(), "cfg", ww.Fields{"idx": members.index, "voters": members.voters, "learners": members.learners})
+	}
+}
+
+// committed traces an advance of the commit index. The caller holds the mutex.
+func (e *events) committed(index uint64) {
+	if index > e.commit {
+		e.commit = index
+		e.trace.Event(e.now(), "commit", ww.Fields{"idx": index, "src": e.leader})
+	}
 }
 
 // now returns the latest term that the node knows of.
@@ -97,20 +94,26 @@ func (e *events) stored(entries []*entry) {
 	e.mutex.Lock()
 	defer e.mutex.Unlock()
 	e.logTerm = max(e.logTerm, entries[len(entries)-1].Log.Term)
-	e.event(e.now(), "append", contract.Fields{"src": e.leader, "ents": entriesOf(entries)})
+	if e.role == "leader" && entries[0].Log.Type == raft.LogConfiguration {
+		// The change depends on commits that the state machine may not have seen.
+		e.committed(e.library.Load().CommitIndex())
+	}
+	e.trace.Event(e.now(), "append", ww.Fields{"src": e.leader, "ents": entriesOf(entries)})
 	for _, entry := range entries {
 		if entry.Log.Type == raft.LogConfiguration {
-			voters := votersOf(raft.DecodeConfiguration(entry.Log.Data))
-			e.event(e.now(), "cfg", contract.Fields{"idx": entry.Log.Index, "voters": voters})
+			e.configured(membersOf(entry.Log.Index, raft.DecodeConfiguration(entry.Log.Data)))
 		}
 	}
-	e.event(e.now(), "synced", contract.Fields{"idx": entries[len(entries)-1].Log.Index})
+	e.trace.Event(e.now(), "synced", ww.Fields{"idx": entries[len(entries)-1].Log.Index})
 }
 
-func (e *events) truncated(from uint64) {
+func (e *events) truncated(from uint64, remaining members) {
 	e.mutex.Lock()
 	defer e.mutex.Unlock()
-	e.event(e.now(), "trunc", contract.Fields{"from_idx": from, "reason": "conflicts with the leader's log"})
+	e.trace.Event(e.now(), "trunc", ww.Fields{"from_idx": from, "reason": "conflicts with the leader's log"})
+	if from <= e.members.index {
+		e.configured(remaining)
+	}
 }
 
 // voteOf returns the durable vote of a term, or nil.
@@ -133,11 +136,11 @@ func (e *events) valueSaved(key string, j *journal) {
 	switch key {
 	case keyTerm:
 		e.term = j.number(keyTerm)
-		e.event(e.term, "hard", contract.Fields{"vote": e.voteOf(e.term)})
+		e.trace.Event(e.term, "hard", ww.Fields{"vote": e.voteOf(e.term)})
 	case keyVoteCandidate:
 		candidate, voteTerm := string(j.values[keyVoteCandidate]), j.number(keyVoteTerm)
 		e.vote, e.voteTerm = candidate, voteTerm
-		e.event(voteTerm, "hard", contract.Fields{"vote": candidate})
+		e.trace.Event(voteTerm, "hard", ww.Fields{"vote": candidate})
 		if candidate == e.launch.ID {
 			index, term := j.end()
 			e.granted[voteTerm] = append(e.granted[voteTerm], candidate)
@@ -147,7 +150,7 @@ func (e *events) valueSaved(key string, j *journal) {
 }
 
 func (e *events) voted(term uint64, candidate string, granted, pre bool, lastIndex, lastTerm uint64) {
-	e.event(term, "vote", contract.Fields{
+	e.trace.Event(term, "vote", ww.Fields{
 		"cand": candidate, "granted": granted, "pre": pre,
 		"cand_last_term": lastTerm, "cand_last_idx": lastIndex,
 	})
@@ -167,10 +170,10 @@ func (e *events) observed(observation *raft.Observation, j *journal) bool {
 		e.mutex.Lock()
 		defer e.mutex.Unlock()
 		e.role = strings.ToLower(data.String())
-		e.event(e.now(), "step", contract.Fields{"role": e.role, "reason": ""})
+		e.trace.Event(e.now(), "step", ww.Fields{"role": e.role, "reason": ""})
 		if data == raft.Leader {
 			granted := slices.Compact(slices.Sorted(slices.Values(e.granted[e.term])))
-			e.event(e.term, "leader", contract.Fields{"last": index, "last_term": term, "granted_by": granted})
+			e.trace.Event(e.term, "leader", ww.Fields{"last": index, "last_term": term, "granted_by": granted})
 		}
 	}
 	return false
@@ -178,38 +181,29 @@ func (e *events) observed(observation *raft.Observation, j *journal) bool {
 
 // applied traces an entry that reached the state machine, and with it that the entry is committed:
 // the library does not tell earlier.
-func (e *events) applied(entry *entry, command *contract.Command, reply contract.Reply) {
+func (e *events) applied(entry ww.Entry, request *ww.Request, reply ww.Reply) {
 	e.mutex.Lock()
 	defer e.mutex.Unlock()
-	index := entry.Log.Index
-	if index > e.commit {
-		e.commit = index
-		e.event(e.now(), "commit", contract.Fields{"idx": index, "src": e.leader})
-	}
-	result := reply["type"]
-	if code, isError := reply["code"]; isError {
-		result = fmt.Sprintf("error %d", code)
-	}
-	e.event(e.now(), "apply", contract.Fields{
-		"idx": index, "entry_term": entry.Log.Term, "ch": entry.Chain,
-		"req":    map[string]any{"client": command.Client, "msg_id": command.Request.MsgID},
-		"result": result,
-	})
+	e.committed(entry.Index)
+	e.trace.Apply(e.now(), entry, request, reply)
 }
 
 func (e *events) snapshot(operation string, info snapshotInfo) {
 	e.mutex.Lock()
 	defer e.mutex.Unlock()
-	e.event(e.now(), "snap", contract.Fields{
+	e.trace.Event(e.now(), "snap", ww.Fields{
 		"op": operation, "idx": info.index, "snap_term": info.term, "ch": info.chain,
-		"sm_hash": info.hash, "cfg": info.voters,
+		"sm_hash": info.hash, "cfg": info.members.voters,
 	})
+	if operation == "install" {
+		e.configured(info.members)
+	}
 }
 
-func entriesOf(entries []*entry) [][]any {
-	events := make([][]any, 0, len(entries))
+func entriesOf(entries []*entry) []ww.Entry {
+	events := make([]ww.Entry, 0, len(entries))
 	for _, entry := range entries {
-		events = append(events, []any{entry.Log.Index, entry.Log.Term, kind(&entry.Log), entry.Chain})
+		events = append(events, ww.Entry{Index: entry.Log.Index, Term: entry.Log.Term, Kind: kind(&entry.Log), Chain: entry.Chain})
 	}
 	return events
 }
@@ -226,12 +220,22 @@ func kind(log *raft.Log) string {
 	return strings.ToLower(log.Type.String())
 }
 
-func votersOf(configuration raft.Configuration) []string {
-	var voters []string
+// members is a configuration and the index of its entry.
+type members struct {
+	index            uint64
+	voters, learners []string
+}
+
+func membersOf(index uint64, configuration raft.Configuration) members {
+	m := members{index: index}
 	for _, server := range configuration.Servers {
 		if server.Suffrage == raft.Voter {
-			voters = append(voters, string(server.ID))
+			m.voters = append(m.voters, string(server.ID))
+		} else {
+			m.learners = append(m.learners, string(server.ID))
 		}
 	}
-	return voters
+	slices.Sort(m.voters)
+	slices.Sort(m.learners)
+	return m
 }

@@ -1,23 +1,20 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"encoding/binary"
-	"encoding/json"
-	"os"
-	"path/filepath"
 	"sync"
 
 	"github.com/hashicorp/raft"
 
-	"whitewater/adapters/contract"
+	ww "hashicorp-raft/whitewater"
 )
 
 // journal is the library's LogStore and StableStore: a file of everything that was ever saved, one
 // JSON record a line, and what it amounts to in memory.
 type journal struct {
 	mutex  sync.Mutex
-	file   *os.File
+	file   *ww.Journal[*record]
 	events *events
 
 	values      map[string][]byte
@@ -44,47 +41,17 @@ type record struct {
 	Delete *[2]uint64 `json:"delete,omitempty"`
 }
 
-// openJournal replays the file. A last line that was cut short was never saved.
-func openJournal(dir string) (*journal, error) {
-	path := filepath.Join(dir, "journal")
-	text, err := os.ReadFile(path)
-	if err != nil && !os.IsNotExist(err) {
-		return nil, err
-	}
-	text = text[:bytes.LastIndexByte(text, '\n')+1]
+func openJournal(launch *ww.Launch) *journal {
 	j := &journal{values: map[string][]byte{}, logs: map[uint64]*entry{}}
-	for line := range bytes.Lines(text) {
-		var record record
-		if err := json.Unmarshal(line, &record); err != nil {
-			return nil, err
-		}
-		j.take(&record)
-	}
-	j.file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
-	if err != nil {
-		return nil, err
-	}
-	if err := j.file.Truncate(int64(len(text))); err != nil {
-		return nil, err
-	}
-	_, err = j.file.Seek(int64(len(text)), 0)
-	return j, err
+	j.file = ww.OpenJournal(launch, "journal", j.take)
+	return j
 }
 
 // save makes a record durable.
-func (j *journal) save(record *record) error {
-	line, err := json.Marshal(record)
-	if err != nil {
-		return err
-	}
-	if _, err := j.file.Write(append(line, '\n')); err != nil {
-		return err
-	}
-	if err := j.file.Sync(); err != nil {
-		return err
-	}
+func (j *journal) save(record *record) {
+	j.file.Append(record)
+	j.file.Sync()
 	j.take(record)
-	return nil
 }
 
 // take puts a record into memory.
@@ -93,12 +60,15 @@ func (j *journal) take(record *record) {
 		j.values[record.Key] = record.Value
 	}
 	for _, entry := range record.Store {
-		j.logs[entry.Log.Index] = entry
+		index := entry.Log.Index
+		j.logs[index] = entry
+		j.first, j.last = min(cmp.Or(j.first, index), index), max(j.last, index)
 	}
-	if record.Delete != nil {
-		for index := record.Delete[0]; index <= record.Delete[1]; index++ {
-			delete(j.logs, index)
-		}
+	if record.Delete == nil {
+		return
+	}
+	for index := record.Delete[0]; index <= record.Delete[1]; index++ {
+		delete(j.logs, index)
 	}
 	j.first, j.last = 0, 0
 	for index := range j.logs {
@@ -127,6 +97,16 @@ func (j *journal) end() (index, term uint64) {
 		return j.last, j.logs[j.last].Log.Term
 	}
 	return j.snapshot.index, j.snapshot.term
+}
+
+// members returns the latest configuration in the log or the snapshot.
+func (j *journal) members() members {
+	for index := j.last; index > j.snapshot.index; index-- {
+		if entry, exists := j.logs[index]; exists && entry.Log.Type == raft.LogConfiguration {
+			return membersOf(index, raft.DecodeConfiguration(entry.Log.Data))
+		}
+	}
+	return j.snapshot.members
 }
 
 // FirstIndex implements raft.LogStore.
@@ -165,12 +145,10 @@ func (j *journal) StoreLogs(logs []*raft.Log) error {
 	entries := make([]*entry, 0, len(logs))
 	before := j.chain(logs[0].Index - 1)
 	for _, log := range logs {
-		before = contract.ChainHash(before, log.Term, kind(log), log.Data)
+		before = ww.Entry{Chain: before}.Next(log.Term, kind(log), log.Data).Chain
 		entries = append(entries, &entry{Log: *log, Chain: before})
 	}
-	if err := j.save(&record{Store: entries}); err != nil {
-		return err
-	}
+	j.save(&record{Store: entries})
 	j.events.stored(entries)
 	return nil
 }
@@ -180,12 +158,10 @@ func (j *journal) StoreLogs(logs []*raft.Log) error {
 func (j *journal) DeleteRange(first, last uint64) error {
 	j.mutex.Lock()
 	defer j.mutex.Unlock()
-	cutsEnd := last >= j.last && first > j.first
-	if err := j.save(&record{Delete: &[2]uint64{first, last}}); err != nil {
-		return err
-	}
+	cutsEnd := last >= j.last && (first > j.first || first > j.snapshot.index)
+	j.save(&record{Delete: &[2]uint64{first, last}})
 	if cutsEnd {
-		j.events.truncated(first)
+		j.events.truncated(first, j.members())
 	}
 	return nil
 }
@@ -194,9 +170,7 @@ func (j *journal) DeleteRange(first, last uint64) error {
 func (j *journal) Set(key, value []byte) error {
 	j.mutex.Lock()
 	defer j.mutex.Unlock()
-	if err := j.save(&record{Key: string(key), Value: value}); err != nil {
-		return err
-	}
+	j.save(&record{Key: string(key), Value: value})
 	j.events.valueSaved(string(key), j)
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"whitewater/adapters/contract"
+	ww "hashicorp-raft/whitewater"
 )
 
 // machine is the replicated state machine.
@@ -19,22 +19,29 @@ type machine struct {
 // state is what a snapshot holds.
 type state struct {
 	// Chain is the chain hash of the last entry applied.
-	Chain  string         `json:"chain"`
-	Values contract.Store `json:"values"`
+	Chain  string   `json:"chain"`
+	Values ww.Store `json:"values"`
 }
 
 // Apply implements raft.FSM.
 func (m *machine) Apply(log *raft.Log) any {
-	var command contract.Command
-	if err := json.Unmarshal(log.Data, &command); err != nil {
-		fail(1, err)
-	}
-	reply := m.state.Values.Apply(command.Request)
+	request := ww.Decode[*ww.Request](log.Data)
+	reply := m.state.Values.Apply(request)
 	m.journal.mutex.Lock()
 	m.state.Chain = m.journal.chain(log.Index)
 	m.journal.mutex.Unlock()
-	m.events.applied(&entry{Log: *log, Chain: m.state.Chain}, &command, reply)
+	m.events.applied(ww.Entry{Index: log.Index, Term: log.Term, Chain: m.state.Chain}, request, reply)
 	return reply
+}
+
+// StoreConfiguration implements raft.ConfigurationStore.
+func (m *machine) StoreConfiguration(index uint64, _ raft.Configuration) {
+	m.journal.mutex.Lock()
+	m.state.Chain = m.journal.chain(index)
+	m.journal.mutex.Unlock()
+	m.events.mutex.Lock()
+	defer m.events.mutex.Unlock()
+	m.events.committed(index)
 }
 
 // Snapshot implements raft.FSM.
@@ -86,9 +93,9 @@ type snapshots struct {
 
 // snapshotInfo is what the journal and the trace need to know of a snapshot.
 type snapshotInfo struct {
-	index, term, votersIndex uint64
-	chain, hash              string
-	voters                   []string
+	index, term uint64
+	chain, hash string
+	members     members
 }
 
 // sink receives a snapshot: this node's own, or a leader's.
@@ -111,7 +118,7 @@ func (s *snapshots) Create(
 		return nil, err
 	}
 	info := snapshotInfo{
-		index: index, term: term, voters: votersOf(configuration), votersIndex: configurationIndex,
+		index: index, term: term, members: membersOf(configurationIndex, configuration),
 	}
 	return &sink{SnapshotSink: inner, store: s, operation: "install", info: info}, nil
 }
@@ -149,7 +156,7 @@ func (s *sink) Close() error {
 func (i *snapshotInfo) read(text []byte) error {
 	var state state
 	err := json.Unmarshal(text, &state)
-	i.chain, i.hash = state.Chain, contract.Hash(text)
+	i.chain, i.hash = state.Chain, ww.Hash(text)
 	return err
 }
 
@@ -170,7 +177,7 @@ func (s *snapshots) latest() (snapshotInfo, error) {
 	}
 	info := snapshotInfo{
 		index: meta.Index, term: meta.Term,
-		voters: votersOf(meta.Configuration), votersIndex: meta.ConfigurationIndex,
+		members: membersOf(meta.ConfigurationIndex, meta.Configuration),
 	}
 	return info, info.read(text)
 }

@@ -1,20 +1,19 @@
 package main
 
 import (
-	"fmt"
 	"net"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"whitewater/adapters/contract"
+	ww "hashicorp-raft/whitewater"
 )
 
 // stream lets the library's TCP transport know nodes by their names. The library replicates its
 // peers' addresses, but here every node has an address of its own for every other.
 type stream struct {
 	net.Listener
-	launch *contract.Launch
+	launch *ww.Launch
 }
 
 // name is the address that a node tells the others.
@@ -26,11 +25,7 @@ func (n name) String() string  { return string(n) }
 func (s *stream) Addr() net.Addr { return name(s.launch.ID) }
 
 func (s *stream) Dial(peer raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	address, known := s.launch.Peers[string(peer)]
-	if !known {
-		return nil, fmt.Errorf("unknown node %s", peer)
-	}
-	return net.DialTimeout("tcp", address, timeout)
+	return s.launch.Dial(string(peer), timeout)
 }
 
 // transport is the library's TCP transport, which also traces votes.

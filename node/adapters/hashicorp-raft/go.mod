@@ -1,12 +1,10 @@
-module whitewater/adapters
+module hashicorp-raft
 
 go 1.26
 
 require (
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/hashicorp/raft v1.8.0
-	go.etcd.io/raft/v3 v3.7.0
-	google.golang.org/protobuf v1.36.12
 )
 
 require (

@@ -1,0 +1,168 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	ww "etcd-raft/whitewater"
+)
+
+// command is the payload of a log entry.
+type command struct {
+	Name    string      `json:"name"`
+	Request *ww.Request `json:"request"`
+}
+
+// confirmedRead is a read index, with the term of the leader that confirmed it.
+type confirmedRead struct {
+	raft.ReadState
+	term uint64
+}
+
+// Request implements ww.Handler.
+func (n *node) Request(request *ww.Request) {
+	switch request.Type {
+	case "status":
+		status := n.raft.BasicStatus()
+		request.Reply(ww.Status(role(status.RaftState), get(status.Term), n.name(status.Lead), get(status.Commit), n.applied))
+	case "read", "write", "cas":
+		n.onLeader(request, n.propose)
+	case "transfer_leader":
+		n.onLeader(request, n.transferLeader)
+	case "change_members":
+		n.onLeader(request, n.changeMembers)
+	default:
+		request.Reply(ww.Error(ww.NotSupported, "unknown type "+request.Type))
+	}
+}
+
+func (n *node) onLeader(request *ww.Request, handle func(*ww.Request)) {
+	n.input(func() {
+		if status := n.raft.BasicStatus(); status.RaftState == raft.StateLeader {
+			handle(request)
+		} else {
+			request.Reply(ww.NotLeader(n.name(status.Lead)))
+		}
+	})
+}
+
+func (n *node) propose(request *ww.Request) {
+	n.requests++
+	name := fmt.Sprintf("%s %d %d", n.ID, n.Incarnation, n.requests)
+	n.waiting[name] = request
+	if request.Type == "read" {
+		n.raft.ReadIndex([]byte(name))
+	} else if err := n.raft.Propose(ww.Encode(command{name, request})); err != nil {
+		// A dropped proposal never reached the log.
+		n.finish(name, ww.Error(ww.Unavailable, err.Error()))
+	}
+}
+
+// finish answers a request, if this incarnation received it.
+func (n *node) finish(name string, reply ww.Reply) {
+	if request, waits := n.waiting[name]; waits {
+		delete(n.waiting, name)
+		request.Reply(reply)
+	}
+}
+
+// answerReads answers the reads whose index has been applied.
+func (n *node) answerReads() {
+	n.reads = slices.DeleteFunc(n.reads, func(read confirmedRead) bool {
+		if read.Index > n.applied {
+			return false
+		}
+		name := string(read.RequestCtx)
+		if request, waits := n.waiting[name]; waits {
+			n.events.trace.Event(read.term, "read", ww.Fields{"mode": "index", "ctx": name, "idx": read.Index})
+			n.finish(name, n.state.Values.Read(request.Key))
+		}
+		return true
+	})
+}
+
+func (n *node) transferLeader(request *ww.Request) {
+	if n.transfer != nil || !slices.Contains(n.members.Voters, n.id(request.Transferee)) {
+		request.Reply(ww.Error(ww.Unavailable, "a transfer is in progress, or the target is not a voter"))
+		return
+	}
+	n.transfer = request
+	n.raft.TransferLeader(n.id(request.Transferee))
+	n.After(ww.Milliseconds(n.Timing.ElectionMax), func() {
+		if n.transfer == request {
+			answer(&n.transfer, ww.Error(ww.Timeout, "the transfer timed out"))
+		}
+	})
+}
+
+// changeMembers proposes the whole difference at once. The library uses joint consensus if more than
+// one member changes. It replaces an overlapping change with a no-op, without returning an error.
+func (n *node) changeMembers(request *ww.Request) {
+	changes := n.changesFor(request)
+	busy := ww.Error(ww.Unavailable, "a change may be in progress")
+	if len(changes) == 0 {
+		unapplied := n.events.log[n.applied+1-n.events.log[0].Index:]
+		if n.isJoint() || slices.ContainsFunc(unapplied, func(entry ww.Entry) bool { return entry.Kind == "cfg" }) {
+			request.Reply(busy)
+		} else {
+			request.Reply(ww.Reply{"type": "change_members_ok"})
+		}
+		return
+	}
+	change := &raftpb.ConfChangeV2{Changes: ww.Must(raftpb.ConfChangesFromString(strings.Join(changes, " ")))}
+	if err := n.raft.ProposeConfChange(change); err != nil {
+		request.Reply(ww.Error(ww.Unavailable, err.Error()))
+		return
+	}
+	n.handle(n.raft.Ready())
+	if n.events.last().Kind == "cfg" {
+		n.change = request
+	} else {
+		request.Reply(busy)
+	}
+}
+
+// changesFor returns the difference to a target configuration, for raftpb.ConfChangesFromString.
+func (n *node) changesFor(target *ww.Request) (changes []string) {
+	operation := func(name string, voters, learners []string) string {
+		switch {
+		case slices.Contains(voters, name):
+			return "v"
+		case slices.Contains(learners, name):
+			return "l"
+		}
+		return "r"
+	}
+	voters, learners := n.namesOf(n.members.Voters), n.namesOf(n.members.Learners)
+	for _, name := range n.names {
+		if wanted := operation(name, target.Voters, target.Learners); wanted != operation(name, voters, learners) {
+			changes = append(changes, fmt.Sprint(wanted, n.id(name)))
+		}
+	}
+	return changes
+}
+
+func (n *node) isJoint() bool { return len(n.members.VotersOutgoing) > 0 }
+
+// answerAdmin answers a transfer or membership change that has ended.
+func (n *node) answerAdmin() {
+	if n.transfer != nil && n.raft.BasicStatus().Lead == n.id(n.transfer.Transferee) {
+		answer(&n.transfer, ww.Reply{"type": "transfer_leader_ok"})
+	}
+	switch {
+	case n.change == nil:
+	case !n.isJoint() && len(n.changesFor(n.change)) == 0:
+		answer(&n.change, ww.Reply{"type": "change_members_ok"})
+	case n.raft.BasicStatus().RaftState != raft.StateLeader:
+		answer(&n.change, ww.Error(ww.Crash, "leadership was lost"))
+	}
+}
+
+func answer(pending **ww.Request, reply ww.Reply) {
+	(*pending).Reply(reply)
+	*pending = nil
+}

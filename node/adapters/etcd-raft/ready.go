@@ -1,0 +1,119 @@
+package main
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	ww "etcd-raft/whitewater"
+)
+
+// input queues a call into the library. Each call gets its own Ready, so the trace sees every transition.
+func (n *node) input(call func()) {
+	n.inputs = append(n.inputs, call)
+	n.run()
+}
+
+// run handles Readys and inputs until none is left or the node blocks on a sync.
+func (n *node) run() {
+	if n.running {
+		return
+	}
+	n.running = true
+	defer func() { n.running = false }()
+	for !n.blocked {
+		if n.raft.HasReady() {
+			n.handle(n.raft.Ready())
+			continue
+		}
+		n.answerReads()
+		n.answerAdmin()
+		n.takeSnapshotIfDue()
+		if len(n.inputs) == 0 {
+			return
+		}
+		next := n.inputs[0]
+		n.inputs = n.inputs[1:]
+		next()
+	}
+}
+
+func (n *node) handle(ready raft.Ready) {
+	for _, read := range ready.ReadStates {
+		n.reads = append(n.reads, confirmedRead{read, n.events.term})
+	}
+	record := recordOf(&ready)
+	traceDurable := n.events.ready(record)
+	// A trace reports an installed snapshot only once it is durable, and before any later entry.
+	// The bootstrap entries likewise count as committed only once they are durable.
+	blocks := !n.asyncStorage || record.Snapshot != nil || n.isEmpty()
+	n.blocked = blocks
+	if !blocks {
+		n.events.committed()
+	}
+	afterSync := ready.Messages
+	if n.asyncStorage {
+		afterSync = n.dispatch(ready.Messages)
+	}
+	n.persist(record, ready.MustSync || record.Snapshot != nil, func() {
+		traceDurable(afterSync)
+		if record.Snapshot != nil {
+			n.restore(record.Snapshot)
+			n.events.installed(record.Snapshot)
+		}
+		if blocks {
+			n.events.committed()
+		}
+		n.dispatch(afterSync)
+		if !n.asyncStorage {
+			n.apply(ready.CommittedEntries)
+			n.raft.Advance(ready)
+		}
+		if blocks {
+			n.blocked = false
+		}
+		n.run()
+	})
+}
+
+// dispatch routes messages, and returns the responses that must wait for the current Ready's sync.
+func (n *node) dispatch(messages messageList) (afterSync messageList) {
+	for _, message := range messages {
+		switch get(message.To) {
+		case raft.LocalAppendThread:
+			afterSync = message.Responses
+		case raft.LocalApplyThread:
+			n.apply(message.Entries)
+			n.dispatch(message.Responses)
+		case n.id(n.ID):
+			n.inputs = append(n.inputs, func() { n.step(pointer(message)) })
+		default:
+			n.send(pointer(message))
+		}
+	}
+	return afterSync
+}
+
+func (n *node) apply(entries entryList) {
+	for _, entry := range entries {
+		n.applied = get(entry.Index)
+		traced := n.events.entry(n.applied)
+		n.state.Chain = traced.Chain
+		switch {
+		case get(entry.Type) == raftpb.EntryConfChange:
+			n.applyChange(unmarshal(entry.Data, new(raftpb.ConfChange)))
+		case get(entry.Type) == raftpb.EntryConfChangeV2:
+			n.applyChange(unmarshal(entry.Data, new(raftpb.ConfChangeV2)))
+		case len(entry.Data) > 0:
+			command := ww.Decode[command](entry.Data)
+			reply := n.state.Values.Apply(command.Request)
+			n.events.trace.Apply(n.events.term, traced, command.Request, reply)
+			n.finish(command.Name, reply)
+		}
+	}
+}
+
+func (n *node) applyChange(change raftpb.ConfChangeI) {
+	n.members = n.raft.ApplyConfChange(change)
+	n.state.MembersIndex = n.applied
+	n.events.members()
+}

@@ -1,0 +1,1 @@
+../build-go-library.sh
