@@ -37,7 +37,21 @@ func (n *node) run() {
 	}
 }
 
+// handle delays a Ready that truncates the log until earlier syncs complete, because a trace cannot
+// report the sync of entries that were already replaced.
 func (n *node) handle(ready raft.Ready) {
+	if len(ready.Entries) > 0 && get(ready.Entries[0].Index) <= n.events.last().Index {
+		n.blocked = true
+		n.journal.WhenSynced(func() {
+			n.process(ready)
+			n.run()
+		})
+	} else {
+		n.process(ready)
+	}
+}
+
+func (n *node) process(ready raft.Ready) {
 	for _, read := range ready.ReadStates {
 		n.reads = append(n.reads, confirmedRead{read, n.events.term})
 	}
