@@ -75,6 +75,56 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = &[
     // Python libraries.
 
     // Rust libraries.
+    included!(
+        "openraft",
+        "Cargo.toml",
+        "Cargo.lock",
+        "build.sh",
+        "build-crate.sh",
+        "src/disk.rs",
+        "src/main.rs",
+        "src/network.rs",
+        "src/store.rs",
+        "src/trace.rs",
+        "src/types.rs",
+        "src/v0_10.rs",
+        "src/v0_9.rs",
+        "whitewater-node/Cargo.toml",
+        "whitewater-node/src/io.rs",
+        "whitewater-node/src/journal.rs",
+        "whitewater-node/src/launch.rs",
+        "whitewater-node/src/lib.rs",
+        "whitewater-node/src/message.rs",
+        "whitewater-node/src/node.rs",
+        "whitewater-node/src/process.rs",
+        "whitewater-node/src/registers.rs",
+        "whitewater-node/src/tcp.rs",
+        "whitewater-node/src/trace.rs"
+    ),
+    included!(
+        "raft-rs",
+        "Cargo.toml",
+        "Cargo.lock",
+        "build.sh",
+        "build-crate.sh",
+        "src/clients.rs",
+        "src/events.rs",
+        "src/log.rs",
+        "src/main.rs",
+        "src/state.rs",
+        "src/wire.rs",
+        "whitewater-node/Cargo.toml",
+        "whitewater-node/src/io.rs",
+        "whitewater-node/src/journal.rs",
+        "whitewater-node/src/launch.rs",
+        "whitewater-node/src/lib.rs",
+        "whitewater-node/src/message.rs",
+        "whitewater-node/src/node.rs",
+        "whitewater-node/src/process.rs",
+        "whitewater-node/src/registers.rs",
+        "whitewater-node/src/tcp.rs",
+        "whitewater-node/src/trace.rs"
+    ),
 ];
 
 /// A file that belongs to a built-in system: its name and its text.

@@ -1,17 +1,12 @@
-//! What survives the process: a file of everything that the library ever saved, one JSON record a
-//! line, and what it amounts to.
+//! The records of the journal, and the state that they amount to.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Seek, SeekFrom, Write};
-use std::path::Path;
 
-use openraft::LogId;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Entry, SnapshotMeta, Vote};
+use crate::api::{Entry, LogId, SnapshotMeta, Vote};
+use crate::types::{Membership, index, membership};
 
-/// A line of the file.
 #[derive(Serialize, Deserialize)]
 pub enum Record {
     Vote(Vote),
@@ -19,8 +14,8 @@ pub enum Record {
     /// The entries from this index on are gone.
     Truncate(u64),
     /// The entries up to this one are gone.
-    Purge(LogId<u64>),
-    Committed(Option<LogId<u64>>),
+    Purge(LogId),
+    Committed(Option<LogId>),
     Snapshot(Snapshot),
 }
 
@@ -40,52 +35,19 @@ pub struct Snapshot {
     pub chain: String,
 }
 
-pub struct Disk {
-    file: File,
-    pub saved: Saved,
-}
-
 #[derive(Default)]
 pub struct Saved {
     pub vote: Option<Vote>,
     pub log: BTreeMap<u64, Chained>,
-    pub purged: Option<LogId<u64>>,
+    pub purged: Option<LogId>,
     /// Chain hash of the last entry that was purged.
     purged_chain: String,
-    pub committed: Option<LogId<u64>>,
+    pub committed: Option<LogId>,
     pub snapshot: Option<Snapshot>,
 }
 
-impl Disk {
-    /// Replays the file. A last line that was cut short was never saved.
-    pub fn open(dir: &Path) -> io::Result<Disk> {
-        let path = dir.join("journal");
-        let mut file =
-            File::options().read(true).write(true).create(true).truncate(false).open(&path)?;
-        let text = fs::read_to_string(&path)?;
-        let whole = text.rfind('\n').map_or(0, |end| end + 1);
-        let mut saved = Saved::default();
-        for line in text[..whole].lines() {
-            saved.take(serde_json::from_str(line)?);
-        }
-        file.set_len(whole as u64)?;
-        file.seek(SeekFrom::End(0))?;
-        Ok(Disk { file, saved })
-    }
-
-    /// Makes a record durable.
-    pub fn save(&mut self, record: Record) -> io::Result<()> {
-        let mut line = serde_json::to_vec(&record)?;
-        line.push(b'\n');
-        self.file.write_all(&line)?;
-        self.file.sync_data()?;
-        self.saved.take(record);
-        Ok(())
-    }
-}
-
 impl Saved {
-    fn take(&mut self, record: Record) {
+    pub fn replay(&mut self, record: Record) {
         match record {
             Record::Vote(vote) => self.vote = Some(vote),
             Record::Append(entries) => {
@@ -118,8 +80,22 @@ impl Saved {
         }
     }
 
+    /// The last entry in the snapshot.
+    pub fn snapshot_end(&self) -> Option<LogId> {
+        self.snapshot.as_ref()?.meta.last_log_id
+    }
+
+    /// The configuration in effect, with the contract's index of its entry.
+    pub fn members(&self) -> Option<(u64, &Membership)> {
+        let mut log = self.log.range(index(&self.snapshot_end())..).rev();
+        log.find_map(|(at, it)| Some((at + 1, membership(&it.entry)?))).or_else(|| {
+            let stored = &self.snapshot.as_ref()?.meta.last_membership;
+            Some((index(stored.log_id()), stored.membership()))
+        })
+    }
+
     /// The last entry that this node has or had.
-    pub fn last(&self) -> Option<LogId<u64>> {
+    pub fn last(&self) -> Option<LogId> {
         self.log.last_key_value().map(|(_, last)| last.entry.log_id).or(self.purged)
     }
 }

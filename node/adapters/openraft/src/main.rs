@@ -1,184 +1,143 @@
 //! Drives openraft, with its default leader ids, behind whitewater's node contract, over TCP.
-//!
-//! | file | what it does |
-//! |---|---|
-//! | `main.rs` | starts the library, answers clients |
-//! | `launch.rs` | how the node is to run |
-//! | `types.rs` | the types of the replicated store |
-//! | `store.rs`, `disk.rs` | the library's storage, and the file that survives a kill |
-//! | `network.rs` | calls between nodes |
-//! | `trace.rs` | the trace |
 
+#[cfg(feature = "v0_10")]
+extern crate openraft_next as openraft;
+
+#[cfg_attr(feature = "v0_9", path = "v0_9.rs")]
+#[cfg_attr(feature = "v0_10", path = "v0_10.rs")]
+mod api;
 mod disk;
-mod launch;
 mod network;
 mod store;
 mod trace;
 mod types;
 
 use std::collections::BTreeSet;
-use std::error::Error;
-use std::io;
-use std::sync::Arc;
 
-use openraft::{Config, SnapshotPolicy};
-use serde::Deserialize;
-use serde_json::{Value as Json, json};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::signal::unix::{SignalKind, signal};
+use openraft::{ChangeMembers, Config, EmptyNode, ServerState, SnapshotPolicy};
+use tokio::net::TcpListener;
+use tokio::sync::Mutex;
+use whitewater_node::{
+    Json, Launch, OrExit, Request, code, error, json, not_leader, serve_clients,
+};
 
-use launch::Launch;
 use network::Network;
 use store::Store;
-use types::{Command, Raft, Request, error, number};
+use types::{index, number};
 
-/// Ends the process: 2 for a launch that cannot be used, 1 for a node that cannot go on.
-fn fail(code: i32, error: &dyn Error) -> ! {
-    eprintln!("whitewater-openraft: {error}");
-    std::process::exit(code)
-}
-
-/// The library's Raft with everything around it.
-#[derive(Clone)]
 struct Node {
-    id: String,
-    raft: Raft,
+    launch: &'static Launch,
+    raft: api::Raft,
     store: Store,
+    /// Held during the steps of a membership change.
+    changing: Mutex<()>,
 }
 
-#[tokio::main]
+#[tokio::main(flavor = "current_thread")]
 async fn main() {
-    let launch = match read_launch() {
-        Ok(launch) => launch,
-        Err(error) => fail(2, &*error),
-    };
-    if let Err(error) = run(&launch).await {
-        fail(1, &*error);
-    }
-}
-
-fn read_launch() -> Result<Launch, Box<dyn Error>> {
-    let path = std::env::args().nth(1).ok_or("usage: whitewater-openraft PATH-OF-NODE.JSON")?;
-    Ok(serde_json::from_slice(&std::fs::read(path)?)?)
-}
-
-async fn run(launch: &Launch) -> Result<(), Box<dyn Error>> {
-    let mut terminated = signal(SignalKind::terminate())?;
-    let names = launch.names();
-    let id = names.iter().take_while(|name| **name != launch.id).count() as u64 + 1;
+    let version = option_env!("LIBRARY_VERSION").unwrap_or("unknown");
+    let launch = &*Box::leak(Box::new(Launch::from_args(version, api::FEATURES)));
+    let snapshot_entries = launch.option("snapshot_entries", Json::as_u64);
     let config = Config {
         cluster_name: "whitewater".to_owned(),
-        heartbeat_interval: launch.timing.heartbeat_ms,
-        election_timeout_min: launch.timing.election_timeout_ms_min,
-        election_timeout_max: launch.timing.election_timeout_ms_max,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(launch.options.snapshot_entries),
-        max_in_snapshot_log_to_keep: launch.options.kept_entries,
-        ..Config::default()
+        heartbeat_interval: launch.heartbeat.as_millis() as u64,
+        election_timeout_min: launch.election_timeout.start.as_millis() as u64,
+        election_timeout_max: launch.election_timeout.end.as_millis() as u64,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
+        max_in_snapshot_log_to_keep: launch.option("kept_entries", Json::as_u64),
+        ..api::config(launch.option("pre_vote", Json::as_bool))
     };
-    let peers = TcpListener::bind(&launch.peer_addr).await?;
-    let clients = TcpListener::bind(&launch.client_addr).await?;
-    let store = Store::open(launch)?;
-    let address = |name| launch.peers.get(name).cloned().unwrap_or_default();
-    let network = Network { addresses: names.iter().map(address).collect(), store: store.clone() };
-    let config = Arc::new(config.validate()?);
-    let raft = Raft::new(id, config, network, store.clone(), store.clone()).await?;
-    tokio::spawn(network::serve(peers, raft.clone(), store.clone()));
-    if !raft.is_initialized().await? {
-        // Every node begins the same cluster. One that has heard from another by now is refused.
-        let members: BTreeSet<u64> = (1..=names.len() as u64).collect();
-        let _ = raft.initialize(members).await;
-    }
-    let node = Node { id: launch.id.clone(), raft, store };
-    tokio::select! {
-        result = node.serve(clients) => result?,
-        _ = terminated.recv() => {}
-    }
-    Ok(())
-}
+    let config = config.validate().unwrap_or_else(|it| whitewater_node::invalid_configuration(it));
+    let peers = TcpListener::bind(&launch.peer_addr).await.or_exit("listen for peers");
+    let store = Store::open(launch);
+    let network = Network { launch, store: store.clone() };
+    let voters = (1..=launch.nodes.len() as u64).collect();
+    let raft = api::start(launch.number(&launch.id), config, network, voters).await;
+    let node = &*Box::leak(Box::new(Node { launch, raft, store, changing: Mutex::new(()) }));
 
-/// A client's message.
-#[derive(Deserialize)]
-struct Envelope {
-    src: String,
-    body: Json,
+    tokio::spawn(network::serve(peers, node));
+    let runtime = tokio::runtime::Handle::current();
+    std::thread::spawn(move || {
+        serve_clients(launch, api::FEATURES, |request| {
+            runtime.spawn(async move { request.respond(node.handle(&request).await) });
+        })
+    });
+    let stopped = node.raft.wait(None).metrics(|it| it.running_state.is_err(), "stopped").await;
+    stopped.or_exit("run openraft").running_state.or_exit("run openraft");
 }
 
 impl Node {
-    async fn serve(&self, clients: TcpListener) -> io::Result<()> {
-        loop {
-            let (connection, _) = clients.accept().await?;
-            let node = self.clone();
-            tokio::spawn(async move {
-                // On a broken connection no client waits for an answer.
-                let _ = node.converse(connection).await;
-            });
-        }
-    }
-
-    async fn converse(&self, mut connection: TcpStream) -> io::Result<()> {
-        let (reader, mut writer) = connection.split();
-        let mut lines = BufReader::new(reader).lines();
-        while let Some(line) = lines.next_line().await? {
-            let Envelope { src, body } = serde_json::from_str(&line)?;
-            let msg_id = body["msg_id"].as_u64().unwrap_or_default();
-            let mut reply = match serde_json::from_value(body) {
-                Ok(request) => self.handle(&src, msg_id, request).await,
-                Err(problem) => error(12, &problem.to_string()),
-            };
-            reply["in_reply_to"] = json!(msg_id);
-            let envelope = json!({"src": self.id, "dest": src, "body": reply});
-            writer.write_all(format!("{envelope}\n").as_bytes()).await?;
-        }
-        Ok(())
-    }
-
-    async fn handle(&self, client: &str, msg_id: u64, request: Request) -> Json {
-        match &request {
-            Request::Hello {} => {
-                let features = ["hello", "status", "leader-hint", "trace"];
-                return json!({"type": "hello_ok", "version": 1, "features": features});
+    async fn handle(&self, request: &Request) -> Json {
+        let metrics = api::metrics(&self.raft);
+        match request.kind() {
+            "status" => self.status(&metrics),
+            "read" | "write" | "cas" | "change_members" if metrics.state != ServerState::Leader => {
+                not_leader(self.leader(&metrics))
             }
-            Request::Status {} => return self.status(),
-            _ => {}
-        }
-        let metrics = self.raft.metrics().borrow().clone();
-        if metrics.current_leader != Some(metrics.id) {
-            let mut reply = error(11, "not the leader");
-            if let Some(leader) = metrics.current_leader {
-                reply["leader"] = json!(self.store.lock().trace.name(leader));
-            }
-            return reply;
-        }
-        if let Request::Read { key } = &request {
-            return match self.raft.ensure_linearizable().await {
+            "read" => match api::read_index(&self.raft).await {
                 Ok(at) => {
                     let contents = &mut *self.store.lock();
-                    contents.trace.read(&at);
-                    contents.state.read(key)
+                    contents.events.read(&at);
+                    contents.state.registers.apply(&request.body)
                 }
-                Err(problem) => error(11, &problem.to_string()),
-            };
-        }
-        let command = Command { client: client.to_owned(), msg_id, request };
-        match self.raft.client_write(command).await {
-            Ok(response) => response.data,
-            // The library also says that another node leads when the entry is in the log already.
-            Err(problem) => error(13, &problem.to_string()),
+                Err(problem) => error(code::UNAVAILABLE, &problem),
+            },
+            "write" | "cas" => match self.raft.client_write(request.command()).await {
+                Ok(response) => response.data,
+                // The library redirects to a new leader even if the entry is already in the log.
+                Err(problem) => error(code::CRASH, &problem.to_string()),
+            },
+            "change_members" => self.change_members(&metrics, &request.body).await,
+            #[cfg(feature = "v0_10")]
+            "transfer_leader" => api::transfer_leader(self, &metrics, &request.body).await,
+            _ => error(code::NOT_SUPPORTED, "unknown request type"),
         }
     }
 
-    /// Role and term come from the trace, so that they are of one moment.
-    fn status(&self) -> Json {
-        let metrics = self.raft.metrics().borrow().clone();
-        let trace = &self.store.lock().trace;
-        let mut reply = json!({
-            "type": "status_ok", "role": trace.role, "term": number(&trace.vote.leader_id),
-            "commit": types::index(&metrics.last_applied), "applied": types::index(&metrics.last_applied),
-        });
-        if let Some(leader) = metrics.current_leader {
-            reply["leader"] = json!(trace.name(leader));
+    /// Adds new nodes as learners, replaces the voters, and removes the remaining nodes.
+    async fn change_members(&self, metrics: &api::Metrics, body: &Json) -> Json {
+        let is_applied = *metrics.membership_config.log_id() <= metrics.last_applied;
+        let (Ok(_changing), true) = (self.changing.try_lock(), is_applied) else {
+            return error(code::UNAVAILABLE, "a change is in progress");
+        };
+        let current = metrics.membership_config.membership();
+        let old_voters: BTreeSet<u64> = current.voter_ids().collect();
+        let voters: BTreeSet<u64> = self.launch.numbers(&body["voters"]);
+        let learners: BTreeSet<u64> = self.launch.numbers(&body["learners"]);
+        let after = &voters | &learners;
+        let during = &after | &old_voters;
+        let demotes = !old_voters.is_disjoint(&learners);
+        let nodes = |ids: &BTreeSet<u64>| {
+            ChangeMembers::ReplaceAllNodes(ids.iter().map(|id| (*id, EmptyNode {})).collect())
+        };
+        let steps = [
+            current.nodes().map(|(id, _)| id).ne(&during).then(|| nodes(&during)),
+            // Also if the voters are unchanged: committing it proves that this node still leads.
+            Some(ChangeMembers::ReplaceAllVoters(voters)),
+            (demotes && during != after).then(|| nodes(&after)),
+        ];
+        for step in steps.into_iter().flatten() {
+            if let Err(problem) = self.raft.change_membership(step, demotes).await {
+                return error(code::CRASH, &problem.to_string());
+            }
         }
-        reply
+        json!({"type": "change_members_ok"})
+    }
+
+    fn leader(&self, metrics: &api::Metrics) -> Option<&str> {
+        self.launch.name(metrics.current_leader?)
+    }
+
+    fn status(&self, metrics: &api::Metrics) -> Json {
+        let store::Contents { events, state, .. } = &*self.store.lock();
+        let is_current = metrics.vote == events.vote;
+        // A removed leader steps down without saving a vote.
+        let is_learner = is_current && metrics.state == ServerState::Learner;
+        json!({
+            "type": "status_ok", "role": if is_learner { "follower" } else { events.role },
+            "term": number(&events.vote.leader_id),
+            "leader": self.leader(metrics).filter(|_| is_current),
+            "commit": events.commit, "applied": index(&state.last_applied),
+        })
     }
 }

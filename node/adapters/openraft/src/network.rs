@@ -1,152 +1,137 @@
-//! Calls between nodes: JSON lines over TCP, one call at a time on a connection.
+//! Calls between nodes: the contract's envelopes over TCP, one call at a time per connection.
 
 use std::io;
+use std::time::Duration;
 
 use openraft::EmptyNode;
-use openraft::error::{
-    Infallible, InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable,
-};
-use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteRequest, VoteResponse,
-};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory};
+use openraft::raft::AppendEntriesRequest;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+use whitewater_node::{Json, Launch, OrExit, json};
 
+use crate::Node;
+use crate::api::{self, Types, Unreachable, VoteRequest, VoteResponse};
 use crate::store::Store;
-use crate::types::{Raft, Types};
 
-#[derive(Serialize, Deserialize)]
-enum Call {
-    Append(AppendEntriesRequest<Types>),
-    Snapshot(InstallSnapshotRequest<Types>),
-    Vote(VoteRequest<u64>),
-}
+type Connection = BufReader<TcpStream>;
 
-/// Makes the clients of the other nodes.
+#[derive(Clone)]
 pub struct Network {
-    /// Where to dial each node, by its id minus 1.
-    pub addresses: Vec<String>,
+    pub launch: &'static Launch,
     pub store: Store,
 }
 
 pub struct Client {
-    id: u64,
-    address: String,
-    /// `None` while a call is under way, so that one that is given up takes its connection with it.
-    connection: Option<BufReader<TcpStream>>,
-    store: Store,
+    network: Network,
+    pub target: u64,
+    /// `None` during a call, so that a cancelled call closes its connection.
+    connection: Option<Connection>,
 }
-
-type CallResult<T, E = Infallible> = Result<T, RPCError<u64, EmptyNode, RaftError<u64, E>>>;
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Client;
 
-    async fn new_client(&mut self, id: u64, _: &EmptyNode) -> Client {
-        let address = self.addresses[id as usize - 1].clone();
-        Client { id, address, connection: None, store: self.store.clone() }
+    async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Client {
+        Client { network: self.clone(), target, connection: None }
     }
+}
+
+/// The delays before redialling an unreachable node.
+pub fn backoff() -> Backoff {
+    Backoff::new(std::iter::repeat(Duration::from_millis(50)))
 }
 
 impl Client {
-    async fn call<T, E>(&mut self, call: &Call) -> CallResult<T, E>
-    where
-        T: DeserializeOwned,
-        E: std::error::Error + DeserializeOwned,
-    {
+    /// Sends a body with `type` and `data`, and returns the `data` of the response.
+    pub async fn call<T: DeserializeOwned>(
+        &mut self,
+        body: Json,
+        option: RPCOption,
+    ) -> Result<T, Unreachable> {
+        let response = tokio::time::timeout(option.hard_ttl(), self.exchange(body)).await;
+        let response = response.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        response.map(|mut it| data(&mut it["body"])).map_err(|error| Unreachable::new(&error))
+    }
+
+    async fn exchange(&mut self, body: Json) -> io::Result<Json> {
+        let launch = self.network.launch;
+        let peer = launch.name(self.target).expect("a node of the cluster");
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => {
-                let dialled = TcpStream::connect(&self.address).await;
-                BufReader::new(dialled.map_err(|error| Unreachable::new(&error))?)
-            }
+            None => BufReader::new(TcpStream::connect(&launch.peers[peer]).await?),
         };
-        let answer =
-            exchange(&mut connection, call).await.map_err(|error| NetworkError::new(&error))?;
+        send(&mut connection, json!({"src": launch.id, "dest": peer, "body": body})).await?;
+        let response = receive(&mut connection).await?;
         self.connection = Some(connection);
-        let answer: Result<T, RaftError<u64, E>> =
-            serde_json::from_str(&answer).map_err(|error| NetworkError::new(&error))?;
-        answer.map_err(|error| RemoteError::new(self.id, error).into())
+        Ok(response)
     }
-}
 
-async fn exchange(connection: &mut BufReader<TcpStream>, call: &Call) -> io::Result<String> {
-    let mut line = serde_json::to_vec(call)?;
-    line.push(b'\n');
-    connection.write_all(&line).await?;
-    let mut answer = String::new();
-    match connection.read_line(&mut answer).await? {
-        0 => Err(io::ErrorKind::UnexpectedEof.into()),
-        _ => Ok(answer),
-    }
-}
-
-impl RaftNetwork<Types> for Client {
-    async fn append_entries(
+    pub async fn request_vote(
         &mut self,
-        request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> CallResult<AppendEntriesResponse<u64>> {
-        self.call(&Call::Append(request)).await
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        request: InstallSnapshotRequest<Types>,
-        _: RPCOption,
-    ) -> CallResult<InstallSnapshotResponse<u64>, InstallSnapshotError> {
-        self.call(&Call::Snapshot(request)).await
-    }
-
-    async fn vote(
-        &mut self,
-        request: VoteRequest<u64>,
-        _: RPCOption,
-    ) -> CallResult<VoteResponse<u64>> {
-        let vote = request.vote;
-        let answer: VoteResponse<u64> = self.call(&Call::Vote(request)).await?;
-        let trace = &mut self.store.lock().trace;
-        if answer.vote_granted && trace.vote.leader_id == vote.leader_id {
-            trace.granted_by.insert(self.id);
+        request: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteResponse, Unreachable> {
+        let body = json!({"type": "request_vote", "data": request});
+        let response: VoteResponse = self.call(body, option).await?;
+        let events = &mut self.network.store.lock().events;
+        if response.vote_granted && events.vote.leader_id == request.vote.leader_id {
+            events.granted_by.insert(self.target);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
-/// Answers the calls of the other nodes.
-pub async fn serve(listener: TcpListener, raft: Raft, store: Store) -> io::Result<()> {
-    loop {
-        let (connection, _) = listener.accept().await?;
-        let (raft, store) = (raft.clone(), store.clone());
-        tokio::spawn(async move {
-            // A broken connection is dialled again by the node that made it.
-            let _ = answer(BufReader::new(connection), raft, store).await;
-        });
-    }
+pub fn data<T: DeserializeOwned>(body: &mut Json) -> T {
+    serde_json::from_value(body["data"].take()).or_exit("parse a peer's message")
 }
 
-async fn answer(mut connection: BufReader<TcpStream>, raft: Raft, store: Store) -> io::Result<()> {
+async fn send(connection: &mut Connection, envelope: Json) -> io::Result<()> {
+    connection.write_all(format!("{envelope}\n").as_bytes()).await
+}
+
+async fn receive(connection: &mut Connection) -> io::Result<Json> {
     let mut line = String::new();
-    while connection.read_line(&mut line).await? > 0 {
-        let mut answer = match serde_json::from_str(&line)? {
-            Call::Append(request) => serde_json::to_vec(&raft.append_entries(request).await)?,
-            Call::Snapshot(request) => serde_json::to_vec(&raft.install_snapshot(request).await)?,
-            Call::Vote(request) => {
-                let (asked, last) = (request.vote, request.last_log_id);
-                let answer = raft.vote(request).await;
-                if let Ok(VoteResponse { vote, vote_granted, .. }) = &answer {
-                    store.lock().trace.answered(&asked, vote, *vote_granted, &last);
-                }
-                serde_json::to_vec(&answer)?
-            }
-        };
-        answer.push(b'\n');
-        connection.write_all(&answer).await?;
-        line.clear();
+    connection.read_line(&mut line).await?;
+    Ok(serde_json::from_str(&line)?)
+}
+
+/// Answers the calls of other nodes.
+pub async fn serve(listener: TcpListener, node: &'static Node) {
+    loop {
+        let (stream, _) = listener.accept().await.or_exit("accept a connection");
+        // After an error, the caller dials again.
+        tokio::spawn(converse(BufReader::new(stream), node));
     }
-    Ok(())
+}
+
+async fn converse(mut connection: Connection, node: &Node) -> io::Result<()> {
+    loop {
+        let mut call = receive(&mut connection).await?;
+        let body = answer(node, &mut call["body"]).await;
+        let envelope = json!({"src": node.launch.id, "dest": call["src"], "body": body});
+        send(&mut connection, envelope).await?;
+    }
+}
+
+async fn answer(Node { raft, store, .. }: &Node, body: &mut Json) -> Json {
+    if body["type"] == "append_entries" {
+        let request: AppendEntriesRequest<Types> = data(body);
+        let (leader, last) = (request.vote, request.entries.last().map(|it| it.log_id));
+        let response = raft.append_entries(request).await.or_exit("append entries");
+        if response.is_success() && last.is_some() {
+            store.lock().events.acknowledged(&leader, &last);
+        }
+        let kind = if response.is_success() { "append_ok" } else { "append_conflict" };
+        json!({"type": kind, "data": response})
+    } else if body["type"] == "request_vote" && body["pre"] != true {
+        let request: VoteRequest = data(body);
+        let (asked, last) = (request.vote, request.last_log_id);
+        let response = raft.vote(request).await.or_exit("vote");
+        store.lock().events.answered(&asked, &response.vote, response.vote_granted, &last);
+        json!({"type": "vote", "granted": response.vote_granted, "data": response})
+    } else {
+        api::answer(raft, body).await
+    }
 }

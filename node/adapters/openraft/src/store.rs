@@ -1,223 +1,176 @@
-//! The library's storage: log, vote, state machine and snapshots, all behind one lock.
+//! The log, vote, state machine and snapshot, behind one lock. A thread syncs appended entries.
 
-use std::fmt::Debug;
-use std::io::{self, Cursor};
+use std::collections::VecDeque;
 use std::ops::RangeBounds;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage, RaftStateMachine};
-use openraft::{
-    EmptyNode, EntryPayload, LogId, OptionalSend, RaftLogReader, RaftSnapshotBuilder, StorageError,
-    StoredMembership,
-};
-use serde_json::{Value as Json, json};
+use openraft::EntryPayload;
+use whitewater_node::{Journal, Json, Launch, OrExit, json};
 
-use crate::disk::{Chained, Disk, Record, Snapshot};
-use crate::launch::Launch;
-use crate::trace::{Trace, chain_hash};
-use crate::types::{Entry, SnapshotMeta, State, Types, Vote};
+use crate::api::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
+use crate::disk::{Chained, Record, Saved, Snapshot};
+use crate::trace::Events;
+use crate::types::{State, chain};
 
-/// What the library's tasks share.
 #[derive(Clone)]
 pub struct Store(Arc<Mutex<Contents>>);
 
 pub struct Contents {
-    disk: Disk,
+    journal: Arc<Journal>,
+    pub saved: Saved,
     pub state: State,
-    pub trace: Trace,
+    pub events: Events,
+    appends: u64,
+    unsynced: VecDeque<Append>,
+    sync_requests: mpsc::Sender<u64>,
+}
+
+struct Append {
+    number: u64,
+    /// The contract's index of its last entry.
+    last: Option<u64>,
+    done: Box<dyn FnOnce() + Send>,
 }
 
 impl Store {
-    pub fn open(launch: &Launch) -> io::Result<Store> {
-        let disk = Disk::open(&launch.data_dir)?;
-        let state = match &disk.saved.snapshot {
-            Some(snapshot) => serde_json::from_str(&snapshot.text)?,
-            None => State::default(),
-        };
-        let trace = Trace::start(launch, &disk.saved, &state)?;
-        Ok(Store(Arc::new(Mutex::new(Contents { disk, state, trace }))))
+    pub fn open(launch: &'static Launch) -> Store {
+        let (journal, records) = Journal::open(launch);
+        let (journal, mut saved) = (Arc::new(journal), Saved::default());
+        for record in records {
+            saved.replay(serde_json::from_value(record).or_exit("parse the journal"));
+        }
+        let state = saved.snapshot.as_ref().map(|it| State::restore(&it.meta, &it.text));
+        let (sync_requests, requested) = mpsc::channel();
+        let store = Store(Arc::new(Mutex::new(Contents {
+            journal: journal.clone(),
+            events: Events::start(launch, &saved),
+            saved,
+            state: state.unwrap_or_default(),
+            appends: 0,
+            unsynced: VecDeque::new(),
+            sync_requests,
+        })));
+        let shared = store.clone();
+        std::thread::spawn(move || {
+            for first in &requested {
+                let number = requested.try_iter().last().unwrap_or(first);
+                journal.sync();
+                shared.lock().complete_appends(number);
+            }
+        });
+        store
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Contents> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().or_exit("lock the store")
     }
 }
 
 impl Contents {
-    /// Makes a record durable. A node whose disk fails cannot go on.
+    fn write(&mut self, record: Record) {
+        self.journal.write(&json!(record));
+        self.saved.replay(record);
+    }
+
+    /// Makes a record durable, and with it all earlier appends.
     fn save(&mut self, record: Record) {
-        if let Err(error) = self.disk.save(record) {
-            crate::fail(1, &error);
+        self.write(record);
+        self.journal.sync();
+        self.complete_appends(self.appends);
+    }
+
+    fn complete_appends(&mut self, number: u64) {
+        while let Some(append) = self.unsynced.pop_front_if(|it| it.number <= number) {
+            if let Some(last) = append.last {
+                self.events.event("synced", json!({"idx": last}));
+            }
+            (append.done)();
         }
     }
 
-    fn current_snapshot(&self) -> Option<openraft::Snapshot<Types>> {
-        let Snapshot { meta, text, .. } = self.disk.saved.snapshot.as_ref()?;
-        let snapshot = Box::new(Cursor::new(text.clone().into_bytes()));
-        Some(openraft::Snapshot { meta: meta.clone(), snapshot })
+    pub fn entries(&self, range: impl RangeBounds<u64>) -> Vec<Entry> {
+        self.saved.log.range(range).map(|(_, it)| it.entry.clone()).collect()
     }
-}
 
-type Result<T> = std::result::Result<T, StorageError<u64>>;
+    pub fn save_vote(&mut self, vote: Vote) {
+        self.save(Record::Vote(vote));
+        self.events.voted(vote, &self.saved.last());
+    }
 
-impl RaftLogReader<Types> for Store {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+    /// The commit index is synced, because a restarted leader resumes serving reads from it.
+    pub fn save_committed(&mut self, committed: Option<LogId>) {
+        self.save(Record::Committed(committed));
+        self.events.committed(&committed);
+    }
+
+    /// Appends entries, and calls `done` once they are durable.
+    pub fn append(
         &mut self,
-        range: R,
-    ) -> Result<Vec<Entry>> {
-        let contents = self.lock();
-        Ok(contents.disk.saved.log.range(range).map(|(_, it)| it.entry.clone()).collect())
-    }
-}
-
-impl RaftLogStorage<Types> for Store {
-    type LogReader = Store;
-
-    async fn get_log_state(&mut self) -> Result<LogState<Types>> {
-        let saved = &self.lock().disk.saved;
-        Ok(LogState { last_purged_log_id: saved.purged, last_log_id: saved.last() })
-    }
-
-    async fn get_log_reader(&mut self) -> Store {
-        self.clone()
-    }
-
-    async fn save_vote(&mut self, vote: &Vote) -> Result<()> {
-        let contents = &mut *self.lock();
-        contents.save(Record::Vote(*vote));
-        contents.trace.voted(*vote, &contents.disk.saved.last());
-        Ok(())
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote>> {
-        Ok(self.lock().disk.saved.vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<()> {
-        let contents = &mut *self.lock();
-        contents.save(Record::Committed(committed));
-        contents.trace.committed(&committed);
-        Ok(())
-    }
-
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>> {
-        Ok(self.lock().disk.saved.committed)
-    }
-
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<()>
-    where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
-    {
-        let contents = &mut *self.lock();
+        entries: impl IntoIterator<Item = Entry>,
+        done: impl FnOnce() + Send + 'static,
+    ) {
         let mut chained: Vec<Chained> = Vec::new();
         for entry in entries {
-            let before = match (chained.last(), entry.log_id.index) {
+            let previous = match (chained.last(), entry.log_id.index) {
                 (Some(last), _) => last.chain.clone(),
                 (None, 0) => String::new(),
-                (None, index) => contents.disk.saved.chain(index - 1),
+                (None, index) => self.saved.chain(index - 1),
             };
-            chained.push(Chained { chain: chain_hash(&before, &entry), entry });
+            chained.push(Chained { chain: chain(&previous, &entry), entry });
         }
-        contents.save(Record::Append(chained.clone()));
-        contents.trace.appended(&chained);
-        callback.log_io_completed(Ok(()));
-        Ok(())
+        let last = chained.last().map(|it| it.entry.log_id.index + 1);
+        if last.is_some() {
+            self.events.appended(&chained);
+            self.write(Record::Append(chained));
+        }
+        self.appends += 1;
+        self.unsynced.push_back(Append { number: self.appends, last, done: Box::new(done) });
+        self.sync_requests.send(self.appends).or_exit("request a sync");
     }
 
-    async fn truncate(&mut self, from: LogId<u64>) -> Result<()> {
-        let contents = &mut *self.lock();
-        contents.save(Record::Truncate(from.index));
-        contents.trace.truncated(&from);
-        Ok(())
+    /// Removes the entries from the library's index `from` on.
+    pub fn truncate(&mut self, from: u64) {
+        if self.saved.log.range(from..).next().is_some() {
+            self.save(Record::Truncate(from));
+            self.events.event("trunc", json!({"from_idx": from + 1}));
+            self.events.configured(self.saved.members());
+        }
     }
 
-    async fn purge(&mut self, last: LogId<u64>) -> Result<()> {
-        self.lock().save(Record::Purge(last));
-        Ok(())
-    }
-}
-
-impl RaftStateMachine<Types> for Store {
-    type SnapshotBuilder = Store;
-
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, EmptyNode>)> {
-        let state = &self.lock().state;
-        Ok((state.last_applied, state.membership.clone()))
+    pub fn purge(&mut self, last: LogId) {
+        self.save(Record::Purge(last));
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Json>>
-    where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
-    {
-        let Contents { state, trace, .. } = &mut *self.lock();
-        let apply = |entry: Entry| {
-            state.last_applied = Some(entry.log_id);
-            // Not from the log: a snapshot that is being installed may have removed the entry there.
-            state.chain = chain_hash(&state.chain, &entry);
-            match &entry.payload {
-                EntryPayload::Blank => json!(null),
-                EntryPayload::Membership(membership) => {
-                    let at = Some(entry.log_id);
-                    state.membership = StoredMembership::new(at, membership.clone());
-                    json!(null)
-                }
-                EntryPayload::Normal(command) => {
-                    let reply = state.apply(&command.request);
-                    trace.applied(&entry, &state.chain, command, &reply);
-                    reply
-                }
+    /// Applies an entry, and returns the reply to its client.
+    pub fn apply(&mut self, entry: Entry) -> Json {
+        let state = &mut self.state;
+        state.last_applied = Some(entry.log_id);
+        // Not from the log, where a snapshot install may already have purged the entry.
+        state.chain = chain(&state.chain, &entry);
+        self.events.applied(&entry, &state.chain);
+        match entry.payload {
+            EntryPayload::Blank => Json::Null,
+            EntryPayload::Normal(command) => state.registers.apply(&command),
+            EntryPayload::Membership(members) => {
+                state.membership = StoredMembership::new(state.last_applied, members);
+                Json::Null
             }
-        };
-        Ok(entries.into_iter().map(apply).collect())
+        }
     }
 
-    async fn get_snapshot_builder(&mut self) -> Store {
-        self.clone()
+    pub fn install_snapshot(&mut self, meta: SnapshotMeta, text: &str) {
+        self.state = State::restore(&meta, text);
+        self.save_snapshot("install", meta);
+        self.events.configured(self.saved.members());
+        self.events.committed(&self.state.last_applied);
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<()> {
-        let read = |error: &dyn std::error::Error| -> ! { crate::fail(1, error) };
-        let text = String::from_utf8(snapshot.into_inner()).unwrap_or_else(|error| read(&error));
-        let state: State = serde_json::from_str(&text).unwrap_or_else(|error| read(&error));
-        let snapshot = Snapshot { meta: meta.clone(), text, chain: state.chain.clone() };
-        let contents = &mut *self.lock();
-        contents.save(Record::Snapshot(snapshot.clone()));
-        contents.state = state;
-        contents.trace.snapshot("install", &snapshot);
-        Ok(())
-    }
-
-    async fn get_current_snapshot(&mut self) -> Result<Option<openraft::Snapshot<Types>>> {
-        Ok(self.lock().current_snapshot())
-    }
-}
-
-impl RaftSnapshotBuilder<Types> for Store {
-    async fn build_snapshot(&mut self) -> Result<openraft::Snapshot<Types>> {
-        let contents = &mut *self.lock();
-        let state = &contents.state;
-        let text = serde_json::to_string(state).expect("the state is JSON");
-        let last = state.last_applied;
-        let meta = SnapshotMeta {
-            last_log_id: last,
-            last_membership: state.membership.clone(),
-            snapshot_id: last.map(|last| last.to_string()).unwrap_or_default(),
-        };
-        let snapshot = Snapshot { meta, text, chain: state.chain.clone() };
-        contents.save(Record::Snapshot(snapshot.clone()));
-        contents.trace.snapshot("take", &snapshot);
-        Ok(contents.current_snapshot().expect("was just saved"))
+    /// Saves the current state as the snapshot.
+    pub fn save_snapshot(&mut self, operation: &str, meta: SnapshotMeta) -> Snapshot {
+        let (text, chain) = (self.state.snapshot_text(), self.state.chain.clone());
+        let snapshot = Snapshot { meta, text, chain };
+        self.save(Record::Snapshot(snapshot.clone()));
+        self.events.snapshot(operation, &snapshot);
+        snapshot
     }
 }

@@ -1,252 +1,177 @@
-//! The contract's trace, derived from what the library saves and applies.
+//! Derives the trace from what the library saves and applies.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::hash::Hasher;
-use std::io::{self, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use openraft::{EmptyNode, EntryPayload, LogId, Membership};
-use serde_json::{Value as Json, json};
+use openraft::EntryPayload;
+use whitewater_node::{Json, Launch, Trace, hash, json};
 
+use crate::api::{Entry, LogId, Vote};
 use crate::disk::{Chained, Saved, Snapshot};
-use crate::launch::Launch;
-use crate::types::{Command, Entry, State, Vote, index, number, term};
+use crate::types::{Membership, index, kind, membership, number, term};
 
-pub struct Trace {
-    file: Option<File>,
-    id: String,
-    incarnation: u64,
-    epoch_ns: u64,
-    seq: u64,
-    names: Vec<String>,
+pub struct Events {
+    trace: Trace,
+    launch: &'static Launch,
+    id: u64,
     pub vote: Vote,
     pub role: &'static str,
-    /// The nodes that have granted the vote that this node asks for.
+    /// The nodes that have granted this node's current vote request.
     pub granted_by: BTreeSet<u64>,
-    commit: u64,
+    pub commit: u64,
+    /// The last `cfg` event.
+    configuration: Json,
 }
 
-impl Trace {
-    /// Begins with what the node found on its disk.
-    pub fn start(launch: &Launch, saved: &Saved, state: &State) -> io::Result<Trace> {
-        let create = |path| File::options().write(true).create_new(true).open(path);
-        let mut trace = Trace {
-            file: launch.trace.as_ref().map(create).transpose()?,
-            id: launch.id.clone(),
-            incarnation: launch.incarnation,
-            epoch_ns: launch.epoch_ns,
-            seq: 0,
-            names: launch.names(),
-            vote: saved.vote.unwrap_or_default(),
+impl Events {
+    /// Traces the recovered state.
+    pub fn start(launch: &'static Launch, saved: &Saved) -> Events {
+        let (id, vote) = (launch.number(&launch.id), saved.vote.unwrap_or(Vote::new(0, 0)));
+        let (members, snapshot) = (saved.members(), saved.snapshot_end());
+        let mut events = Events {
+            trace: Trace::open(launch),
+            launch,
+            id,
+            vote,
             role: "follower",
             granted_by: BTreeSet::new(),
-            commit: index(&saved.committed),
+            commit: index(&saved.committed).max(index(&snapshot)),
+            configuration: Json::Null,
         };
-        let mut changes = saved.log.values().filter_map(|it| Some((it, membership(&it.entry)?)));
-        let latest =
-            changes.next_back().map(|(it, membership)| (it.entry.log_id.index + 1, membership));
-        let covered = (index(state.membership.log_id()), state.membership.membership());
-        let (changed_at, members) = latest.unwrap_or(covered);
-        let mut voters = trace.voters(members);
-        if changed_at == 0 {
-            voters = trace.names.clone();
-        }
-        let first = index(&saved.purged) + 1;
-        let snapshot = saved.snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id);
-        trace.event(json!({
-            "ev": "start", "vote": saved.vote.map(|vote| trace.name(vote.leader_id.node_id)),
-            "first": first, "last": index(&saved.last()), "last_term": term(&saved.last()),
-            "commit": index(&saved.committed), "applied": index(&state.last_applied),
+        let fields = json!({
+            "vote": launch.name(vote.leader_id.node_id), "first": index(&saved.purged) + 1,
+            "last": index(&saved.last()), "last_term": term(&saved.last()),
+            "commit": events.commit, "applied": index(&snapshot),
             "snap_idx": index(&snapshot), "snap_term": term(&snapshot),
-            "tail": saved.log.values().map(entry).collect::<Vec<_>>(), "cfg": voters,
-        }));
-        if changed_at > 0 {
-            trace.event(json!({"ev": "cfg", "idx": changed_at, "voters": voters}));
+            "tail": saved.log.values().map(entry).collect::<Json>(),
+            "cfg": members.map_or(json!(launch.nodes), |(_, members)| events.voters(members, 0)),
+        });
+        events.event("start", fields);
+        events.configured(members);
+        let is_member = members.is_some_and(|(_, members)| members.get_node(&id).is_some());
+        if vote.committed && vote.leader_id.node_id == id && is_member {
+            // A restarted leader resumes without an election.
+            events.lead(&saved.last());
         }
-        if trace.vote.committed && trace.name(trace.vote.leader_id.node_id) == trace.id {
-            // The library goes on leading at once.
-            trace.lead(&saved.last());
+        events
+    }
+
+    /// Traces an event of the current term.
+    pub fn event(&self, event: &str, fields: Json) {
+        self.trace.event(number(&self.vote.leader_id), event, fields);
+    }
+
+    /// The new (`age` 0) or old (`age` 1) voters of a configuration.
+    fn voters(&self, members: &Membership, age: usize) -> Json {
+        let voters = members.get_joint_config().iter().nth_back(age);
+        self.launch.names(voters.into_iter().flatten().copied())
+    }
+
+    /// The leader; this node for the cluster's first entry, which comes from no leader.
+    fn source(&self) -> &str {
+        self.launch.name(self.vote.leader_id.node_id).unwrap_or(&self.launch.id)
+    }
+
+    /// Traces the configuration in effect, if it has changed.
+    pub fn configured(&mut self, members: Option<(u64, &Membership)>) {
+        let Some((index, members)) = members else { return };
+        let fields = json!({
+            "idx": index, "voters": self.voters(members, 0), "voters_old": self.voters(members, 1),
+            "learners": self.launch.names(members.learner_ids()),
+        });
+        if fields != self.configuration {
+            self.configuration = fields.clone();
+            self.event("cfg", fields);
         }
-        Ok(trace)
     }
 
-    /// Writes an event of the current term.
-    fn event(&mut self, event: Json) {
-        self.event_of(number(&self.vote.leader_id), event);
-    }
-
-    fn event_of(&mut self, term: u64, mut event: Json) {
-        let Some(file) = &mut self.file else { return };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-        for (name, value) in [
-            ("v", json!(1)),
-            ("node", json!(self.id)),
-            ("inc", json!(self.incarnation)),
-            ("seq", json!(self.seq)),
-            ("t_ns", json!(now as i64 - self.epoch_ns as i64)),
-            ("term", json!(term)),
-        ] {
-            event[name] = value;
-        }
-        self.seq += 1;
-        if let Err(error) = file.write_all(format!("{event}\n").as_bytes()) {
-            crate::fail(1, &error);
-        }
-    }
-
-    /// A node's name.
-    pub fn name(&self, id: u64) -> String {
-        id.checked_sub(1)
-            .and_then(|place| self.names.get(place as usize))
-            .cloned()
-            .unwrap_or_default()
-    }
-
-    fn voters(&self, membership: &Membership<u64, EmptyNode>) -> Vec<String> {
-        membership.voter_ids().map(|id| self.name(id)).collect()
-    }
-
-    /// A vote is durable. One that is committed says that a quorum has granted it: its node leads.
-    pub fn voted(&mut self, vote: Vote, last: &Option<LogId<u64>>) {
+    /// A vote is durable. If it is committed, a quorum has granted it.
+    pub fn voted(&mut self, vote: Vote, last: &Option<LogId>) {
         let is_new = vote.leader_id != self.vote.leader_id;
+        let is_own = vote.leader_id.node_id == self.id;
         self.vote = vote;
-        let leader = self.name(vote.leader_id.node_id);
-        let is_own = leader == self.id;
         if is_new {
             self.granted_by.clear();
             self.enter(if is_own { "candidate" } else { "follower" });
-            self.event(json!({"ev": "hard", "vote": leader}));
+            self.event("hard", json!({"vote": self.source()}));
         }
-        match vote.committed {
-            true if is_own => self.lead(last),
-            false if is_own => {
-                self.granted_by.insert(vote.leader_id.node_id);
-                self.answered(&vote, &vote, true, last);
-            }
-            _ => {}
+        if is_own && vote.committed {
+            self.lead(last);
+        } else if is_own {
+            self.granted_by.insert(self.id);
+            self.answered(&vote, &vote, true, last);
         }
     }
 
     fn enter(&mut self, role: &'static str) {
         if self.role != role || role == "candidate" {
             self.role = role;
-            self.event(json!({"ev": "step", "role": role, "reason": ""}));
+            self.event("step", json!({"role": role}));
         }
     }
 
-    fn lead(&mut self, last: &Option<LogId<u64>>) {
+    fn lead(&mut self, last: &Option<LogId>) {
         self.enter("leader");
-        let granted_by: Vec<String> = self.granted_by.iter().map(|id| self.name(*id)).collect();
-        self.event(json!({
-            "ev": "leader", "last": index(last), "last_term": term(last), "granted_by": granted_by,
-        }));
+        let voters = self.launch.names(self.granted_by.clone());
+        let fields = json!({"last": index(last), "last_term": term(last), "granted_by": voters});
+        self.event("leader", fields);
     }
 
-    /// A candidate's request for a vote is answered; `now` is this node's vote after that.
-    pub fn answered(&mut self, asked: &Vote, now: &Vote, granted: bool, last: &Option<LogId<u64>>) {
-        let event = json!({
-            "ev": "vote", "cand": self.name(asked.leader_id.node_id), "granted": granted, "pre": false,
+    /// A vote request is answered; `now` is this node's vote after that.
+    pub fn answered(&self, asked: &Vote, now: &Vote, granted: bool, last: &Option<LogId>) {
+        let fields = json!({
+            "cand": self.launch.name(asked.leader_id.node_id), "granted": granted,
             "cand_last_term": term(last), "cand_last_idx": index(last),
         });
-        self.event_of(number(&now.leader_id), event);
+        // A refusal may carry a vote that is not yet saved.
+        let vote = if granted { now } else { &self.vote };
+        self.trace.event(number(&vote.leader_id), "vote", fields);
     }
 
-    /// Entries were added to the log and are durable.
     pub fn appended(&mut self, entries: &[Chained]) {
-        let Some(last) = entries.last() else { return };
-        let leader = match self.vote.leader_id.node_id {
-            0 => self.id.clone(), // The cluster's first entry comes from no leader.
-            leader => self.name(leader),
-        };
-        let added: Vec<Json> = entries.iter().map(entry).collect();
-        self.event(json!({"ev": "append", "src": leader, "ents": added}));
-        for it in entries {
-            if let Some(membership) = membership(&it.entry) {
-                let voters = self.voters(membership);
-                self.event(
-                    json!({"ev": "cfg", "idx": it.entry.log_id.index + 1, "voters": voters}),
-                );
-            }
+        let added: Json = entries.iter().map(entry).collect();
+        self.event("append", json!({"src": self.source(), "ents": added}));
+        for Chained { entry, .. } in entries {
+            self.configured(membership(entry).map(|members| (entry.log_id.index + 1, members)));
         }
-        self.event(json!({"ev": "synced", "idx": last.entry.log_id.index + 1}));
     }
 
-    pub fn truncated(&mut self, from: &LogId<u64>) {
-        let reason = "conflicts with the leader's log";
-        self.event(json!({"ev": "trunc", "from_idx": from.index + 1, "reason": reason}));
+    pub fn acknowledged(&self, leader: &Vote, last: &Option<LogId>) {
+        let fields = json!({"idx": index(last), "to": self.launch.name(leader.leader_id.node_id)});
+        self.trace.event(number(&leader.leader_id), "ack", fields);
     }
 
-    pub fn committed(&mut self, last: &Option<LogId<u64>>) {
+    pub fn committed(&mut self, last: &Option<LogId>) {
         if index(last) > self.commit {
             self.commit = index(last);
-            let leader = self.name(self.vote.leader_id.node_id);
-            self.event(json!({"ev": "commit", "idx": self.commit, "src": leader}));
+            self.event("commit", json!({"idx": self.commit, "src": self.source()}));
         }
     }
 
-    pub fn applied(&mut self, entry: &Entry, chain: &str, command: &Command, reply: &Json) {
-        let result = match reply.get("code") {
-            Some(code) => json!(format!("error {code}")),
-            None => reply["type"].clone(),
-        };
-        self.event(json!({
-            "ev": "apply", "idx": entry.log_id.index + 1, "entry_term": number(&entry.log_id.leader_id),
-            "ch": chain, "req": {"client": command.client, "msg_id": command.msg_id}, "result": result,
-        }));
+    pub fn applied(&self, entry: &Entry, chain: &str) {
+        let at = Some(entry.log_id);
+        let mut fields = json!({"idx": index(&at), "entry_term": term(&at), "ch": chain});
+        if let EntryPayload::Normal(command) = &entry.payload {
+            fields["req"] = json!({"client": command["client"], "msg_id": command["msg_id"]});
+        }
+        self.event("apply", fields);
     }
 
-    /// A read was released that was confirmed at this entry, which belongs to the leader that asked
-    /// for the confirmation. This node may have lost its leadership since.
-    pub fn read(&mut self, at: &Option<LogId<u64>>) {
-        let context = self.seq;
-        let event =
-            json!({"ev": "read", "mode": "index", "ctx": context, "idx": index(at), "acks": []});
-        self.event_of(term(at), event);
+    /// A read was confirmed at this entry, in its term. The node may have lost leadership since.
+    pub fn read(&self, at: &Option<LogId>) {
+        self.trace.event(term(at), "read", json!({"mode": "index", "idx": index(at)}));
     }
 
-    pub fn snapshot(&mut self, operation: &str, snapshot: &Snapshot) {
+    pub fn snapshot(&self, operation: &str, snapshot: &Snapshot) {
         let last = &snapshot.meta.last_log_id;
-        let voters = self.voters(snapshot.meta.last_membership.membership());
-        self.event(json!({
-            "ev": "snap", "op": operation, "idx": index(last), "snap_term": term(last),
-            "ch": snapshot.chain, "sm_hash": hash(snapshot.text.as_bytes()), "cfg": voters,
-        }));
+        let fields = json!({
+            "op": operation, "idx": index(last), "snap_term": term(last), "ch": snapshot.chain,
+            "sm_hash": hash(snapshot.text.as_bytes()),
+            "cfg": self.voters(snapshot.meta.last_membership.membership(), 0),
+        });
+        self.event("snap", fields);
     }
 }
 
-/// An entry as the trace writes it.
-fn entry(chained: &Chained) -> Json {
-    let log_id = &chained.entry.log_id;
-    json!([log_id.index + 1, number(&log_id.leader_id), kind(&chained.entry), chained.chain])
-}
-
-fn kind(entry: &Entry) -> &'static str {
-    match entry.payload {
-        EntryPayload::Blank => "noop",
-        EntryPayload::Normal(_) => "cmd",
-        EntryPayload::Membership(_) => "cfg",
-    }
-}
-
-fn membership(entry: &Entry) -> Option<&Membership<u64, EmptyNode>> {
-    match &entry.payload {
-        EntryPayload::Membership(membership) => Some(membership),
-        EntryPayload::Blank | EntryPayload::Normal(_) => None,
-    }
-}
-
-/// An entry's chain hash, given that of the entry before.
-pub fn chain_hash(before: &str, entry: &Entry) -> String {
-    let text = serde_json::to_string(entry).expect("entries are JSON");
-    hash(format!("{before} {text}").as_bytes())
-}
-
-fn hash(bytes: &[u8]) -> String {
-    // The hasher of Rust's standard library with its fixed keys: the same in every process of one
-    // build, which is what all nodes run.
-    #[expect(deprecated, reason = "its successor draws new keys for every process")]
-    let mut hasher = std::hash::SipHasher::new();
-    hasher.write(bytes);
-    format!("{:016x}", hasher.finish())
+fn entry(Chained { entry, chain }: &Chained) -> Json {
+    json!([entry.log_id.index + 1, number(&entry.log_id.leader_id), kind(entry), chain])
 }

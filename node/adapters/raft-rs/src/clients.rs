@@ -1,0 +1,155 @@
+//! Client requests, from arrival to reply.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::time::Duration;
+
+use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry};
+use raft::{RawNode, ReadState, StateRole};
+use whitewater_node::{Io, Json, Launch, Request, code, error, json, not_leader};
+
+use crate::events;
+use crate::log::Log;
+use crate::state::State;
+
+/// Requests that wait for a reply.
+#[derive(Default)]
+pub struct Clients {
+    /// By the index and term of their entry.
+    writes: BTreeMap<(u64, u64), Request>,
+    /// Reads that wait for a read index, by context.
+    reads: BTreeMap<Vec<u8>, Request>,
+    reads_started: u64,
+    /// Reads that wait until their read index is applied, with that index and its term.
+    confirmed: Vec<(u64, u64, Request)>,
+    /// With their deadlines.
+    transfers: Vec<(Duration, Request)>,
+    change: Option<Request>,
+}
+
+impl Clients {
+    /// Passes a request to the library. Returns the reply, unless the request has to wait.
+    pub fn submit(
+        &mut self,
+        io: &Io,
+        node: &mut RawNode<Log>,
+        state: &State,
+        request: Request,
+    ) -> Option<Json> {
+        let (launch, raft) = (&io.launch, &node.raft);
+        let unavailable = |text: &str| Some(error(code::UNAVAILABLE, text));
+        match request.kind() {
+            "status" => {
+                return Some(json!({
+                    "type": "status_ok", "role": events::role(raft.state), "term": raft.term,
+                    "leader": launch.name(raft.leader_id),
+                    "commit": raft.raft_log.committed, "applied": state.index,
+                }));
+            }
+            "read" | "write" | "cas" | "transfer_leader" | "change_members"
+                if raft.state != StateRole::Leader =>
+            {
+                return Some(not_leader(launch.name(raft.leader_id)));
+            }
+            // The library would drop the request silently.
+            "read" | "change_members" if !raft.commit_to_current_term() => {
+                return unavailable("the leader has not committed an entry of its term");
+            }
+            "read" => {
+                // A context must never repeat, or a delayed response would confirm a later read.
+                self.reads_started += 1;
+                let context = format!("{} {}", launch.incarnation, self.reads_started).into_bytes();
+                node.read_index(context.clone());
+                self.reads.insert(context, request);
+            }
+            "write" | "cas" => {
+                if let Err(dropped) = node.propose(vec![], request.command().to_string().into()) {
+                    return unavailable(&dropped.to_string());
+                }
+                self.writes.insert((node.raft.raft_log.last_index(), node.raft.term), request);
+            }
+            "transfer_leader" => {
+                node.transfer_leader(
+                    launch.number(request.body["to"].as_str().unwrap_or_default()),
+                );
+                self.transfers.push((io.now() + launch.election_timeout.end, request));
+            }
+            "change_members" => {
+                if raft.has_pending_conf() || !state.members.voters_outgoing.is_empty() {
+                    return unavailable("a change is in progress");
+                }
+                let change = change(launch, &state.members, &request);
+                if !change.changes.is_empty()
+                    && let Err(dropped) = node.propose_conf_change(vec![], change)
+                {
+                    return unavailable(&dropped.to_string());
+                }
+                self.change = Some(request);
+            }
+            _ => return Some(error(code::NOT_SUPPORTED, "unknown request type")),
+        }
+        None
+    }
+
+    pub fn applied(&mut self, io: &mut Io, entry: &Entry, reply: Json) {
+        if let Some(request) = self.writes.remove(&(entry.index, entry.term)) {
+            io.reply(&request, reply);
+        }
+    }
+
+    pub fn confirm(&mut self, term: u64, read: &ReadState) {
+        let request = self.reads.remove(&read.request_ctx);
+        self.confirmed.extend(request.map(|request| (read.index, term, request)));
+    }
+
+    /// Replies to the requests that have completed, or no longer can.
+    pub fn poll(&mut self, io: &mut Io, node: &RawNode<Log>, state: &mut State) {
+        for (index, term, request) in self.confirmed.extract_if(.., |it| it.0 <= state.index) {
+            io.trace(term, "read", json!({"mode": "index", "idx": index}));
+            io.reply(&request, state.registers.apply(&request.body));
+        }
+        self.transfers.retain(|(deadline, request)| {
+            if request.body["to"].as_str() == io.launch.name(node.raft.leader_id) {
+                io.reply(request, json!({"type": "transfer_leader_ok"}));
+            } else if io.now() >= *deadline {
+                io.reply(request, error(code::TIMEOUT, "the transfer timed out"));
+            } else {
+                return true;
+            }
+            false
+        });
+        let is_done = |request: &mut Request| {
+            state.members.voters_outgoing.is_empty()
+                && change(&io.launch, &state.members, request).changes.is_empty()
+        };
+        if let Some(request) = self.change.take_if(is_done) {
+            io.reply(&request, json!({"type": "change_members_ok"}));
+        }
+        if node.raft.state != StateRole::Leader {
+            for request in take(&mut self.writes).into_values().chain(self.change.take()) {
+                io.reply(&request, error(code::CRASH, "leadership was lost"));
+            }
+            for request in take(&mut self.reads).into_values() {
+                io.reply(&request, not_leader(io.launch.name(node.raft.leader_id)));
+            }
+        }
+    }
+}
+
+/// The change to the requested configuration. For several nodes, the library uses joint consensus.
+fn change(launch: &Launch, current: &ConfState, request: &Request) -> ConfChangeV2 {
+    let voters: BTreeSet<u64> = launch.numbers(&request.body["voters"]);
+    let learners: BTreeSet<u64> = launch.numbers(&request.body["learners"]);
+    let mut change = ConfChangeV2::default();
+    for node_id in 1..=launch.nodes.len() as u64 {
+        let now = (current.voters.contains(&node_id), current.learners.contains(&node_id));
+        let change_type = match (voters.contains(&node_id), learners.contains(&node_id)) {
+            wanted if wanted == now => continue,
+            (true, _) => ConfChangeType::AddNode,
+            (false, true) => ConfChangeType::AddLearnerNode,
+            (false, false) => ConfChangeType::RemoveNode,
+        };
+        change.changes.push(ConfChangeSingle { change_type, node_id, ..Default::default() });
+    }
+    change
+}
