@@ -38,6 +38,7 @@ async fn main() {
     let version = option_env!("LIBRARY_VERSION").unwrap_or("unknown");
     let launch = &*Box::leak(Box::new(Launch::from_args(version, api::FEATURES)));
     let snapshot_entries = launch.option("snapshot_entries", Json::as_u64);
+    let flag = |name| launch.option(name, Json::as_bool);
     let config = Config {
         cluster_name: "whitewater".to_owned(),
         heartbeat_interval: launch.heartbeat.as_millis() as u64,
@@ -45,7 +46,7 @@ async fn main() {
         election_timeout_max: launch.election_timeout.end.as_millis() as u64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
         max_in_snapshot_log_to_keep: launch.option("kept_entries", Json::as_u64),
-        ..api::config(launch.option("pre_vote", Json::as_bool))
+        ..api::config(flag("pre_vote"), flag("leader_restore"))
     };
     let config = config.validate().unwrap_or_else(|it| whitewater_node::invalid_configuration(it));
     let peers = TcpListener::bind(&launch.peer_addr).await.or_exit("listen for peers");

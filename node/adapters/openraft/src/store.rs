@@ -20,6 +20,9 @@ pub struct Contents {
     pub saved: Saved,
     pub state: State,
     pub events: Events,
+    /// Appended entries that are neither durable nor read. A restarted leader keeps its term and
+    /// reuses the log ids of such entries, which is harmless, so they are not yet traced.
+    untraced: Vec<Chained>,
     appends: u64,
     unsynced: VecDeque<Append>,
     sync_requests: mpsc::Sender<u64>,
@@ -46,6 +49,7 @@ impl Store {
             events: Events::start(launch, &saved),
             saved,
             state: state.unwrap_or_default(),
+            untraced: Vec::new(),
             appends: 0,
             unsynced: VecDeque::new(),
             sync_requests,
@@ -82,14 +86,25 @@ impl Contents {
     fn complete_appends(&mut self, number: u64) {
         while let Some(append) = self.unsynced.pop_front_if(|it| it.number <= number) {
             if let Some(last) = append.last {
+                self.trace_appends(last);
                 self.events.event("synced", json!({"idx": last}));
             }
             (append.done)();
         }
     }
 
-    pub fn entries(&self, range: impl RangeBounds<u64>) -> Vec<Entry> {
-        self.saved.log.range(range).map(|(_, it)| it.entry.clone()).collect()
+    /// Traces the entries up to the contract's index `last`.
+    fn trace_appends(&mut self, last: u64) {
+        let count = self.untraced.partition_point(|it| it.entry.log_id.index < last);
+        if count > 0 {
+            self.events.appended(self.untraced.drain(..count).as_slice());
+        }
+    }
+
+    pub fn entries(&mut self, range: impl RangeBounds<u64>) -> Vec<Entry> {
+        let entries: Vec<_> = self.saved.log.range(range).map(|(_, it)| it.entry.clone()).collect();
+        self.trace_appends(entries.last().map_or(0, |last| last.log_id.index + 1));
+        entries
     }
 
     pub fn save_vote(&mut self, vote: Vote) {
@@ -119,10 +134,8 @@ impl Contents {
             chained.push(Chained { chain: chain(&previous, &entry), entry });
         }
         let last = chained.last().map(|it| it.entry.log_id.index + 1);
-        if last.is_some() {
-            self.events.appended(&chained);
-            self.write(Record::Append(chained));
-        }
+        self.untraced.extend_from_slice(&chained);
+        self.write(Record::Append(chained));
         self.appends += 1;
         self.unsynced.push_back(Append { number: self.appends, last, done: Box::new(done) });
         self.sync_requests.send(self.appends).or_exit("request a sync");

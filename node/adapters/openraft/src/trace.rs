@@ -48,7 +48,8 @@ impl Events {
         events.event("start", fields);
         events.configured(members);
         let is_member = members.is_some_and(|(_, members)| members.get_node(&id).is_some());
-        if vote.committed && vote.leader_id.node_id == id && is_member {
+        let was_leader = vote.committed && vote.leader_id.node_id == id;
+        if was_leader && is_member && launch.option("leader_restore", Json::as_bool) {
             // A restarted leader resumes without an election.
             events.lead(&saved.last());
         }

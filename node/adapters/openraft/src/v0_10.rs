@@ -42,8 +42,12 @@ type Called<T> = Result<T, RPCError<Types>>;
 
 pub const FEATURES: &[&str] = &["status", "leader-hint", "trace", "membership", "transfer"];
 
-pub fn config(pre_vote: bool) -> Config {
-    Config { enable_pre_vote: Some(pre_vote), ..Config::default() }
+pub fn config(pre_vote: bool, leader_restore: bool) -> Config {
+    Config {
+        enable_pre_vote: Some(pre_vote),
+        enable_leader_restore: Some(leader_restore),
+        ..Config::default()
+    }
 }
 
 pub async fn start(id: u64, config: Config, network: Network, voters: BTreeSet<u64>) -> Raft {

@@ -36,9 +36,9 @@ type Called<T, E = Infallible> = Result<T, RPCError<u64, EmptyNode, RaftError<u6
 
 pub const FEATURES: &[&str] = &["status", "leader-hint", "trace", "membership"];
 
-pub fn config(pre_vote: bool) -> Config {
-    if pre_vote {
-        invalid_configuration("openraft 0.9 has no pre-vote");
+pub fn config(pre_vote: bool, leader_restore: bool) -> Config {
+    if pre_vote || !leader_restore {
+        invalid_configuration("pre_vote=true and leader_restore=false need openraft 0.10");
     }
     Config::default()
 }
