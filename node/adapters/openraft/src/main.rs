@@ -102,6 +102,10 @@ impl Node {
             return error(code::UNAVAILABLE, "a change is in progress");
         };
         let current = metrics.membership_config.membership();
+        if current.get_node(&metrics.id).is_none() {
+            // The library would accept the change and fail a debug assertion; see the README.
+            return not_leader(None);
+        }
         let old_voters: BTreeSet<u64> = current.voter_ids().collect();
         let voters: BTreeSet<u64> = self.launch.numbers(&body["voters"]);
         let learners: BTreeSet<u64> = self.launch.numbers(&body["learners"]);
