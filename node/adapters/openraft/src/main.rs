@@ -130,7 +130,9 @@ impl Node {
     }
 
     fn leader(&self, metrics: &api::Metrics) -> Option<&str> {
-        self.launch.name(metrics.current_leader?)
+        // After a removed leader has stepped down, its metrics still name it.
+        let is_plausible = |id: &u64| *id != metrics.id || metrics.state == ServerState::Leader;
+        self.launch.name(metrics.current_leader.filter(is_plausible)?)
     }
 
     fn status(&self, metrics: &api::Metrics) -> Json {
