@@ -12,6 +12,7 @@
 
 pub mod browse;
 pub mod cli;
+mod conform;
 pub mod coordinator;
 pub mod debug;
 pub mod driver;

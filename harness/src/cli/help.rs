@@ -169,6 +169,24 @@ pub fn check() -> String {
     )
 }
 
+/// Of `conform`.
+pub fn conform() -> String {
+    help(
+        &[
+            ("whitewater conform ./my.toml", "the node contract, rule by rule (docs/CONFORM.md)"),
+            ("whitewater conform ./my.toml --junit conform.xml", "in continuous integration"),
+            ("whitewater conform raft --raft", "the hard cases of Raft"),
+        ],
+        &[
+            ("0", "nothing failed"),
+            ("1", "a rule or scenario failed"),
+            ("2", "usage or configuration error"),
+            ("3", "interrupted, or nothing could be checked"),
+            ("4", "harness failure: whitewater itself failed"),
+        ],
+    )
+}
+
 /// Of `runs`.
 pub fn runs() -> String {
     help(

@@ -1,6 +1,7 @@
 //! The command line: one file a command, one place for what all of them share.
 
 mod check;
+mod conform;
 mod corpus;
 mod debug;
 mod diff;
@@ -66,6 +67,8 @@ enum Command {
     Explain(explain::Arguments),
     /// Check run directories and history files (JSON Lines, also .zst; EDN).
     Check(check::Arguments),
+    /// Check a system against the node contract, or run the Raft test suite.
+    Conform(Box<conform::Arguments>),
     /// Write the HTML report of a run.
     Report(report::Arguments),
     /// Print the node logs, faults and operations of a run in time order.
@@ -128,6 +131,7 @@ pub fn main() -> ExitCode {
         Command::Debug(arguments) => debug::main(&arguments).unwrap_or_else(failed),
         Command::Explain(arguments) => explain::main(&arguments).unwrap_or_else(failed),
         Command::Check(arguments) => check::main(&arguments),
+        Command::Conform(arguments) => conform::main(&arguments).unwrap_or_else(failed),
         Command::Report(arguments) => report::main(&arguments),
         Command::Logs(arguments) => logs::main(&arguments),
         Command::Export(arguments) => export::main(&arguments),

@@ -206,7 +206,7 @@ impl ScenarioFlags {
 }
 
 /// `NAME=VALUE`; a value that is no JSON is a text.
-fn option(text: &str) -> Result<(String, Json), String> {
+pub fn option(text: &str) -> Result<(String, Json), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
     Ok((name.to_owned(), value))

@@ -38,7 +38,10 @@ pub fn errors(summary: &Summary) -> Vec<(&'static str, String)> {
     [problem, harness, undecided, running].into_iter().flatten().collect()
 }
 
-fn suite<'a>(name: &str, cases: impl Iterator<Item = (&'a str, TestCaseStatus)>) -> TestSuite {
+pub(crate) fn suite<'a>(
+    name: &str,
+    cases: impl Iterator<Item = (&'a str, TestCaseStatus)>,
+) -> TestSuite {
     let mut suite = TestSuite::new(escaped(name));
     for (case, status) in cases {
         let mut case = TestCase::new(escaped(case), status);
@@ -51,12 +54,12 @@ fn suite<'a>(name: &str, cases: impl Iterator<Item = (&'a str, TestCaseStatus)>)
     suite
 }
 
-fn with_message(mut status: TestCaseStatus, message: &str) -> TestCaseStatus {
+pub(crate) fn with_message(mut status: TestCaseStatus, message: &str) -> TestCaseStatus {
     status.set_message(escaped(message));
     status
 }
 
-fn skipped(why: &str) -> TestCaseStatus {
+pub(crate) fn skipped(why: &str) -> TestCaseStatus {
     with_message(TestCaseStatus::skipped(), why)
 }
 
@@ -116,7 +119,7 @@ fn details(group: &GroupSummary) -> String {
 }
 
 /// Text for an element or an attribute. Control characters and those that XML 1.0 forbids become `\u{…}`.
-fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for char in text.chars() {
         match char {

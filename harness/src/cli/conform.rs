@@ -1,0 +1,135 @@
+//! `whitewater conform`.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use clap::{Args, ValueEnum};
+use results::scenario::Mode;
+use results::{DEFAULT_OUT, Scenario, exit_code};
+use serde_json::Value as Json;
+
+use super::output::{self, BOLD, DIM, GREEN, RED, YELLOW};
+use super::scenario_flags::{self, OverrideFlags};
+use super::terminal::Terminal;
+use super::{help, runtime};
+use crate::conform::{self, Report, Request, Status};
+use crate::search::interrupts::Interrupts;
+
+/// Column of the text beside a status.
+const COLUMN: usize = 13;
+
+/// Flags of `conform`.
+#[derive(Args)]
+#[command(after_long_help = help::conform())]
+#[command(mut_arg("trust_embedded", scenario_flags::no_embedded))]
+pub struct Arguments {
+    /// A built-in system, a system file or a Maelstrom node executable.
+    system: String,
+    /// Run the Raft test suite instead of checking the node contract.
+    #[arg(long)]
+    raft: bool,
+    /// Use only this mode: `tcp`, `stdio` or `lockstep`.
+    #[arg(long, help_heading = "System")]
+    mode: Option<Mode>,
+    #[command(flatten)]
+    overrides: OverrideFlags,
+    /// Seeded bugs to enable (see `list bugs`).
+    #[arg(long, value_delimiter = ',', help_heading = "System")]
+    bug: Option<Vec<String>>,
+    /// Set a node option (see `list options`).
+    #[arg(long, value_name = "NAME=VALUE", value_parser = scenario_flags::option,
+          help_heading = "System")]
+    option: Vec<(String, Json)>,
+    /// Random seed.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Parent directory for run directories.
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT)]
+    out: PathBuf,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    /// Also write JUnit XML to this file.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Default, ValueEnum)]
+enum Format {
+    /// Human-readable.
+    #[default]
+    Text,
+    /// Machine-readable.
+    Json,
+    /// JUnit XML.
+    Junit,
+}
+
+/// Checks, prints, and returns the exit code.
+pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    let runtime = runtime()?;
+    let interrupts = Interrupts::listen(runtime.handle(), &Terminal);
+    let request = Request {
+        scenario: Scenario {
+            system: Some(arguments.system.clone()),
+            mode: arguments.mode,
+            bug: arguments.bug.clone(),
+            seed: Some(arguments.seed),
+            options: arguments.overrides.get().over(arguments.option.iter().cloned().collect()),
+            ..Scenario::default()
+        },
+        out: &arguments.out,
+        frontend: &Terminal,
+        runtime: runtime.handle(),
+        interrupts: &interrupts,
+    };
+    let (suite, rows) = match arguments.raft {
+        true => ("raft", Vec::new()),
+        false => ("contract", conform::check(&request)?),
+    };
+    let report = Report { system: arguments.system.clone(), suite, seed: arguments.seed, rows };
+    match arguments.format {
+        Format::Text => print(&report),
+        Format::Json => output::print_json(&report),
+        Format::Junit => output::print_bytes(report.junit().as_bytes()),
+    }
+    if let Some(path) = &arguments.junit {
+        std::fs::write(path, report.junit())
+            .with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    Ok(match interrupts.came() {
+        true => exit_code::worst(report.exit_code(), exit_code::UNKNOWN),
+        false => report.exit_code(),
+    })
+}
+
+fn print(report: &Report) {
+    let mut page = output::results_page();
+    for row in &report.rows {
+        let style = match row.status {
+            Status::Pass => GREEN,
+            Status::Fail => RED,
+            Status::NotOffered => DIM,
+            Status::NotReached => YELLOW,
+        };
+        let (label, title) = ((style, row.status.label()), format!("{}: {}", row.id, row.title));
+        if row.detail.is_empty() {
+            page.item(0, label, COLUMN, &title);
+        } else if row.status == Status::Fail {
+            page.item(0, label, COLUMN, &title);
+            page.paragraph(COLUMN, &row.detail);
+        } else {
+            page.item(0, label, COLUMN, &format!("{title} ({})", row.detail));
+        }
+        if let Some(fix) = &row.fix {
+            page.item(COLUMN, (BOLD, "fix:"), COLUMN + 5, fix);
+        }
+        if let Some(dir) = row.run_dir.as_ref().filter(|_| row.status != Status::Pass) {
+            page.line(format!("{:COLUMN$}run: {}", "", super::text::plain(&dir.to_string_lossy())));
+        }
+    }
+    let counts = Status::ALL.map(|status| format!("{} {}", report.count(status), status.label()));
+    page.gap();
+    page.paragraph(0, &format!("{}: {}", report.system, counts.join(", ")));
+    output::print(page);
+}

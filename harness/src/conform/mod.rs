@@ -1,0 +1,28 @@
+//! `whitewater conform`: checks a system against the node contract, rule by rule.
+
+mod report;
+
+use std::path::Path;
+
+use results::Scenario;
+use tokio::runtime::Handle;
+
+use crate::search::frontend::Frontend;
+use crate::search::interrupts::Interrupts;
+pub use report::{Report, Row, Status};
+
+/// The system to check, and the means to run it.
+pub struct Request<'a> {
+    /// The user's flags: system, mode, bugs, options and overrides. The seed is always set.
+    pub scenario: Scenario,
+    /// Parent directory for run directories.
+    pub out: &'a Path,
+    pub frontend: &'a dyn Frontend,
+    pub runtime: &'a Handle,
+    pub interrupts: &'a Interrupts,
+}
+
+/// Checks the rules of the node contract.
+pub fn check(_: &Request) -> anyhow::Result<Vec<Row>> {
+    anyhow::bail!("not implemented")
+}

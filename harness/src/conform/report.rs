@@ -1,0 +1,99 @@
+//! The result of a conformance check: one row per rule or scenario.
+
+use std::path::PathBuf;
+
+use quick_junit::{NonSuccessKind, TestCaseStatus};
+use results::exit_code;
+use serde::Serialize;
+
+use crate::search::soak::junit;
+
+/// The outcome of one row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Status {
+    /// It was exercised, and held.
+    Pass,
+    Fail,
+    /// It needs an optional feature that the system lacks.
+    NotOffered,
+    /// It applies, but no run exercised it.
+    NotReached,
+}
+
+impl Status {
+    pub const ALL: [Status; 4] = [Self::Pass, Self::Fail, Self::NotOffered, Self::NotReached];
+
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Pass => "pass",
+            Self::Fail => "fail",
+            Self::NotOffered => "not offered",
+            Self::NotReached => "not reached",
+        }
+    }
+}
+
+/// A rule of the contract, or a scenario of the Raft suite.
+#[derive(Clone, Debug, Serialize)]
+pub struct Row {
+    pub id: String,
+    pub title: String,
+    pub status: Status,
+    /// What was observed; may be empty.
+    pub detail: String,
+    pub fix: Option<String>,
+    /// The run that shows it.
+    pub run_dir: Option<PathBuf>,
+}
+
+/// All rows for one system.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    pub system: String,
+    /// `contract` or `raft`.
+    pub suite: &'static str,
+    pub seed: u64,
+    pub rows: Vec<Row>,
+}
+
+impl Report {
+    pub fn count(&self, status: Status) -> usize {
+        self.rows.iter().filter(|row| row.status == status).count()
+    }
+
+    /// A report in which nothing was exercised is undecided.
+    pub fn exit_code(&self) -> u8 {
+        match (self.count(Status::Fail), self.count(Status::Pass)) {
+            (0, 0) => exit_code::UNKNOWN,
+            (0, _) => exit_code::VALID,
+            _ => exit_code::VIOLATION,
+        }
+    }
+
+    /// JUnit XML, with one test case per row.
+    pub fn junit(&self) -> String {
+        let names: Vec<String> =
+            self.rows.iter().map(|row| format!("{}: {}", row.id, row.title)).collect();
+        let cases = names.iter().map(String::as_str).zip(self.rows.iter().map(Row::junit));
+        let mut report = quick_junit::Report::new("whitewater");
+        report.add_test_suite(junit::suite(&format!("{}.{}", self.system, self.suite), cases));
+        report.to_string().expect("writing to memory cannot fail")
+    }
+}
+
+impl Row {
+    fn junit(&self) -> TestCaseStatus {
+        match self.status {
+            Status::Pass => TestCaseStatus::success(),
+            Status::Fail => {
+                let fix = self.fix.iter().map(|fix| format!("Fix: {fix}\n"));
+                let run = self.run_dir.iter().map(|dir| format!("Run: {}\n", dir.display()));
+                let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
+                status.set_description(junit::escaped(&fix.chain(run).collect::<String>()));
+                junit::with_message(status, &self.detail)
+            }
+            other => junit::skipped(&format!("{}: {}", other.label(), self.detail)),
+        }
+    }
+}
