@@ -1,5 +1,6 @@
 //! `whitewater conform`: checks a system against the node contract, rule by rule.
 
+mod contract;
 mod report;
 
 use std::path::Path;
@@ -9,6 +10,7 @@ use tokio::runtime::Handle;
 
 use crate::search::frontend::Frontend;
 use crate::search::interrupts::Interrupts;
+pub use contract::check;
 pub use report::{Report, Row, Status};
 
 /// The system to check, and the means to run it.
@@ -20,9 +22,4 @@ pub struct Request<'a> {
     pub frontend: &'a dyn Frontend,
     pub runtime: &'a Handle,
     pub interrupts: &'a Interrupts,
-}
-
-/// Checks the rules of the node contract.
-pub fn check(_: &Request) -> anyhow::Result<Vec<Row>> {
-    anyhow::bail!("not implemented")
 }

@@ -21,7 +21,7 @@ mod tries;
 mod watcher;
 
 pub use drive_error::DriveError;
-pub use node_files::Launcher;
+pub use node_files::{Launcher, log_tail};
 pub use real_time::{RealTime, RealTransport, Setup};
 pub use record::digest::DIGEST_FORMAT;
 pub use record::recorder::Recorder;

@@ -51,6 +51,8 @@ pub struct Launcher {
     pub observe: Option<crate::observe::Settings>,
     /// Whether the clocks of nodes can be set in real time.
     pub sets_clocks: bool,
+    /// Edits messages in transit. Traced lockstep does not support it.
+    pub rewrite: Option<crate::net::Rewrite>,
 }
 
 /// A node cannot be prepared; always the harness's own failure or a bad system file.
@@ -229,7 +231,7 @@ impl Launcher {
         Ok(places.fill_all(command.unwrap_or_default())?)
     }
 
-    fn start(&self, config: &NodeConfig, mode: &str) -> Result<StartNode, PrepareError> {
+    pub fn start(&self, config: &NodeConfig, mode: &str) -> Result<StartNode, PrepareError> {
         self.start_in(config, mode, &self.run_dir.node_dir(&config.id))
     }
 

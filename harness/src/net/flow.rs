@@ -199,6 +199,7 @@ impl Flow {
                         if let Some(incarnation) = self.silent.take() {
                             self.shared.speakers.spoke(&self.link.link.from, incarnation);
                         }
+                        self.rewrite(&mut buffer[..len]);
                         decoder.push(&buffer[..len]);
                         if let Err(breach) = self.take_frames(&mut decoder) {
                             return FlowEnd::Breach(breach);
@@ -238,6 +239,7 @@ impl Flow {
             if let Some(incarnation) = self.silent.take() {
                 self.shared.speakers.spoke(&self.link.link.from, incarnation);
             }
+            self.rewrite(&mut buffer[..len]);
             if !self.table.borrow().rules(self.link.index).is_empty() {
                 return Ok(len);
             }
@@ -250,6 +252,12 @@ impl Flow {
                 // Much comes at once.
                 buffer.resize(2 * len, 0);
             }
+        }
+    }
+
+    fn rewrite(&self, data: &mut [u8]) {
+        if let Some(rewrite) = self.shared.rewrite.get() {
+            rewrite(&self.link.link.from, data);
         }
     }
 

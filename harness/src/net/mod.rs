@@ -57,4 +57,4 @@ pub use shaper::TcpEffect;
 pub(crate) use shaper::{Piece, Shaper};
 pub use shared::FramingBreach;
 pub use table::{LinkTable, TableError};
-pub use tap::Tap;
+pub use tap::{Rewrite, Tap};

@@ -25,7 +25,7 @@ use super::route::{Route, Way};
 use super::rule::CompiledRules;
 use super::shared::{CutReason, FramingBreach, LinkState, OpenConnections, Published, Shared};
 use super::table::{LinkTable, TableError};
-use super::tap::Tap;
+use super::tap::{Rewrite, Tap};
 use crate::system::{Ports, Protocol};
 
 /// What a network is made of.
@@ -159,6 +159,7 @@ impl Network {
             breaches: Mutex::new(Vec::new()),
             speakers: Default::default(),
             tap: Default::default(),
+            rewrite: Default::default(),
             carriers: Carriers::start().map_err(NetError::Carriers)?,
         });
         let (alive, all_gone) = mpsc::channel(1);
@@ -197,6 +198,11 @@ impl Network {
             network.program = worlds.clients.map(|(name, _)| name);
         }
         Ok(network)
+    }
+
+    /// Edits all streams from now on. Only the first call has an effect.
+    pub fn rewrite(&self, rewrite: Rewrite) {
+        self.shared.rewrite.get_or_init(|| rewrite);
     }
 
     /// Taps the connections that are made from now on. Only the first call has an effect.

@@ -16,7 +16,7 @@ use super::record::MessageRecord;
 use super::rule::CompiledRules;
 use super::shaper::Shaper;
 use super::speakers::Speakers;
-use super::tap::Tap;
+use super::tap::{Rewrite, Tap};
 
 /// A link and what its flows have in common.
 #[derive(Debug)]
@@ -64,6 +64,7 @@ pub(super) struct Shared {
     pub(super) speakers: Speakers,
     pub(super) carriers: Carriers,
     pub(super) tap: OnceLock<Arc<dyn Tap>>,
+    pub(super) rewrite: OnceLock<Rewrite>,
 }
 
 impl Shared {

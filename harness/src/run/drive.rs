@@ -76,24 +76,7 @@ impl Prepared {
         let recorder = Recorder::create(run_dir.clone(), manifest);
         let recorder = recorder.map_err(|e| storage::explain(&e))?;
         let plan = self.plan(seed, nodes, workload);
-        let launcher = Launcher {
-            run_dir: run_dir.clone(),
-            system: self.system.with_options(&self.options(seed)),
-            restarts: BTreeMap::new(),
-            upgraded: Default::default(),
-            nodes: plan.nodes.clone(),
-            places: self.places.clone(),
-            timing: scenario.timing,
-            seed,
-            // In virtual time nothing may depend on when the run really began.
-            epoch_ns: if backend.is_deterministic() { 0 } else { epoch_ns },
-            begins_ns: u64::from(scenario.date.days()) * DAY_NS + tracer::EPOCH_NS % DAY_NS,
-            bugs: scenario.bug.clone(),
-            options: self.options(seed),
-            trace: scenario.trace && !self.system.is_observed(),
-            observe: self.observe(seed).map_err(|e| fail(&e))?,
-            sets_clocks: self.sets_clocks(),
-        };
+        let launcher = self.launcher(seed, run_dir, epoch_ns).map_err(|e| fail(&e))?;
         let transport = match backend {
             Backend::RealTimeTcp => {
                 Some(subnet.map_or(RealTransport::OwnNetworks, RealTransport::Tcp))
@@ -161,6 +144,35 @@ impl Prepared {
         Ok(ending)
     }
 
+    /// How the nodes of the run with this seed are started.
+    pub(crate) fn launcher(
+        &self,
+        seed: u64,
+        run_dir: &RunDir,
+        epoch_ns: u64,
+    ) -> Result<Launcher, system::SystemError> {
+        let (scenario, backend) = (&self.scenario, self.backend());
+        Ok(Launcher {
+            run_dir: run_dir.clone(),
+            system: self.system.with_options(&self.options(seed)),
+            restarts: BTreeMap::new(),
+            upgraded: Default::default(),
+            nodes: self.system.nodes(scenario.nodes),
+            places: self.places.clone(),
+            timing: scenario.timing,
+            seed,
+            // In virtual time nothing may depend on when the run really began.
+            epoch_ns: if backend.is_deterministic() { 0 } else { epoch_ns },
+            begins_ns: u64::from(scenario.date.days()) * DAY_NS + tracer::EPOCH_NS % DAY_NS,
+            bugs: scenario.bug.clone(),
+            options: self.options(seed),
+            trace: scenario.trace && !self.system.is_observed(),
+            observe: self.observe(seed)?,
+            sets_clocks: self.sets_clocks(),
+            rewrite: self.hooks.rewrite.clone(),
+        })
+    }
+
     fn observe(&self, seed: u64) -> Result<Option<observe::Settings>, system::SystemError> {
         if !self.scenario.trace || !self.system.is_observed() {
             return Ok(None);
@@ -189,7 +201,11 @@ impl Prepared {
             ops_per_key: u64::from(self.scenario.ops_per_key),
             unknowns_per_key: u64::from(self.scenario.unknowns_per_key),
         };
-        self.workloads.begin(&settings, self.system.keys(), nodes)
+        let workload = self.workloads.begin(&settings, self.system.keys(), nodes)?;
+        Ok(match &self.hooks.workload {
+            Some(wrap) => Behaviours::new(vec![(self.scenario.workload.clone(), wrap(workload))]),
+            None => workload,
+        })
     }
 
     fn plan(&self, seed: u64, nodes: Vec<NodeId>, workload: Behaviours) -> Plan {

@@ -3,6 +3,7 @@
 mod availability;
 mod drive;
 mod faults;
+mod hooks;
 pub(crate) mod inputs;
 mod prepared;
 mod wall_limit;
@@ -26,6 +27,7 @@ use crate::judge::{self, JudgeError};
 pub use crate::system::Backend;
 use crate::system::System;
 pub use drive::FileStamps;
+pub(crate) use hooks::Hooks;
 pub use prepared::Prepared;
 
 /// A run cannot begin as asked for; exit code 2.

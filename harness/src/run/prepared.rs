@@ -55,6 +55,7 @@ pub struct Prepared {
     pub(super) digests: Arc<Mutex<Digests>>,
     /// The inputs by workload, shared by all scenarios of this system.
     pub(super) snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
+    pub(super) hooks: super::Hooks,
     /// Which runs `latest` links to while they go on.
     links: Links,
     /// After which turns a run in lockstep is to end early.
@@ -131,6 +132,7 @@ impl Prepared {
             programs: OnceLock::new(),
             digests: Arc::default(),
             snapshots: Arc::default(),
+            hooks: super::Hooks::default(),
             links: Links::default(),
             stops: Vec::new(),
         })
@@ -175,6 +177,7 @@ impl Prepared {
             programs: self.programs.clone(),
             digests: Arc::clone(&self.digests),
             snapshots: Arc::clone(&self.snapshots),
+            hooks: super::Hooks::default(),
             links: Links::default(),
             stops: self.stops.clone(),
         })

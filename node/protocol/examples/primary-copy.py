@@ -9,6 +9,7 @@ import json
 import sys
 
 RESEND_NS = 100_000_000
+FIELDS = {"read": ["key"], "write": ["key", "value"], "cas": ["key", "from", "to"]}
 me, nodes, now, effects = None, [], 0, []
 data = {}  # key -> number of the copy, value
 unanswered = {}  # number of the copy -> key, value, nodes that lack it, answer to the client
@@ -53,7 +54,9 @@ def handle(src, body):
         unanswered[body["number"]][2].discard(src)
         if not unanswered[body["number"]][2]:
             push(body["number"])
-    elif kind in ("read", "write", "cas") and me != nodes[0]:
+    elif any(field not in body for field in FIELDS.get(kind, [])):
+        send(**answer, type="error", code=12, text="a field is missing")
+    elif kind in FIELDS and me != nodes[0]:
         send(**answer, type="error", code=11, text="not the primary", leader=nodes[0])
     elif kind == "write":
         write(key, body["value"], answer | {"type": "write_ok"})

@@ -262,6 +262,9 @@ impl RealTime {
                 if let Some(observing) = &observing {
                     connections.network.tap(observing.feed.clone());
                 }
+                if let Some(rewrite) = &launcher.rewrite {
+                    connections.network.rewrite(Arc::clone(rewrite));
+                }
                 Transport::Tcp(connections)
             }
             RealTransport::Stdio(peers) => {
@@ -495,7 +498,12 @@ impl RealTime {
     }
 
     /// Handles node output or an expired timer of the stdio transport.
-    async fn on_node_output(&mut self, spoken: NodeOutput) {
+    async fn on_node_output(&mut self, mut spoken: NodeOutput) {
+        if let (Some(rewrite), NodeOutput::Line { node, line, .. }) =
+            (&self.launcher.rewrite, &mut spoken)
+        {
+            rewrite(&self.launcher.nodes[*node], line);
+        }
         let (now, armed) = (self.now(), self.coordinator.armed());
         if let Transport::Stdio(switchboard) = &mut self.transport {
             let events = switchboard.take(spoken, now, armed);

@@ -169,7 +169,10 @@ impl Lockstep {
                 Ok(())
             }
             StepEffect::Message { to, kind, in_reply_to, text } => {
-                let text: Box<[u8]> = pipe.bytes()[text].into();
+                let mut text: Box<[u8]> = pipe.bytes()[text].into();
+                if let Some(rewrite) = &self.sim.launcher.rewrite {
+                    rewrite(&node.id, &mut text);
+                }
                 if step == 0 && &*kind == "init_ok" {
                     node.has_begun = true;
                     return Ok(());

@@ -1,0 +1,105 @@
+//! What experiments observed, and its merge into one row per rule.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use results::scenario::Mode;
+
+use super::rules::{RULES, Rule};
+use crate::conform::{Row, Status};
+
+/// The observations of one experiment: the first of each rule and status.
+#[derive(Debug, Default)]
+pub struct Findings {
+    list: Vec<(Rule, Status, String)>,
+    pub run_dir: Option<PathBuf>,
+    /// A violated invariant that no rule accounts for.
+    pub violation: Option<String>,
+}
+
+impl Findings {
+    pub fn add(&mut self, rule: Rule, status: Status, detail: impl Into<String>) {
+        if self.get(rule, status).is_none() {
+            self.list.push((rule, status, detail.into()));
+        }
+    }
+
+    pub fn merge(&mut self, other: Findings, keep: impl Fn(Status) -> bool) {
+        self.list.extend(other.list.into_iter().filter(|it| keep(it.1)));
+    }
+
+    pub fn get(&self, rule: Rule, status: Status) -> Option<&str> {
+        self.list.iter().find(|it| (it.0, it.1) == (rule, status)).map(|it| it.2.as_str())
+    }
+
+    /// The rule was exercised. A failure still takes precedence.
+    pub fn pass(&mut self, rule: Rule) {
+        self.add(rule, Status::Pass, "");
+    }
+
+    pub fn fail(&mut self, rule: Rule, detail: impl Into<String>) {
+        self.add(rule, Status::Fail, detail);
+    }
+
+    pub fn has_failed(&self, rule: Rule) -> bool {
+        self.get(rule, Status::Fail).is_some()
+    }
+
+    pub fn require(&mut self, rule: Rule, holds: bool, otherwise: impl Into<String>) {
+        if holds { self.pass(rule) } else { self.fail(rule, otherwise) }
+    }
+}
+
+/// `lacks` explains why a rule does not apply to the system.
+pub fn rows(
+    all: &[(Option<Mode>, Findings)],
+    lacks: impl Fn(Rule) -> Option<&'static str>,
+) -> Vec<Row> {
+    let row = |&(rule, id, title, fix): &(Rule, &str, &str, &str)| {
+        let with = |status| {
+            all.iter().filter_map(move |(mode, it)| Some((mode, it, it.get(rule, status)?)))
+        };
+        let modes = |status| {
+            let modes: BTreeSet<_> =
+                with(status).filter_map(|it| Some((*it.0)?.to_string())).collect();
+            Vec::from_iter(modes).join(", ")
+        };
+        let row = |status, detail: &str| Row {
+            id: id.into(),
+            title: title.into(),
+            status,
+            detail: detail.into(),
+            fix: None,
+            run_dir: None,
+        };
+        if let Some((mode, found, detail)) = with(Status::Fail).next() {
+            let modes = mode.map(|_| format!("{}: ", modes(Status::Fail))).unwrap_or_default();
+            let row = row(Status::Fail, &(modes + detail));
+            Row { fix: Some(fix.into()), run_dir: found.run_dir.clone(), ..row }
+        } else if let Some(why) = lacks(rule) {
+            row(Status::NotOffered, why)
+        } else if with(Status::Pass).next().is_some() {
+            row(Status::Pass, &modes(Status::Pass))
+        } else if let Some((.., why)) = with(Status::NotOffered).next() {
+            row(Status::NotOffered, why)
+        } else {
+            row(Status::NotReached, with(Status::NotReached).next().map_or("", |it| it.2))
+        }
+    };
+    RULES.iter().map(row).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_in_one_mode_wins_and_silence_is_no_pass() {
+        let (mut tcp, mut stdio) = (Findings::default(), Findings::default());
+        tcp.pass(Rule::Starts);
+        stdio.fail(Rule::Starts, "why");
+        let rows = rows(&[(Some(Mode::Tcp), tcp), (Some(Mode::Stdio), stdio)], |_| None);
+        assert_eq!((rows[0].status, rows[0].detail.as_str()), (Status::Fail, "stdio: why"));
+        assert!(rows[1..].iter().all(|row| row.status == Status::NotReached));
+    }
+}

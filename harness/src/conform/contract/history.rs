@@ -1,0 +1,183 @@
+//! Checks the history of a [`super::ledger::Ledger`].
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use results::{CheckVerdict, FaultEvent, FaultOp};
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use super::records::took_effect;
+use super::runs::Run;
+use super::{Findings, Rule, Subject};
+use crate::conform::Status;
+
+/// Requests that are invoked this far apart reach the client program in order.
+const ORDERED_NS: u64 = 50_000_000;
+/// A request that takes this long has stalled.
+const STALLED_NS: u64 = 500_000_000;
+
+/// A completed operation.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Op {
+    process: Json,
+    #[serde(rename = "type")]
+    outcome: String,
+    f: String,
+    key: Json,
+    value: Json,
+    error: String,
+    node: String,
+    time: u64,
+    invoked: u64,
+}
+
+/// The new value that an operation stores.
+pub fn stored(f: &str, value: &Json) -> Option<u64> {
+    match f {
+        "write" | "add" => value.as_u64(),
+        "cas" if value[0] != value[1] => value[1].as_u64(),
+        _ => None,
+    }
+}
+
+impl Op {
+    fn is_read(&self) -> bool {
+        self.f == "read" && self.outcome == "ok"
+    }
+
+    fn shows(&self, value: u64) -> bool {
+        self.is_read()
+            && (self.value == value
+                || self.value.as_array().is_some_and(|set| set.contains(&value.into())))
+    }
+
+    /// The rule that it breaks if `value` was acknowledged before it began.
+    fn misses(&self, value: u64) -> Option<Rule> {
+        let is_last = value % 2 == 1;
+        match self.error.as_str() {
+            "key-does-not-exist" if self.f == "cas" => Some(Rule::Observations),
+            "precondition-failed" if is_last && self.value[0] == value => Some(Rule::Observations),
+            _ if self.is_read() && self.value.is_null() => Some(Rule::Observations),
+            _ if self.is_read() && self.value.as_u64()? < value => Some(Rule::ReadWrite),
+            _ => None,
+        }
+    }
+
+    fn text(&self) -> String {
+        let Op { f, key, value, node, error, .. } = self;
+        let what = match self.outcome.as_str() {
+            "ok" if self.is_read() && value.is_null() => "found no key".into(),
+            "ok" if self.is_read() && value.is_array() => "returned it".into(),
+            "ok" if self.is_read() => format!("returned {value}"),
+            "ok" => format!("with {value} was acknowledged"),
+            _ => format!("with {value} failed ({error})"),
+        };
+        format!("at {:.3} s, `{f}` of key {key} on {node} {what}", self.time as f64 / 1e9)
+    }
+}
+
+pub fn check(
+    subject: &Subject,
+    run: &Run,
+    faults: &[FaultEvent],
+    found: &mut Findings,
+) -> Result<()> {
+    let (mut ops, mut invoked) = (Vec::new(), BTreeMap::new());
+    for line in std::fs::read_to_string(run.dir.history())?.lines() {
+        let op: Op = serde_json::from_str(line)?;
+        let previous = invoked.insert(op.process.to_string(), op.time);
+        if let Some(invoked) = previous.filter(|_| op.outcome != "invoke") {
+            ops.push(Op { invoked, ..op });
+        }
+    }
+    if subject.applies(Rule::Concurrent) && took_effect(faults, "pause") {
+        concurrency(&ops, found);
+    }
+    let mut by_key: BTreeMap<String, Vec<&Op>> = BTreeMap::new();
+    ops.iter().for_each(|op| by_key.entry(op.key.to_string()).or_default().push(op));
+    let kill = faults.iter().find(|it| it.fault == "kill-all" && it.op == FaultOp::Inject);
+    let is_set = subject.base.workload == "set";
+    for ops in by_key.values() {
+        if subject.has_registers || is_set {
+            definite(ops, found);
+        }
+        if subject.has_registers {
+            acknowledged(ops, kill.map(|it| it.time), found);
+        }
+    }
+    found.add(Rule::Definite, Status::NotReached, "no write failed and was read back");
+    // The workload's own check comes first.
+    if let Some(check) = run.checks.first().filter(|_| !subject.has_registers && kill.is_some()) {
+        match check.verdict {
+            CheckVerdict::Valid => found.pass(Rule::Durable),
+            CheckVerdict::Violation if is_set && !found.has_failed(Rule::Definite) => {
+                found.fail(Rule::Durable, &check.reason)
+            }
+            _ => found.add(Rule::Durable, Status::NotReached, &check.reason),
+        }
+    }
+    Ok(())
+}
+
+/// No read of this key shows a write that failed.
+fn definite(ops: &[&Op], found: &mut Findings) {
+    for write in ops.iter().filter(|it| it.outcome != "ok") {
+        let Some(value) = stored(&write.f, &write.value) else { continue };
+        match ops.iter().find(|it| it.shows(value)) {
+            Some(read) if write.outcome == "fail" => {
+                found.fail(Rule::Definite, format!("{}; {}", write.text(), read.text()))
+            }
+            _ if ops.iter().any(|it| it.is_read() && it.invoked > write.time) => {
+                found.pass(Rule::Definite)
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Every later operation on this key observes an acknowledged write.
+fn acknowledged(ops: &[&Op], kill: Option<u64>, found: &mut Findings) {
+    for write in ops.iter().filter(|it| it.outcome == "ok") {
+        let Some(value) = stored(&write.f, &write.value) else { continue };
+        let spans_kill =
+            |op: &Op| kill.is_some_and(|kill| (write.invoked..op.time).contains(&kill));
+        let later = || ops.iter().filter(|it| it.invoked > write.time);
+        let survived = later()
+            .any(|it| it.shows(value) && kill.is_some_and(|kill| it.invoked > kill + STALLED_NS));
+        for op in later() {
+            if let Some(rule) = op.misses(value) {
+                let (rule, then) = match spans_kill(op) && !survived {
+                    true => (Rule::Durable, "; all nodes were killed"),
+                    false => (rule, ""),
+                };
+                found.fail(rule, format!("{}{then}; {}", write.text(), op.text()));
+            } else if op.is_read() {
+                found.pass(if spans_kill(op) && survived {
+                    Rule::Durable
+                } else {
+                    Rule::Observations
+                });
+            }
+        }
+    }
+}
+
+/// While a node is paused, requests to the others overtake its requests. `ops` are in order of completion.
+fn concurrency(ops: &[Op], found: &mut Findings) {
+    let (mut newest, mut has_stalled) = (0, false);
+    for op in ops {
+        if newest > op.invoked + ORDERED_NS {
+            return found.pass(Rule::Concurrent);
+        }
+        newest = newest.max(op.invoked);
+        has_stalled |= op.outcome == "ok" && op.time - op.invoked > STALLED_NS;
+    }
+    if has_stalled {
+        found.fail(
+            Rule::Concurrent,
+            "no reply ever overtook another, even while one node was paused",
+        );
+    }
+}

@@ -1,0 +1,130 @@
+//! A workload whose anomalies each point to one rule.
+//!
+//! Every node has its own writers and readers, and no refusal is retried. A key is written once,
+//! and updated at most once, to a greater value. At the end all keys are read.
+
+use std::collections::VecDeque;
+
+use protocol::any::{AnyReply, AnyRequest};
+use serde_json::{Value as Json, json};
+use workloads::behaviour::{Behaviour, Behaviours, JudgedBy};
+use workloads::{Keys, Meaning, Operation, Outcome};
+
+use super::subject::key;
+
+/// Two writers, one client for `read` and one for `cas`.
+pub const CLIENTS_PER_NODE: u32 = 4;
+
+pub struct Ledger {
+    inner: Behaviours,
+    /// `None` keeps the operations of `inner`.
+    keys: Option<Keys>,
+    nodes: usize,
+    /// Key `n` is written with `2n`, and updated to `2n + 1`.
+    written: u64,
+    updatable: VecDeque<u64>,
+    /// The latest acknowledged values of a first write and of an update.
+    latest: [u64; 2],
+    turns: Vec<usize>,
+    /// Whether each node acknowledged its latest write. Updates are not wasted on the others.
+    serves: Vec<bool>,
+    /// The keys that await their final read.
+    unread: Option<Vec<Json>>,
+}
+
+impl Ledger {
+    pub fn new(inner: Behaviours, keys: Option<Keys>, nodes: usize) -> Ledger {
+        let turns = vec![0; nodes * CLIENTS_PER_NODE as usize];
+        Ledger {
+            inner,
+            keys,
+            nodes,
+            written: 0,
+            updatable: VecDeque::new(),
+            latest: [0; 2],
+            turns,
+            serves: vec![false; nodes],
+            unread: None,
+        }
+    }
+}
+
+fn read(key: Json) -> Operation {
+    Operation { f: "read", key: Some(key), value: Json::Null }
+}
+
+impl Behaviour for Ledger {
+    fn judged_by(&self) -> JudgedBy {
+        self.inner.judged_by().next().expect("there is a workload").1
+    }
+
+    fn next(&mut self, client: usize) -> Operation {
+        let Some(keys) = self.keys else { return self.inner.next(client) };
+        self.turns[client] += 1;
+        let (role, turn) = (client / self.nodes, self.turns[client]);
+        let latest = self.latest[turn % 2];
+        let updates = role == 1 && turn % 3 != 1 && self.serves[client % self.nodes];
+        let update = updates.then(|| self.updatable.pop_front()).flatten();
+        let (f, number, value) = match (role, update) {
+            (2, _) => ("read", latest / 2, Json::Null),
+            (3, _) => ("cas", latest / 2, json!([latest, latest])),
+            (_, Some(old)) if turn % 3 == 2 => ("cas", old / 2, json!([old, old + 1])),
+            (_, Some(old)) => ("write", old / 2, json!(old + 1)),
+            (_, None) => {
+                self.written += 1;
+                ("write", self.written, json!(2 * self.written))
+            }
+        };
+        Operation { f, key: Some(key(keys, number)), value }
+    }
+
+    fn request(&self, client: usize, operation: &Operation) -> AnyRequest {
+        self.inner.request(client, operation)
+    }
+
+    fn interpret(&self, client: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
+        match self.inner.interpret(client, operation, reply) {
+            Meaning::Retry(why) if self.unread.is_none() => Meaning::Done(Outcome::Fail(why)),
+            other => other,
+        }
+    }
+
+    fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
+        if self.keys.is_none() {
+            return self.inner.completed(client, operation, outcome);
+        }
+        if operation.f == "write" {
+            self.serves[client % self.nodes] = matches!(outcome, Outcome::Ok(_));
+        }
+        match (outcome, super::history::stored(operation.f, &operation.value)) {
+            (Outcome::Ok(_), Some(value)) => {
+                self.latest[value as usize % 2] = value;
+                self.updatable.extend(value.is_multiple_of(2).then_some(value));
+            }
+            (Outcome::Ok(_), None) => {}
+            _ => self.unread.iter_mut().for_each(|unread| unread.extend(operation.key.clone())),
+        }
+    }
+
+    fn stays(&self, is_last: bool) -> bool {
+        !is_last
+    }
+
+    fn probe(&self) -> AnyRequest {
+        self.inner.probe()
+    }
+
+    fn quiet(&mut self, client: usize) -> Operation {
+        self.keys.map_or_else(|| self.inner.quiet(client), |keys| read(key(keys, 0)))
+    }
+
+    fn last(&mut self, client: usize) -> Option<Operation> {
+        let all = || (1..=self.written).rev().filter_map(|it| Some(key(self.keys?, it))).collect();
+        let unread = self.unread.get_or_insert_with(all);
+        if self.keys.is_some() { unread.pop().map(read) } else { self.inner.last(client) }
+    }
+
+    fn look(&self, _: &Operation) -> Option<Operation> {
+        None
+    }
+}

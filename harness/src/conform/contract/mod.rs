@@ -1,0 +1,79 @@
+//! Checks the node contract. Independent experiments run in each mode, and their findings are
+//! merged by rule.
+
+mod cases;
+mod chain;
+mod findings;
+mod history;
+mod ledger;
+mod probes;
+mod records;
+mod rules;
+mod runs;
+mod session;
+mod single;
+mod subject;
+mod traces;
+
+use anyhow::Result;
+use results::Scenario;
+use results::scenario::Mode;
+
+use super::{Request, Row};
+use crate::search::executor;
+use crate::search::frontend::usage;
+use crate::system::System;
+use findings::Findings;
+use rules::Rule;
+use subject::Subject;
+
+/// Experiments mostly wait, so more of them run at once than there are processors.
+const WORKERS: usize = 6;
+
+type Experiment = fn(&Subject) -> Result<Findings>;
+
+/// Checks every rule in every mode that the system offers.
+pub fn check(request: &Request) -> Result<Vec<Row>> {
+    let name = request.scenario.system.as_deref().unwrap_or_default();
+    let system = System::load(name).map_err(usage)?;
+    let mut modes = vec![Mode::Lockstep, Mode::Stdio, Mode::Tcp];
+    modes.retain(|mode| system.modes.contains(&mode.to_string()));
+    let modes = request.scenario.mode.map_or(modes, |mode| vec![mode]);
+    let scenario = Scenario {
+        mode: modes.first().copied(),
+        faults: Some(Vec::new()),
+        ..request.scenario.clone()
+    };
+    let prepared = match request.frontend.prepare(crate::run::resolve(scenario).map_err(usage)?) {
+        Ok(prepared) => prepared,
+        Err(error) if error.0.contains("describe command") => {
+            let mut found = Findings::default();
+            found.fail(Rule::Describe, error.0);
+            return Ok(findings::rows(&[(None, found)], |_| None));
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let subjects = modes.iter().map(|mode| Subject::new(request, &prepared, *mode));
+    let subjects = subjects.collect::<Result<Vec<_>>>()?;
+    request.frontend.step("checking the node contract");
+    let experiments: [Experiment; 5] =
+        [runs::faults, probes::run, single::run, chain::run, runs::random];
+    let jobs = experiments.iter().flat_map(|run| subjects.iter().map(move |it| (run, it)));
+    let jobs = jobs.take_while(|_| !request.interrupts.came());
+    let found = executor::map(jobs, WORKERS, |(run, it)| Ok((Some(it.mode), run(it)?)));
+    let mut found = found.into_iter().collect::<Result<Vec<_>>>()?;
+    found.extend(subjects.first().map(|it| (None, it.check_description())));
+    let rows = findings::rows(&found, |rule| subjects.iter().map(|it| it.lacks(rule)).min()?);
+    for (_, Findings { run_dir, violation, .. }) in &found {
+        let Some(dir) = run_dir else { continue };
+        if let Some(violation) = violation {
+            request
+                .frontend
+                .note(&format!("outside the contract, {} violates {violation}", dir.display()));
+        } else if rows.iter().all(|row| row.run_dir.as_ref() != Some(dir)) {
+            let _ = std::fs::remove_dir_all(dir);
+        }
+    }
+    let _ = std::fs::remove_file(request.out.join(runs::FOLDER).join("latest"));
+    Ok(rows)
+}

@@ -1,0 +1,164 @@
+//! Attributes the breaches, exits and checks of a run to rules.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use results::CheckVerdict::{Unknown, Valid, Violation};
+use results::FaultEvent;
+use results::manifest::{HINTS_ONLY, RunOutcome, UnexpectedExit};
+use results::observers::Observed;
+use results::status_log::read_status_log;
+
+use super::runs::Run;
+use super::{Findings, Rule, Subject};
+use crate::conform::Status;
+use crate::host::crash_log;
+
+/// Appears in the reason of a run that the client program ended.
+pub const CLIENT_PROGRAM: &str = "the client program";
+
+/// Runs record breaches as text. The first phrase that occurs selects the rule.
+const PHRASES: &[(&str, Rule)] = &[
+    ("is not deterministic", Rule::Deterministic),
+    ("was to halt", Rule::Halts),
+    ("the idle of step", Rule::Idle),
+    ("did not answer step", Rule::Idle),
+    ("in the middle of step", Rule::Idle),
+    ("asks to be woken", Rule::Wakes),
+    ("lets no time pass", Rule::Wakes),
+    ("sent a message as", Rule::Addressing),
+    ("neither a node nor a client", Rule::Addressing),
+    ("a request that it did not have", Rule::InReplyTo),
+    ("`in_reply_to`", Rule::InReplyTo),
+    ("`peer_framing`", Rule::Framing),
+    ("expected init_ok", Rule::Starts),
+    ("did not answer `init`", Rule::Starts),
+    ("of the node contract, this program", Rule::Hello),
+    ("answered `hello`", Rule::Hello),
+    ("answered `status`", Rule::Status),
+    ("answers `status` with error 10", Rule::Status),
+    ("most do not agree", Rule::Status),
+    ("does not support the workload", Rule::ReadWrite),
+    ("without a newline", Rule::Lines),
+    ("a line that is no", Rule::Lines),
+];
+
+fn rule_of(text: &str) -> Option<Rule> {
+    PHRASES.iter().find(|(phrase, _)| text.contains(phrase)).map(|(_, rule)| *rule)
+}
+
+pub fn breaches(run: &Run, found: &mut Findings) {
+    for breach in &run.manifest.breaches {
+        found.fail(rule_of(&breach.what).unwrap_or(Rule::Lines), &breach.what);
+    }
+}
+
+pub fn exit_text(exit: &UnexpectedExit) -> String {
+    let cause = crash_log::cause(&exit.log_tail).map(|it| format!(": {it}")).unwrap_or_default();
+    format!("{} (incarnation {}) ended with {}{cause}", exit.node, exit.incarnation, exit.status)
+}
+
+pub fn startup(run: &Run, found: &mut Findings) {
+    match &run.manifest.outcome {
+        RunOutcome::NeverServed { reason } if run.manifest.breaches.is_empty() => {
+            found.fail(rule_of(reason).unwrap_or(Rule::Starts), reason)
+        }
+        RunOutcome::Failed { reason } => found.fail(Rule::ClientRuns, reason),
+        _ if run.manifest.times.ready.is_some() => found.pass(Rule::Starts),
+        _ => {}
+    }
+}
+
+/// Whether a fault of this group had an effect.
+pub fn took_effect(faults: &[FaultEvent], group: &str) -> bool {
+    faults.iter().any(|it| it.fault.starts_with(group) && it.shows_effect())
+}
+
+pub fn under_faults(
+    subject: &Subject,
+    run: &Run,
+    faults: &[FaultEvent],
+    found: &mut Findings,
+) -> Result<()> {
+    let manifest = &run.manifest;
+    for exit in &manifest.exits {
+        let is_restart = manifest.exits[0].incarnation > 0;
+        found.fail(if is_restart { Rule::Restarts } else { Rule::Stays }, exit_text(exit));
+    }
+    let statuses = read_status_log(&run.dir.statuses())?;
+    let mut latest = BTreeMap::new();
+    for it in statuses.iter().filter(|_| !manifest.has(HINTS_ONLY)) {
+        let now = [it.term, it.commit, it.applied];
+        if let Some(before) = latest.insert((&it.node, it.incarnation), now)
+            && before.iter().zip(now).any(|(before, now)| now < *before)
+        {
+            found.fail(
+                Rule::Status,
+                format!("[term, commit, applied] of {} went from {before:?} to {now:?}", it.node),
+            );
+        }
+    }
+    if manifest.outcome != RunOutcome::Completed {
+        return Ok(());
+    }
+    let mut held =
+        vec![Rule::Stays, Rule::Lines, Rule::InReplyTo, Rule::Idle, Rule::Wakes, Rule::ClientRuns];
+    if run.says("liveness", Valid).is_some() {
+        held.push(Rule::Recovers);
+        held.extend(took_effect(faults, "kill").then_some(Rule::Restarts));
+    } else if let Some(why) = run.says("liveness", Violation).filter(|_| manifest.exits.is_empty())
+    {
+        found.fail(Rule::Recovers, why);
+    } else if let Some(why) = run.says("liveness", Unknown) {
+        found.add(Rule::Recovers, Status::NotReached, why);
+    }
+    held.extend(subject.backend().capabilities().routes_messages.then_some(Rule::Addressing));
+    if took_effect(faults, "partition") {
+        held.extend([Rule::PeerAddresses, Rule::Framing]);
+    } else if subject.applies(Rule::PeerAddresses)
+        && faults
+            .iter()
+            .any(|it| it.fault.starts_with("partition") && it.op == results::FaultOp::Inject)
+        && statuses.iter().any(|it| it.role == "follower" && it.commit > 0)
+    {
+        found.fail(Rule::PeerAddresses, "followers commit entries, but partitions met no traffic");
+    }
+    held.into_iter().filter(|rule| subject.applies(*rule)).for_each(|rule| found.pass(rule));
+    if let Some(observed) =
+        Observed::read(&run.dir, manifest)?.filter(|it| it.complete || it.failure.is_some())
+    {
+        match (&observed.failure, observed.gap()) {
+            (Some(why), _) if subject.applies(Rule::Decoder) => found.fail(Rule::Decoder, why),
+            (_, Some(why)) => found.fail(Rule::Patterns, why),
+            (_, None) => {
+                found.pass(Rule::Decoder);
+                if observed.patterns.iter().any(|it| it.matches > 0) {
+                    found.pass(Rule::Patterns);
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::lockstep::Breach;
+
+    use super::*;
+
+    #[test]
+    fn breaches_of_the_protocol_map_to_their_rules() {
+        let (node, text) = (|| "n1".into(), String::new);
+        for (breach, rule) in [
+            (Breach::NoAnswer { node: node(), step: 1, limit_ms: 1, carried: text() }, Rule::Idle),
+            (Breach::EndOfOutput { node: node(), step: 1 }, Rule::Idle),
+            (Breach::AfterIdle { step: 1, line: text() }, Rule::Idle),
+            (Breach::AfterHalt { step: 1, effects: 1, line: text() }, Rule::Halts),
+            (Breach::UnknownDestination { node: node(), dest: text() }, Rule::Addressing),
+            (Breach::NoInitOk { node: node(), line: text() }, Rule::Starts),
+        ] {
+            assert_eq!(rule_of(&breach.to_string()), Some(rule), "{breach}");
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Executes runs, and defines the two with faults.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use results::manifest::{Manifest, RunOutcome};
+use results::scenario::Mode;
+use results::script::FaultScript;
+use results::{Check, CheckVerdict, Resolved, RunDir, Span};
+use serde_json::{Value as Json, json};
+use tokio::sync::mpsc;
+
+use super::ledger::{self, Ledger};
+use super::{Findings, Rule, Subject, history, records, traces};
+use crate::judge::ELECTIONS_MIN;
+use crate::run::{Backend, Finished, Hooks, RunResult};
+use crate::search::launcher::Unwatched;
+
+/// The folder of these runs in the output directory.
+pub const FOLDER: &str = "conform";
+
+/// Bounds of the time unit of the fault script, which is otherwise the election timeout.
+const UNIT_MIN: Duration = Duration::from_millis(400);
+const UNIT_MAX: Duration = Duration::from_millis(1500);
+
+/// A finished run.
+pub struct Run {
+    pub dir: RunDir,
+    pub manifest: Manifest,
+    pub checks: Vec<Check>,
+}
+
+impl Run {
+    fn read(finished: Finished) -> Result<Run> {
+        let manifest = Manifest::read(&finished.run_dir.manifest())?;
+        if let RunOutcome::Failed { reason } = &manifest.outcome
+            && !reason.contains(records::CLIENT_PROGRAM)
+        {
+            bail!("run {}: {reason}", finished.run_dir.path().display());
+        }
+        if let Some(excuse) = manifest.exits.iter().find_map(|exit| exit.excuse.as_ref()) {
+            bail!("run {}: {excuse}", finished.run_dir.path().display());
+        }
+        let checks = match finished.result {
+            RunResult::Judged(verdict) => verdict.checks,
+            RunResult::NeverServed(_) | RunResult::Unsupported(_) => Vec::new(),
+        };
+        Ok(Run { dir: finished.run_dir, manifest, checks })
+    }
+
+    /// The reason of a check, if it has this verdict.
+    pub fn says(&self, name: &str, verdict: CheckVerdict) -> Option<&str> {
+        self.checks
+            .iter()
+            .find(|it| it.name == name && it.verdict == verdict)
+            .map(|it| it.reason.as_str())
+    }
+
+    pub fn findings(&self) -> Findings {
+        let mut found = Findings::default();
+        found.run_dir = Some(self.dir.path().to_owned());
+        found
+    }
+}
+
+/// Runs a scenario until it ends, or until its hooks send on the channel that they are given.
+pub fn until_stopped(
+    subject: &Subject,
+    scenario: Resolved,
+    hooks: impl FnOnce(mpsc::Sender<()>) -> Hooks,
+) -> Result<Run> {
+    let (request, seed) = (subject.request, scenario.seed.unwrap_or_default());
+    let (stop, stopped) = mpsc::channel(1);
+    let prepared = subject.prepared.for_scenario(scenario)?.with_hooks(hooks(stop.clone()));
+    let mut interrupts = request.interrupts.receiver(seed);
+    let forward = request.runtime.spawn(async move {
+        if interrupts.recv().await.is_some() {
+            let _ = stop.try_send(());
+        }
+    });
+    let finished = request.runtime.block_on(prepared.run(
+        seed,
+        &request.out.join(FOLDER),
+        stopped,
+        &mut Unwatched,
+    ));
+    forward.abort();
+    Run::read(finished?)
+}
+
+/// Runs a scenario, in lockstep twice, and checks what holds in every run.
+fn repeated(subject: &Subject, mut scenario: Resolved, hooks: Hooks) -> Result<(Run, Findings)> {
+    let (request, seed) = (subject.request, scenario.seed.unwrap_or_default());
+    let conclusive = (subject.election * (ELECTIONS_MIN + 1)).max(scenario.op_timeout.0 * 3);
+    scenario.recovery_limit = Span(conclusive.min(Duration::from_secs(45)));
+    let prepared = subject.prepared.for_scenario(scenario)?.with_hooks(hooks);
+    let times = if subject.mode == Mode::Lockstep { 2 } else { 1 };
+    let (out, interrupts) = (request.out.join(FOLDER), || request.interrupts.receiver(seed));
+    let mut all =
+        request.runtime.block_on(prepared.repeat(seed, times, &out, interrupts, &mut Unwatched))?;
+    let run = Run::read(all.runs.remove(0))?;
+    let mut found = run.findings();
+    records::breaches(&run, &mut found);
+    traces::check(subject, &run, &mut found);
+    // Output that breaches the protocol may be read at different moments.
+    let is_comparable = run.manifest.breaches.is_empty();
+    for again in all.runs {
+        let dir = again.run_dir.clone();
+        if is_comparable {
+            records::breaches(&Run::read(again)?, &mut found);
+        }
+        let _ = std::fs::remove_dir_all(dir.path());
+    }
+    match all.difference {
+        Some(difference) if is_comparable => found.fail(Rule::Deterministic, difference),
+        None if all.is_alike && is_comparable => found.pass(Rule::Deterministic),
+        _ => {}
+    }
+    Ok((run, found))
+}
+
+/// Random faults in protocol lockstep, which reach more trace events and crash points.
+pub fn random(subject: &Subject) -> Result<Findings> {
+    if subject.backend() != Backend::ProtocolLockstep {
+        return Ok(Findings::default());
+    }
+    let scenario = Resolved { faults: vec!["all".into()], ..subject.base.clone() };
+    Ok(repeated(subject, scenario, Hooks::default())?.1)
+}
+
+/// Scripted faults that provoke wrong error codes and lost state.
+pub fn faults(subject: &Subject) -> Result<Findings> {
+    let unit = subject.election.clamp(UNIT_MIN, UNIT_MAX);
+    let (fault, length) = script(subject, unit)?;
+    let clients = subject.base.nodes * ledger::CLIENTS_PER_NODE;
+    let scenario = Resolved {
+        fault,
+        clients,
+        rate: Some(f64::from(clients) * 4.0 / unit.as_secs_f64()),
+        // Clients outwait each fault, to receive the reply of a deposed leader.
+        op_timeout: Span(unit * 6),
+        time_limit: Span(length),
+        ..subject.base.clone()
+    };
+    let (keys, nodes) = (subject.has_registers.then(|| subject.system.keys()), subject.nodes.len());
+    let mut hooks = Hooks::default();
+    if subject.has_registers || scenario.workload == "set" {
+        hooks.workload = Some(Box::new(move |inner| Box::new(Ledger::new(inner, keys, nodes))));
+    }
+    let (run, mut found) = repeated(subject, scenario, hooks)?;
+    records::startup(&run, &mut found);
+    if run.manifest.times.ready.is_some() {
+        let faults = results::fault_log::read_fault_log(&run.dir.faults())?.records;
+        records::under_faults(subject, &run, &faults, &mut found)?;
+        history::check(subject, &run, &faults, &mut found)?;
+    }
+    Ok(found)
+}
+
+/// The faults, and the length of the run.
+fn script(subject: &Subject, unit: Duration) -> Result<(Vec<FaultScript>, Duration)> {
+    let (nodes, mut faults) = (&subject.nodes, Vec::new());
+    let mut add = |kind: &str, at: f64, lasts: f64, mut fault: Json| {
+        let span = |units| json!(format!("{}ms", unit.mul_f64(units).as_millis()));
+        (fault["kind"], fault["at"], fault["for"]) = (kind.into(), span(at), span(lasts));
+        faults.push(fault);
+    };
+    let knows_leader = subject.offers("status");
+    let roles = if knows_leader { json!({ "leader": nodes[0] }) } else { json!({}) };
+    add("pause-one", 1.0, 1.5, json!({ "targets": [nodes.last()], "roles": roles }));
+    let mut at = 3.5;
+    let suspects = if knows_leader || subject.is_product() { 1 } else { 3 };
+    for leader in nodes.iter().take(suspects).filter(|_| nodes.len() > 1) {
+        // First only acknowledgements are lost, so the next leader has entries that are pending here.
+        let peers = || nodes.iter().filter(|peer| *peer != leader);
+        let block = |links: Vec<String>| json!({ "roles": roles, "params": { "effect": "block", "links": links } });
+        add(
+            "partition-one-way",
+            at,
+            3.5,
+            block(peers().map(|it| format!("{it}->{leader}")).collect()),
+        );
+        add(
+            "partition-one-way",
+            at + 0.4,
+            3.1,
+            block(peers().map(|it| format!("{leader}->{it}")).collect()),
+        );
+        at += 5.0;
+    }
+    if subject.is_product() {
+        add("client-links-lose-reply", at, 1.0, json!({}));
+        at += 2.0;
+    }
+    if subject.system.model.durable {
+        add("kill-all", at, 0.5, json!({}));
+        at += 2.0;
+    }
+    Ok((serde_json::from_value(faults.into())?, unit.mul_f64(at)))
+}

@@ -1,0 +1,29 @@
+//! Instrumentation of a run that a scenario cannot express. `conform` uses it.
+
+use protocol::describe::Describe;
+use workloads::behaviour::{Behaviour, Behaviours};
+
+use super::Prepared;
+use crate::net::Rewrite;
+use crate::system::System;
+
+type Wrap = Box<dyn Fn(Behaviours) -> Box<dyn Behaviour> + Send + Sync>;
+
+#[derive(Default)]
+pub struct Hooks {
+    /// Wraps the scenario's workload, anew for each run.
+    pub workload: Option<Wrap>,
+    pub rewrite: Option<Rewrite>,
+}
+
+impl Prepared {
+    pub(crate) fn with_hooks(mut self, hooks: Hooks) -> Prepared {
+        self.hooks = hooks;
+        self
+    }
+
+    /// The system file, the output of `describe`, and the maximum election timeout in milliseconds.
+    pub(crate) fn declarations(&self) -> (&System, Option<&Describe>, u64) {
+        (&self.system, self.describe.as_ref(), self.timing().election_timeout_ms_max)
+    }
+}
