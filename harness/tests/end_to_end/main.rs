@@ -17,6 +17,7 @@ mod checking;
 mod clocks;
 mod command_line;
 mod compatibility;
+mod conformance;
 #[cfg(target_arch = "x86_64")]
 mod debugging;
 mod detection;

@@ -46,7 +46,7 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
     };
     let prepared = match request.frontend.prepare(crate::run::resolve(scenario).map_err(usage)?) {
         Ok(prepared) => prepared,
-        Err(error) if error.0.contains("describe command") => {
+        Err(error) if error.0.contains("the `describe` command") => {
             let mut found = Findings::default();
             found.fail(Rule::Describe, error.0);
             return Ok(findings::rows(&[(None, found)], |_| None));
@@ -64,9 +64,9 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
     let mut found = found.into_iter().collect::<Result<Vec<_>>>()?;
     found.extend(subjects.first().map(|it| (None, it.check_description())));
     let rows = findings::rows(&found, |rule| subjects.iter().map(|it| it.lacks(rule)).min()?);
-    for (_, Findings { run_dir, violation, .. }) in &found {
-        let Some(dir) = run_dir else { continue };
-        if let Some(violation) = violation {
+    for (_, found) in &found {
+        let Some(dir) = &found.run_dir else { continue };
+        if let Some(violation) = &found.violation {
             request
                 .frontend
                 .note(&format!("outside the contract, {} violates {violation}", dir.display()));

@@ -1,0 +1,82 @@
+//! `conform` names the rule that each defect of `fixtures/broken.py` breaks.
+
+use std::path::Path;
+
+use crate::own_networks::allows_with;
+use crate::scene::Scene;
+
+/// Defects with their rules. The first `QUICK` are in the default test run.
+const LOCKSTEP: &str = "definite-timeout E5, local-20 E6, copies-hash T9, forgets L7, random S3, \
+    logs-to-stdout M1, forged-src M2, wrong-step S1, past-wake S2, version-2 M10, no-halt S4, \
+    seq-gap T3, no-validation E2, no-sessions M9, text-keys M7, \
+    local-22 E6, config-exit-1 L2, strict-config L3, no-restart L6, eof-exit-1 L9, term-exit-1 L9, \
+    float-id M3, text-value M5, blind-cas M6, strict-request M8, status-regresses M11, \
+    ignores-unknown E1, no-error-20 E3, mismatch-20 E4, numeric-hint E7, writes-through S5, \
+    no-start T1, wrong-inc T2, text-index T4, early-synced T6, beyond-log T7, salted-hash T8, \
+    unchained T9, always-traces T10";
+const QUICK: usize = 15;
+const TCP: &str = "bypasses-proxy L4, one-line M4, buffered T5, copies-hash T9";
+const PRODUCT: &str = "client-definite E5, client-exits P1, client-serial P2, reworded-log P4";
+
+const FEATURES: &str = "features = ['hello', 'status', 'trace', 'halt', 'forgetful-disk']";
+
+fn command(arguments: &str) -> String {
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/broken.py");
+    // A version manager's shim would cost more than the node.
+    let python = Some("/usr/bin/python3").filter(|it| Path::new(it).exists()).unwrap_or("python3");
+    format!("command = ['{python}', '-BS', {fixture:?}, {arguments}]")
+}
+
+/// The rules that fail.
+fn failures(scene: &Scene, mode: &str, more: &str, defect: &str) -> Vec<String> {
+    let text = format!(
+        "name = 'broken'\n{}\nmodes = ['{mode}']\n\
+         timing = {{ election_timeout_ms_min = 200, election_timeout_ms_max = 400 }}\n{more}\n\
+         [env]\nDEFECT = '{defect}'\n\
+         [model]\nfamily = 'none'\ndurable = true\nretry_safe = true\npeer_delivery = 'fifo'\n",
+        command("'{mode}', '{config}'")
+    );
+    let system = scene.file("broken.toml", text);
+    let outcome = scene.whitewater(&format!("conform {system} --format json --junit junit.xml"));
+    let report = outcome.json();
+    let failed = report["rows"].as_array().unwrap().iter().filter(|row| row["status"] == "fail");
+    let failed: Vec<String> = failed.map(|row| row["id"].as_str().unwrap().to_owned()).collect();
+    outcome.expect(u8::from(!failed.is_empty()));
+    let junit = std::fs::read_to_string(scene.path("junit.xml")).unwrap();
+    assert_eq!(junit.matches("<failure").count(), failed.len());
+    failed
+}
+
+fn assert_named<'a>(scene: &Scene, mode: &str, more: &str, defects: impl Iterator<Item = &'a str>) {
+    assert_eq!(failures(scene, mode, more, "none"), [""; 0]);
+    for (defect, rule) in defects.map(|it| it.split_once(' ').unwrap()) {
+        let failed = failures(scene, mode, more, defect);
+        assert!(failed.iter().any(|it| it == rule), "{defect} breaks {rule}, not {failed:?}");
+    }
+}
+
+#[test]
+fn each_defect_fails_its_rule() {
+    if std::process::Command::new("python3").arg("--version").output().is_err() {
+        return eprintln!("SKIPPED: there is no python3");
+    }
+    assert_named(&Scene::new("conform"), "lockstep", FEATURES, LOCKSTEP.split(", ").take(QUICK));
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn each_further_defect_fails_its_rule() {
+    let scene = Scene::new("conform-all");
+    assert_named(&scene, "lockstep", FEATURES, LOCKSTEP.split(", ").skip(QUICK));
+    assert_named(&scene, "tcp", FEATURES, TCP.split(", "));
+    if allows_with(&scene, "network-namespace", Some("python3")) {
+        let product = format!(
+            "[ports]\nclient = 7001\npeer = 7002\n[client]\n{}\nfeatures = ['status']\n\
+             [[observer.log]]\nevent = 'leader'\nregex = 'leading term (?<term>\\d+)'",
+            command("'client'")
+        );
+        assert_named(&scene, "tcp", &product, PRODUCT.split(", "));
+        let decoder = format!("{product}\n[observer.decoder]\nports = ['peer']\n{}", command("'decoder'"));
+        assert_eq!(failures(&scene, "tcp", &decoder, "none"), ["P5"]);
+    }
+}
