@@ -40,6 +40,9 @@ pub struct Arguments {
     #[arg(long, value_name = "NAME=VALUE", value_parser = scenario_flags::option,
           help_heading = "System")]
     option: Vec<(String, Json)>,
+    /// Check only this rule, such as `E5`, and stop when it fails.
+    #[arg(long, conflicts_with = "raft")]
+    rule: Option<String>,
     /// Random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -85,7 +88,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     };
     let (suite, rows) = match arguments.raft {
         true => ("raft", Vec::new()),
-        false => ("contract", conform::check(&request)?),
+        false => ("contract", conform::check(&request, arguments.rule.as_deref())?),
     };
     let report = Report { system: arguments.system.clone(), suite, seed: arguments.seed, rows };
     match arguments.format {

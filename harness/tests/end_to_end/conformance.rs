@@ -15,7 +15,7 @@ const LOCKSTEP: &str = "definite-timeout E5, local-20 E6, copies-hash T9, forget
     no-start T1, wrong-inc T2, text-index T4, early-synced T6, beyond-log T7, salted-hash T8, \
     unchained T9, always-traces T10";
 const QUICK: usize = 15;
-const TCP: &str = "bypasses-proxy L4, one-line M4, buffered T5, copies-hash T9";
+const TCP: &str = "bypasses-proxy L4, one-line M4, buffered T5, copies-hash T9, mismatch-11 E4";
 const PRODUCT: &str = "client-definite E5, client-exits P1, client-serial P2, reworded-log P4";
 
 const FEATURES: &str = "features = ['hello', 'status', 'trace', 'halt', 'forgetful-disk']";
@@ -28,7 +28,7 @@ fn command(arguments: &str) -> String {
 }
 
 /// The rules that fail.
-fn failures(scene: &Scene, mode: &str, more: &str, defect: &str) -> Vec<String> {
+fn failures(scene: &Scene, mode: &str, more: &str, defect: &str, flags: &str) -> Vec<String> {
     let text = format!(
         "name = 'broken'\n{}\nmodes = ['{mode}']\n\
          timing = {{ election_timeout_ms_min = 200, election_timeout_ms_max = 400 }}\n{more}\n\
@@ -37,7 +37,8 @@ fn failures(scene: &Scene, mode: &str, more: &str, defect: &str) -> Vec<String> 
         command("'{mode}', '{config}'")
     );
     let system = scene.file("broken.toml", text);
-    let outcome = scene.whitewater(&format!("conform {system} --format json --junit junit.xml"));
+    let outcome =
+        scene.whitewater(&format!("conform {system} --format json --junit junit.xml{flags}"));
     let report = outcome.json();
     let failed = report["rows"].as_array().unwrap().iter().filter(|row| row["status"] == "fail");
     let failed: Vec<String> = failed.map(|row| row["id"].as_str().unwrap().to_owned()).collect();
@@ -48,10 +49,10 @@ fn failures(scene: &Scene, mode: &str, more: &str, defect: &str) -> Vec<String> 
 }
 
 fn assert_named<'a>(scene: &Scene, mode: &str, more: &str, defects: impl Iterator<Item = &'a str>) {
-    assert_eq!(failures(scene, mode, more, "none"), [""; 0]);
+    assert_eq!(failures(scene, mode, more, "none", ""), [""; 0]);
     for (defect, rule) in defects.map(|it| it.split_once(' ').unwrap()) {
-        let failed = failures(scene, mode, more, defect);
-        assert!(failed.iter().any(|it| it == rule), "{defect} breaks {rule}, not {failed:?}");
+        let failed = failures(scene, mode, more, defect, &format!(" --rule {rule}"));
+        assert_eq!(failed, [rule], "{defect}");
     }
 }
 
@@ -76,7 +77,8 @@ fn each_further_defect_fails_its_rule() {
             command("'client'")
         );
         assert_named(&scene, "tcp", &product, PRODUCT.split(", "));
-        let decoder = format!("{product}\n[observer.decoder]\nports = ['peer']\n{}", command("'decoder'"));
-        assert_eq!(failures(&scene, "tcp", &decoder, "none"), ["P5"]);
+        let decoder =
+            format!("{product}\n[observer.decoder]\nports = ['peer']\n{}", command("'decoder'"));
+        assert_eq!(failures(&scene, "tcp", &decoder, "none", ""), ["P5"]);
     }
 }

@@ -1,7 +1,9 @@
 //! The requests that probe each rule, with their acceptable replies.
 
 use serde_json::{Value as Json, json};
+use workloads::Keys;
 
+use super::subject::key;
 use super::{Rule, Subject};
 
 /// A request, and patterns of which its reply must match one.
@@ -15,12 +17,13 @@ pub struct Case {
 }
 
 /// Replaces the form that a step has as its `key` by a fresh key.
-pub fn fill_key(form: &Json, usual: Json, number: u64) -> Json {
+pub fn fill_key(form: &Json, keys: Keys, number: u64) -> Json {
     match form.as_str() {
         Some("number") => json!(number),
         Some("digits") => json!(number.to_string()),
         Some("nested") => json!([{ "k": number }]),
-        _ => usual,
+        Some("other") => key(keys, 1),
+        _ => key(keys, number),
     }
 }
 
@@ -80,14 +83,14 @@ pub fn all(subject: &Subject) -> Vec<Case> {
     let malformed = |request| vec![error(ok(request), 12)];
     let cases = [
         (Rule::ReadWrite, vec![write(1), read(1), write(0), read(0)]),
-        (Rule::MissingKey, vec![absent.clone(), absent_cas, absent]),
+        (Rule::MissingKey, vec![keyed("other", write(1)), absent.clone(), absent_cas, absent]),
         (
             Rule::Cas,
             vec![
                 write(1),
                 cas(1, 2),
                 read(2),
-                or(error(cas(1, 3), 22), json!({ "code": 20 })),
+                or(error(cas(1, 3), 22), json!({ "type": "error" })),
                 read(2),
             ],
         ),

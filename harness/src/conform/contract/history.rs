@@ -31,6 +31,7 @@ struct Op {
     node: String,
     time: u64,
     invoked: u64,
+    msg_ids: Vec<u64>,
 }
 
 /// The new value that an operation stores.
@@ -93,7 +94,7 @@ pub fn check(
         }
     }
     if subject.applies(Rule::Concurrent) && took_effect(faults, "pause") {
-        concurrency(&ops, found);
+        concurrency(&ops, run.manifest.scenario.op_timeout.0.as_nanos() as u64, found);
     }
     let mut by_key: BTreeMap<String, Vec<&Op>> = BTreeMap::new();
     ops.iter().for_each(|op| by_key.entry(op.key.to_string()).or_default().push(op));
@@ -165,14 +166,16 @@ fn acknowledged(ops: &[&Op], kill: Option<u64>, found: &mut Findings) {
 }
 
 /// While a node is paused, requests to the others overtake its requests. `ops` are in order of completion.
-fn concurrency(ops: &[Op], found: &mut Findings) {
+fn concurrency(ops: &[Op], timeout: u64, found: &mut Findings) {
     let (mut newest, mut has_stalled) = (0, false);
     for op in ops {
-        if newest > op.invoked + ORDERED_NS {
+        // A request that was sent again has queued twice.
+        let is_single = op.msg_ids.len() == 1 && op.time - op.invoked < timeout;
+        if is_single && newest > op.invoked + ORDERED_NS {
             return found.pass(Rule::Concurrent);
         }
         newest = newest.max(op.invoked);
-        has_stalled |= op.outcome == "ok" && op.time - op.invoked > STALLED_NS;
+        has_stalled |= is_single && op.outcome == "ok" && op.time - op.invoked > STALLED_NS;
     }
     if has_stalled {
         found.fail(

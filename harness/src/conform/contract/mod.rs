@@ -15,6 +15,9 @@ mod single;
 mod subject;
 mod traces;
 
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
 use anyhow::Result;
 use results::Scenario;
 use results::scenario::Mode;
@@ -24,7 +27,7 @@ use crate::search::executor;
 use crate::search::frontend::usage;
 use crate::system::System;
 use findings::Findings;
-use rules::Rule;
+use rules::{RULES, Rule};
 use subject::Subject;
 
 /// Experiments mostly wait, so more of them run at once than there are processors.
@@ -32,8 +35,38 @@ const WORKERS: usize = 6;
 
 type Experiment = fn(&Subject) -> Result<Findings>;
 
-/// Checks every rule in every mode that the system offers.
-pub fn check(request: &Request) -> Result<Vec<Row>> {
+/// The experiments, beginning with the one that most likely decides this rule, or with the longest.
+fn experiments(rule: Option<Rule>) -> [Experiment; 5] {
+    use Rule::*;
+    let mut all: [Experiment; 5] =
+        [runs::faults, probes::run, single::run, chain::run, runs::random];
+    let first = match rule {
+        None
+        | Some(
+            Starts | PeerAddresses | Stays | Restarts | Durable | Recovers | Hello | Status
+            | Framing | Definite | Observations | ClientRuns | Concurrent | Patterns | Decoder,
+        ) => 0,
+        Some(
+            InvalidConfig | ConfigFields | Stops | InReplyTo | Pipelining | Deduplicates | Halts
+            | Forgets | LateSync | TraceOrder | TraceOff,
+        ) => 2,
+        Some(HashOwn) => 3,
+        Some(Deterministic) => 4,
+        Some(_) => 1,
+    };
+    all[..=first].rotate_right(1);
+    all
+}
+
+/// Checks every rule in every mode that the system offers; or `only` one, until it fails.
+pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
+    let rule = only
+        .map(|id| {
+            let known = RULES.iter().find(|it| it.1 == id).map(|it| it.0);
+            known
+                .ok_or_else(|| usage(format!("no rule `{id}`: PROTOCOL.md lists them, such as E5")))
+        })
+        .transpose()?;
     let name = request.scenario.system.as_deref().unwrap_or_default();
     let system = System::load(name).map_err(usage)?;
     let mut modes = vec![Mode::Lockstep, Mode::Stdio, Mode::Tcp];
@@ -56,14 +89,18 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
     let subjects = modes.iter().map(|mode| Subject::new(request, &prepared, *mode));
     let subjects = subjects.collect::<Result<Vec<_>>>()?;
     request.frontend.step("checking the node contract");
-    let experiments: [Experiment; 5] =
-        [runs::faults, probes::run, single::run, chain::run, runs::random];
+    let (experiments, has_failed) = (experiments(rule), AtomicBool::new(false));
     let jobs = experiments.iter().flat_map(|run| subjects.iter().map(move |it| (run, it)));
-    let jobs = jobs.take_while(|_| !request.interrupts.came());
-    let found = executor::map(jobs, WORKERS, |(run, it)| Ok((Some(it.mode), run(it)?)));
+    let jobs = jobs.take_while(|_| !request.interrupts.came() && !has_failed.load(Relaxed));
+    let found = executor::map(jobs, if rule.is_some() { 1 } else { WORKERS }, |(run, it)| {
+        let found = run(it)?;
+        has_failed.fetch_or(rule.is_some_and(|rule| found.has_failed(rule)), Relaxed);
+        Ok((Some(it.mode), found))
+    });
     let mut found = found.into_iter().collect::<Result<Vec<_>>>()?;
     found.extend(subjects.first().map(|it| (None, it.check_description())));
-    let rows = findings::rows(&found, |rule| subjects.iter().map(|it| it.lacks(rule)).min()?);
+    let mut rows = findings::rows(&found, |rule| subjects.iter().map(|it| it.lacks(rule)).min()?);
+    rows.retain(|row| only.is_none_or(|id| row.id == id));
     for (_, found) in &found {
         let Some(dir) = &found.run_dir else { continue };
         if let Some(violation) = &found.violation {

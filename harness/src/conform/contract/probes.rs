@@ -20,7 +20,7 @@ use workloads::{Keys, Meaning, Operation, Outcome};
 
 use super::cases::{self, Case};
 use super::runs::{self, Run};
-use super::subject::{key, patience};
+use super::subject::patience;
 use super::{Findings, Rule, Subject, records, traces};
 use crate::conform::Status;
 use crate::net::Rewrite;
@@ -33,6 +33,8 @@ const RUN_LIMIT: Duration = Duration::from_secs(40);
 /// A case is given up after this many indefinite outcomes, or refusals.
 const ATTEMPTS: u32 = 4;
 const REFUSALS: u32 = 200;
+/// An error is not transient if it recurs this often in a row, each time after the same node served.
+const STREAK: u32 = 8;
 
 /// Progress through the cases.
 #[derive(Default)]
@@ -47,6 +49,8 @@ pub struct Script {
     key: u64,
     attempts: u32,
     refusals: u32,
+    /// The step that last got a transient error, and how often in a row.
+    streak: (usize, u32),
     /// The reply to the current request; null if there is none.
     reply: Json,
     /// The first request that got no reply: the likely cause of an exit.
@@ -63,7 +67,7 @@ impl Script {
     fn request(&self) -> Option<Json> {
         let mut request = self.cases.front()?.steps[self.step].0.clone();
         if let Some(form) = request.get_mut("key") {
-            *form = cases::fill_key(form, key(self.keys, self.key), self.key);
+            *form = cases::fill_key(form, self.keys, self.key);
         }
         Some(request)
     }
@@ -110,7 +114,19 @@ impl Script {
                 || (is_local && (is_indefinite || code.is_some())))
         {
             Status::NotOffered
+        } else if (is_refused || is_indefinite)
+            && code.is_some()
+            && self.step > 0
+            && rule != Rule::LocalRead
+        {
+            let count = if self.streak.0 == self.step { self.streak.1 + 1 } else { 1 };
+            (self.streak, self.step, self.key) = ((self.step, count), 0, self.key + 1);
+            if count < STREAK {
+                return;
+            }
+            Status::Fail
         } else if is_refused || is_indefinite {
+            self.streak = (0, 0);
             self.node = leader.unwrap_or((self.node + 1) % self.nodes.len());
             self.refusals += 1;
             if is_indefinite {
@@ -128,6 +144,7 @@ impl Script {
         };
         self.found.add(rule, status, if status == Status::NotOffered { "" } else { &detail });
         self.cases.pop_front();
+        self.streak = (0, 0);
         (self.step, self.attempts, self.refusals, self.key) = (0, 0, 0, self.key + 1);
         // The other cases need working writes, and living nodes.
         let is_broken = matches!(status, Status::Fail | Status::NotReached);

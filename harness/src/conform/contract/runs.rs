@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use results::manifest::{Manifest, RunOutcome};
-use results::scenario::Mode;
 use results::script::FaultScript;
 use results::{Check, CheckVerdict, Resolved, RunDir, Span};
 use serde_json::{Value as Json, json};
@@ -88,13 +87,14 @@ pub fn until_stopped(
     Run::read(finished?)
 }
 
-/// Runs a scenario, in lockstep twice, and checks what holds in every run.
+/// Runs a scenario, and checks what holds in every run. One per lockstep backend runs twice.
 fn repeated(subject: &Subject, mut scenario: Resolved, hooks: Hooks) -> Result<(Run, Findings)> {
     let (request, seed) = (subject.request, scenario.seed.unwrap_or_default());
+    let is_random = !scenario.faults.is_empty();
     let conclusive = (subject.election * (ELECTIONS_MIN + 1)).max(scenario.op_timeout.0 * 3);
     scenario.recovery_limit = Span(conclusive.min(Duration::from_secs(45)));
     let prepared = subject.prepared.for_scenario(scenario)?.with_hooks(hooks);
-    let times = if subject.mode == Mode::Lockstep { 2 } else { 1 };
+    let times = if is_random || subject.backend().is_traced() { 2 } else { 1 };
     let (out, interrupts) = (request.out.join(FOLDER), || request.interrupts.receiver(seed));
     let mut all =
         request.runtime.block_on(prepared.repeat(seed, times, &out, interrupts, &mut Unwatched))?;
@@ -189,8 +189,12 @@ fn script(subject: &Subject, unit: Duration) -> Result<(Vec<FaultScript>, Durati
         at += 5.0;
     }
     if subject.is_product() {
-        add("client-links-lose-reply", at, 1.0, json!({}));
-        at += 2.0;
+        let clients = 0..subject.base.nodes * ledger::CLIENTS_PER_NODE;
+        let links: Vec<String> =
+            clients.flat_map(|it| nodes.iter().map(move |node| format!("{node}->c{it}"))).collect();
+        let params = json!({ "effect": "lose-reply", "probability": 0.5, "links": links });
+        add("client-links-lose-reply", at, 2.0, json!({ "params": params }));
+        at += 3.0;
     }
     if subject.system.model.durable {
         add("kill-all", at, 0.5, json!({}));

@@ -179,6 +179,7 @@ impl Bench<'_> {
         }
         if self.subject.mode != Mode::Lockstep
             && self.subject.offers("trace")
+            && self.subject.applies(Rule::Unbuffered)
             && session.traced_bytes() == 0
         {
             self.found.fail(Rule::Unbuffered, "a write was acknowledged while the trace was empty");

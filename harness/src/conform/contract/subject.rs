@@ -142,12 +142,12 @@ impl<'a> Subject<'a> {
             {
                 "no linearizable registers"
             }
-            PeerAddresses | Framing if self.mode != Mode::Tcp => "no mode tcp",
             PeerAddresses | Framing | HashOwn | Transfer | Hint | Concurrent
                 if self.nodes.len() == 1 =>
             {
                 "one node"
             }
+            PeerAddresses | Framing if self.mode != Mode::Tcp => "no mode tcp",
             Framing if self.system.peer_framing == WireFraming::Opaque => "no `peer_framing`",
             Restarts | Durable if !model.durable => "not `durable`",
             Deduplicates if !model.retry_safe => "not `retry_safe`",
@@ -170,6 +170,9 @@ impl<'a> Subject<'a> {
                 if self.system.is_observed() =>
             {
                 "observers write the traces"
+            }
+            TraceStart | Unbuffered | HashOwn if !self.system.trace_events.is_empty() => {
+                "a partial trace"
             }
             ClientRuns | Concurrent if !self.is_product() => "no client program",
             LocalRead if !self.offers("local-read") => "no feature `local-read`",

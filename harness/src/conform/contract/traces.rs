@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::invariants::Invariant;
 use protocol::NodeId;
 use protocol::lockstep::quoted;
-use protocol::trace::TraceEvent;
+use protocol::trace::{Head, TraceEvent};
 use results::CheckVerdict::{Skipped, Valid, Violation};
-use results::manifest::RunOutcome;
+use results::manifest::{RunOutcome, TRACE_EVENTS};
 use serde_json::Value as Json;
 
 use super::runs::Run;
@@ -37,16 +37,20 @@ pub fn read(run: &Run, node: &NodeId, inc: u32, found: &mut Findings) -> Vec<Jso
     let bytes = std::fs::read(run.dir.node_trace(node, inc)).unwrap_or_default();
     let lines = bytes.split_inclusive(|byte| *byte == b'\n');
     let lines = lines.filter(|line| line.ends_with(b"\n") && !line.trim_ascii().is_empty());
-    let mut events = Vec::new();
+    let (mut events, is_partial) = (Vec::new(), run.manifest.has(TRACE_EVENTS));
     for (seq, line) in lines.enumerate() {
         let at = format!("event {seq} of {node} (incarnation {inc}) is {}", quoted(line));
-        if let Err(error) = TraceEvent::parse(line) {
+        let error = match is_partial {
+            true => serde_json::from_slice::<Head>(line).err(),
+            false => TraceEvent::parse(line).err(),
+        };
+        if let Some(error) = error {
             found.fail(Rule::TraceFields, format!("{error}: {at}"));
             continue;
         }
         let event: Json = serde_json::from_slice(line).unwrap_or_default();
         found.pass(Rule::TraceFields);
-        found.require(Rule::TraceStart, (event["ev"] == "start") == (seq == 0), &at);
+        found.require(Rule::TraceStart, is_partial || (event["ev"] == "start") == (seq == 0), &at);
         found.require(Rule::TraceSeq, event["seq"] == seq, &at);
         let is_own = event["v"] == 1 && event["node"] == node.as_str() && event["inc"] == inc;
         found.require(Rule::TraceHead, is_own, &at);
@@ -117,7 +121,7 @@ fn files(subject: &Subject, run: &Run, found: &mut Findings) -> bool {
             events.extend(own);
         }
     }
-    if found.has_failed(Rule::TraceFields) {
+    if found.has_failed(Rule::TraceFields) || run.manifest.has(TRACE_EVENTS) {
         return true;
     }
     if events.is_empty() && !subject.offers("trace") {
