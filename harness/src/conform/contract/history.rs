@@ -15,7 +15,7 @@ use crate::conform::Status;
 /// Requests that are invoked this far apart reach the client program in order.
 const ORDERED_NS: u64 = 50_000_000;
 /// A request that takes this long has stalled.
-const STALLED_NS: u64 = 500_000_000;
+const STALLED_NS: u64 = 400_000_000;
 
 /// A completed operation.
 #[derive(Default, Deserialize)]
@@ -174,8 +174,10 @@ fn concurrency(ops: &[Op], timeout: u64, found: &mut Findings) {
         if is_single && newest > op.invoked + ORDERED_NS {
             return found.pass(Rule::Concurrent);
         }
-        newest = newest.max(op.invoked);
-        has_stalled |= is_single && op.outcome == "ok" && op.time - op.invoked > STALLED_NS;
+        if is_single {
+            newest = newest.max(op.invoked);
+        }
+        has_stalled |= is_single && op.outcome != "info" && op.time - op.invoked > STALLED_NS;
     }
     if has_stalled {
         found.fail(

@@ -188,6 +188,16 @@ fn script(subject: &Subject, unit: Duration) -> Result<(Vec<FaultScript>, Durati
         );
         at += 5.0;
     }
+    if let [others @ .., follower] = &nodes[..]
+        && !others.is_empty()
+        && suspects == 1
+    {
+        // A follower falls behind while the others serve.
+        let links: Vec<String> = others.iter().map(|it| format!("{it}->{follower}")).collect();
+        let params = json!({ "effect": "block", "links": links });
+        add("partition-one-way", at, 2.0, json!({ "roles": roles, "params": params }));
+        at += 3.0;
+    }
     if subject.is_product() {
         let clients = 0..subject.base.nodes * ledger::CLIENTS_PER_NODE;
         let links: Vec<String> =
