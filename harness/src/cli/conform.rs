@@ -28,6 +28,9 @@ pub struct Arguments {
     /// Run the Raft test suite instead of checking the node contract.
     #[arg(long)]
     raft: bool,
+    /// Run only these scenarios of the Raft suite, such as `figure-8`.
+    #[arg(long, value_name = "ID", value_delimiter = ',', requires = "raft")]
+    case: Vec<String>,
     /// Use only this mode: `tcp`, `stdio` or `lockstep`.
     #[arg(long, help_heading = "System")]
     mode: Option<Mode>,
@@ -84,7 +87,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         interrupts: &interrupts,
     };
     let (suite, rows) = match arguments.raft {
-        true => ("raft", Vec::new()),
+        true => ("raft", conform::raft::check(&request, &arguments.case)?),
         false => ("contract", conform::check(&request)?),
     };
     let report = Report { system: arguments.system.clone(), suite, seed: arguments.seed, rows };

@@ -1,5 +1,6 @@
 //! `whitewater conform`: checks a system against the node contract, rule by rule.
 
+pub mod raft;
 mod report;
 
 use std::path::Path;

@@ -45,6 +45,13 @@ impl Agenda {
         }
     }
 
+    /// Makes scripted operations due earlier.
+    pub fn fast_forward(&mut self, by: Nanos) {
+        if let Some(script) = &mut self.script {
+            script.fast_forward(by);
+        }
+    }
+
     /// Time since the workload began.
     pub fn since_begin(&self, now: Nanos) -> Nanos {
         now.saturating_sub(self.began)

@@ -150,6 +150,16 @@ impl Clients {
         self.mode = Mode::Working;
         self.agenda.begin(now);
         self.take_turns(now, self.interval);
+        self.follow_script(now);
+    }
+
+    /// Makes scripted operations due earlier.
+    pub fn fast_forward(&mut self, now: Nanos, by: Nanos) {
+        self.agenda.fast_forward(by);
+        self.follow_script(now);
+    }
+
+    fn follow_script(&mut self, now: Nanos) {
         let count = self.clients.len();
         for (at, client) in self.clients.iter_mut().enumerate() {
             client.due = self.agenda.due(at, count, now).unwrap_or(client.due);

@@ -2,6 +2,7 @@
 
 mod evidence;
 mod source;
+mod stages;
 mod storage;
 mod tolerance;
 
@@ -109,6 +110,8 @@ struct InForce {
     damage: Option<nemesis::Damage>,
     /// The event with which it ends before its time is up.
     ends_with: Option<Condition>,
+    /// The scheduled end of a stage.
+    stage_end: Option<Nanos>,
     /// Whose turn it was, where nodes crash in turn.
     turn: Option<Turn>,
 }
@@ -228,6 +231,8 @@ impl Faults {
     pub fn advance(&mut self, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
         let over: Vec<FaultId> =
             self.in_force.iter().filter(|(_, f)| now >= f.until).map(|(id, _)| *id).collect();
+        let ends_stage = over.iter().any(|id| self.in_force[id].stage_end.is_some());
+        let first_action = out.len();
         for id in over {
             if !self.is_given_more_time(id, now, out) {
                 self.heal(id, now, nodes, out);
@@ -246,6 +251,9 @@ impl Faults {
         }
         for id in self.restarts.advance(now, nodes, &mut self.operator, out) {
             self.heal(id, now, nodes, out);
+        }
+        if ends_stage {
+            stages::merge_link_tables(out, first_action);
         }
     }
 
@@ -266,6 +274,7 @@ impl Faults {
         }
         let last = match fault.shown {
             Shown::Yes => return false,
+            _ if fault.stage_end.is_some() => return false,
             // A request that is not granted yet affects no other fault.
             Shown::Unasked if fault.links.is_empty() && !self.is_closed => {
                 fault.until = now.saturating_add(nanos(limits::EFFECT_POLL));
@@ -369,7 +378,9 @@ impl Faults {
         let mut event = event_of(id, now, FaultOp::Inject, kind, targets, params, Json::Null);
         event.trigger = cause;
         // Where something else may end it, how long it lasted is known when it is healed.
-        let ends_early = pending.ends_with.is_some() || pending.turn == Some(Turn::First);
+        let ends_early = pending.ends_with.is_some()
+            || pending.stage_end.is_some()
+            || pending.turn == Some(Turn::First);
         event.lasts_ns = pending.lasts.filter(|_| !ends_early);
         // A replay must upgrade each node, and erase no more nodes, whichever leads.
         let has_fixed_targets = matches!(
@@ -426,7 +437,12 @@ impl Faults {
             }
             FaultAction::Links(changes) => links = changes,
             FaultAction::Transfer(to) => self.operator.transfer(id, to),
-            FaultAction::Members(steps) => self.operator.change_members(id, steps),
+            FaultAction::Members(steps) => {
+                self.operator.change_members(id, steps);
+                if let Some(node) = nemesis::stage::asked(&pending.params) {
+                    self.operator.direct(now, id, &node);
+                }
+            }
             FaultAction::Act(node) => self.operator.act(id, request(kind), Json::Null, node),
         }
         let has_links = !links.is_empty();
@@ -440,7 +456,8 @@ impl Faults {
         let targets = plan.targets;
         let fault = InForce {
             kind,
-            until,
+            until: pending.stage_end.unwrap_or(until),
+            stage_end: pending.stage_end,
             shown,
             flap,
             impact,

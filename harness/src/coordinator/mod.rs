@@ -43,10 +43,10 @@ use workloads::Operation;
 use workloads::behaviour::Behaviours;
 
 use crate::host::guardian::ExitStatus;
-use crate::nemesis::FaultKind;
 use crate::nemesis::availability::Terms;
 use crate::nemesis::moments::{Moment, Seen};
 use crate::nemesis::schedule::Pace;
+use crate::nemesis::{FaultKind, stage};
 use crate::system::Membership;
 use clients::Clients;
 use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, nanos};
@@ -129,7 +129,8 @@ impl Plan {
 
     /// Whether any fault may wait for something that the cluster does.
     pub fn has_triggers(&self) -> bool {
-        !self.moments.is_empty() || self.script.iter().any(|(script, _)| script.when.is_some())
+        !self.moments.is_empty()
+            || self.script.iter().any(|(script, _)| stage::triggers(script).next().is_some())
     }
 }
 

@@ -62,6 +62,13 @@ impl Script {
         self.began = now;
     }
 
+    /// Makes all remaining operations due earlier.
+    pub fn fast_forward(&mut self, by: Nanos) {
+        for scripted in self.queues.iter_mut().flatten() {
+            scripted.at = scripted.at.saturating_sub(by);
+        }
+    }
+
     /// When the client's next operation is due; `None`: it has none left.
     pub fn due(&self, client: ClientIndex) -> Option<Nanos> {
         self.queues[client].front().map(|next| self.began.saturating_add(next.at))

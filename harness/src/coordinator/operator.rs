@@ -57,6 +57,8 @@ struct Errand {
     fault: FaultId,
     what: What,
     is_effective: bool,
+    /// The node to ask, unless a refusal names the leader.
+    node: Option<usize>,
 }
 
 enum What {
@@ -151,13 +153,24 @@ impl Operator {
         self.take(fault, What::Members { steps, at: 0 });
     }
 
+    /// Sends the requests of a fault to this node, without waiting for an outstanding reply.
+    pub fn direct(&mut self, now: Nanos, fault: FaultId, node: &NodeId) {
+        if let Some(errand) = self.errands.iter_mut().find(|errand| errand.fault == fault) {
+            errand.node = self.nodes.iter().position(|id| id == node);
+        }
+        self.hint = None;
+        if let Some(asked) = &mut self.asked {
+            asked.until = asked.until.min(now);
+        }
+    }
+
     /// Whether a fault has a request that was not granted yet.
     pub fn is_pending(&self, fault: FaultId) -> bool {
         self.errands.iter().any(|errand| errand.fault == fault && !errand.is_effective)
     }
 
     fn take(&mut self, fault: FaultId, what: What) {
-        self.errands.push(Errand { fault, what, is_effective: false });
+        self.errands.push(Errand { fault, what, is_effective: false, node: None });
     }
 
     /// A fault is healed. If nothing came of its errand: why, as far as known.
@@ -182,7 +195,10 @@ impl Operator {
             true => leader().or_else(members),
             false => members().or_else(leader),
         }?;
-        Some((about, Asking { request: request.into(), node: None }))
+        let is_its = |errand: &&Errand| matches!(about, About::Members(Some(fault), _) if fault == errand.fault);
+        let node = self.errands.iter().find(is_its).and_then(|errand| errand.node);
+        let node = node.map(|node| self.hint.unwrap_or(node));
+        Some((about, Asking { request: request.into(), node }))
     }
 
     fn wish_for_action(&self) -> Option<(About, Asking)> {

@@ -12,7 +12,7 @@ use super::event::{Armed, Nanos, nanos};
 use crate::nemesis::moments::{Condition, Moment, Seen};
 use crate::nemesis::roles::RoleMap;
 use crate::nemesis::schedule::{Due, Turn};
-use crate::nemesis::{FaultKind, NodeView};
+use crate::nemesis::{FaultKind, NodeView, stage};
 use crate::net::FaultId;
 
 /// A fault to come.
@@ -41,6 +41,8 @@ pub struct PendingFault {
     pub put_off: Nanos,
     /// The event with which it ends, if that comes before its time is up.
     pub ends_with: Option<Condition>,
+    /// The scheduled end of a stage.
+    pub stage_end: Option<Nanos>,
     /// It comes this long after the fault before it, or at its own time if that is earlier.
     joins_after: Option<Nanos>,
     /// Whether a scenario spells it out.
@@ -72,6 +74,7 @@ impl PendingFault {
             turn: due.turn,
             put_off: 0,
             ends_with: due.ends_with.map(|(moment, after)| condition(moment, 1, after)),
+            stage_end: None,
             joins_after: due.joins_after.map(nanos),
             is_scripted: false,
             at: nanos(due.at),
@@ -83,11 +86,18 @@ impl PendingFault {
     ///
     /// # Panics
     /// If the script's condition was not checked before.
-    pub fn scripted(script: FaultScript, kind: &'static FaultKind, place: usize) -> PendingFault {
+    pub fn scripted(
+        mut script: FaultScript,
+        kind: &'static FaultKind,
+        place: usize,
+    ) -> PendingFault {
         let waits = script.when.as_ref().map(|trigger| {
             let patience = script.patience.map(|patience| nanos(patience.0));
             (Condition::new(trigger).expect("the scenario's conditions were checked"), patience)
         });
+        let ends_with = stage::end(&script).and_then(|trigger| Condition::new(&trigger).ok());
+        // The record has the actual times instead.
+        let stage = script.params.remove(stage::STAGE).and(script.lasts);
         PendingFault {
             id: FaultId(script.id.unwrap_or(SCRIPT_IDS + place as u32)),
             kind,
@@ -100,7 +110,8 @@ impl PendingFault {
             spares_actor: false,
             turn: None,
             put_off: 0,
-            ends_with: None,
+            ends_with,
+            stage_end: stage.map(|lasts| nanos(script.at.0).saturating_add(nanos(lasts.0))),
             joins_after: None,
             is_scripted: true,
             at: nanos(script.at.0),
@@ -198,6 +209,25 @@ impl Agenda {
             .into_iter()
             .map(|((at, id), fault)| ((at.saturating_add(now), id), fault))
             .collect();
+        for end in self.timed.values_mut().filter_map(|fault| fault.stage_end.as_mut()) {
+            *end = end.saturating_add(now);
+        }
+    }
+
+    /// Makes scripted faults due earlier, and drops the stages that are then over.
+    pub fn fast_forward(&mut self, now: Nanos, by: Nanos) {
+        for ((mut at, id), mut fault) in std::mem::take(&mut self.timed) {
+            let is_triggered = fault.cause.is_object();
+            if fault.is_scripted && !is_triggered {
+                let earlier = by.min(at.saturating_sub(now));
+                at -= earlier;
+                fault.at = fault.at.saturating_sub(earlier);
+                fault.stage_end = fault.stage_end.map(|end| end.saturating_sub(by));
+            }
+            if fault.stage_end.is_none_or(|end| end > now) {
+                self.timed.insert((at, id), fault);
+            }
+        }
     }
 
     /// When something is due next.

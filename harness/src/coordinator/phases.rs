@@ -94,6 +94,15 @@ impl Coordinator {
     /// Does what is due, and goes on to the next phase, or several, when its time has come.
     pub(super) fn advance(&mut self, now: Nanos, out: &mut Vec<Action>) {
         loop {
+            if let Phase::Running { until } = &mut self.phase
+                && let saved @ 1.. = self.faults.fast_forward(now)
+            {
+                // The `heal_at` of a branch is not part of the script.
+                if *until != self.heal_at {
+                    *until = until.saturating_sub(saved);
+                }
+                self.clients.fast_forward(now, saved);
+            }
             // A fault that would be healed at once is not injected.
             let faults_act = match self.phase {
                 Phase::Running { until } => now < until,

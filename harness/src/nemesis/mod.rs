@@ -29,6 +29,7 @@ mod restart;
 mod ring;
 pub mod roles;
 pub mod schedule;
+pub mod stage;
 mod support;
 pub mod targets;
 mod tcp;

@@ -355,7 +355,7 @@ impl Condition {
 }
 
 /// Whether a field is as wanted: equal, or within `{ min, max }`, or there (`{ set = true }`), or a
-/// list of so many (`{ min_length = 3 }`).
+/// list of so many (`{ min_length = 3 }`), or different (`{ not = true }`).
 fn holds(value: &Json, wanted: &Json) -> bool {
     let Json::Object(bounds) = wanted else { return value == wanted };
     bounds.iter().all(|(name, bound)| match name.as_str() {
@@ -365,6 +365,7 @@ fn holds(value: &Json, wanted: &Json) -> bool {
             value.as_array().is_some_and(|list| Some(list.len() as u64) >= bound.as_u64())
                 && bound.is_u64()
         }
+        "not" => value != bound,
         "set" => value.is_null() != (bound == &json!(true)),
         _ => false,
     })

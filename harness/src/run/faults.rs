@@ -170,6 +170,7 @@ fn script(
         if let Some(when) = &script.when {
             Condition::new(when).map_err(wrong)?;
         }
+        nemesis::stage::check(script, &nodes).map_err(wrong)?;
         nemesis::plan_from_params(kind, &script.targets, &script.params).map_err(wrong)?;
         let known = |id: &protocol::NodeId| id.as_str().starts_with('@') || nodes.contains(id);
         if let Some(unknown) = script.targets.iter().find(|id| !known(id)) {
@@ -266,7 +267,7 @@ pub fn unsupported_triggers(
     describe: Option<&Describe>,
 ) -> Vec<String> {
     let unsupported = |(number, script): (usize, &FaultScript)| {
-        let condition = Condition::new(script.when.as_ref()?).ok()?;
+        let condition = Condition::new(&nemesis::stage::triggers(script).next()?).ok()?;
         let need = trigger_need(&condition, scenario, system, describe)?;
         Some(format!(
             "the trigger of fault {number} ({}) is unsupported: it needs {need}",
@@ -507,6 +508,12 @@ mod tests {
     #[test]
     fn scripts_are_checked_before_anything_runs() {
         for (fault, expected) in [
+            (json!({ "kind": "kill-one", "params": { "stage": true } }), "`stage` needs `for`"),
+            (
+                json!({ "kind": "kill-one", "for": "1s", "params": { "stage": 1 } }),
+                "true or a trigger",
+            ),
+            (json!({ "kind": "membership-churn", "params": { "ask": "n9" } }), "`ask` needs"),
             (json!({ "kind": "kill-won" }), "no fault called `kill-won`"),
             (json!({ "kind": "damage-one" }), "needs protocol-lockstep or traced-lockstep"),
             (json!({ "kind": "kill-one", "targets": ["n9"] }), "no node `n9` of 5"),

@@ -379,6 +379,14 @@ impl Prepared {
         self.system.real_timing(self.scenario.timing, self.described_timeouts)
     }
 
+    /// The timing that the system declares, or else the scenario's.
+    pub(crate) fn nominal_timing(&self) -> Timing {
+        match self.system.timing.or(self.described_timeouts) {
+            Some(_) => self.timing(),
+            None => self.scenario.timing,
+        }
+    }
+
     /// How long the healed cluster may take to make progress. Where the scenario leaves that open, long
     /// enough to tell a cluster that is stuck from one whose elections take their time.
     pub(super) fn recovery_limit(&self) -> Duration {
@@ -391,7 +399,7 @@ impl Prepared {
     }
 
     /// What the system says that it offers.
-    pub(super) fn offers(&self, feature: &str) -> bool {
+    pub(crate) fn offers(&self, feature: &str) -> bool {
         self.system.offers(self.describe.as_ref(), feature)
     }
 

@@ -129,7 +129,8 @@ impl Lockstep {
         let node = |id: &NodeId| {
             Node::new(id.clone(), HealthCheck::new(id.clone(), extensions, read.clone()))
         };
-        let triggers = plan.script.iter().filter_map(|(script, _)| script.when.as_ref());
+        let triggers =
+            plan.script.iter().flat_map(|(script, _)| crate::nemesis::stage::triggers(script));
         let sends = triggers.filter(|when| when.point != Some(Point::Arriving));
         let this = Lockstep {
             awaited_sends: sends.filter_map(|when| when.message.clone()).collect(),

@@ -1,0 +1,229 @@
+//! `whitewater conform --raft`: steers a cluster into Raft's hard cases (docs/RAFT-SUITE.md).
+//!
+//! [`cases`] scripts each scenario, [`situations`] decides whether a run reached it, and the
+//! ordinary judge whether the system held.
+
+mod cases;
+mod record;
+mod script;
+mod situations;
+
+use std::collections::BTreeSet;
+
+use anyhow::bail;
+use protocol::NodeId;
+use results::scenario::Mode;
+use results::{CheckVerdict, Overall, RunDir, RunVerdict, Scenario};
+use serde_json::json;
+
+use super::{Request, Row, Status};
+use crate::run::{self, Backend, Prepared, RunResult};
+use crate::search::frontend::usage;
+use crate::search::launcher::Unwatched;
+use crate::system::System;
+use cases::{CASES, Case, Need};
+use record::Record;
+use script::Script;
+
+const SNAPSHOT_ENTRIES: &str = "snapshot_entries";
+/// Options that delay compaction.
+const RETENTION: [&str; 4] = ["snapshot_keep", "snapshot_growth", "trailing_logs", "kept_entries"];
+
+/// Runs the scenarios with these ids, or all.
+pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Vec<Row>> {
+    let known: Vec<&str> = CASES.iter().map(|case| case.id).collect();
+    if let Some(id) = ids.iter().find(|id| !known.contains(&id.as_str())) {
+        return Err(usage(format!("no scenario `{id}`: there are {}", known.join(", "))).into());
+    }
+    let suite = Suite::new(request)?;
+    let calm = suite.run(suite.script("cut").finish(suite.base.clone()), 0)?;
+    let events = calm.record.events.iter().map(|event| event.kind.name()).collect();
+    let mut rows = Vec::new();
+    if let Some(violation) = finding(&calm.verdict, CheckVerdict::Violation) {
+        rows.push(Row {
+            id: "baseline".to_owned(),
+            title: "a healthy cluster serves reads and writes".to_owned(),
+            status: Status::Fail,
+            detail: violation,
+            fix: None,
+            run_dir: Some(calm.dir.path().to_owned()),
+        });
+    }
+    for case in CASES.iter().filter(|case| ids.is_empty() || ids.iter().any(|id| id == case.id)) {
+        rows.push(match case.needs.iter().find_map(|need| suite.lacks(*need, &events)) {
+            Some(_) if request.interrupts.came() => {
+                row(case, Status::NotReached, "interrupted".into(), None)
+            }
+            Some(need) => row(case, Status::NotOffered, format!("needs {need}"), None),
+            None => suite.attempts(case)?,
+        });
+    }
+    Ok(rows)
+}
+
+struct Suite<'a> {
+    request: &'a Request<'a>,
+    /// The settings that all runs share.
+    base: Scenario,
+    prepared: Prepared,
+    system: System,
+    nodes: Vec<NodeId>,
+}
+
+struct Attempt {
+    dir: RunDir,
+    verdict: RunVerdict,
+    record: Record,
+}
+
+impl<'a> Suite<'a> {
+    fn new(request: &'a Request<'a>) -> anyhow::Result<Self> {
+        let mut base = Scenario {
+            nodes: Some(script::ALL.len() as u32),
+            workload: Some("register".to_owned()),
+            faults: Some(Vec::new()),
+            trace: Some(true),
+            min_ok: Some(1),
+            ..request.scenario.clone()
+        };
+        let resolved = run::resolve(base.clone()).map_err(usage)?;
+        let system = System::load(&resolved.system).map_err(usage)?;
+        let nodes = system.nodes(resolved.nodes);
+        let prepared = request.frontend.prepare(resolved)?;
+        base.mode = base.mode.or(prepared.offers_lockstep().then_some(Mode::Lockstep));
+        let prepared = prepared.for_scenario(run::resolve(base.clone()).map_err(usage)?)?;
+        Ok(Suite { request, base, prepared, system, nodes })
+    }
+
+    fn lacks(&self, need: Need, events: &BTreeSet<&str>) -> Option<String> {
+        let (has, what) = match need {
+            Need::Event(ev) => (events.contains(ev), format!("the trace event `{ev}`")),
+            Need::Durability => (self.system.model.durable, "`model.durable`".to_owned()),
+            Need::Membership => {
+                (self.prepared.offers("membership"), "the feature `membership`".to_owned())
+            }
+            Need::Snapshots => (
+                self.prepared.nodes_options().iter().any(|(name, _)| name == SNAPSHOT_ENTRIES),
+                format!("the option `{SNAPSHOT_ENTRIES}`"),
+            ),
+        };
+        (!has).then_some(what)
+    }
+
+    fn script(&self, effect: &'static str) -> Script {
+        Script::new(self.nodes.clone(), self.prepared.nominal_timing(), effect)
+    }
+
+    fn scenario(&self, case: &Case, attempt: u64) -> Scenario {
+        // Some transports reconnect slowly after a reset; others deliver stale data after a stall.
+        let mut script = self.script(if attempt % 4 < 2 { "cut" } else { "block" });
+        (case.steer)(&mut script, attempt % 2 == 1);
+        let mut scenario = script.finish(self.base.clone());
+        if case.needs.contains(&Need::Snapshots) {
+            scenario.options.entry(SNAPSHOT_ENTRIES.to_owned()).or_insert(json!(10));
+            for (name, option) in self.prepared.nodes_options().iter() {
+                if RETENTION.contains(&name.as_str()) {
+                    let least = option.draw.iter().filter_map(|value| value.as_u64()).min();
+                    scenario.options.entry(name.clone()).or_insert(json!(least.unwrap_or(1)));
+                }
+            }
+        }
+        scenario
+    }
+
+    fn run(&self, scenario: Scenario, attempt: u64) -> anyhow::Result<Attempt> {
+        let Request { runtime, out, interrupts, .. } = self.request;
+        let seed = scenario.seed.unwrap_or_default().wrapping_add(attempt);
+        let scenario = run::resolve(Scenario { seed: Some(seed), ..scenario }).map_err(usage)?;
+        let prepared = self.prepared.for_scenario(scenario)?;
+        let finished =
+            runtime.block_on(prepared.run(seed, out, interrupts.receiver(seed), &mut Unwatched))?;
+        let (dir, verdict) = match finished.result {
+            RunResult::Judged(verdict) => (finished.run_dir, *verdict),
+            RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
+                return Err(usage(why).into());
+            }
+        };
+        if let (Overall::HarnessFailure, Some(failure)) =
+            (verdict.verdict, verdict.harness_failures.first())
+        {
+            bail!("{}: {} ({})", failure.during, failure.reason, dir.path().display());
+        }
+        Ok(Attempt { record: Record::read(&dir, &self.nodes)?, dir, verdict })
+    }
+
+    /// Runs both variations, and further seeds until one run is conclusive.
+    fn attempts(&self, case: &Case) -> anyhow::Result<Row> {
+        let (least, most) = match self.prepared.backend() {
+            Backend::ProtocolLockstep => (8, 24),
+            _ => (2, 8),
+        };
+        let (mut held, mut undecided, mut missed) = (None, None, None);
+        for attempt in 0..most {
+            if self.request.interrupts.came() || (attempt >= least && held.is_some()) {
+                break;
+            }
+            let Attempt { dir, verdict, record } =
+                self.run(self.scenario(case, attempt), attempt)?;
+            let row = |status, detail| row(case, status, detail, Some(&dir));
+            match ((case.reached)(&record), finding(&verdict, CheckVerdict::Violation)) {
+                (Ok(it), Some(violation)) => {
+                    return Ok(row(Status::Fail, format!("reached: {}; {violation}", it.evidence)));
+                }
+                (Err(_), Some(violation)) => {
+                    return Ok(row(
+                        Status::Fail,
+                        format!("failed without reaching the situation; {violation}"),
+                    ));
+                }
+                (Ok(it), None) if it.is_violation => {
+                    return Ok(row(Status::Fail, format!("reached: {}", it.evidence)));
+                }
+                (Ok(it), None) if verdict.verdict == Overall::Valid => {
+                    held.get_or_insert(row(
+                        Status::Pass,
+                        format!("reached and held: {}", it.evidence),
+                    ));
+                }
+                (Ok(it), None) => {
+                    let why = finding(&verdict, CheckVerdict::Unknown).unwrap_or_default();
+                    undecided = Some(row(
+                        Status::NotReached,
+                        format!("no verdict, although {}; {why}", it.evidence),
+                    ));
+                }
+                (Err(why), None) => {
+                    missed =
+                        Some(row(Status::NotReached, format!("in {} runs, {why}", attempt + 1)))
+                }
+            }
+        }
+        let interrupted = || row(case, Status::NotReached, "interrupted".to_owned(), None);
+        Ok(held.or(undecided).or(missed).unwrap_or_else(interrupted))
+    }
+}
+
+/// The checks with this result, and the reason of the first.
+fn finding(verdict: &RunVerdict, result: CheckVerdict) -> Option<String> {
+    let checks = || verdict.checks.iter().filter(|check| check.verdict == result);
+    let first = checks().next()?;
+    let names: Vec<&str> = checks().map(|check| check.name.as_str()).collect();
+    Some(format!(
+        "{} ({}): {}",
+        result.as_str(),
+        names.join(", "),
+        first.headline().unwrap_or(&first.reason)
+    ))
+}
+
+fn row(case: &Case, status: Status, detail: String, dir: Option<&RunDir>) -> Row {
+    Row {
+        id: case.id.to_owned(),
+        title: case.title.to_owned(),
+        status,
+        detail,
+        fix: (status == Status::Fail)
+            .then(|| format!("See the run's report. The rule under test: {}", case.rule)),
+        run_dir: dir.map(|dir| dir.path().to_owned()),
+    }
+}

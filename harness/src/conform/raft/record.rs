@@ -1,0 +1,139 @@
+//! What a run recorded, and the logs, votes and elections that follow from its traces.
+
+use std::collections::BTreeMap;
+
+use checker::invariants::TraceItem;
+use protocol::NodeId;
+use protocol::trace::{Entry, Head, TraceEvent, TraceKind};
+use results::fault_log::read_fault_log;
+use results::json_log::read_json_log;
+use results::trace_file::read_traces;
+use results::{FaultEvent, RunDir};
+use serde::Deserialize;
+
+/// The term of each entry by index, including the entries that the node has compacted.
+pub type Log = BTreeMap<u64, u64>;
+
+/// A line of the history.
+#[derive(Deserialize)]
+pub struct Operation {
+    pub time: i64,
+    #[serde(rename = "type")]
+    pub phase: String,
+    pub f: String,
+    pub node: Option<NodeId>,
+}
+
+/// The records of one run. The suite's runs are short enough to be held in memory.
+#[derive(Default)]
+pub struct Record {
+    pub nodes: Vec<NodeId>,
+    /// In order for each node.
+    pub events: Vec<TraceEvent>,
+    pub faults: Vec<FaultEvent>,
+    pub history: Vec<Operation>,
+    /// Whether the option `pre_vote` is on.
+    pub has_pre_vote_option: bool,
+}
+
+impl Record {
+    pub fn read(run: &RunDir, nodes: &[NodeId]) -> Result<Record, results::Error> {
+        let mut events = Vec::new();
+        read_traces(run, nodes, &BTreeMap::new(), &mut |item| {
+            if let TraceItem::Event(event) = item {
+                events.push(event);
+            }
+        })?;
+        let options = results::Manifest::read(&run.manifest())?.scenario.options;
+        Ok(Record {
+            nodes: nodes.to_vec(),
+            events,
+            faults: read_fault_log(&run.faults())?.records,
+            history: read_json_log(&run.history(), "operation")?.records,
+            has_pre_vote_option: options.get("pre_vote").is_some_and(|it| *it == true || *it == 1),
+        })
+    }
+
+    /// The trace of one node.
+    pub fn of(&self, node: &NodeId) -> impl Iterator<Item = &TraceEvent> {
+        self.events.iter().filter(move |event| event.head.node == *node)
+    }
+
+    /// The elections that were won.
+    pub fn leaders(&self) -> impl Iterator<Item = &Head> {
+        self.events.iter().filter(|it| matches!(it.kind, TraceKind::Leader(_))).map(|it| &it.head)
+    }
+
+    /// Granted votes with their candidates, without pre-votes.
+    pub fn votes(&self) -> impl Iterator<Item = (&Head, &NodeId)> {
+        self.events.iter().filter_map(|event| match &event.kind {
+            TraceKind::Vote(vote) if vote.granted && !vote.pre => Some((&event.head, &vote.cand)),
+            _ => None,
+        })
+    }
+
+    /// Every entry that any node appended.
+    pub fn appended(&self) -> impl Iterator<Item = (&Head, &Entry)> {
+        self.events.iter().flat_map(|event| {
+            let entries = match &event.kind {
+                TraceKind::Append(append) => &append.ents[..],
+                _ => &[],
+            };
+            entries.iter().map(|entry| (&event.head, entry))
+        })
+    }
+
+    /// A node's log as the leader of a term finds it. This needs no clocks.
+    pub fn log_before(&self, node: &NodeId, term: u64) -> Log {
+        replay(self.of(node).take_while(|event| event.head.term < term))
+    }
+
+    /// Whether the winner of an election still considers itself the leader at a time.
+    pub fn leads_at(&self, leader: &Head, time: i64) -> bool {
+        let ends = |TraceEvent { head, kind }: &TraceEvent| {
+            let steps_down = matches!(kind, TraceKind::Step(step) if step.role != "leader");
+            (head.inc, head.seq) > (leader.inc, leader.seq)
+                && (steps_down || head.inc > leader.inc || head.term > leader.term)
+        };
+        leader.t_ns <= time && !self.of(&leader.node).any(|it| it.head.t_ns <= time && ends(it))
+    }
+
+    /// Whether the system uses PreVote, by its option or its trace.
+    pub fn has_pre_vote(&self) -> bool {
+        self.has_pre_vote_option
+            || self.events.iter().any(|it| matches!(&it.kind, TraceKind::Vote(vote) if vote.pre))
+    }
+}
+
+/// The log after these events of one node.
+pub fn replay<'a>(events: impl IntoIterator<Item = &'a TraceEvent>) -> Log {
+    let mut log = Log::new();
+    for event in events {
+        match &event.kind {
+            TraceKind::Start(start) => {
+                log.retain(|index, _| *index <= start.last.max(start.snap_idx));
+                log.extend(start.tail.iter().map(|entry| (entry.0, entry.1)));
+            }
+            TraceKind::Append(append) => {
+                for &Entry(index, term, ..) in &append.ents {
+                    if log.insert(index, term).is_some_and(|old| old != term) {
+                        log.retain(|other, _| *other <= index);
+                    }
+                }
+            }
+            TraceKind::Trunc(trunc) => log.retain(|index, _| *index < trunc.from_idx),
+            TraceKind::Snap(snap)
+                if snap.op == "install" && log.get(&snap.idx) != Some(&snap.snap_term) =>
+            {
+                log = Log::from([(snap.idx, snap.snap_term)]);
+            }
+            _ => {}
+        }
+    }
+    log
+}
+
+/// The first index at which two logs have entries of different terms.
+pub fn conflict(one: &Log, other: &Log) -> Option<u64> {
+    one.iter().find(|(index, term)| other.get(index).is_some_and(|it| it != *term)).map(|it| *it.0)
+}

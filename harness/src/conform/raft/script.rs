@@ -1,0 +1,277 @@
+//! Builds the faults and operations of a scenario as a sequence of stages.
+//!
+//! Durations are in maximum election timeouts. Nodes are numbered from 1.
+
+use std::time::Duration;
+
+use protocol::NodeId;
+use protocol::launch::Timing;
+use results::script::{FaultScript, OpScript, Roles};
+use results::{Scenario, Span};
+use serde_json::{Value as Json, json};
+
+use crate::nemesis::stage::{ASK, STAGE};
+
+pub type Node = usize;
+pub const ALL: [Node; 5] = [1, 2, 3, 4, 5];
+
+/// One-way latency between peers. A trigger that is seen late still precedes the delivery of the
+/// messages that follow its event.
+pub const LATENCY: Duration = Duration::from_millis(5);
+/// Each operation of a burst has its own client.
+const CLIENTS: usize = 32;
+/// How often voters are paused to let a candidate's term overtake theirs.
+const ROUNDS: usize = 4;
+
+/// The nodes that run, and the pairs that are connected. All other nodes are paused, so that their
+/// terms stay as they are.
+#[derive(Default)]
+pub struct Topology {
+    running: Vec<Node>,
+    pairs: Vec<(Node, Node)>,
+}
+
+impl Topology {
+    /// Severs one direction of a pair.
+    pub fn without(mut self, link: (Node, Node)) -> Topology {
+        self.pairs.retain(|pair| *pair != link);
+        self
+    }
+}
+
+/// Fully connected groups.
+pub fn groups(groups: &[&[Node]]) -> Topology {
+    Topology { running: groups.concat(), pairs: groups.iter().flat_map(|it| pairs(it)).collect() }
+}
+
+/// One fully connected group.
+pub fn only(nodes: &[Node]) -> Topology {
+    groups(&[nodes])
+}
+
+/// Only the centre of a star reaches a majority of five.
+pub fn star(centre: Node, leaves: &[Node]) -> Topology {
+    let pairs = leaves.iter().flat_map(|&leaf| [(centre, leaf), (leaf, centre)]).collect();
+    Topology { running: [&[centre], leaves].concat(), pairs }
+}
+
+fn pairs(nodes: &[Node]) -> impl Iterator<Item = (Node, Node)> {
+    nodes.iter().flat_map(move |&a| nodes.iter().map(move |&b| (a, b))).filter(|(a, b)| a != b)
+}
+
+/// A scenario under construction.
+pub struct Script {
+    nodes: Vec<NodeId>,
+    timing: Timing,
+    /// `cut` or `block`.
+    effect: &'static str,
+    now: Duration,
+    faults: Vec<FaultScript>,
+    operations: Vec<OpScript>,
+}
+
+impl Script {
+    pub fn new(nodes: Vec<NodeId>, timing: Timing, effect: &'static str) -> Script {
+        Script {
+            nodes,
+            timing,
+            effect,
+            now: Duration::ZERO,
+            faults: Vec::new(),
+            operations: Vec::new(),
+        }
+    }
+
+    pub fn id(&self, node: Node) -> NodeId {
+        self.nodes[node - 1].clone()
+    }
+
+    /// The heartbeat interval, in election timeouts.
+    pub fn heartbeat(&self) -> f64 {
+        self.timing.heartbeat_ms as f64 / self.timing.election_timeout_ms_max as f64
+    }
+
+    fn duration(&self, timeouts: f64) -> Duration {
+        Duration::from_millis((self.timing.election_timeout_ms_max as f64 * timeouts).ceil() as u64)
+    }
+
+    /// A trigger on a trace event of a node.
+    pub fn event(&self, node: Node, ev: &str, fields: Json) -> Json {
+        json!({ "trace": ev, "node": self.id(node), "where": fields })
+    }
+
+    /// A trigger on a vote that is not a pre-vote.
+    pub fn vote(&self, voter: Node, candidate: Node) -> Json {
+        let fields = json!({ "cand": self.id(candidate), "granted": true, "pre": { "not": true } });
+        self.event(voter, "vote", fields)
+    }
+
+    /// Adds a fault that lasts from `since` until now.
+    fn fault(&mut self, kind: &str, since: Duration, targets: Vec<NodeId>, params: Json) {
+        let mut params = params.as_object().cloned().unwrap_or_default();
+        params.entry(STAGE).or_insert(json!(true));
+        self.faults.push(FaultScript {
+            id: None,
+            kind: kind.to_owned(),
+            at: Span(since),
+            when: None,
+            patience: None,
+            lasts: Some(Span(self.now - since)),
+            targets,
+            roles: Roles::default(),
+            params,
+        });
+    }
+
+    fn links(&self, pairs: impl Iterator<Item = (Node, Node)>) -> Vec<String> {
+        pairs.map(|(from, to)| format!("{}->{}", self.id(from), self.id(to))).collect()
+    }
+
+    /// Lets time pass with all other nodes paused.
+    fn run(&mut self, running: &[Node], timeouts: f64) {
+        let (since, length) = (self.now, self.duration(timeouts));
+        self.now += length;
+        for node in ALL.into_iter().filter(|node| !running.contains(node)) {
+            let targets = vec![self.id(node)];
+            let is_its = |it: &&mut FaultScript| it.kind == "pause-one" && it.targets == targets;
+            match self.faults.iter_mut().rfind(is_its) {
+                Some(FaultScript { at, lasts: Some(lasts), .. }) if at.0 + lasts.0 == since => {
+                    lasts.0 += length
+                }
+                _ => self.fault("pause-one", since, targets, Json::Null),
+            }
+        }
+    }
+
+    fn sever(&mut self, since: Duration, topology: &Topology, end: Json) {
+        let links = self.links(pairs(&ALL).filter(|pair| !topology.pairs.contains(pair)));
+        if !links.is_empty() {
+            let params = json!({ "links": links, "effect": self.effect, STAGE: end });
+            self.fault("partition-halves", since, Vec::new(), params);
+        }
+    }
+
+    /// Keeps a topology for a fixed time.
+    pub fn hold(&mut self, topology: Topology, timeouts: f64) {
+        self.hold_until(topology, timeouts, json!(true));
+    }
+
+    /// Keeps a topology until an event, or at most for this time.
+    pub fn hold_until(&mut self, topology: Topology, timeouts: f64, end: Json) {
+        let since = self.now;
+        self.run(&topology.running, timeouts);
+        self.sever(since, &topology, end);
+    }
+
+    /// Lets a candidate campaign until an event. Without PreVote its voters campaign too, so they
+    /// are paused from time to time.
+    pub fn campaign(&mut self, candidate: Node, voters: &[Node], end: Json) {
+        let (since, topology) = (self.now, star(candidate, voters));
+        self.run(&topology.running, 3.0);
+        for _ in 0..ROUNDS {
+            self.run(&[candidate], 3.0);
+            self.run(&topology.running, 3.0);
+        }
+        self.sever(since, &topology, end);
+    }
+
+    /// Ends at the moment of the election, before the leader has replicated anything.
+    pub fn elect(&mut self, leader: Node, voters: &[Node]) {
+        self.campaign(leader, voters, self.event(leader, "leader", json!({})));
+    }
+
+    /// Makes a node the leader of all five, with equal logs.
+    pub fn establish(&mut self, leader: Node) {
+        self.elect(leader, &[2, 3]);
+        self.hold(star(leader, &[2, 3]), 0.3);
+        let others: Vec<Node> = ALL.into_iter().filter(|&node| node != leader).collect();
+        // Without PreVote, the nodes that resume may depose it.
+        self.hold(star(leader, &others), 1.0);
+        self.write(leader, 1);
+        self.campaign(leader, &others, self.event(leader, "commit", json!({})));
+        self.hold(star(leader, &others), 1.0);
+    }
+
+    /// Writes at the first of these nodes, and replicates to the others only.
+    pub fn replicate(&mut self, nodes: &[Node], writes: usize) {
+        self.write(nodes[0], writes);
+        self.hold(only(nodes), 1.0);
+        if nodes.len() < 3 {
+            // Clients must give up, or they would retry at the next leader.
+            self.hold(Topology::default(), 1.5);
+        }
+    }
+
+    /// Runs stages with an additional delay on one link.
+    pub fn delaying(&mut self, link: (Node, Node), timeouts: f64, stages: impl FnOnce(&mut Self)) {
+        let since = self.now;
+        stages(self);
+        self.delay(since, self.links([link].into_iter()), self.duration(timeouts));
+    }
+
+    fn delay(&mut self, since: Duration, links: Vec<String>, by: Duration) {
+        let by = Span(by);
+        let params =
+            json!({ "links": links, "effect": "delay", "min": by, "max": by, "shape": "uniform" });
+        self.fault("delay-all", since, Vec::new(), params);
+    }
+
+    /// Runs stages while a leader is asked for these voters.
+    pub fn reconfiguring(&mut self, leader: Node, voters: &[Node], stages: impl FnOnce(&mut Self)) {
+        let since = self.now;
+        stages(self);
+        let voters: Vec<NodeId> = voters.iter().map(|&node| self.id(node)).collect();
+        let params = json!({ "members": [{ "voters": voters }], ASK: self.id(leader) });
+        self.fault("membership-churn", since, Vec::new(), params);
+    }
+
+    /// Isolates and kills a node. It restarts with the next stage.
+    pub fn crash(&mut self, node: Node) {
+        let since = self.now;
+        self.hold(only(&[node]), 0.2);
+        self.fault("kill-one", since, vec![self.id(node)], Json::Null);
+    }
+
+    /// Starts concurrent writes of distinct values with the next stage.
+    pub fn write(&mut self, node: Node, count: usize) {
+        for nth in 0..count {
+            // Few indeterminate writes per key keep the history cheap to check.
+            self.operation(node, "write", nth / 4, json!(self.operations.len()));
+        }
+    }
+
+    /// Reads the key of a single write.
+    pub fn read(&mut self, node: Node) {
+        self.operation(node, "read", 0, Json::Null);
+    }
+
+    fn operation(&mut self, node: Node, f: &str, key: usize, value: Json) {
+        self.operations.push(OpScript {
+            client: (self.operations.len() % CLIENTS) as u32,
+            at: Span(self.now),
+            f: f.to_owned(),
+            key: Some(json!(format!("k{key}"))),
+            value,
+            node: Some(self.id(node)),
+        });
+    }
+
+    /// Heals the cluster and writes, so that all logs must converge.
+    pub fn finish(mut self, base: Scenario) -> Scenario {
+        for node in [2, 3, 4] {
+            self.hold(only(&ALL), 1.5);
+            self.write(node, 1);
+        }
+        self.hold(only(&ALL), 1.0);
+        self.delay(Duration::ZERO, self.links(pairs(&ALL)), LATENCY);
+        self.faults.sort_by_key(|fault| fault.at.0);
+        Scenario {
+            clients: Some(self.operations.len().min(CLIENTS) as u32),
+            op_timeout: Some(Span(self.duration(1.0))),
+            time_limit: Some(Span(self.now)),
+            fault: self.faults,
+            op: self.operations,
+            ..base
+        }
+    }
+}

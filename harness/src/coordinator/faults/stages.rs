@@ -1,0 +1,31 @@
+//! A stage that its trigger ends early moves the rest of the script forward.
+
+use super::{Action, Faults, Nanos};
+
+impl Faults {
+    /// Skips the remainder of the stages that have ended early, and returns the time saved.
+    pub fn fast_forward(&mut self, now: Nanos) -> Nanos {
+        let ended = self.in_force.values().filter(|fault| now >= fault.until);
+        let saved = ended.filter_map(|fault| fault.stage_end?.checked_sub(now)).max().unwrap_or(0);
+        if saved > 0 {
+            for fault in self.in_force.values_mut() {
+                if let Some(end) = &mut fault.stage_end {
+                    *end = end.saturating_sub(saved);
+                    fault.until = fault.until.min(*end);
+                }
+            }
+            self.agenda.fast_forward(now, saved);
+        }
+        saved
+    }
+}
+
+/// Makes a change of stage atomic: of the link tables in `out[from..]`, only the last is published.
+pub(super) fn merge_link_tables(out: &mut Vec<Action>, from: usize) {
+    let is_table = |action: &Action| matches!(action, Action::PublishLinks(_));
+    if let Some(first) = out[from..].iter().position(is_table)
+        && let Some(last) = out.extract_if(from.., |action| is_table(action)).last()
+    {
+        out.insert(from + first, last);
+    }
+}

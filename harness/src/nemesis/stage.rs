@@ -1,0 +1,47 @@
+//! The parameters `stage` and `ask`, with which a script sequences its faults (docs/SCENARIOS.md).
+
+use protocol::NodeId;
+use results::script::{FaultScript, Trigger};
+use serde::Deserialize as _;
+use serde_json::{Map, Value as Json};
+
+use super::moments::Condition;
+
+/// `true`, or the trigger that ends the stage early.
+pub const STAGE: &str = "stage";
+/// The node that receives the requests of a membership fault.
+pub const ASK: &str = "ask";
+
+/// The trigger that ends a stage early.
+pub fn end(script: &FaultScript) -> Option<Trigger> {
+    Trigger::deserialize(script.params.get(STAGE)?).ok()
+}
+
+/// The triggers that start and end a fault.
+pub fn triggers(script: &FaultScript) -> impl Iterator<Item = Trigger> {
+    script.when.clone().into_iter().chain(end(script))
+}
+
+/// The value of `ask`.
+pub fn asked(params: &Map<String, Json>) -> Option<NodeId> {
+    params.get(ASK)?.as_str().map(NodeId::new)
+}
+
+/// Validates both parameters.
+pub fn check(script: &FaultScript, nodes: &[NodeId]) -> Result<(), String> {
+    let is_known = asked(&script.params).is_some_and(|node| nodes.contains(&node));
+    if script.params.contains_key(ASK) && !(is_known && script.kind.starts_with("membership-")) {
+        return Err("`ask` needs a membership fault and the id of a node".into());
+    }
+    let Some(stage) = script.params.get(STAGE) else { return Ok(()) };
+    if script.lasts.is_none() || script.when.is_some() {
+        return Err("`stage` needs `for`, and excludes `when`".into());
+    }
+    if *stage != Json::Bool(true) {
+        let trigger = Trigger::deserialize(stage)
+            .map_err(|error| format!("`stage` must be true or a trigger: {error}"))?;
+        trigger.validate().map_err(|error| error.to_string())?;
+        Condition::new(&trigger)?;
+    }
+    Ok(())
+}
