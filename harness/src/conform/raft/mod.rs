@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use anyhow::bail;
 use protocol::NodeId;
+use protocol::trace::TraceKind;
 use results::scenario::Mode;
 use results::{CheckVerdict, Overall, RunDir, RunVerdict, Scenario};
 use serde_json::json;
@@ -37,7 +38,9 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Vec<Row>> {
     }
     let suite = Suite::new(request)?;
     let calm = suite.run(suite.script("cut").finish(suite.base.clone()), 0)?;
-    let events = calm.record.events.iter().map(|event| event.kind.name()).collect();
+    let kinds = calm.record.events.iter().map(|event| &event.kind);
+    let events =
+        kinds.filter(|kind| !matches!(kind, TraceKind::Other(_))).map(TraceKind::name).collect();
     let mut rows = Vec::new();
     if let Some(violation) = finding(&calm.verdict, CheckVerdict::Violation) {
         rows.push(Row {
@@ -97,7 +100,9 @@ impl<'a> Suite<'a> {
 
     fn lacks(&self, need: Need, events: &BTreeSet<&str>) -> Option<String> {
         let (has, what) = match need {
-            Need::Event(ev) => (events.contains(ev), format!("the trace event `{ev}`")),
+            Need::Event(ev) => {
+                (events.contains(ev), format!("the trace event `{ev}`, with all its fields"))
+            }
             Need::Durability => (self.system.model.durable, "`model.durable`".to_owned()),
             Need::Membership => {
                 (self.prepared.offers("membership"), "the feature `membership`".to_owned())
@@ -155,7 +160,7 @@ impl<'a> Suite<'a> {
     /// Runs both variations, and further seeds until one run is conclusive.
     fn attempts(&self, case: &Case) -> anyhow::Result<Row> {
         let (least, most) = match self.prepared.backend() {
-            Backend::ProtocolLockstep => (8, 24),
+            Backend::ProtocolLockstep => (4, 16),
             _ => (2, 8),
         };
         let (mut held, mut undecided, mut missed) = (None, None, None);

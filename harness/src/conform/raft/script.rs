@@ -147,7 +147,7 @@ impl Script {
         let links = self.links(pairs(&ALL).filter(|pair| !topology.pairs.contains(pair)));
         if !links.is_empty() {
             let params = json!({ "links": links, "effect": self.effect, STAGE: end });
-            self.fault("partition-halves", since, Vec::new(), params);
+            self.fault("partition-halves", since, self.nodes.clone(), params);
         }
     }
 
@@ -213,16 +213,18 @@ impl Script {
         let by = Span(by);
         let params =
             json!({ "links": links, "effect": "delay", "min": by, "max": by, "shape": "uniform" });
-        self.fault("delay-all", since, Vec::new(), params);
+        self.fault("delay-all", since, self.nodes.clone(), params);
     }
 
     /// Runs stages while a leader is asked for these voters.
     pub fn reconfiguring(&mut self, leader: Node, voters: &[Node], stages: impl FnOnce(&mut Self)) {
         let since = self.now;
         stages(self);
+        let removed =
+            ALL.into_iter().filter(|it| !voters.contains(it)).map(|it| self.id(it)).collect();
         let voters: Vec<NodeId> = voters.iter().map(|&node| self.id(node)).collect();
         let params = json!({ "members": [{ "voters": voters }], ASK: self.id(leader) });
-        self.fault("membership-churn", since, Vec::new(), params);
+        self.fault("membership-churn", since, removed, params);
     }
 
     /// Isolates and kills a node. It restarts with the next stage.
