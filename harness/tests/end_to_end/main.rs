@@ -38,6 +38,7 @@ mod observers;
 mod own_networks;
 mod platforms;
 mod portable;
+mod raft_suite;
 mod replay;
 mod reports;
 mod reproducing;

@@ -195,8 +195,10 @@ fn snapshot_conflict(script: &mut Script, short_conflict: bool) {
     }
     // Some libraries compact on a timer.
     script.hold(only(&[2, 3, 4]), 3.0);
+    // A stalled connection from that leader may still deliver the entries, so another one takes over.
+    script.elect(3, &[4, 5]);
     let installed = script.event(1, "snap", json!({ "op": "install" }));
-    script.hold_until(only(&[1, 2, 3, 4]), 10.0, installed);
+    script.hold_until(star(3, &[1, 4, 5]), 10.0, installed);
 }
 
 fn membership_overlap(script: &mut Script, one_voter: bool) {
@@ -218,7 +220,8 @@ fn disruptive_rejoin(script: &mut Script, wins_pre_vote: bool) {
     script.establish(1);
     if wins_pre_vote {
         // It raises its term in spite of PreVote, before the leader misses its majority.
-        script.hold(groups(&[&[1, 2, 3], &[4, 5]]), 1.5);
+        script.hold(groups(&[&[1, 2, 3], &[4]]), 1.5);
+        script.hold(groups(&[&[1, 2], &[3], &[4]]), 0.55);
         script.hold_until(groups(&[&[1, 2], &[3, 5], &[4, 5]]), 1.0, script.vote(5, 5));
     }
     let isolated = || groups(&[&[1, 2, 3, 4], &[5]]);

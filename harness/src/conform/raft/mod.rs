@@ -7,6 +7,8 @@ mod cases;
 mod record;
 mod script;
 mod situations;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 
