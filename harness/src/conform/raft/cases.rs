@@ -220,7 +220,8 @@ fn disruptive_rejoin(script: &mut Script, wins_pre_vote: bool) {
     script.establish(1);
     if wins_pre_vote {
         // It raises its term in spite of PreVote, before the leader misses its majority.
-        script.hold(groups(&[&[1, 2, 3], &[4]]), 1.5);
+        script.hold(groups(&[&[1, 2, 3], &[4], &[5]]), 0.5);
+        script.hold(groups(&[&[1, 2, 3], &[4]]), 1.0);
         script.hold(groups(&[&[1, 2], &[3], &[4]]), 0.55);
         script.hold_until(groups(&[&[1, 2], &[3, 5], &[4, 5]]), 1.0, script.vote(5, 5));
     }

@@ -11,6 +11,10 @@ use results::{FaultEvent, FaultOp};
 use super::record::{Record, conflict, replay};
 use super::script::LATENCY;
 
+/// So many separate installs of one snapshot, over so long, are not just retransmissions.
+const LOOP_INSTALLS: usize = 20;
+const LOOP_NS: u64 = 1_000_000_000;
+
 /// The situation, or what was missing.
 pub type Reached = Result<Situation, &'static str>;
 
@@ -164,14 +168,28 @@ pub fn snapshot_conflict(record: &Record) -> Reached {
             let included = record.log_before(&author.node, author.term.saturating_add(1));
             if let Some(index) = conflict(&log, &included).filter(|index| *index <= snap.idx) {
                 let last = log.keys().next_back().unwrap_or(&index);
-                return reached(format!(
+                let mut evidence = format!(
                     "{node} installed a snapshot at index {} over its conflicting entries {index} to {last}",
                     snap.idx
-                ));
+                );
+                let repeats = install_loop(&trace[at..], snap.idx);
+                if let Some(count) = repeats {
+                    evidence += &format!(", {count} times in a row without accepting an entry");
+                }
+                return Ok(Situation { evidence, is_violation: repeats.is_some() });
             }
         }
     }
     Err(missing)
+}
+
+/// How often a node installed one snapshot before its next append, if that amounts to a livelock.
+fn install_loop(trace: &[&TraceEvent], index: u64) -> Option<usize> {
+    let stuck = trace.iter().take_while(|it| !matches!(it.kind, TraceKind::Append(_)));
+    let is_install = |kind: &TraceKind| matches!(kind, TraceKind::Snap(it) if it.op == "install" && it.idx == index);
+    let times: Vec<i64> = stuck.filter(|it| is_install(&it.kind)).map(|it| it.head.t_ns).collect();
+    let bursts = times.chunk_by(|a, b| u128::from(a.abs_diff(*b)) < LATENCY.as_nanos()).count();
+    (bursts >= LOOP_INSTALLS && times.last()?.abs_diff(times[0]) >= LOOP_NS).then_some(times.len())
 }
 
 pub fn membership_overlap(record: &Record) -> Reached {
