@@ -513,7 +513,7 @@ mod tests {
                 json!({ "kind": "kill-one", "for": "1s", "params": { "stage": 1 } }),
                 "true or a trigger",
             ),
-            (json!({ "kind": "membership-churn", "params": { "ask": "n9" } }), "`ask` needs"),
+            (json!({ "kind": "kill-one", "params": { "ask": "n9" } }), "`ask` needs"),
             (json!({ "kind": "kill-won" }), "no fault called `kill-won`"),
             (json!({ "kind": "damage-one" }), "needs protocol-lockstep or traced-lockstep"),
             (json!({ "kind": "kill-one", "targets": ["n9"] }), "no node `n9` of 5"),

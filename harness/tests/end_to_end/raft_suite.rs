@@ -30,7 +30,7 @@ fn each_scenario_catches_its_seeded_bug() {
         ("snapshot-conflict", "snapshot-keeps-conflicting-tail", "liveness"),
         ("membership-overlap", "one-step-membership", "leader-completeness"),
         ("membership-overlap", "membership-before-own-commit", "membership-safety"),
-        ("disruptive-rejoin", "late-answer-bumps-term", "rejoined in term 3"),
+        ("disruptive-rejoin", "late-answer-bumps-term", "led without an election"),
     ] {
         let outcome = scene.whitewater(&format!("{SUITE} --case {case} --bug {bug}"));
         let report = outcome.expect(VIOLATION).json();

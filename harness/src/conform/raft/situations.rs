@@ -246,6 +246,18 @@ pub fn disruptive_rejoin(record: &Record) -> Reached {
     let term_at = |time| before(time).map(|event| event.head.term).max().unwrap_or(0);
     let term = term_at(until);
     let is_deposed = term > leader.term && record.of(&leader.node).any(|it| it.head.term >= term);
+    let creates_entries = record.of(&leader.node).any(|event| {
+matches!(&event.kind, TraceKind::Append(it) if it.src == leader.node && it.ents.iter().any(|entry| entry.1 == term))
+});
+    let was_elected = record.leaders().any(|it| it.term == term)
+        || record.votes().any(|(it, candidate)| it.term == term && *candidate == leader.node);
+    if is_deposed && creates_entries && !was_elected {
+        let evidence = format!(
+            "{node} rejoined in term {term}, which {} then led without an election",
+            leader.node
+        );
+        return Ok(Situation { evidence, is_violation: true });
+    }
     // Pre-votes from before the isolation justify one election.
     let elections: BTreeSet<u64> = before(until).map(|it| it.head.term).collect();
     let is_inflated = elections.range(term_at(from)..).count() > 2;
