@@ -1,6 +1,7 @@
 //! `whitewater conform`: checks a system against the node contract, rule by rule.
 
 mod contract;
+pub mod raft;
 mod report;
 
 use std::path::Path;
