@@ -84,3 +84,5 @@ pub const REJECTIONS_BY_SOME: u64 = 200;
 pub const PROBE_GAP: Duration = Duration::from_millis(500);
 /// Intervals of overload that are recorded. Further ones extend the last.
 pub const OVERLOADS_KEPT: usize = 10_000;
+/// Consecutive refusals after which the operator ignores a node that names itself as the leader.
+pub const SELF_HINTS: u32 = 20;

@@ -43,6 +43,8 @@ pub struct Operator {
     due: Nanos,
     /// The leader that the last refusal named.
     hint: Option<usize>,
+    /// Consecutive refusals in which a node named itself as the leader.
+    self_hints: u32,
     /// Requests sent so far. Without a known leader they go to each node in turn.
     sent: usize,
     /// Why the last request was in vain.
@@ -121,6 +123,7 @@ impl Operator {
             asked: None,
             due: 0,
             hint: None,
+            self_hints: 0,
             sent: 0,
             refusal: None,
             rejoin: None,
@@ -346,6 +349,10 @@ impl Operator {
             (about, Reply::Error { code, text, leader }) => {
                 self.refusal = Some(format!("{node} answered with error {code}: {text}"));
                 self.hint = self.nodes.iter().position(|node| Some(node) == leader.as_ref());
+                // A removed leader may name itself forever.
+                self.self_hints =
+                    if self.hint == Some(asked.node) { self.self_hints + 1 } else { 0 };
+                self.hint.take_if(|_| self.self_hints > limits::SELF_HINTS);
                 if !error_code::is_definite(*code) {
                     self.lose_sight(&about);
                 }

@@ -77,6 +77,8 @@ class Replica(SyncObj):  # type: ignore[misc]
     def journal(self) -> list[Record]:
         """Returns the library's log after the snapshot."""
         journal = self.private("raftLog")
+        if len(journal) == 0:
+            return []
         overlap = self.log[0].idx + 1 - journal[0][1]
         # Negative if the library installs an old snapshot, then compacts for a newer one that it had taken before.
         return list(journal[overlap:] if overlap >= 0 else self.records[:-overlap] + journal[:])

@@ -170,7 +170,8 @@ impl RealTime {
                 Some(event) = inbox.events.recv() => Some(event),
                 Some(spoken) = inbox.spoken.recv() => {
                     self.on_node_output(spoken).await;
-                    None
+                    // Continuous output must not starve the coordinator's timers.
+                    wakeup.filter(|at| *at <= self.now()).map(|_| Event::Wakeup)
                 }
                 () = sleep(due.unwrap_or_default()), if due.is_some() => {
                     self.on_node_output(NodeOutput::Nothing).await;
