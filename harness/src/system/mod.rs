@@ -372,6 +372,9 @@ impl System {
             _ if system.trace_events.iter().any(|event| event == "start") => Some(
                 "`trace_events` declares a partial trace: remove `start`, or the key for a complete one",
             ),
+            _ if !system.trace_events.is_empty() && system.is_observed() => {
+                Some("`trace_events` is for nodes that write traces; observers declare their own")
+            }
             Some(_) if system.ports.is_empty() => {
                 Some("`client` needs `ports`, the ports that nodes listen on")
             }

@@ -118,6 +118,8 @@ impl Script {
             && code.is_some()
             && self.step > 0
             && rule != Rule::LocalRead
+            // A follower may forward writes, and redirect reads.
+            && leader.is_none_or(|leader| leader == self.node)
         {
             let count = if self.streak.0 == self.step { self.streak.1 + 1 } else { 1 };
             (self.streak, self.step, self.key) = ((self.step, count), 0, self.key + 1);

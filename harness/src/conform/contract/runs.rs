@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use results::manifest::{Manifest, RunOutcome};
+use results::scenario::Mode;
 use results::script::FaultScript;
 use results::{Check, CheckVerdict, Resolved, RunDir, Span};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 
 use super::ledger::{self, Ledger};
+use super::subject::patience;
 use super::{Findings, Rule, Subject, history, records, traces};
 use crate::judge::ELECTIONS_MIN;
 use crate::run::{Backend, Finished, Hooks, RunResult};
@@ -92,7 +94,10 @@ fn repeated(subject: &Subject, mut scenario: Resolved, hooks: Hooks) -> Result<(
     let (request, seed) = (subject.request, scenario.seed.unwrap_or_default());
     let is_random = !scenario.faults.is_empty();
     let conclusive = (subject.election * (ELECTIONS_MIN + 1)).max(scenario.op_timeout.0 * 3);
-    scenario.recovery_limit = Span(conclusive.min(Duration::from_secs(45)));
+    let limit = conclusive.min(Duration::from_secs(45));
+    let limit = if subject.mode == Mode::Lockstep { limit } else { patience(limit) };
+    let declared = subject.system.defaults.as_ref().and_then(|it| it.recovery_limit);
+    scenario.recovery_limit = declared.unwrap_or(Span(limit));
     let prepared = subject.prepared.for_scenario(scenario)?.with_hooks(hooks);
     let times = if is_random || subject.backend().is_traced() { 2 } else { 1 };
     let (out, interrupts) = (request.out.join(FOLDER), || request.interrupts.receiver(seed));
@@ -125,7 +130,13 @@ pub fn random(subject: &Subject) -> Result<Findings> {
         return Ok(Findings::default());
     }
     let scenario = Resolved { faults: vec!["all".into()], ..subject.base.clone() };
-    Ok(repeated(subject, scenario, Hooks::default())?.1)
+    let (run, mut found) = repeated(subject, scenario, Hooks::default())?;
+    // The recovery limit is too short to judge liveness after arbitrary faults.
+    let is_violated = |it: &&Check| it.verdict == CheckVerdict::Violation && it.name != "liveness";
+    if let Some(check) = run.checks.iter().find(is_violated) {
+        found.violation = Some(format!("{}: {}", check.name, check.reason));
+    }
+    Ok(found)
 }
 
 /// Scripted faults that provoke wrong error codes and lost state.

@@ -2,6 +2,7 @@ package whitewater
 
 import (
 	"bytes"
+	"encoding/json"
 	"io"
 	"os"
 	"path/filepath"
@@ -17,15 +18,19 @@ type Journal[T any] struct {
 }
 
 // OpenJournal opens a file in the data directory and passes its records to replay, in order.
-// It discards a torn last record.
+// It truncates the file at the first torn record: power loss may damage any unsynced one.
 func OpenJournal[T any](launch *Launch, name string, replay func(T)) *Journal[T] {
 	file := Must(os.OpenFile(filepath.Join(launch.DataDir, name), os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o644))
 	text := Must(io.ReadAll(file))
-	text = text[:bytes.LastIndexByte(text, '\n')+1]
+	length := 0
 	for line := range bytes.Lines(text) {
+		if !bytes.HasSuffix(line, []byte("\n")) || !json.Valid(line) {
+			break
+		}
 		replay(Decode[T](line))
+		length += len(line)
 	}
-	Check(file.Truncate(int64(len(text))))
+	Check(file.Truncate(int64(length)))
 	// The previous incarnation may have left these records in the page cache.
 	Check(file.Sync())
 	dir := Must(os.Open(launch.DataDir))
