@@ -479,6 +479,20 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_keeps_naming_itself_does_not_hide_the_leader() {
+        let mut operator = operator();
+        operator.change_members(FaultId(1), vec![members(&["n1"])]);
+        let stale = Reply::Error { code: 11, text: String::new(), leader: Some("n3".into()) };
+        let asked = (0..limits::SELF_HINTS + 5).map(|_| {
+            let now = operator.next_wakeup().unwrap();
+            let (msg_id, node, _) = asks(&mut operator, now).unwrap();
+            operator.answered(now, msg_id, &stale);
+            node
+        });
+        assert!(asked.skip(1).any(|node| node.as_str() == "n1"));
+    }
+
+    #[test]
     fn members_are_asked_for_step_by_step_and_made_whole_after_the_fault() {
         let mut operator = operator();
         assert_eq!((operator.next_wakeup(), operator.unmet()), (None, None));

@@ -51,7 +51,11 @@ pub fn scan(run: &RunDir, manifest: &Manifest) -> Scanned {
         }
         Ok(None) if manifest.traces => {
             if scanned.read_group(run, manifest, None) {
-                scanned.coverage.add_counts(&KINDS.map(|kind| (kind.0.to_owned(), 0)).into());
+                let events = manifest.get(crate::manifest::TRACE_EVENTS);
+                let is_traced =
+                    |event: &str| events.as_ref().is_none_or(|it| it.iter().any(|it| it == event));
+                let kinds = KINDS.into_iter().filter(|kind| is_traced(kind.1));
+                scanned.coverage.add_counts(&kinds.map(|kind| (kind.0.to_owned(), 0)).collect());
             }
         }
         Ok(None) => {}

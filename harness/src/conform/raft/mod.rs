@@ -102,9 +102,12 @@ impl<'a> Suite<'a> {
 
     fn lacks(&self, need: Need, events: &BTreeSet<&str>) -> Option<String> {
         let (has, what) = match need {
-            Need::Event(ev) => {
-                (events.contains(ev), format!("the trace event `{ev}`, with all its fields"))
-            }
+            Need::Event(ev) => (
+                events.contains(ev),
+                format!(
+                    "the trace event `{ev}`, with all its fields in a complete trace (PROTOCOL.md)"
+                ),
+            ),
             Need::Durability => (self.system.model.durable, "`model.durable`".to_owned()),
             Need::Membership => {
                 (self.prepared.offers("membership"), "the feature `membership`".to_owned())
