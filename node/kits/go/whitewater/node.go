@@ -59,7 +59,7 @@ func Run(description Description, start func(*Node) Handler) {
 			"version": description.Version, "protocol": protocolVersion, "family": "raft",
 			"modes": []string{"tcp", "stdio", "lockstep"}, "features": n.features, "bugs": []string{},
 		})))
-	case "lockstep":
+	case "lockstep", "":
 		n.runLockstep()
 	case "stdio":
 		n.runStdio()
