@@ -1,6 +1,7 @@
 //! The faults: brings due ones into force, heals them, and records what they did ([`evidence`]).
 
 mod evidence;
+mod planning;
 mod source;
 mod stages;
 mod storage;
@@ -22,13 +23,13 @@ use super::operator::Operator;
 use super::pending_fault::{Agenda, PendingFault};
 use super::restarts::Restarts;
 use crate::nemesis::availability::Terms;
-use crate::nemesis::flap::{self, Flap};
+use crate::nemesis::flap::Flap;
 use crate::nemesis::focus::{Focus, focus};
 use crate::nemesis::impact::Impact;
 use crate::nemesis::moments::{Condition, Moment, Seen};
 use crate::nemesis::operators::request;
 use crate::nemesis::schedule::{Pace, Turn};
-use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Restart, Skip, View};
+use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Restart, Skip};
 use crate::net::{Effect, FaultId, Link, LinkTable};
 use source::Source;
 
@@ -482,50 +483,6 @@ impl Faults {
         }
     }
 
-    /// What the fault does to this cluster: what its script says, and what that leaves open as it
-    /// is drawn.
-    fn plan(
-        &self,
-        pending: &PendingFault,
-        nodes: &[NodeView],
-        known: &Nodes,
-    ) -> Result<Plan, Skip> {
-        let PendingFault { kind, targets, params, .. } = pending;
-        if let Some(unknown) = targets.iter().find(|id| !nodes.iter().any(|node| node.id == **id)) {
-            return Err(Skip(format!("there is no node {unknown}")));
-        }
-        if let Some(plan) = nemesis::plan_from_params(kind, targets, params).map_err(Skip)? {
-            return able(plan, nodes);
-        }
-        let wanted = targets.first().or(pending.actor.as_ref());
-        let trigger_node = wanted.and_then(|id| nodes.iter().position(|node| node.id == *id));
-        let (clients, can_halt) = (&self.clients, self.can_halt);
-        let (leader, led_before) = (known.leader(), known.led_before());
-        // Numbers that a script gives are meant as they are.
-        let limit = self.clock_errors_max.get(kind.name).filter(|_| params.is_empty());
-        let clock_error_max = limit.copied();
-        let view =
-            View { nodes, clients, can_halt, leader, led_before, trigger_node, clock_error_max };
-        let mut drawn = (kind.plan)(&view, &mut self.choices.at(u64::from(pending.id.0)))?;
-        if let Some(max) = self.operator.rejoin.as_ref().and_then(|it| it.rules.max_non_voters) {
-            drawn = nemesis::limit_non_voters(&view, drawn, max.get());
-        }
-        flap::fit(kind, &mut drawn.params, pending.lasts);
-        if targets.is_empty() && params.is_empty() {
-            return Ok(drawn);
-        }
-        // The script fixed some of it.
-        let mut merged = drawn.params.clone();
-        merged.extend(params.clone());
-        let is_link_fault = matches!(drawn.action, FaultAction::Links(_));
-        let targets = match targets.is_empty() || is_link_fault {
-            true => drawn.targets,
-            false => targets.clone(),
-        };
-        let plan = nemesis::plan_from_params(kind, &targets, &merged).map_err(Skip)?;
-        able(plan.ok_or_else(|| Skip("its script leaves its choices open".into()))?, nodes)
-    }
-
     /// Limits drawn data loss to a minority, and `restart` faults to one per node at a time.
     fn admit_restart(
         &self,
@@ -548,7 +505,7 @@ impl Faults {
         if is_busy && !matches!(how, Restart::Switch { .. }) {
             return Err(Skip("its node is already restarting".into()));
         }
-        able(plan, &nodes.view())
+        planning::able(plan, &nodes.view())
     }
 
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
@@ -619,56 +576,6 @@ fn hit(
     let is_leaders = matches!(action, FaultAction::Transfer(_) | FaultAction::Members(_));
     let led = leader.filter(|leader| is_leaders || targets.contains(leader));
     led.or(targets.first()).cloned()
-}
-
-/// The plan for as many of its nodes as it can be carried out on now.
-fn able(plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip> {
-    let of = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
-    let up = |id: &NodeId| of(id).is_some_and(|node| node.up);
-    let awake = |id: &NodeId| of(id).is_some_and(|node| node.up && !node.paused);
-    let Plan { mut targets, params, action } = plan;
-    let action = match action {
-        // Nodes that are down need not be there to be asked for.
-        FaultAction::Links(_)
-        | FaultAction::Transfer(_)
-        | FaultAction::Members(_)
-        | FaultAction::Restart(_, Restart::Switch { .. })
-        | FaultAction::Act(_) => {
-            return Ok(Plan { targets, params, action });
-        }
-        FaultAction::Pause(_) => {
-            targets.retain(awake);
-            FaultAction::Pause(targets.clone())
-        }
-        FaultAction::Restart(_, how) => {
-            targets.retain(up);
-            FaultAction::Restart(targets.clone(), how)
-        }
-        FaultAction::Kill(_) => {
-            targets.retain(up);
-            FaultAction::Kill(targets.clone())
-        }
-        FaultAction::Damage(_, place) => {
-            targets.retain(up);
-            FaultAction::Damage(targets.clone(), place)
-        }
-        FaultAction::Disk(_, fault) => {
-            targets.retain(up);
-            FaultAction::Disk(targets.clone(), fault)
-        }
-        FaultAction::Halt(_, point) => {
-            targets.retain(up);
-            FaultAction::Halt(targets.clone(), point)
-        }
-        FaultAction::Clock(_, setting) => {
-            targets.retain(up);
-            FaultAction::Clock(targets.clone(), setting)
-        }
-    };
-    match targets.is_empty() {
-        true => Err(Skip("none of its nodes is up".into())),
-        false => Ok(Plan { targets, params, action }),
-    }
 }
 
 /// The fault came, and can do nothing.

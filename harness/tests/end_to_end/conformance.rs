@@ -65,8 +65,12 @@ fn each_defect_fails_its_rule() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
 fn each_further_defect_fails_its_rule() {
+    if std::env::var_os("WHITEWATER_ALL_DEFECTS").is_none() {
+        return eprintln!(
+            "SKIPPED further defects of nodes: they take minutes; set WHITEWATER_ALL_DEFECTS=1"
+        );
+    }
     let scene = Scene::new("conform-all");
     assert_named(&scene, "lockstep", FEATURES, LOCKSTEP.split(", ").skip(QUICK));
     assert_named(&scene, "tcp", FEATURES, TCP.split(", "));
