@@ -569,3 +569,27 @@ fn a_guardian_does_not_die_of_what_is_meant_for_the_harness() {
         place.wait_nothing_left();
     }
 }
+
+#[tokio::test]
+async fn each_start_has_an_empty_shm_and_a_host_name_that_resolves() {
+    let Some(mut scene) = Scene::new("isolation", Mode::Namespace).await else { return };
+    // The run directory may be in /dev/shm, too.
+    let kept = tempfile::tempdir_in("/dev/shm").unwrap();
+    let segment = format!("segment-{}", std::process::id());
+    let script = format!(
+        "name=$(uname -n); getent hosts $name > /dev/null; echo $name $(ls -A /dev/shm); \
+         touch /dev/shm/{segment} new; mv new $(pwd)/$name"
+    );
+    for (node, incarnation) in [("n1", 0), ("n1", 1), ("n2", 0)] {
+        let start = scene.place.start(node, incarnation, Path::new("sh"), &["-ec", &script]);
+        let start = StartNode { cwd: kept.path().into(), ..start };
+        scene.guardian.send(GuardianCommand::Start(start)).unwrap();
+        assert!(matches!(scene.next().await, GuardianEvent::Started { .. }));
+        assert_eq!(scene.exited().await.status, ExitStatus::Code { code: 0 });
+        assert!(kept.path().join(node).exists());
+    }
+    let kept = kept.path().file_name().unwrap().display();
+    assert_eq!(scene.place.log(), format!("n1 {kept}\nn1 {kept}\nn2 {kept}\n"));
+    assert!(!Path::new("/dev/shm").join(segment).exists());
+    scene.finish().await;
+}

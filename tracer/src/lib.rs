@@ -62,6 +62,9 @@ mod tracee;
 pub use arch::*;
 pub use disk_fault::{DiskEffect, DiskFault};
 pub use namespaces::unshare_as_allowed;
+// Shared with the harness, which isolates untraced nodes.
+#[doc(hidden)]
+pub use namespaces::{mounts, netlink};
 pub use skew::{ClockError, Skew};
 pub use time::{EPOCH_NS, Nanos};
 #[cfg(target_arch = "x86_64")]

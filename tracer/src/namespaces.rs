@@ -1,5 +1,8 @@
 //! Creates namespaces, with or without privileges.
 
+pub mod mounts;
+pub mod netlink;
+
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getegid, geteuid};

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 
+use crate::launch::root;
 use crate::limits::{CLOCK_READ_NS, LOOKS_MAX};
 
 /// The address of the page in every tracee, far from where runtimes allocate.
@@ -55,7 +56,7 @@ pub(crate) const WOKEN: u64 = ADDRESS + std::mem::offset_of!(Layout, woken) as u
 pub(crate) const WAKES: u64 = ADDRESS + std::mem::offset_of!(Layout, wakes) as u64;
 
 pub(crate) struct SharedPage {
-    /// The backing file.
+    /// The backing file, as tracees see it.
     pub(crate) path: CString,
     layout: NonNull<Layout>,
     /// The last values of `monotonic` and `budget` that the tracer saw.
@@ -69,7 +70,7 @@ unsafe impl Send for SharedPage {}
 impl SharedPage {
     /// Creates the backing file in `folder`.
     pub(crate) fn new(folder: &Path) -> io::Result<SharedPage> {
-        let path = std::path::absolute(folder)?.join("clocks");
+        let [path, seen] = [folder, root::MACHINE.as_ref()].map(|it| it.join("clocks"));
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(true).open(&path)?;
         file.set_len(BYTES.get() as u64)?;
@@ -80,7 +81,7 @@ impl SharedPage {
         // SAFETY: the page is large enough, aligned and zeroed, and stays mapped until drop.
         unsafe { layout.as_ref() }.step.store(CLOCK_READ_NS, Ordering::Relaxed);
         Ok(SharedPage {
-            path: CString::new(path.as_os_str().as_bytes())?,
+            path: CString::new(seen.as_os_str().as_bytes())?,
             layout,
             reading: 0,
             budget: 0,

@@ -4,15 +4,16 @@
 //! for isolation and deterministic PIDs, installs the seccomp filter and execs the program.
 
 use std::collections::BTreeMap;
-use std::ffi::CString;
+use std::ffi::{CString, OsStr};
+use std::fs::File;
 use std::net::IpAddr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
 use nix::errno::Errno;
 use nix::libc;
-use nix::mount::{MsFlags, mount};
 use nix::sched::CloneFlags;
 use nix::sys::personality::{self, Persona};
 use nix::sys::prctl::set_pdeathsig;
@@ -22,11 +23,12 @@ use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{ForkResult, Pid, chdir, execvp, fork, getppid, sethostname};
 
 use crate::error::TraceError;
-use crate::launch::open_files;
 use crate::launch::seccomp::install_filter;
 use crate::launch::spawn::lock_for_spawn;
+use crate::launch::{open_files, root};
+use crate::namespaces::mounts::NamedPaths;
 use crate::namespaces::unshare_as_allowed;
-use crate::network::interface::loopback_up;
+use crate::network::interface;
 use crate::network::udp;
 use crate::network::udp::UdpInjector;
 use crate::process::program::Program;
@@ -38,6 +40,9 @@ const SUBCOMMAND: &str = "__traced";
 
 /// The helper argument that intercepts directory operations.
 const FORGETS: &str = "forgets";
+
+/// The helper argument that routes UDP.
+const DATAGRAMS: &str = "datagrams";
 
 /// Placeholder for an absent argument. A test binary would treat an empty one as a filter that
 /// matches all tests.
@@ -55,11 +60,12 @@ pub(crate) struct Launched {
     pub(crate) udp_injector: Option<UdpInjector>,
 }
 
-/// Launches a program, with `hosts_file` mounted at `/etc/hosts`.
+/// Launches a program, with the machine's `folder` and its host's `root` directory.
 pub(crate) fn launch(
     hostname: &str,
     address: IpAddr,
-    hosts_file: &Path,
+    folder: &Path,
+    root: &Path,
     program: Program,
     traces_paths: bool,
 ) -> Result<Launched, TraceError> {
@@ -74,9 +80,8 @@ pub(crate) fn launch(
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
     helper.arg(open_files::raise().to_string());
     helper.arg(if traces_paths { FORGETS } else { ABSENT });
-    let address = program.datagrams.then(|| address.to_string());
-    helper.arg(address.unwrap_or_else(|| ABSENT.to_owned()));
-    helper.arg(hostname).arg(hosts_file).arg(&program.directory);
+    helper.arg(if program.datagrams { DATAGRAMS } else { ABSENT });
+    helper.arg(address.to_string()).arg(hostname).arg(folder).arg(root).arg(&program.directory);
     for (from, to) in &program.folders {
         helper.arg(from).arg(to);
     }
@@ -176,12 +181,33 @@ pub fn run_if_asked() -> Option<ExitCode> {
     let command_at =
         arguments.iter().position(|argument| argument.as_bytes() == COMMAND.as_bytes());
     let (args, command) = arguments.split_at(command_at.unwrap_or(arguments.len()));
-    let [tracer, open_files, forgets, address, host, hosts_file, directory, folders @ ..] = args
+    let [
+        tracer,
+        open_files,
+        forgets,
+        datagrams,
+        address,
+        host,
+        machine,
+        root,
+        directory,
+        folders @ ..,
+    ] = args
     else {
         return Some(ExitCode::from(2));
     };
-    let args =
-        HelperArgs { tracer, open_files, forgets, address, host, hosts_file, directory, folders };
+    let args = HelperArgs {
+        tracer,
+        open_files,
+        forgets,
+        datagrams,
+        address,
+        host,
+        machine,
+        root,
+        directory,
+        folders,
+    };
     let Err(why) = exec_in_namespaces(&args, command.get(1..).unwrap_or_default());
     eprintln!("whitewater: {why}");
     Some(ExitCode::from(126))
@@ -194,10 +220,13 @@ struct HelperArgs<'a> {
     open_files: &'a CString,
     /// [`FORGETS`] or [`ABSENT`].
     forgets: &'a CString,
-    /// The host's address, if UDP is routed.
+    /// [`DATAGRAMS`] or [`ABSENT`].
+    datagrams: &'a CString,
     address: &'a CString,
     host: &'a CString,
-    hosts_file: &'a CString,
+    /// The machine's folder.
+    machine: &'a CString,
+    root: &'a CString,
     directory: &'a CString,
     /// Bind mounts: alternating sources and targets.
     folders: &'a [CString],
@@ -231,7 +260,8 @@ fn exec_in_namespaces(
     if let ForkResult::Parent { .. } = unsafe { fork() }.map_err(failed("fork"))? {
         std::process::exit(0);
     }
-    set_up_namespaces(args).map_err(|(what, errno)| failed(what)(errno))?;
+    let routes_udp = args.datagrams.as_bytes() == DATAGRAMS.as_bytes();
+    let _peer_namespace = set_up_namespaces(args, command, routes_udp)?;
     // SAFETY: as above.
     if let ForkResult::Parent { .. } = unsafe { fork() }.map_err(failed("fork"))? {
         // PID 1 reaps orphans.
@@ -242,29 +272,33 @@ fn exec_in_namespaces(
     let done = unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };
     Errno::result(done).map_err(failed("trap rdtsc"))?;
     install_filter(args.forgets.as_bytes() == FORGETS.as_bytes())?;
-    if let Ok(address) = args.address.to_string_lossy().parse() {
-        udp::open(address).map_err(failed("open raw sockets for UDP injection"))?;
+    if routes_udp {
+        udp::open().map_err(failed("open raw sockets for UDP injection"))?;
     }
     let program = command.first().ok_or("the command is empty")?;
     execvp(program, command).map_err(failed(&format!("start {}", program.to_string_lossy())))
 }
 
-/// Sets up mounts, hostname and loopback.
-fn set_up_namespaces(args: &HelperArgs<'_>) -> Result<(), (&'static str, Errno)> {
-    let none: Option<&str> = None;
-    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)
-        .map_err(|errno| ("make mounts private", errno))?;
-    // Fails where /proc is partly masked, as in containers; it then shows the outer PIDs.
-    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    let _ = mount(Some("proc"), "/proc", Some("proc"), flags, none);
-    mount(Some(&**args.hosts_file), "/etc/hosts", none, MsFlags::MS_BIND, none)
-        .map_err(|errno| ("bind-mount /etc/hosts", errno))?;
-    for pair in args.folders.chunks_exact(2) {
-        mount(Some(&*pair[0]), &*pair[1], none, MsFlags::MS_BIND, none)
-            .map_err(|errno| ("bind-mount the program's directory", errno))?;
+/// Sets up mounts, hostname and interfaces. Returns a namespace that PID 1 must keep open.
+fn set_up_namespaces(
+    args: &HelperArgs<'_>,
+    command: &[CString],
+    routes_udp: bool,
+) -> Result<Option<File>, String> {
+    fn path(argument: &CString) -> &Path {
+        OsStr::from_bytes(argument.as_bytes()).as_ref()
     }
-    chdir(&**args.directory).map_err(|errno| ("change to the working directory", errno))?;
-    sethostname(args.host.to_string_lossy().as_ref())
-        .map_err(|errno| ("set the hostname", errno))?;
-    loopback_up().map_err(|errno| ("bring up the loopback interface", errno))
+    let words =
+        command.iter().chain([args.directory]).chain(args.folders.iter().skip(1).step_by(2));
+    let words = words.map(|word| path(word).into());
+    let named = NamedPaths::new(words.chain(std::env::vars_os().map(|(_, value)| value)));
+    let folders = args.folders.chunks_exact(2).map(|pair| (path(&pair[0]), path(&pair[1])));
+    root::enter(path(args.root), path(args.machine), &folders.collect::<Vec<_>>(), &named)?;
+    chdir(&**args.directory)
+        .map_err(|errno| format!("cannot change to the working directory: {}", errno.desc()))?;
+    sethostname(path(args.host))
+        .map_err(|errno| format!("cannot set the hostname: {}", errno.desc()))?;
+    let address = args.address.to_string_lossy().parse().map_err(|_| "invalid address")?;
+    interface::set_up(address, routes_udp)
+        .map_err(|error| format!("cannot set up the network interfaces: {error}"))
 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod helper;
 pub(crate) mod open_files;
+pub(crate) mod root;
 pub(crate) mod seccomp;
 pub(crate) mod spawn;

@@ -20,8 +20,8 @@ use crate::inspect::{Hit, Request};
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
 use crate::launch::helper::launch;
-use crate::launch::open_files;
 use crate::launch::spawn::block_spawns;
+use crate::launch::{open_files, root};
 use crate::machine::slice::run_thread;
 use crate::network::packet::{ConnectionId, Packet, PacketKind, Side};
 use crate::network::udp::Datagram;
@@ -40,7 +40,9 @@ use crate::time::Nanos;
 pub struct Machine {
     kernel: Kernel,
     seed: u64,
-    hosts_file: PathBuf,
+    folder: PathBuf,
+    /// Holds each host's root directory.
+    roots: PathBuf,
     /// Files and directories that power loss does not affect.
     exempt: Vec<PathBuf>,
     is_posix: bool,
@@ -53,17 +55,24 @@ impl Machine {
     /// The folder cannot be used.
     pub fn new(seed: u64, hosts: Vec<Host>, folder: &Path) -> std::io::Result<Machine> {
         open_files::raise();
-        let hosts_file = folder.join("hosts");
         let lines = hosts.iter().map(|host| format!("{} {}\n", host.address, host.name));
-        let lines: String = ["127.0.0.1 localhost\n".to_owned()].into_iter().chain(lines).collect();
-        std::fs::write(&hosts_file, lines)?;
+        let lines: String =
+            ["127.0.0.1 localhost\n::1 localhost\n".to_owned()].into_iter().chain(lines).collect();
+        std::fs::write(folder.join(root::HOSTS), lines)?;
         Ok(Machine {
             kernel: Kernel::new(seed, hosts, folder)?,
             seed,
-            hosts_file,
+            folder: folder.to_owned(),
+            roots: folder.join("roots"),
             exempt: Vec::new(),
             is_posix: false,
         })
+    }
+
+    /// Keeps the files that programs create in `/` and `/tmp` below `folder`, instead of the
+    /// machine's. Call this before starting any program.
+    pub fn keep_roots_in(&mut self, folder: PathBuf) {
+        self.roots = folder;
     }
 
     /// Draws all further scheduling decisions, random bytes, sync times and outcomes of power loss
@@ -111,7 +120,8 @@ impl Machine {
         let forgets = program.forgets;
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let traces_paths = forgets || self.kernel.watch.is_some();
-        let launched = launch(hostname, *address, &self.hosts_file, program, traces_paths)?;
+        let root = self.roots.join(host.to_string());
+        let launched = launch(hostname, *address, &self.folder, &root, program, traces_paths)?;
         let disk = forgets.then(|| open_folders(launched.program, &folders)).transpose()?;
         let disk = disk.map(|folders| Disk::new(&folders, self.exempt.clone(), self.is_posix));
         let id = self.kernel.programs.len();

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockType, UnixAddr, connect, send, socket,
@@ -19,6 +20,7 @@ use nix::sys::socket::{
 use rustc_hash::FxHashMap;
 
 use crate::error::TraceError;
+use crate::launch::root;
 use crate::limits;
 use crate::network::options::Options;
 use crate::network::packet::{ConnectionId, Packet, PacketKind, Side};
@@ -29,6 +31,8 @@ use crate::time::Nanos;
 /// Filler that keeps a socket unwritable during a non-blocking `connect`. A Unix socket is writable
 /// while less than a quarter of its send buffer is in use.
 const FILL_BYTES: usize = 120 << 10;
+
+const HUB: &str = "hub";
 
 struct End {
     host: usize,
@@ -110,7 +114,7 @@ pub(crate) struct Network {
 impl Network {
     /// `folder` holds the Unix sockets.
     pub(crate) fn new(folder: &Path, addresses: Vec<IpAddr>) -> io::Result<Network> {
-        let hub = UnixListener::bind(folder.join("hub"))?;
+        let hub = bind_hub(folder)?;
         hub.set_nonblocking(true)?;
         Ok(Network {
             now: 0,
@@ -149,7 +153,7 @@ impl Network {
 
     /// The path to which `connect` is redirected.
     pub(crate) fn hub(&self) -> PathBuf {
-        self.folder.join("hub")
+        Path::new(root::MACHINE).join(HUB)
     }
 
     /// Routes an address, as seen from host `from`.
@@ -183,16 +187,16 @@ impl Network {
 
     /// Registers a bound address, and returns the Unix socket path that replaces it.
     pub(crate) fn bind(&mut self, host: usize, address: SocketAddr, options: Options) -> PathBuf {
-        let path = self.folder.join(format!("{}-{}", host, self.listening.len()));
+        let name = format!("{}-{}", host, self.listening.len());
         let accept_queue = VecDeque::new();
         self.listening.push(BoundSocket {
             host,
             address,
-            path: path.clone(),
+            path: self.folder.join(&name),
             options,
             accept_queue,
         });
-        path
+        Path::new(root::MACHINE).join(name)
     }
 
     /// Accepts a tracee's connection to the hub, and sends the SYN.
@@ -481,6 +485,16 @@ impl End {
             deadline: None,
         }
     }
+}
+
+/// Binds to a relative path, because tracees can read the address.
+fn bind_hub(folder: &Path) -> io::Result<UnixListener> {
+    let bind = || match unshare(CloneFlags::CLONE_FS) {
+        Ok(()) => std::env::set_current_dir(folder).and_then(|()| UnixListener::bind(HUB)),
+        // No program can be started either, which has the better error message.
+        Err(_) => UnixListener::bind(folder.join(HUB)),
+    };
+    std::thread::scope(|scope| scope.spawn(bind).join().expect("binding does not panic"))
 }
 
 fn watch(readable: &Epoll, stream: &UnixStream, id: ConnectionId, side: Side) -> Result<(), Errno> {

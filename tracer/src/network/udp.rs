@@ -1,7 +1,7 @@
 //! Injects UDP datagrams into a tracee's network namespace.
 //!
-//! Tracees use real UDP sockets in a namespace where every host's address is local. Outgoing
-//! datagrams are intercepted; incoming ones are written to a raw socket with the sender's address.
+//! Tracees use real UDP sockets. Outgoing datagrams are intercepted; incoming ones are written to a
+//! raw socket with the sender's address.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -16,7 +16,6 @@ use rustix::net::{
     socket_with,
 };
 
-use crate::network::interface::configure;
 use crate::tracee::dup_fd_of;
 
 /// Descriptor numbers at which the launch helper leaves the raw sockets for the tracer.
@@ -26,7 +25,6 @@ const ECHO: i32 = 21;
 const ECHO_PROTOCOL: u32 = 253;
 /// Real-time limit for loopback delivery.
 const ECHO_MS_MAX: u16 = 1_000;
-const NETMASK: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
 const HEADER_BYTES: usize = 28;
 pub(crate) const PAYLOAD_BYTES_MAX: usize = u16::MAX as usize - HEADER_BYTES;
 
@@ -46,9 +44,7 @@ pub struct Datagram {
 }
 
 /// Opens the raw sockets in the launch helper, and stops so that the tracer can duplicate them.
-pub(crate) fn open(address: Ipv4Addr) -> Result<(), Errno> {
-    set_address(libc::SIOCSIFADDR, address)?;
-    set_address(libc::SIOCSIFNETMASK, NETMASK)?;
+pub(crate) fn open() -> Result<(), Errno> {
     let protocol = |number| Protocol::from_raw(std::num::NonZeroU32::new(number).expect("no 0"));
     let raw = |protocol| {
         let kind = (AddressFamily::INET, SocketType::RAW, SocketFlags::CLOEXEC);
@@ -61,16 +57,6 @@ pub(crate) fn open(address: Ipv4Addr) -> Result<(), Errno> {
     }
     // SAFETY: the call has no arguments. It causes a seccomp stop.
     Errno::result(unsafe { libc::sched_yield() }).map(drop)
-}
-
-/// Configures an alias of the loopback interface, which makes its whole subnet local.
-fn set_address(request: libc::Ioctl, address: Ipv4Addr) -> Result<(), Errno> {
-    configure(b"lo:0", request, |ifru| {
-        // SAFETY: zeros are a valid address, and the memory is as long as one.
-        let named = unsafe { &mut *(&raw mut ifru.ifru_addr).cast::<libc::sockaddr_in>() };
-        named.sin_family = libc::AF_INET as u16;
-        named.sin_addr.s_addr = u32::from(address).to_be();
-    })
 }
 
 #[derive(Debug)]

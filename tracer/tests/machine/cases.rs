@@ -1,5 +1,7 @@
 //! Runs small programs in a machine. They are parts of this very program ([`programs`]), so nothing has to be installed.
 
+#[path = "isolation.rs"]
+mod isolation;
 #[path = "like_go.rs"]
 mod like_go;
 #[path = "programs.rs"]
@@ -98,7 +100,8 @@ pub fn main() -> ExitCode {
             Ok(())
         })
     };
-    libtest_mimic::run(&Arguments::from_args(), tests.map(trial).into()).exit_code()
+    let tests = tests.into_iter().chain(isolation::TESTS);
+    libtest_mimic::run(&Arguments::from_args(), tests.map(trial).collect()).exit_code()
 }
 
 /// dash forks background jobs, and uses vfork for other commands.

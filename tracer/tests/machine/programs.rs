@@ -38,6 +38,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
         ("impatient", []) => impatient(),
         ("threads", []) => threads(),
         ("proc", []) => proc(),
+        ("interfaces", []) => super::isolation::interfaces(),
         ("hung-up", []) => hung_up(),
         ("look", []) => look(),
         ("sync-itself", []) => sync_itself(),

@@ -39,7 +39,7 @@ impl Cluster {
         };
         let hosts = (1..=programs.len()).map(host).collect();
         let mut machine = Machine::new(seed, hosts, folder.path()).unwrap();
-        let mark = folder.path().display().to_string();
+        let mark = folder.path().file_name().unwrap().display().to_string();
         for (at, arguments) in programs.iter().enumerate() {
             let own = folder.path().join(format!("of {at}"));
             std::fs::create_dir(&own).unwrap();
@@ -161,7 +161,7 @@ impl Cluster {
 
     /// What all processes of this cluster have in their environment.
     pub fn mark(&self) -> String {
-        format!("{MARK}={}", self.folder.path().display())
+        format!("{MARK}={}", self.folder.path().file_name().unwrap().display())
     }
 }
 

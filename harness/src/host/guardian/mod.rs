@@ -29,6 +29,7 @@ mod family;
 mod fds;
 mod handle;
 mod init;
+mod isolation;
 mod message;
 mod process;
 mod signals;

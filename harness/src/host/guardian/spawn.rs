@@ -11,14 +11,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use nix::errno::Errno;
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, getpid, getppid, setsid};
 use tracer::real_time::Clocks;
 
 use super::fds;
+use super::isolation::Isolation;
 use super::message::StartNode;
 use super::{MODE_VARIABLE, NODE_VARIABLE};
 
@@ -33,6 +32,7 @@ pub(super) fn spawn(
     tag: &str,
     pipes: Option<(OwnedFd, OwnedFd)>,
     network: Option<OwnedFd>,
+    scratch: &[std::path::PathBuf],
 ) -> Result<(i32, Option<Clocks>), String> {
     let log = OpenOptions::new().append(true).create(true).open(&start.log_path);
     let log = log.map_err(|error| {
@@ -59,18 +59,16 @@ pub(super) fn spawn(
         .stdout(output)
         .stderr(Stdio::from(err));
     let guardian = getpid();
-    let hosts = start.world.as_ref().map(|world| world.hosts.clone());
+    let isolation = Isolation::new(start, network, scratch);
     let (ours, theirs) = match start.sets_clocks.then(UnixStream::pair).transpose() {
         Ok(pair) => pair.unzip(),
         Err(error) => return Err(format!("cannot create a socket: {error}")),
     };
     // SAFETY: the closure runs in the forked child of a single-threaded process, so nothing can
-    // be locked, and it only makes system calls.
+    // be locked, and it starts no thread.
     unsafe {
         command.pre_exec(move || {
-            if let (Some(network), Some(hosts)) = (&network, &hosts) {
-                enter(network, hosts)?;
-            }
+            isolation.enter()?;
             prepare(guardian)?;
             theirs.as_ref().map_or(Ok(()), hand_over_clocks)
         });
@@ -87,19 +85,6 @@ pub(super) fn spawn(
             ours.map(|ours| take_clocks(&ours)).transpose()?;
             Err(explain(start, &error))
         }
-    }
-}
-
-/// Enters another network, where names are those of this file. Runs in the child, between fork and exec.
-fn enter(network: &OwnedFd, hosts: &Path) -> io::Result<()> {
-    setns(network, CloneFlags::CLONE_NEWNET)?;
-    unshare(CloneFlags::CLONE_NEWNS)?;
-    let none: Option<&str> = None;
-    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)?;
-    match mount(Some(hosts), "/etc/hosts", none, MsFlags::MS_BIND, none) {
-        // A machine without that file: names cannot be found, addresses can.
-        Ok(()) | Err(Errno::ENOENT) => Ok(()),
-        Err(errno) => Err(errno.into()),
     }
 }
 

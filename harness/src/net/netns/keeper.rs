@@ -12,10 +12,10 @@ use nix::sched::{CloneFlags, setns};
 use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, SockaddrIn, bind, setsockopt, socket, sockopt,
 };
-use tracer::unshare_as_allowed;
+use tracer::{netlink, unshare_as_allowed};
 
+use super::listening;
 use super::request::{Kind, Request, encode_reply};
-use super::{listening, netlink};
 use crate::host::guardian::send_with;
 
 /// The hidden subcommand of the keeper.

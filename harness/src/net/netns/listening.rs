@@ -9,8 +9,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 
 use nix::libc;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
-
-use super::netlink::{self, Payload};
+use tracer::netlink::{self, Payload};
 
 /// From net/tcp_states.h.
 const TCP_LISTEN: u32 = 10;

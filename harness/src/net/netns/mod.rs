@@ -12,7 +12,6 @@
 
 mod keeper;
 mod listening;
-mod netlink;
 mod request;
 mod world;
 

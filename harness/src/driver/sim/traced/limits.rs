@@ -20,5 +20,5 @@ pub const CLIENTS_MAX: usize = 100_000;
 /// While a trace trigger is armed, trace files are polled at least this often.
 pub const TRACE_POLL: Nanos = 1_000_000;
 
-/// Where a node sees its own folder.
-pub const FOLDER: &str = "/mnt";
+/// Where a node sees its own folder. It would hide a real directory of this name.
+pub const FOLDER: &str = "/whitewater-node";

@@ -34,6 +34,7 @@ use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
 use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
 use crate::host::guardian::ExitStatus;
+use crate::host::scratch::Scratch;
 use crate::net::netns;
 use crate::net::{
     Arrival, Delivery, Endpoint, FaultCounters, FaultId, Link, MessageRecord, Piece, Router,
@@ -102,6 +103,8 @@ pub struct Traced {
     /// One per node while a trace trigger is armed, else empty.
     tails: Vec<Tail>,
     pub(super) machine: Machine,
+    /// Holds each host's `/tmp`. It is dropped after the machine.
+    _roots: Scratch,
     pub(super) client: ClientProgram,
     pub(super) nodes: Vec<Node>,
     pub(super) router: Router<Segment>,
@@ -159,6 +162,9 @@ impl Traced {
         let folder = scratch.path().join("machine");
         std::fs::create_dir_all(&folder).map_err(DriveError::Scratch)?;
         let mut machine = Machine::new(seed, hosts, &folder).map_err(DriveError::Scratch)?;
+        // Not in /dev/shm, which containers mount noexec: JVMs load libraries from /tmp.
+        let roots = Scratch::new_unless("roots", |_| true).map_err(DriveError::Scratch)?;
+        machine.keep_roots_in(roots.path().to_owned());
         machine.begin_at(launcher.begins_ns);
         if transcript.is_some() {
             machine.keep_journal();
@@ -198,6 +204,7 @@ impl Traced {
         Ok(Traced {
             nodes: launcher.nodes.iter().map(node).collect(),
             machine,
+            _roots: roots,
             client,
             router: Router::new(links),
             datagrams,

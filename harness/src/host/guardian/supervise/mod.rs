@@ -242,7 +242,7 @@ impl Supervisor {
                 "{node} still runs as incarnation {} (pid {})",
                 running.incarnation, running.pid
             )),
-            (None, Ok(pipes), Ok(network)) => spawn(&start, &tag, pipes, network),
+            (None, Ok(pipes), Ok(network)) => spawn(&start, &tag, pipes, network, &self.scratch),
             (None, Err(why), _) => Err(why),
             (None, _, Err(why)) => Err(why.to_owned()),
         };

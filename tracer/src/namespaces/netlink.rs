@@ -1,4 +1,6 @@
 //! Netlink requests, and the rtnetlink(7) operations that configure the current namespace.
+//!
+//! All functions fail with the errno of the kernel's reply.
 
 use std::net::Ipv4Addr;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
@@ -18,11 +20,19 @@ use nix::sys::socket::{
 const MTU: u32 = 65_000;
 /// `VETH_INFO_PEER` of linux/veth.h, which libc lacks.
 const VETH_INFO_PEER: u16 = 1;
+/// From linux/if_link.h.
+const IFLA_INET6_ADDR_GEN_MODE: u16 = 8;
+const IN6_ADDR_GEN_MODE_NONE: u8 = 1;
+/// From linux/if_addr.h.
+const IFA_FLAGS: u16 = 8;
+const IFA_F_NOPREFIXROUTE: u32 = 0x200;
+/// The kernel reports a carrier at once only if the ends of a veth pair have different indexes.
+const OUTER_INDEX: u32 = 1_000;
 
 const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
 
 /// The undecoded payload of a reply.
-pub(super) struct Payload(pub(super) Vec<u8>);
+pub struct Payload(pub Vec<u8>);
 
 impl NetlinkDeserializable for Payload {
     fn deserialize(_: &NetlinkHeader, payload: &[u8]) -> Result<Payload, DecodeError> {
@@ -31,7 +41,7 @@ impl NetlinkDeserializable for Payload {
 }
 
 /// Sends a request, and collects the replies up to the acknowledgement or the end of the dump.
-pub(super) fn request(
+pub fn request(
     socket: BorrowedFd<'_>,
     kind: u16,
     flags: u16,
@@ -77,45 +87,84 @@ fn rtnetlink(kind: u16, flags: u16, payload: &[u8]) -> nix::Result<()> {
     request(socket.as_fd(), kind, flags | NLM_F_ACK, payload).map(drop)
 }
 
-/// Encodes a `struct ifinfomsg` that sets `flags`. Index 0 denotes a new link.
+/// Encodes a `struct ifinfomsg` that sets `flags`. Index 0 lets the kernel choose.
 fn ifinfomsg(index: u32, flags: i32) -> Vec<u8> {
     [[0; 4], index.to_ne_bytes(), flags.to_ne_bytes(), flags.to_ne_bytes()].concat()
 }
 
 /// Creates a veth pair whose peer is in `namespace`.
-pub(super) fn create_veth_pair(
-    name: &str,
-    peer_name: &str,
-    namespace: BorrowedFd<'_>,
-) -> nix::Result<()> {
-    let link = |name: &str, kind, value: &[u8]| {
+pub fn create_veth_pair(name: &str, peer_name: &str, namespace: BorrowedFd<'_>) -> nix::Result<()> {
+    let link = |name: &str, index, kind, value: &[u8]| {
         let (name, mtu) = ([name.as_bytes(), b"\0"].concat(), MTU.to_ne_bytes());
         encode(
-            &ifinfomsg(0, 0),
+            &ifinfomsg(index, 0),
             &[(libc::IFLA_IFNAME, &name), (libc::IFLA_MTU, &mtu), (kind, value)],
         )
     };
-    let peer = link(peer_name, libc::IFLA_NET_NS_FD, &namespace.as_raw_fd().to_ne_bytes())?;
+    let peer = link(peer_name, 0, libc::IFLA_NET_NS_FD, &namespace.as_raw_fd().to_ne_bytes())?;
     let data = encode(&[], &[(VETH_INFO_PEER, &peer)])?;
     let info = encode(&[], &[(libc::IFLA_INFO_KIND, b"veth"), (libc::IFLA_INFO_DATA, &data)])?;
-    rtnetlink(libc::RTM_NEWLINK, CREATE, &link(name, libc::IFLA_LINKINFO, &info)?)
+    rtnetlink(libc::RTM_NEWLINK, CREATE, &link(name, OUTER_INDEX, libc::IFLA_LINKINFO, &info)?)
 }
 
-pub(super) fn set_link_up(name: &str) -> nix::Result<()> {
-    rtnetlink(libc::RTM_NEWLINK, 0, &ifinfomsg(if_nametoindex(name)?, libc::IFF_UP))
+/// Brings a link up.
+pub fn set_link_up(name: &str) -> nix::Result<()> {
+    set_link_flags(name, libc::IFF_UP)
 }
 
-pub(super) fn add_address(name: &str, address: Ipv4Addr, prefix_length: u8) -> nix::Result<()> {
+/// Sets these `IFF_*` flags, and keeps the others.
+pub fn set_link_flags(name: &str, flags: i32) -> nix::Result<()> {
+    rtnetlink(libc::RTM_NEWLINK, 0, &ifinfomsg(if_nametoindex(name)?, flags))
+}
+
+fn set_link_attribute(name: &str, kind: u16, value: &[u8]) -> nix::Result<()> {
+    let payload = encode(&ifinfomsg(if_nametoindex(name)?, 0), &[(kind, value)])?;
+    rtnetlink(libc::RTM_NEWLINK, 0, &payload)
+}
+
+/// Sets a link's hardware address.
+pub fn set_mac_address(name: &str, address: [u8; 6]) -> nix::Result<()> {
+    set_link_attribute(name, libc::IFLA_ADDRESS, &address)
+}
+
+/// Keeps a link that is still down from getting an IPv6 link-local address.
+pub fn disable_autoconfiguration(name: &str) -> nix::Result<()> {
+    let mode = encode(&[], &[(IFLA_INET6_ADDR_GEN_MODE, &[IN6_ADDR_GEN_MODE_NONE])])?;
+    let families = encode(&[], &[(libc::AF_INET6 as u16, &mode)])?;
+    match set_link_attribute(name, libc::IFLA_AF_SPEC, &families) {
+        // The kernel has no IPv6.
+        Err(Errno::EAFNOSUPPORT) => Ok(()),
+        set => set,
+    }
+}
+
+/// Adds an address, and a route to its prefix.
+pub fn add_address(name: &str, address: Ipv4Addr, prefix_length: u8) -> nix::Result<()> {
+    new_address(name, address, prefix_length, 0)
+}
+
+/// Adds an address whose prefix stays unreachable.
+pub fn add_address_without_route(
+    name: &str,
+    address: Ipv4Addr,
+    prefix_length: u8,
+) -> nix::Result<()> {
+    new_address(name, address, prefix_length, IFA_F_NOPREFIXROUTE)
+}
+
+fn new_address(name: &str, address: Ipv4Addr, prefix_length: u8, flags: u32) -> nix::Result<()> {
     let mut ifaddrmsg = vec![libc::AF_INET as u8, prefix_length, 0, libc::RT_SCOPE_UNIVERSE];
     ifaddrmsg.extend(if_nametoindex(name)?.to_ne_bytes());
-    let address = address.octets();
-    let payload =
-        encode(&ifaddrmsg, &[(libc::IFA_LOCAL, &address), (libc::IFA_ADDRESS, &address)])?;
+    let (address, flags) = (address.octets(), flags.to_ne_bytes());
+    let payload = encode(
+        &ifaddrmsg,
+        &[(libc::IFA_LOCAL, &address), (libc::IFA_ADDRESS, &address), (IFA_FLAGS, &flags)],
+    )?;
     rtnetlink(libc::RTM_NEWADDR, CREATE, &payload)
 }
 
 /// Adds a link-scope host route.
-pub(super) fn add_route(to: Ipv4Addr, name: &str) -> nix::Result<()> {
+pub fn add_route(to: Ipv4Addr, name: &str) -> nix::Result<()> {
     let route = [libc::RT_TABLE_MAIN, libc::RTPROT_STATIC, libc::RT_SCOPE_LINK, libc::RTN_UNICAST];
     let rtmsg = [[libc::AF_INET as u8, 32, 0, 0], route, [0; 4]].concat();
     let index = if_nametoindex(name)?.to_ne_bytes();

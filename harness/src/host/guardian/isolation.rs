@@ -1,0 +1,93 @@
+//! The namespaces of a node: its own `/dev/shm`, System V IPC, host name and `/etc/hosts`.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::unistd::sethostname;
+use tracer::mounts::{NamedPaths, make_private, mount_private_shm};
+
+use super::message::StartNode;
+
+const HOSTS: &str = "/etc/hosts";
+/// A tmpfs is mounted here for a moment, to hold a generated file.
+const STAGING: &str = "/dev";
+const NONE: Option<&str> = None;
+
+pub(super) struct Isolation {
+    /// Its network namespace, and the hosts file for it.
+    network: Option<(OwnedFd, PathBuf)>,
+    /// `None` for the harness's helpers, whose names are no host names.
+    hostname: Option<String>,
+    named: NamedPaths,
+    cwd: PathBuf,
+}
+
+impl Isolation {
+    /// `scratch` lists directories of the run that the node learns of later.
+    pub(super) fn new(start: &StartNode, network: Option<OwnedFd>, scratch: &[PathBuf]) -> Self {
+        let name = start.node.as_str();
+        let is_hostname = name.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
+        let paths = [&start.program, &start.cwd].into_iter().chain(scratch).map(OsString::from);
+        let words = start.args.iter().chain(start.env.values()).map(OsString::from);
+        let inherited = std::env::vars_os().map(|(_, value)| value);
+        Isolation {
+            network: network.zip(start.world.as_ref().map(|world| world.hosts.clone())),
+            hostname: is_hostname.then(|| name.to_owned()),
+            named: NamedPaths::new(paths.chain(words).chain(inherited)),
+            cwd: std::path::absolute(&start.cwd).unwrap_or_else(|_| start.cwd.clone()),
+        }
+    }
+
+    /// Runs in the child, between fork and exec.
+    pub(super) fn enter(&self) -> io::Result<()> {
+        let unshare_mounts = || unshare(CloneFlags::CLONE_NEWNS).map(|()| make_private())?;
+        if let Some((network, hosts)) = &self.network {
+            setns(network, CloneFlags::CLONE_NEWNET)?;
+            unshare_mounts()?;
+            match bind_hosts(hosts) {
+                // A machine without that file: names cannot be found, addresses can.
+                Ok(()) | Err(Errno::ENOENT) => {}
+                Err(errno) => return Err(errno.into()),
+            }
+        }
+        let Some(hostname) = &self.hostname else { return Ok(()) };
+        // Without namespaces, a plain node shares all this with the machine.
+        if self.network.is_none() && unshare_mounts().is_err() {
+            return Ok(());
+        }
+        // Runtimes resolve their own host name, so it must be in the hosts file.
+        let resolves = self.network.is_some() || add_to_hosts(hostname).is_ok();
+        if resolves && unshare(CloneFlags::CLONE_NEWUTS).is_ok() {
+            sethostname(hostname)?;
+        }
+        // The kernel may be built without it.
+        let _ = unshare(CloneFlags::CLONE_NEWIPC);
+        match mount_private_shm(&self.named) {
+            // A security module may forbid mounts although it allows the namespace.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            mounted => mounted?,
+        }
+        // Relative and absolute paths must lead to the same mount, or rename(2) fails.
+        std::env::set_current_dir(&self.cwd)
+    }
+}
+
+fn bind_hosts(file: &Path) -> nix::Result<()> {
+    mount(Some(file), HOSTS, NONE, MsFlags::MS_BIND, NONE)
+}
+
+/// Replaces `/etc/hosts` with a copy in which `hostname` is a loopback address.
+fn add_to_hosts(hostname: &str) -> io::Result<()> {
+    let mut hosts = std::fs::read(HOSTS)?;
+    hosts.extend(format!("\n127.0.0.1 {hostname}\n").bytes());
+    mount(Some("hosts"), STAGING, Some("tmpfs"), MsFlags::empty(), NONE)?;
+    let copy = Path::new(STAGING).join("hosts");
+    let bound = std::fs::write(&copy, hosts).and_then(|()| Ok(bind_hosts(&copy)?));
+    umount2(STAGING, MntFlags::MNT_DETACH)?;
+    bound
+}

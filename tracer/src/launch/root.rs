@@ -1,0 +1,124 @@
+//! The file system that a tracee sees.
+//!
+//! Each host has a root directory of its own, into which the entries of the real root are mounted.
+//! Mount points with fixed names then need no privileges and hide nothing. Files that a program
+//! creates directly in `/` or `/tmp` belong to its host, and outlive the program.
+
+use std::ffi::OsStr;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, chroot, symlink};
+use std::path::Path;
+
+use nix::mount::{MsFlags, mount};
+
+use crate::namespaces::mounts::{NamedPaths, Source, entries, make_private, mount_private_shm};
+
+/// Where tracees see the machine's folder, with its sockets and the shared page.
+pub(crate) const MACHINE: &str = "/.whitewater/machine";
+/// The name of `/etc/hosts` in that folder.
+pub(crate) const HOSTS: &str = "hosts";
+/// Where tracees see the real `/tmp`.
+const REAL_TMP: &str = "/.whitewater/tmp";
+const TMP: &str = "/tmp";
+/// The top mount on `/`. A process keeps its old root until chroot(2), but `..` crosses mounts.
+const NEW_ROOT: &str = "/..";
+
+/// Changes the root of this mount namespace to `root`, and mounts `folders` (source, target).
+pub(super) fn enter(
+    root: &Path,
+    machine: &Path,
+    folders: &[(&Path, &Path)],
+    named: &NamedPaths,
+) -> Result<(), String> {
+    make_private().map_err(failed("make mounts private"))?;
+    // Fails where /proc is partly masked, as in containers; it then shows the outer PIDs.
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    let _ = mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>);
+    let hosts = machine.join(HOSTS);
+    let own = [(machine, Path::new(MACHINE)), (&hosts, Path::new("/etc/hosts"))];
+    let mut mounts = Vec::new();
+    for (source, target) in own.iter().chain(folders) {
+        let source = Source::open(source).map_err(failed(format!("open {}", source.display())))?;
+        mounts.push((source, *target));
+    }
+    let tmp = Source::open(TMP.as_ref()).ok();
+    change_root(root)?;
+    if let Some(tmp) = tmp {
+        fill_tmp(&tmp, named).map_err(failed("create a private /tmp"))?;
+    }
+    mount_private_shm(named).map_err(failed("mount a private /dev/shm"))?;
+    for (source, target) in mounts {
+        // Mount points are created only in the host's own root.
+        let is_own = target.parent() == Some(Path::new("/")) || target == Path::new(MACHINE);
+        let bound = if is_own { source.bind_creating(target) } else { source.bind(target) };
+        bound.map_err(failed(format!("bind-mount {}", target.display())))?;
+    }
+    Ok(())
+}
+
+fn failed(what: impl std::fmt::Display) -> impl FnOnce(io::Error) -> String {
+    move |error| format!("cannot {what}: {error}")
+}
+
+/// Unlike pivot_root(2), this also works on an initramfs. The new root is the top mount on `/`, so
+/// the kernel still allows nested user namespaces.
+fn change_root(root: &Path) -> Result<(), String> {
+    fs::create_dir_all(root)
+        .and_then(|()| Source::open(root)?.bind("/".as_ref()))
+        .map_err(failed("mount the host's root directory"))?;
+    for name in entries("/".as_ref()) {
+        let (real, own) = (Path::new("/").join(&name), Path::new(NEW_ROOT).join(&name));
+        // An entry that cannot be examined cannot be used either.
+        let Ok(about) = real.symlink_metadata() else { continue };
+        let mirrored = match about.is_symlink() {
+            _ if real == Path::new(TMP) || Path::new(MACHINE).starts_with(&real) => Ok(()),
+            true => fs::read_link(&real).and_then(|target| link(&target, &own)),
+            false => Source::open(&real).and_then(|source| source.bind_creating(&own)),
+        };
+        mirrored.map_err(failed(format!("bind-mount {}", real.display())))?;
+    }
+    std::env::set_current_dir(NEW_ROOT)
+        .and_then(|()| chroot("."))
+        .map_err(failed("change the root"))
+}
+
+/// Makes the entries of the real `/tmp` visible in the host's own.
+///
+/// Named directories and programs are mounted, and so keep their canonical paths. The others become
+/// symbolic links, because the mount table must not depend on them.
+fn fill_tmp(real: &Source, named: &NamedPaths) -> io::Result<()> {
+    real.bind_creating(REAL_TMP.as_ref())?;
+    fs::create_dir_all(TMP)?;
+    fs::set_permissions(TMP, Permissions::from_mode(0o1777))?;
+    for name in entries(REAL_TMP.as_ref()) {
+        let (real, own) = (Path::new(REAL_TMP).join(&name), Path::new(TMP).join(&name));
+        let Ok(about) = real.symlink_metadata() else { continue };
+        if about.file_type().is_socket() || is_private(&name) {
+            continue;
+        }
+        let is_program = about.is_file() && about.permissions().mode() & 0o111 != 0;
+        if (about.is_dir() || is_program) && named.reach(&own) && !own.is_symlink() {
+            Source::open(&real)?.bind_creating(&own)?;
+        } else {
+            link(&real, &own)?;
+        }
+    }
+    Ok(())
+}
+
+/// Directories that hosts must not share: JVMs name files after their PID, and the harness keeps the
+/// hosts' roots under random names.
+fn is_private(name: &OsStr) -> bool {
+    ["hsperfdata_", "whitewater-roots-"]
+        .iter()
+        .any(|it| name.as_encoded_bytes().starts_with(it.as_bytes()))
+}
+
+/// Creates a symbolic link, unless an earlier program of the host has left this name.
+fn link(target: &Path, name: &Path) -> io::Result<()> {
+    match symlink(target, name) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        linked => linked,
+    }
+}

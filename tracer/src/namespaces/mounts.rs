@@ -1,0 +1,124 @@
+//! Mounts that give a program private directories without hiding the files that it is started with.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{OFlag, open};
+use nix::mount::{MsFlags, mount};
+use nix::sys::stat::Mode;
+
+const SHM: &str = "/dev/shm";
+const NONE: Option<&str> = None;
+
+/// The paths in a program's arguments and environment.
+#[derive(Debug)]
+pub struct NamedPaths(Vec<String>);
+
+impl NamedPaths {
+    /// Finds the paths in these words, and resolves their symbolic links.
+    pub fn new(words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> NamedPaths {
+        let mut texts = Vec::new();
+        for word in words {
+            let word = word.as_ref().to_string_lossy().into_owned();
+            let paths = word.split(is_separator).chain([&*word]).filter(|it| it.contains('/'));
+            let resolved = paths.filter_map(|path| fs::canonicalize(path).ok());
+            texts.extend(resolved.map(|path| path.to_string_lossy().into_owned()));
+            texts.push(word);
+        }
+        NamedPaths(texts)
+    }
+
+    /// Whether one of them is `path` or lies below it.
+    pub(crate) fn reach(&self, path: &Path) -> bool {
+        let path = path.to_string_lossy();
+        let ends_name =
+            |rest: &str| rest.chars().next().is_none_or(|it| it == '/' || is_separator(it));
+        self.0.iter().any(|text| text.split(&*path).skip(1).any(ends_name))
+    }
+}
+
+fn is_separator(character: char) -> bool {
+    character.is_whitespace() || "=:,;\"'".contains(character)
+}
+
+/// Keeps the mounts of this namespace from propagating to others.
+///
+/// # Errors
+/// As for mount(2).
+pub fn make_private() -> io::Result<()> {
+    Ok(mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?)
+}
+
+/// Mounts an empty tmpfs at `/dev/shm`, if that exists. Named entries stay visible.
+///
+/// # Errors
+/// As for mount(2).
+pub fn mount_private_shm(named: &NamedPaths) -> io::Result<()> {
+    let Ok(shm) = fs::canonicalize(SHM) else { return Ok(()) };
+    let paths = entries(&shm).into_iter().map(|name| shm.join(name));
+    let kept: Vec<_> = paths
+        .filter(|path| named.reach(path))
+        .filter_map(|path| Some((Source::open(&path).ok()?, path)))
+        .collect();
+    mount(Some("shm"), &shm, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, NONE)?;
+    kept.iter().try_for_each(|(source, path)| source.bind_creating(path))
+}
+
+/// The sorted names in a directory; none if it is unreadable.
+pub(crate) fn entries(directory: &Path) -> Vec<OsString> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
+    names.sort();
+    names
+}
+
+/// The source of a bind mount. It stays usable after another mount has covered its path.
+#[derive(Debug)]
+pub(crate) struct Source(OwnedFd);
+
+impl Source {
+    pub(crate) fn open(path: &Path) -> io::Result<Source> {
+        Ok(Source(open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?))
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+
+    /// Mounts it with its submounts, which a user namespace cannot separate from it.
+    pub(crate) fn bind(&self, target: &Path) -> io::Result<()> {
+        Ok(mount(Some(&self.path()), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?)
+    }
+
+    /// Like [`Source::bind`], but first creates a missing mount point.
+    pub(crate) fn bind_creating(&self, target: &Path) -> io::Result<()> {
+        match (target.exists(), self.path().is_dir()) {
+            (true, _) => {}
+            (false, true) => fs::create_dir_all(target)?,
+            (false, false) => drop(File::create_new(target)?),
+        }
+        self.bind(target)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_found_inside_words_and_behind_links() {
+        let folder = tempfile::tempdir().unwrap();
+        let [real, link] = ["real", "link"].map(|name| folder.path().join(name));
+        fs::create_dir(&real).unwrap();
+        std::os::unix::fs::symlink(&real, &link).unwrap();
+        let flag = format!("--home={}", link.display());
+        let named = NamedPaths::new(["PATH=/bin:/x/a/bin", "cat '/x/b c' /x/long", &flag]);
+        let reached =
+            ["/x/a", "/x/b c", "/x/long", "/x/lo", "/x/d"].map(|it| named.reach(it.as_ref()));
+        assert_eq!(reached, [true, true, true, false, false]);
+        assert!(named.reach(&real.canonicalize().unwrap()));
+    }
+}

@@ -1,0 +1,131 @@
+//! What a program sees of its host: mounts, temporary files and interfaces.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::Ipv4Addr;
+
+use tempfile::TempDir;
+use whitewater_tracer::{Exit, Host, Machine, Output, Program};
+
+use super::programs::SUBCOMMAND;
+use super::run::SECOND;
+
+pub const TESTS: [(&str, fn()); 5] = [
+    ("shm_is_per_start_and_tmp_per_host", shm_is_per_start_and_tmp_per_host),
+    ("users_files_stay_visible_and_writable", users_files_stay_visible_and_writable),
+    ("the_machines_folder_has_a_fixed_path", the_machines_folder_has_a_fixed_path),
+    ("power_loss_ignores_shm_and_tmp", power_loss_ignores_shm_and_tmp),
+    ("hosts_have_their_address_on_eth0", hosts_have_their_address_on_eth0),
+];
+
+struct Hosts {
+    machine: Machine,
+    folder: TempDir,
+}
+
+impl Hosts {
+    fn new() -> Hosts {
+        let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+        fs::create_dir(folder.path().join("node")).unwrap();
+        let host = |n| Host { name: format!("n{n}"), address: Ipv4Addr::new(10, 77, 0, n).into() };
+        Hosts { machine: Machine::new(1, vec![host(1), host(2)], folder.path()).unwrap(), folder }
+    }
+
+    fn start(&mut self, host: usize, command: &[&str]) -> usize {
+        let log = File::create(self.folder.path().join("log")).unwrap();
+        let descriptors = [File::open("/dev/null").unwrap(), log.try_clone().unwrap(), log];
+        let program = Program {
+            command: command.iter().map(|it| (*it).to_owned()).collect(),
+            environment: BTreeMap::new(),
+            directory: "/own-directory".into(),
+            folders: vec![(self.folder.path().join("node"), "/own-directory".into())],
+            descriptors: descriptors.map(Into::into),
+            forgets: true,
+            datagrams: false,
+            printed: None,
+        };
+        self.machine.start(host, program).unwrap()
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.folder.path().join("log")).unwrap()
+    }
+
+    fn run(&mut self, host: usize, command: &[&str]) -> String {
+        let program = self.start(host, command);
+        let outputs = self.machine.run(self.machine.now() + SECOND).unwrap();
+        assert_eq!(outputs, [Output::Exited(program, Exit::Code(0))], "{}", self.log());
+        self.log()
+    }
+
+    fn sh(&mut self, host: usize, script: &str) -> String {
+        self.run(host, &["/bin/sh", "-ec", script])
+    }
+}
+
+fn shm_is_per_start_and_tmp_per_host() {
+    let name = format!("left-by-{}", std::process::id());
+    let script = format!(
+        "ls -A /dev/shm; for at in /dev/shm /tmp ''; do echo x >> $at/{name}; wc -l < $at/{name}; done"
+    );
+    let mut hosts = Hosts::new();
+    assert_eq!(hosts.sh(0, &script), "1\n1\n1\n");
+    assert_eq!(hosts.sh(1, &script), "1\n1\n1\n");
+    assert_eq!(hosts.sh(0, &script), "1\n2\n2\n");
+    assert_eq!(Hosts::new().sh(0, &script), "1\n1\n1\n");
+}
+
+fn users_files_stay_visible_and_writable() {
+    for parent in ["/tmp", "/dev/shm"] {
+        let named = tempfile::tempdir_in(parent).unwrap();
+        let unnamed = tempfile::NamedTempFile::new_in("/tmp").unwrap();
+        let script = named.path().join("script");
+        let text = format!("cd ${{0%/*}}; pwd -P > out; echo y > {}", unnamed.path().display());
+        fs::write(&script, text).unwrap();
+        Hosts::new().run(0, &["/bin/sh", script.to_str().unwrap()]);
+        let out = fs::read_to_string(named.path().join("out")).unwrap();
+        assert_eq!(out.trim_end(), named.path().to_str().unwrap());
+        assert_eq!(fs::read_to_string(unnamed.path()).unwrap(), "y\n");
+    }
+    let mnt = fs::read_dir("/mnt").map_or(0, Iterator::count);
+    assert_eq!(Hosts::new().sh(0, "ls -A /mnt | wc -l").lines().last(), Some(&*mnt.to_string()));
+}
+
+fn the_machines_folder_has_a_fixed_path() {
+    let mut hosts = Hosts::new();
+    let seen = hosts.sh(0, "grep -h '' /proc/self/maps /proc/self/mountinfo /proc/self/mounts");
+    assert!(seen.contains("/.whitewater/machine/clocks"), "{seen}");
+    assert!(!seen.contains(hosts.folder.path().file_name().unwrap().to_str().unwrap()), "{seen}");
+}
+
+fn power_loss_ignores_shm_and_tmp() {
+    let mut hosts = Hosts::new();
+    let script =
+        "for n in 1 2 3 4 5 6 7 8; do echo x | tee /dev/shm/$n /tmp/lost-$n; done; sleep 9";
+    let program = hosts.start(0, &["/bin/sh", "-ec", script]);
+    assert_eq!(hosts.machine.run(SECOND).unwrap(), []);
+    hosts.machine.kill(program).unwrap();
+    let loss = hosts.machine.take_power_loss(program).unwrap();
+    assert!(loss.files.is_empty() && loss.operations.is_empty(), "{loss:?}");
+    assert_eq!(hosts.sh(0, "cat /tmp/lost-?"), "x\n".repeat(8));
+}
+
+fn hosts_have_their_address_on_eth0() {
+    let own = std::env::current_exe().unwrap();
+    let seen = Hosts::new().run(1, &[own.to_str().unwrap(), SUBCOMMAND, "interfaces"]);
+    let eth0: Vec<_> = seen.lines().filter(|line| line.starts_with("eth0")).collect();
+    assert_eq!(eth0, ["eth0 02:00:0a:4d:00:02 true", "eth0 10.77.0.2:0 true"], "{seen}");
+    assert!(seen.ends_with("NetworkUnreachable\n"), "{seen}");
+}
+
+/// The program that lists its interfaces, and sends a datagram without a route.
+pub fn interfaces() {
+    for it in nix::ifaddrs::getifaddrs().unwrap() {
+        let is_running = it.flags.contains(nix::net::if_::InterfaceFlags::IFF_RUNNING);
+        if let Some(address) = it.address {
+            println!("{} {address} {is_running}", it.interface_name);
+        }
+    }
+    let socket = std::net::UdpSocket::bind("10.77.0.2:1").unwrap();
+    println!("{:?}", socket.send_to(b"x", "10.77.0.1:1").unwrap_err().kind());
+}
