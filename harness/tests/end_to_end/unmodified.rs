@@ -107,6 +107,6 @@ fn a_signal_to_the_whole_group_ends_runs_side_by_side_in_order() {
 fn a_process_whose_tracer_has_ended_does_not_wait_for_it() {
     let scene = Scene::new("unmodified-orphan");
     // No test is started by the first process of the machine.
-    let orphan = scene.whitewater("__traced 1 1000 - - n1 /dev/null / -- true");
+    let orphan = scene.whitewater("__traced 1 1000 - - 10.77.0.1 n1 /dev/null /dev/null / -- true");
     assert_eq!(orphan.code, Some(126), "{orphan}");
 }

@@ -126,6 +126,6 @@ pub fn interfaces() {
             println!("{} {address} {is_running}", it.interface_name);
         }
     }
-    let socket = std::net::UdpSocket::bind("10.77.0.2:1").unwrap();
-    println!("{:?}", socket.send_to(b"x", "10.77.0.1:1").unwrap_err().kind());
+    let socket = std::net::UdpSocket::bind("10.77.0.2:7000").unwrap();
+    println!("{:?}", socket.send_to(b"x", "10.77.0.1:7000").unwrap_err().kind());
 }
