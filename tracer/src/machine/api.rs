@@ -446,7 +446,7 @@ impl Machine {
         }
     }
 
-    /// Passes connection results and errors on to the tracees.
+    /// Passes connection errors on to the tracees.
     fn notify_sockets(&mut self) {
         let hosts = self.kernel.network.take_failed_hosts();
         let Kernel { processes, scheduler, patcher, .. } = &mut self.kernel;
@@ -458,9 +458,6 @@ impl Machine {
                     patcher.forget(thread, None);
                 }
             }
-        }
-        for (id, error) in self.kernel.network.take_completed() {
-            self.kernel.scheduler.wake_connecting(id, error);
         }
     }
 }

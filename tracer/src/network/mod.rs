@@ -1,5 +1,6 @@
 //! The simulated network.
 
+pub(crate) mod inert_options;
 pub(crate) mod interface;
 pub(crate) mod options;
 pub(crate) mod packet;

@@ -17,6 +17,8 @@ pub(crate) struct Options {
     pub(crate) reuse_address: u32,
     pub(crate) reuse_port: u32,
     pub(crate) v6_only: u32,
+    /// `SO_LINGER`. Only 0 has an effect.
+    pub(crate) linger_s: Option<u32>,
 }
 
 impl Default for Options {
@@ -32,6 +34,7 @@ impl Default for Options {
             reuse_address: 0,
             reuse_port: 0,
             v6_only: 0,
+            linger_s: None,
         }
     }
 }

@@ -7,12 +7,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
+use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc;
 use nix::unistd::Pid;
 
+use crate::network::inert_options::InertOptions;
 use crate::network::options::Options;
 use crate::network::packet::{ConnectionId, Side};
+use crate::network::tcp::BindingId;
 use crate::tracee;
 
 /// `SO_COOKIE`: a socket ID that is never reused.
@@ -23,10 +26,14 @@ pub(crate) struct Socket {
     pub(crate) is_v6: bool,
     /// Set once bound or connected.
     pub(crate) local: Option<SocketAddr>,
-    /// Set for accepted sockets.
     pub(crate) peer: Option<SocketAddr>,
+    pub(crate) binding: Option<BindingId>,
+    /// No `connect` has reported the outcome of the handshake yet.
+    pub(crate) is_connecting: bool,
+    pub(crate) renewal: Option<Renewal>,
     pub(crate) connection: Option<(ConnectionId, Side)>,
     pub(crate) options: Options,
+    pub(crate) inert_options: InertOptions,
     /// `SO_SNDTIMEO`.
     pub(crate) send_timeout: Option<Duration>,
     /// `SO_RCVTIMEO`.
@@ -37,6 +44,57 @@ impl Socket {
     pub(crate) fn new(is_v6: bool) -> Socket {
         Socket { is_v6, ..Socket::default() }
     }
+
+    /// The wildcard address of its family, with port 0.
+    pub(crate) fn unspecified(&self) -> SocketAddr {
+        if self.is_v6 { (Ipv6Addr::UNSPECIFIED, 0).into() } else { (Ipv4Addr::UNSPECIFIED, 0).into() }
+    }
+}
+
+/// The next step in replacing a Unix socket, which can be connected only once.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Renewal {
+    Create,
+    /// Moves this new descriptor over the old one.
+    Replace(u64),
+    Close(u64),
+}
+
+/// The descriptor by which a tracee got a socket. It may have been closed or reused since.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Holder {
+    pub(crate) process: Pid,
+    pub(crate) descriptor: i32,
+    pub(crate) cookie: Cookie,
+}
+
+impl Holder {
+    pub(crate) fn socket(self) -> Option<OwnedFd> {
+        let socket = tracee::dup_fd_of(self.process, self.descriptor)?;
+        (socket_cookie(&socket) == Some(self.cookie)).then_some(socket)
+    }
+}
+
+/// Reads the address for `bind` or `connect`, which must be of the socket's family.
+pub(crate) fn read_address_for(
+    socket: &Socket,
+    thread: Pid,
+    at: u64,
+    length: u64,
+) -> Result<SocketAddr, Errno> {
+    let (family, bytes) = if socket.is_v6 { (libc::AF_INET6, 24) } else { (libc::AF_INET, 16) };
+    if (length as i32) < bytes {
+        return Err(Errno::EINVAL);
+    }
+    let named = i32::from(u16::from_le_bytes(tracee::read(thread, at).ok_or(Errno::EFAULT)?));
+    // For compatibility, `bind` takes a zeroed `sockaddr_in` for `INADDR_ANY`.
+    if !socket.is_v6 && let Some([0, 0, high, low, 0, 0, 0, 0]) = tracee::read(thread, at) {
+        return Ok((Ipv4Addr::UNSPECIFIED, u16::from_be_bytes([high, low])).into());
+    }
+    if named != family {
+        return Err(Errno::EAFNOSUPPORT);
+    }
+    read_address(thread, at, length).ok_or(Errno::EFAULT)
 }
 
 /// Reads a `sockaddr_in` or `sockaddr_in6` from the tracee.

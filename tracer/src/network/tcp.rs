@@ -1,36 +1,34 @@
 //! Simulated TCP: converts between the tracees' socket streams and packets.
 
 mod failure;
+mod ports;
+mod state;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
+use std::net::{IpAddr, Shutdown, SocketAddr};
 use std::os::fd::AsRawFd as _;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::os::unix::net::{UnixDatagram, UnixListener, UnixStream};
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
-use nix::sys::socket::{
-    AddressFamily, MsgFlags, SockFlag, SockType, UnixAddr, connect, send, socket,
-};
+use nix::sys::socket::{MsgFlags, send};
 use rustc_hash::FxHashMap;
 
+use self::ports::Binding;
+pub(crate) use self::ports::BindingId;
+pub(crate) use self::state::TcpState;
 use crate::error::TraceError;
 use crate::launch::root;
 use crate::limits;
-use crate::network::options::Options;
 use crate::network::packet::{ConnectionId, Packet, PacketKind, Side};
-use crate::network::socket::{Cookie, Socket};
+use crate::network::socket::{Cookie, Holder, Socket};
 use crate::network::timer::Timer;
 use crate::time::Nanos;
-
-/// Filler that keeps a socket unwritable during a non-blocking `connect`. A Unix socket is writable
-/// while less than a quarter of its send buffer is in use.
-const FILL_BYTES: usize = 120 << 10;
 
 const HUB: &str = "hub";
 
@@ -43,6 +41,9 @@ struct End {
     backlog: VecDeque<u8>,
     fin_received: bool,
     fin_sent: bool,
+    /// The tracee has called `shutdown` for writing.
+    is_shut_down: bool,
+    holder: Option<Holder>,
     /// Bytes sent but not yet written to the peer's socket.
     in_flight: usize,
     /// Data drained to unblock a write.
@@ -53,35 +54,12 @@ struct End {
 }
 
 struct Connection {
-    /// Filler bytes in the caller's send buffer.
+    /// Filler bytes, which keep the caller's socket unwritable during the handshake.
     filled: usize,
     is_open: bool,
     /// While set, counts the segments for a closed endpoint, which then trigger no RST.
     black_hole: Option<u64>,
     ends: [End; 2],
-}
-
-struct BoundSocket {
-    host: usize,
-    address: SocketAddr,
-    path: PathBuf,
-    options: Options,
-    /// Includes both addresses, because the connection may be closed before `accept`.
-    accept_queue: VecDeque<(ConnectionId, [SocketAddr; 2])>,
-}
-
-impl BoundSocket {
-    /// A datagram socket's `connect` tells a bound stream socket from a stale path, unnoticed.
-    fn is_open(&self) -> bool {
-        let probe = UnixDatagram::unbound().and_then(|probe| probe.connect(&self.path));
-        probe.is_err_and(|error| error.raw_os_error() == Some(Errno::EPROTOTYPE as i32))
-    }
-}
-
-/// Whether a socket that is bound to `bound` receives connections to `wanted`.
-fn covers(bound: SocketAddr, options: Options, wanted: SocketAddr) -> bool {
-    let is_wildcard = bound.ip().is_unspecified() && (options.v6_only == 0 || wanted.is_ipv6());
-    bound.port() == wanted.port() && (is_wildcard || bound.ip() == wanted.ip())
 }
 
 pub(crate) struct Network {
@@ -95,12 +73,15 @@ pub(crate) struct Network {
     hub: UnixListener,
     addresses: Vec<IpAddr>,
     connections: BTreeMap<ConnectionId, Connection>,
-    listening: Vec<BoundSocket>,
+    bindings: BTreeMap<BindingId, Binding>,
+    /// The bindings by host and port.
+    ports: BTreeMap<(usize, u16), Vec<BindingId>>,
+    next_binding: BindingId,
+    /// SYNs that met a full accept queue, with the time of their retransmission.
+    dropped_syns: VecDeque<(Nanos, ConnectionId)>,
     next_connection: ConnectionId,
     next_port: Vec<u16>,
     sockets: FxHashMap<Cookie, Socket>,
-    /// Completed connection attempts and their errors.
-    completed: Vec<(ConnectionId, Option<Errno>)>,
     /// Outgoing packets.
     replies: Vec<Packet>,
     /// Watches the tracer's side of every socket.
@@ -126,10 +107,12 @@ impl Network {
             next_port: vec![limits::PORT_FIRST; addresses.len()],
             addresses,
             connections: BTreeMap::new(),
-            listening: Vec::new(),
+            bindings: BTreeMap::new(),
+            ports: BTreeMap::new(),
+            next_binding: 0,
+            dropped_syns: VecDeque::new(),
             next_connection: 0,
             sockets: FxHashMap::default(),
-            completed: Vec::new(),
             replies: Vec::new(),
             readable: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?,
             events: Vec::new(),
@@ -146,11 +129,6 @@ impl Network {
         self.sockets.insert(cookie, socket);
     }
 
-    /// Takes the completed connection attempts.
-    pub(crate) fn take_completed(&mut self) -> Vec<(ConnectionId, Option<Errno>)> {
-        std::mem::take(&mut self.completed)
-    }
-
     /// The path to which `connect` is redirected.
     pub(crate) fn hub(&self) -> PathBuf {
         Path::new(root::MACHINE).join(HUB)
@@ -165,46 +143,12 @@ impl Network {
         }
     }
 
-    /// Allocates the next ephemeral port.
-    pub(crate) fn free_port(&mut self, host: usize) -> u16 {
-        let port = self.next_port[host];
-        self.next_port[host] = port.checked_add(1).unwrap_or(limits::PORT_FIRST);
-        port
-    }
-
-    /// Whether `bind` fails with `EADDRINUSE`. `listen` is not intercepted, so two sockets with
-    /// `SO_REUSEADDR` never conflict.
-    pub(crate) fn is_in_use(&self, host: usize, address: SocketAddr, options: Options) -> bool {
-        self.listening.iter().any(|at| {
-            at.host == host
-                && at.address.is_ipv4() == address.is_ipv4()
-                && (covers(at.address, at.options, address) || covers(address, options, at.address))
-                && at.options.reuse_address & options.reuse_address == 0
-                && at.options.reuse_port & options.reuse_port == 0
-                && at.is_open()
-        })
-    }
-
-    /// Registers a bound address, and returns the Unix socket path that replaces it.
-    pub(crate) fn bind(&mut self, host: usize, address: SocketAddr, options: Options) -> PathBuf {
-        let name = format!("{}-{}", host, self.listening.len());
-        let accept_queue = VecDeque::new();
-        self.listening.push(BoundSocket {
-            host,
-            address,
-            path: self.folder.join(&name),
-            options,
-            accept_queue,
-        });
-        Path::new(root::MACHINE).join(name)
-    }
-
     /// Accepts a tracee's connection to the hub, and sends the SYN.
     pub(crate) fn connect(
         &mut self,
         (from_host, from): (usize, SocketAddr),
         (to_host, to): (usize, SocketAddr),
-        fill: Option<&OwnedFd>,
+        tracee_socket: &OwnedFd,
     ) -> Result<ConnectionId, TraceError> {
         let (stream, _) =
             self.hub.accept().map_err(|error| TraceError::own("accept a connection", &error))?;
@@ -214,13 +158,11 @@ impl Network {
         let id = self.next_connection;
         watch(&self.readable, &stream, id, Side::Caller)
             .map_err(|errno| TraceError::Own { what: "add a socket to epoll", errno })?;
-        let filled = match fill {
-            Some(tracee_socket) => {
-                send(tracee_socket.as_raw_fd(), &[0; FILL_BYTES], MsgFlags::MSG_DONTWAIT)
-                    .map_err(|errno| TraceError::Own { what: "fill a send buffer", errno })?
-            }
-            None => 0,
-        };
+        let mut filled = 0;
+        let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL;
+        while let Ok(sent) = send(tracee_socket.as_raw_fd(), &self.buffer, flags) {
+            filled += sent;
+        }
         self.next_connection += 1;
         let mut ends = [End::new(from_host, from, Some(stream)), End::new(to_host, to, None)];
         for end in &mut ends {
@@ -229,17 +171,6 @@ impl Network {
         self.connections.insert(id, Connection { filled, is_open: false, black_hole: None, ends });
         self.reply(id, Side::Listener, PacketKind::Open);
         Ok(id)
-    }
-
-    /// Pops the accept queue of a listener: the connection, and its remote and local address.
-    pub(crate) fn accepted(
-        &mut self,
-        local: SocketAddr,
-        host: usize,
-    ) -> Option<(ConnectionId, [SocketAddr; 2])> {
-        let listening = self.listening.iter_mut().rev();
-        let mut listening = listening.filter(|at| at.host == host && at.address == local);
-        listening.find_map(|at| at.accept_queue.pop_front())
     }
 
     pub(crate) fn address(&self, id: ConnectionId, side: Side) -> Option<SocketAddr> {
@@ -328,10 +259,12 @@ impl Network {
         if end.fin_sent || !connection.is_open {
             return;
         }
+        let aborts = end.timer.options.linger_s == Some(0) && !end.is_shut_down;
         let Some(stream) = &mut end.stream else { return };
         let mut bytes = std::mem::take(&mut end.read_ahead);
         let last = loop {
             match stream.read(&mut self.buffer) {
+                Ok(0) if aborts => break Some(PacketKind::Reset),
                 Ok(0) => break Some(PacketKind::End),
                 Ok(read) => bytes.extend(&self.buffer[..read]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -348,6 +281,9 @@ impl Network {
             end.fin_sent = true;
             // A socket at EOF is always readable.
             let _ = self.readable.delete(stream);
+        }
+        if last == Some(PacketKind::Reset) {
+            end.stream = None;
         }
         if !bytes.is_empty() {
             self.reply(id, side.other(), PacketKind::Data(bytes));
@@ -387,34 +323,6 @@ impl Network {
         }
     }
 
-    /// Handles a SYN.
-    fn open(&mut self, id: ConnectionId) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        let (host, wanted) = (connection.ends[1].host, connection.ends[1].address);
-        let fits = |at: &BoundSocket| at.host == host && covers(at.address, at.options, wanted);
-        let mut response = PacketKind::Reset;
-        for listening in self.listening.iter_mut().rev().filter(|listening| fits(listening)) {
-            let dialled = dial(&listening.path);
-            let watched =
-                |stream| watch(&self.readable, &stream, id, Side::Listener).map(|()| stream);
-            match dialled.and_then(watched) {
-                Ok(stream) => {
-                    listening.accept_queue.push_back((id, [connection.ends[0].address, wanted]));
-                    connection.ends[1].stream = Some(stream);
-                    response = PacketKind::Opened;
-                    break;
-                }
-                // The accept queue is full: retransmit.
-                Err(Errno::EAGAIN) => {
-                    self.reply(id, Side::Listener, PacketKind::Open);
-                    return;
-                }
-                Err(_) => {}
-            }
-        }
-        self.reply(id, Side::Caller, response);
-    }
-
     fn opened(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.is_open = true;
@@ -429,7 +337,6 @@ impl Network {
             }
         }
         self.acknowledge(id, Side::Caller, 0);
-        self.completed.push((id, None));
     }
 
     /// Writes as much of the backlog as the tracee's socket accepts.
@@ -449,7 +356,9 @@ impl Network {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(_) => {
-                    is_broken = true;
+                    // After `SHUT_RD` alone, the peer notices nothing.
+                    is_broken = is_ready(stream, PollFlags::POLLHUP);
+                    written += end.backlog.len();
                     end.backlog.clear();
                 }
             }
@@ -479,6 +388,8 @@ impl End {
             backlog,
             fin_received: false,
             fin_sent: false,
+            is_shut_down: false,
+            holder: None,
             in_flight: 0,
             read_ahead: Vec::new(),
             timer: Timer::default(),
@@ -511,16 +422,3 @@ fn is_ready(socket: &UnixStream, events: PollFlags) -> bool {
     poll(&mut asked, PollTimeout::ZERO).is_ok_and(|ready| ready > 0)
 }
 
-/// Connects to a tracee's listener without blocking.
-fn dial(path: &Path) -> Result<UnixStream, Errno> {
-    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-    let socket = socket(AddressFamily::Unix, SockType::Stream, flags, None)?;
-    connect(socket.as_raw_fd(), &UnixAddr::new(path)?)?;
-    Ok(socket.into())
-}
-
-/// Selects the source address of an unbound socket.
-pub(crate) fn own_address(host: IpAddr, to: IpAddr, port: u16) -> SocketAddr {
-    let address = if to.is_loopback() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { host };
-    SocketAddr::new(address, port)
-}

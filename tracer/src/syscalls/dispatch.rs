@@ -62,6 +62,10 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         | libc::SYS_ppoll
         | libc::SYS_select
         | libc::SYS_pselect6 => return sys_poll(kernel, at, r),
+        libc::SYS_recvfrom | libc::SYS_recvmsg => return super::tcp::without_address(kernel, at, r, sys_read),
+        libc::SYS_sendto | libc::SYS_sendmsg => return super::tcp::without_address(kernel, at, r, |k, at, r| sys_write(k, at, &r)),
+        libc::SYS_listen => return super::tcp::sys_listen(kernel, at, &r),
+        libc::SYS_shutdown => super::tcp::sys_shutdown(kernel, at, &r),
         libc::SYS_read
         | libc::SYS_readv
         | libc::SYS_recvfrom

@@ -1,7 +1,12 @@
 //! TCP syscalls, translated to Unix domain sockets.
 
+mod connect;
+mod messages;
+mod options;
+
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -9,27 +14,26 @@ use nix::libc;
 use nix::poll::PollFlags;
 use rustix::net::sockopt::{Timeout, socket_error, socket_timeout};
 
+pub(super) use self::connect::sys_connect;
+pub(super) use self::messages::without_address;
+pub(super) use self::options::{sys_getsockopt, sys_outq, sys_setsockopt};
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
 use crate::network::packet::Side;
 use crate::network::socket::{
-    Cookie, Socket, is_nonblocking, read_address, sockaddr_un, socket_cookie, write_address,
+    Cookie, Holder, Socket, is_nonblocking, read_address_for, sockaddr_un, socket_cookie, write_address,
 };
-use crate::network::tcp::own_address;
+use crate::network::tcp::TcpState;
 use crate::scheduler::thread::{Condition, Descriptors};
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
 use crate::syscalls::io::sys_read;
 use crate::syscalls::poll::ERR_OR_HUP;
-use crate::syscalls::time::{relative_deadline, write_pair};
-use crate::syscalls::udp::{choose_port, set_udp_option};
+use crate::syscalls::time::relative_deadline;
+use crate::syscalls::udp::choose_port;
 use crate::time::Nanos;
 use crate::tracee;
-
-/// Values of `tcpi_state`.
-const TCP_ESTABLISHED: i32 = 1;
-const TCP_CLOSE: i32 = 7;
 
 /// Substitutes `AF_UNIX` for TCP.
 pub(super) fn sys_socket(
@@ -41,6 +45,10 @@ pub(super) fn sys_socket(
     let is_stream = r.arg(1) as i32 & 0xf == libc::SOCK_STREAM;
     if !is_stream || !(is_v6 || r.arg(0) as i32 == libc::AF_INET) {
         return Ok(Action::Passthrough);
+    }
+    // Programs fall back from MPTCP and SCTP, as on a kernel without them.
+    if !matches!(r.arg(2) as i32, 0 | libc::IPPROTO_TCP) {
+        return Ok(Action::error(Errno::EPROTONOSUPPORT));
     }
     let local = r.with_arg(0, libc::AF_UNIX as u64).with_arg(2, 0);
     let Some(made) = kernel.execute(at, &r, local)? else { return Ok(Action::Exited) };
@@ -71,7 +79,10 @@ pub(super) fn pending_error(
     descriptor: &OwnedFd,
     direction: Timeout,
 ) -> Option<Action> {
-    let end = kernel.network.socket(socket_cookie(descriptor)?)?.connection?;
+    let Some(end) = kernel.network.socket(socket_cookie(descriptor)?)?.connection else {
+        let errno = if direction == Timeout::Recv { Errno::ENOTCONN } else { Errno::EPIPE };
+        return Some(Action::error(errno));
+    };
     if !kernel.network.has_error(end) {
         return None;
     }
@@ -124,99 +135,90 @@ fn deadline_after(kernel: &Kernel, at: usize, timeout: Option<Duration>) -> Opti
 }
 
 pub(super) fn sys_bind(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
-    let Some((cookie, Socket { options, .. })) = socket_of(kernel, at, r.arg(0)) else {
+    let Some((cookie, socket)) = socket_of(kernel, at, r.arg(0)) else {
         return Ok(choose_port(kernel, at, &r));
     };
-    let Some(mut address) = read_address(kernel.scheduler[at].id, r.arg(1), r.arg(2)) else {
-        return Ok(Action::error(Errno::EINVAL));
-    };
     let host = kernel.scheduler[at].host;
-    if kernel.network.host_of(address.ip(), host) != Some(host) {
-        return Ok(Action::error(Errno::EADDRNOTAVAIL));
-    }
+    let errno = match read_address_for(&socket, kernel.scheduler[at].id, r.arg(1), r.arg(2)) {
+        Err(errno) => errno,
+        Ok(address) if socket.options.v6_only != 0 && address.is_ipv4() => Errno::EINVAL,
+        Ok(address) if kernel.network.host_of(address.ip(), host) != Some(host) => Errno::EADDRNOTAVAIL,
+        Ok(_) if socket.local.is_some() => Errno::EINVAL,
+        Ok(address) => return bind(kernel, at, &r, (cookie, socket), address),
+    };
+    Ok(Action::error(errno))
+}
+
+/// Executes `bind` in place of the pending syscall.
+fn bind(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+    (cookie, socket): (Cookie, Socket),
+    mut address: SocketAddr,
+) -> Result<Action, TraceError> {
+    let host = kernel.scheduler[at].host;
     if address.port() == 0 {
         address.set_port(kernel.network.free_port(host));
-    } else if kernel.network.is_in_use(host, address, options) {
-        return Ok(Action::error(Errno::EADDRINUSE));
     }
-    let path = kernel.network.bind(host, address, options);
-    let Some(bound) = execute_with_address(kernel, at, &r, &sockaddr_un(&path))? else {
-        return Ok(Action::Exited);
+    let (binding, path) = match kernel.network.bind(host, address, socket.options) {
+        Ok(bound) => bound,
+        Err(errno) => return Ok(Action::error(errno)),
     };
-    if bound == 0
-        && let Some(socket) = kernel.network.socket(cookie)
-    {
-        socket.local = Some(address);
+    match execute_with_path(kernel, at, r, libc::SYS_bind, &path)? {
+        None => return Ok(Action::Exited),
+        Some(0) => {
+            let socket = Socket { local: Some(address), binding: Some(binding), ..socket };
+            kernel.network.set_socket(cookie, socket);
+            if r.number() == libc::SYS_listen {
+                kernel.restart_syscall(at, r)?;
+            }
+        }
+        Some(_) => {}
     }
     Ok(Action::Done)
 }
 
 /// Executes `bind` or `connect` with a `sockaddr_un`.
-fn execute_with_address(
+fn execute_with_path(
     kernel: &mut Kernel,
     at: usize,
     r: &Registers,
-    name: &[u8],
+    number: i64,
+    path: &Path,
 ) -> Result<Option<i64>, TraceError> {
+    let name = sockaddr_un(path);
     let address = kernel.scratch(at, r, name.len());
-    tracee::write(kernel.scheduler[at].id, address, name);
-    kernel.execute(at, r, r.with_arg(1, address).with_arg(2, name.len() as u64))
+    tracee::write(kernel.scheduler[at].id, address, &name);
+    kernel.execute(at, r, r.with_number(number).with_arg(1, address).with_arg(2, name.len() as u64))
 }
 
-pub(super) fn sys_connect(
-    kernel: &mut Kernel,
-    at: usize,
-    r: Registers,
-) -> Result<Action, TraceError> {
+pub(super) fn sys_listen(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceError> {
     let Some((cookie, socket)) = socket_of(kernel, at, r.arg(0)) else {
-        return Ok(choose_port(kernel, at, &r));
+        return Ok(Action::Passthrough);
     };
-    if let Some((connection, side)) = socket.connection {
-        let is_open = side == Side::Listener || kernel.network.is_open(connection);
-        let errno = match kernel.network.address(connection, side) {
-            _ if is_open => Errno::EISCONN,
-            Some(_) => Errno::EALREADY,
-            None => take_error(kernel, at, &r, &socket).unwrap_or(Errno::ECONNABORTED),
-        };
-        return Ok(Action::error(errno));
-    }
-    let Some(to) = read_address(kernel.scheduler[at].id, r.arg(1), r.arg(2)) else {
-        return Ok(Action::error(Errno::EAFNOSUPPORT));
-    };
-    let host = kernel.scheduler[at].host;
-    let Some(to_host) = kernel.network.host_of(to.ip(), host) else {
-        return Ok(Action::error(Errno::ENETUNREACH));
-    };
-    let from = match socket.local {
-        Some(local) if !local.ip().is_unspecified() => local,
-        Some(local) => own_address(kernel.hosts[host].address, to.ip(), local.port()),
+    Ok(match socket.binding {
+        _ if socket.connection.is_some() || socket.renewal.is_some() => Action::error(Errno::EINVAL),
+        Some(binding) => kernel.network.listen(binding).map_or_else(Action::error, |()| Action::Passthrough),
         None => {
-            let port = kernel.network.free_port(host);
-            own_address(kernel.hosts[host].address, to.ip(), port)
+            let address = socket.unspecified();
+            return bind(kernel, at, r, (cookie, socket), address);
         }
-    };
-    let hub = sockaddr_un(&kernel.network.hub());
-    match execute_with_address(kernel, at, &r, &hub)? {
-        None => return Ok(Action::Exited),
-        Some(0) => {}
-        Some(_) => return Ok(Action::Done),
+    })
+}
+
+pub(super) fn sys_shutdown(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
+    let Some((cookie, socket)) = socket_of(kernel, at, r.arg(0)) else { return Action::Passthrough };
+    match (kernel.network.state(&socket), r.arg(1) as i32) {
+        (_, ..libc::SHUT_RD | 3..) => return Action::error(Errno::EINVAL),
+        (TcpState::Close, _) => return Action::error(Errno::ENOTCONN),
+        (TcpState::Listen, libc::SHUT_WR) => return Action::Return(0),
+        (TcpState::Listen, _) => socket.binding.into_iter().for_each(|it| kernel.network.stop_listening(it)),
+        (TcpState::SynSent, _) => connect::dissolve(kernel, cookie, socket),
+        (_, libc::SHUT_RD) => {}
+        _ => socket.connection.into_iter().for_each(|it| kernel.network.shut_down(it)),
     }
-    let process = kernel.process(at);
-    let theirs = process.dup_fd(r.arg(0));
-    let returns_at_once = theirs.as_ref().is_some_and(is_nonblocking);
-    let theirs = theirs.filter(|_| returns_at_once || socket.send_timeout.is_some());
-    let connection = kernel.network.connect((host, from), (to_host, to), theirs.as_ref())?;
-    kernel.network.set_options((connection, Side::Caller), socket.options);
-    if let Some(socket) = kernel.network.socket(cookie) {
-        socket.local = Some(from);
-        socket.connection = Some((connection, Side::Caller));
-    }
-    if returns_at_once {
-        kernel.override_result(at, -(Errno::EINPROGRESS as i64))?;
-        return Ok(Action::Done);
-    }
-    let deadline = deadline_after(kernel, at, socket.send_timeout);
-    Ok(Action::Block(deadline, Condition::Connection(connection)))
+    Action::Passthrough
 }
 
 /// Takes the pending error of the syscall's socket, and clears that of the Unix socket.
@@ -234,6 +236,9 @@ pub(super) fn sys_accept(
     let Some((_, listening)) = socket_of(kernel, at, r.arg(0)) else {
         return sys_read(kernel, at, r);
     };
+    let Some(binding) = listening.binding.filter(|it| kernel.network.is_listening(*it)) else {
+        return Ok(Action::error(Errno::EINVAL));
+    };
     let process = kernel.process(at);
     let descriptor =
         process.dup_fd(r.arg(0)).map(|socket| (socket.into(), PollFlags::POLLIN | ERR_OR_HUP));
@@ -248,18 +253,16 @@ pub(super) fn sys_accept(
     // The address is written below.
     let nameless = r.with_arg(1, 0).with_arg(2, 0);
     let Some(accepted) = kernel.execute(at, &r, nameless)? else { return Ok(Action::Exited) };
-    let host = kernel.scheduler[at].host;
     if accepted >= 0
-        && let Some(local) = listening.local
-        && let Some((connection, [caller, own])) = kernel.network.accepted(local, host)
+        && let Some((connection, [caller, own])) = kernel.network.accepted(binding)
         && let Some(cookie) = cookie_of(kernel, at, accepted as u64)
     {
         // Options and timeouts are inherited.
-        let mut socket = listening.clone();
-        kernel.network.set_options((connection, Side::Listener), socket.options);
-        socket.local = Some(own);
-        socket.connection = Some((connection, Side::Listener));
-        socket.peer = Some(caller);
+        let mut socket = Socket { binding: None, ..listening.clone() };
+        let (end, process) = ((connection, Side::Listener), kernel.process(at).id);
+        kernel.network.set_options(end, socket.options);
+        kernel.network.set_holder(end, Holder { process, descriptor: accepted as i32, cookie });
+        (socket.local, socket.peer, socket.connection) = (Some(own), Some(caller), Some(end));
         kernel.network.set_socket(cookie, socket);
         write_address(kernel.scheduler[at].id, r.arg(1), r.arg(2), caller, listening.is_v6);
     }
@@ -269,89 +272,15 @@ pub(super) fn sys_accept(
 pub(super) fn sys_getname(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
     let Some((_, socket)) = socket_of(kernel, at, r.arg(0)) else { return Action::Passthrough };
     let address = match r.number() == libc::SYS_getpeername {
-        false => Some(socket.local.unwrap_or(SocketAddr::from(([0; 4], 0)))),
-        true => socket.peer.or_else(|| {
-            let (connection, side) = socket.connection?;
-            let is_open = kernel.network.is_open(connection);
-            kernel.network.address(connection, side.other()).filter(|_| is_open)
-        }),
+        false => Some(socket.local.unwrap_or(socket.unspecified())),
+        true => {
+            let state = kernel.network.state(&socket);
+            socket.peer.filter(|_| !matches!(state, TcpState::Close | TcpState::SynSent))
+        }
     };
     let Some(address) = address else { return Action::error(Errno::ENOTCONN) };
     match write_address(kernel.scheduler[at].id, r.arg(1), r.arg(2), address, socket.is_v6) {
         Some(()) => Action::Return(0),
         None => Action::error(Errno::EFAULT),
     }
-}
-
-/// Accepts all options; only timeouts and those in `Options` have an effect.
-pub(super) fn sys_setsockopt(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    let Some((cookie, mut socket)) = socket_of(kernel, at, r.arg(0)) else {
-        return set_udp_option(kernel, at, r);
-    };
-    let (id, option) = (kernel.scheduler[at].id, (r.arg(1) as i32, r.arg(2) as i32));
-    if let Some(timeout) = timeout_option(&mut socket, option) {
-        let fields = [0, 8].map(|offset| tracee::read_u64(id, r.arg(3).wrapping_add(offset)));
-        let [Some(seconds), Some(micros)] = fields else { return Action::error(Errno::EFAULT) };
-        if micros >= 1_000_000 {
-            return Action::error(Errno::EDOM);
-        }
-        *timeout = Some(Duration::new(seconds, micros as u32 * 1_000)).filter(|it| !it.is_zero());
-    } else if let Some(value) = tracee::read_u32(id, r.arg(3))
-        && let Err(errno) = socket.options.set(option, value)
-    {
-        return Action::error(errno);
-    }
-    if let Some(end) = socket.connection {
-        kernel.network.set_options(end, socket.options);
-    }
-    kernel.network.set_socket(cookie, socket);
-    Action::Return(0)
-}
-
-fn timeout_option(socket: &mut Socket, option: (i32, i32)) -> Option<&mut Option<Duration>> {
-    match option {
-        (libc::SOL_SOCKET, libc::SO_RCVTIMEO) => Some(&mut socket.recv_timeout),
-        (libc::SOL_SOCKET, libc::SO_SNDTIMEO) => Some(&mut socket.send_timeout),
-        _ => None,
-    }
-}
-
-pub(super) fn sys_getsockopt(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    let Some((_, mut socket)) = socket_of(kernel, at, r.arg(0)) else {
-        return Action::Passthrough;
-    };
-    let (id, option) = (kernel.scheduler[at].id, (r.arg(1) as i32, r.arg(2) as i32));
-    let Some(room) = tracee::read_u32(id, r.arg(4)) else { return Action::error(Errno::EFAULT) };
-    let timeval_bytes = size_of::<libc::timeval>() as u32;
-    if let Some(Some(timeout)) = timeout_option(&mut socket, option)
-        && room >= timeval_bytes
-    {
-        write_pair(id, r.arg(3), timeout.as_secs(), timeout.subsec_micros().into());
-        tracee::write(id, r.arg(4), &timeval_bytes.to_le_bytes());
-        return Action::Return(0);
-    }
-    let stored = socket.options.get(option);
-    let value = match option {
-        (libc::SOL_SOCKET, libc::SO_ERROR) => {
-            take_error(kernel, at, r, &socket).map_or(0, |errno| errno as i32)
-        }
-        (libc::SOL_TCP, libc::TCP_INFO) => match socket.connection {
-            Some((connection, side))
-                if kernel.network.may_send(connection, side)
-                    && (side == Side::Listener || kernel.network.is_open(connection)) =>
-            {
-                TCP_ESTABLISHED
-            }
-            _ => TCP_CLOSE,
-        },
-        (libc::SOL_SOCKET, libc::SO_DOMAIN) if socket.is_v6 => libc::AF_INET6,
-        (libc::SOL_SOCKET, libc::SO_DOMAIN) => libc::AF_INET,
-        (libc::SOL_SOCKET, libc::SO_PROTOCOL) => libc::IPPROTO_TCP,
-        (libc::SOL_SOCKET, _) if stored.is_none() => return Action::Passthrough,
-        _ => stored.unwrap_or(0),
-    };
-    let bytes = &value.to_le_bytes()[..4.min(room as usize)];
-    let written = tracee::write(id, r.arg(3), bytes)
-        && tracee::write(id, r.arg(4), &(bytes.len() as u32).to_le_bytes());
-    if written { Action::Return(0) } else { Action::error(Errno::EFAULT) }
 }

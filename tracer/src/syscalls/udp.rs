@@ -41,12 +41,16 @@ pub(super) fn send_datagrams(
     r: &Registers,
     socket: &OwnedFd,
 ) -> Option<Action> {
-    if !routes_udp(kernel, at) || !is_udp(socket) {
+    if !is_udp(socket) {
+        return None;
+    }
+    let host = kernel.scheduler[at].host;
+    autobind(kernel, host, socket);
+    if !routes_udp(kernel, at) {
         return None;
     }
     let id = kernel.scheduler[at].id;
     let messages = messages(id, r)?;
-    let host = kernel.scheduler[at].host;
     let connected = || SocketAddr::try_from(getpeername(socket).ok()??).ok();
     let mut sent = Vec::new();
     for Message { to, bytes } in messages {
@@ -74,9 +78,7 @@ pub(super) fn send_datagrams(
     Some(Action::Return(result as i64))
 }
 
-/// The source address of a socket, which is autobound if necessary.
-fn source_address(kernel: &mut Kernel, host: usize, socket: &OwnedFd) -> Option<SocketAddrV4> {
-    autobind(kernel, host, socket);
+fn source_address(kernel: &Kernel, host: usize, socket: &OwnedFd) -> Option<SocketAddrV4> {
     let own = SocketAddr::try_from(getsockname(socket).ok()?).ok()?;
     let ip = match own.ip().to_canonical() {
         IpAddr::V4(ip) if !ip.is_unspecified() && !ip.is_loopback() => ip,
@@ -127,9 +129,6 @@ pub(super) fn set_udp_option(kernel: &Kernel, at: usize, r: &Registers) -> Actio
 
 /// Assigns a deterministic port on `bind` to port 0, or `connect` of an unbound socket.
 pub(super) fn choose_port(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    if !routes_udp(kernel, at) {
-        return Action::Passthrough;
-    }
     let process = kernel.process(at);
     let host = process.host;
     let Some(socket) = process.dup_fd(r.arg(0)).filter(is_udp) else { return Action::Passthrough };

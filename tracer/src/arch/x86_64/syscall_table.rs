@@ -23,7 +23,7 @@ traced! {
     SYS_connect SYS_getsockname SYS_getpeername SYS_getsockopt SYS_setsockopt SYS_wait4 SYS_waitid SYS_kill
     SYS_tkill SYS_tgkill SYS_rt_sigqueueinfo SYS_rt_tgsigqueueinfo SYS_rt_sigtimedwait SYS_rt_sigsuspend
     SYS_pause SYS_exit SYS_rseq SYS_io_uring_setup SYS_futex_waitv SYS_timerfd_create SYS_timer_create
-    SYS_sendmmsg SYS_sendfile SYS_io_submit SYS_io_getevents SYS_io_destroy
+    SYS_listen SYS_shutdown SYS_sendmmsg SYS_sendfile SYS_io_submit SYS_io_getevents SYS_io_destroy
 }
 
 /// Directory operations that are intercepted only if power loss is simulated or files are watched.

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use nix::errno::Errno;
-use nix::poll::PollFlags;
+use rustix::net::{SendFlags, send};
 
-use super::{Connection, End, Network, is_ready};
+use super::{Connection, End, Network};
 use crate::network::options::Options;
 use crate::network::packet::{ConnectionId, PacketKind, Side};
+use crate::network::socket::Holder;
 use crate::network::timer::Expiry;
 use crate::time::Nanos;
 
@@ -33,15 +34,31 @@ impl Network {
         }
     }
 
+    pub(crate) fn set_holder(&mut self, end: (ConnectionId, Side), holder: Holder) {
+        if let Some(end) = self.end_mut(end) {
+            end.holder = Some(holder);
+        }
+    }
+
+    /// Aborts a connection at the request of one end, which gets no error.
+    pub(crate) fn disconnect(&mut self, (id, side): (ConnectionId, Side)) {
+        if self.end_mut((id, side)).is_some_and(|end| end.stream.take().is_some()) {
+            self.reply(id, side.other(), PacketKind::Reset);
+        }
+        self.errors.remove(&(id, side));
+    }
+
     /// No timer expires before this time.
     pub(crate) fn next_deadline(&self) -> Option<Nanos> {
-        self.deadlines.first().map(|(at, ..)| *at)
+        let syn = self.dropped_syns.front().map(|(at, _)| *at);
+        self.deadlines.first().map(|(at, ..)| *at).into_iter().chain(syn).min()
     }
 
     /// Sets the time, and fires the expired timers.
     pub(crate) fn advance_to(&mut self, now: Nanos) {
         self.now = now;
-        while self.next_deadline().is_some_and(|at| at <= now)
+        self.retransmit_syns();
+        while self.deadlines.first().is_some_and(|(at, ..)| *at <= now)
             && let Some((_, id, side)) = self.deadlines.pop_first()
         {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
@@ -107,9 +124,7 @@ impl Network {
         }
         self.close_with(id, Side::Caller, errno);
         self.close_with(id, Side::Listener, Errno::ECONNRESET);
-        if self.connections.remove(&id).is_some() {
-            self.completed.push((id, Some(errno)));
-        }
+        self.connections.remove(&id);
     }
 
     fn close_with(&mut self, id: ConnectionId, side: Side, errno: Errno) {
@@ -120,6 +135,10 @@ impl Network {
         if end.is_live() && !is_at_eof {
             self.errors.insert((id, side), errno);
             self.failed_hosts.insert(end.host);
+            // A Unix socket reports POLLERR if its peer is closed with unread data.
+            if let Some(socket) = end.holder.and_then(Holder::socket) {
+                let _ = send(socket, &[0], SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+            }
         }
         end.stream = None;
         end.fin_sent = true;
@@ -186,12 +205,5 @@ impl Connection {
         let end = &self.ends[side as usize];
         end.stream.as_ref()?;
         end.timer.next(!self.is_open && side == Side::Caller)
-    }
-}
-
-impl End {
-    /// Whether the tracee's socket is open in at least one direction.
-    fn is_live(&self) -> bool {
-        self.stream.as_ref().is_some_and(|stream| !is_ready(stream, PollFlags::POLLHUP))
     }
 }

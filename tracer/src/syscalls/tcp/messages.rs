@@ -1,0 +1,58 @@
+//! Addresses and flags in the send and receive calls of TCP sockets, where Unix sockets differ.
+
+use nix::errno::Errno;
+use nix::libc;
+
+use super::socket_of;
+use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::error::TraceError;
+use crate::kernel::state::Kernel;
+use crate::syscalls::action::Action;
+use crate::tracee;
+
+/// The offset of `msg_namelen` in `struct msghdr`.
+const NAME_LENGTH: u64 = 8;
+
+/// Calls `handler` for `sendto`, `sendmsg`, `recvfrom` or `recvmsg`. TCP ignores a destination
+/// and reports no source.
+pub(in crate::syscalls) fn without_address(
+    kernel: &mut Kernel,
+    at: usize,
+    r: Registers,
+    handler: fn(&mut Kernel, usize, Registers) -> Result<Action, TraceError>,
+) -> Result<Action, TraceError> {
+    let id = kernel.scheduler[at].id;
+    let has_header = matches!(r.number(), libc::SYS_sendmsg | libc::SYS_recvmsg);
+    let (name, flags) = match has_header {
+        true => (tracee::read_u64(id, r.arg(1)).unwrap_or(0), r.arg(2) as i32),
+        false => (r.arg(4), r.arg(3) as i32),
+    };
+    let is_special = flags & (libc::MSG_ERRQUEUE | libc::MSG_FASTOPEN) != 0;
+    if name == 0 && !is_special || socket_of(kernel, at, r.arg(0)).is_none() {
+        return handler(kernel, at, r);
+    }
+    let receives = matches!(r.number(), libc::SYS_recvfrom | libc::SYS_recvmsg);
+    if receives && flags & libc::MSG_ERRQUEUE != 0 {
+        return Ok(Action::error(Errno::EAGAIN));
+    }
+    // As with `net.ipv4.tcp_fastopen=0`.
+    if !receives && flags & libc::MSG_FASTOPEN != 0 {
+        return Ok(Action::error(Errno::EOPNOTSUPP));
+    }
+    let set_name = |name: u64| has_header && tracee::write(id, r.arg(1), &name.to_le_bytes());
+    let nameless = if has_header { r } else { r.with_arg(4, 0).with_arg(5, 0) };
+    set_name(0);
+    let next = match handler(kernel, at, nameless)? {
+        Action::Passthrough => kernel.execute(at, &r, nameless)?.map_or(Action::Exited, |_| Action::Done),
+        next => next,
+    };
+    set_name(name);
+    if let Action::Done = next {
+        let after = kernel.scheduler[at].registers()?;
+        kernel.scheduler[at].set_registers(after.with_arg(4, r.arg(4)).with_arg(5, r.arg(5)))?;
+        if receives && after.result() >= 0 {
+            tracee::write(id, if has_header { r.arg(1) + NAME_LENGTH } else { r.arg(5) }, &[0; 4]);
+        }
+    }
+    Ok(next)
+}
