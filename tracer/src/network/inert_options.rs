@@ -29,7 +29,8 @@ fn kind(option: (i32, i32)) -> Result<Kind, Errno> {
         (SOL_SOCKET, libc::SO_ZEROCOPY) | (SOL_TCP, libc::TCP_ULP | libc::TCP_ZEROCOPY_RECEIVE) => {
             return Err(Errno::ENOPROTOOPT);
         }
-        (SOL_SOCKET, libc::SO_SNDBUF) => Kind::Buffer(16_384, 4_608),
+        // As once connected. Some libraries size their writes by it.
+        (SOL_SOCKET, libc::SO_SNDBUF) => Kind::Buffer(87_040, 4_608),
         (SOL_SOCKET, libc::SO_RCVBUF) => Kind::Buffer(131_072, 2_304),
         (SOL_SOCKET, libc::SO_BINDTODEVICE) => Kind::Name(""),
         (SOL_TCP, libc::TCP_CONGESTION) => Kind::Name("cubic"),
