@@ -33,11 +33,11 @@ pub enum TraceError {
     },
     /// A thread does not return control to the scheduler.
     #[error(
-        "{program} does not yield (thread {thread}, {state}); in lockstep a program \
-         must not compute for long, or spin without a system call"
+        "{program} does not yield: thread {thread} is {state}. In lockstep a program must not \
+         spin or compute for long without a system call, or wait for a process outside the run"
     )]
     Stuck {
-        /// Its command.
+        /// The name of its executable.
         program: String,
         /// The thread's number in creation order, from 0.
         thread: u32,

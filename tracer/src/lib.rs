@@ -7,12 +7,12 @@
 //! Outgoing traffic is returned as [`Packet`]s and [`Datagram`]s; the caller decides when, and
 //! whether, each is delivered.
 //!
-//! A seccomp filter selects the intercepted syscalls; all others run natively.
+//! Every syscall is emulated, native or unsupported (`docs/SYSCALLS.md`); [`Machine::caveats`] names
+//! the unsupported ones that a program called.
 //!
 //! [`real_time`] only skews the clocks of programs that the kernel schedules.
 //!
-//! Kernel timers (`timerfd`, `setitimer`) are not virtualized. A thread that blocks in an
-//! unintercepted syscall is killed after [`limits::SLICE_MAX`] and reported.
+//! A thread that blocks in the real kernel is killed after [`limits::SLICE_MAX`] and reported.
 //!
 //! The tracer is implemented for x86-64 only; see [`check_architecture`].
 
@@ -71,7 +71,7 @@ pub use {
     fs::faults::DiskFaultHit,
     fs::loss::{FileLoss, PowerLoss},
     fs::watch::{FileEvent, FileFilter, FileOp},
-    kernel::journal::Journal,
+    kernel::{caveat::Caveat, journal::Journal},
     launch::{helper::run_if_asked, spawn::spawn},
     machine::{api::Machine, courier::Courier},
     network::packet::{ConnectionId, Packet, PacketKind, Side},

@@ -25,7 +25,7 @@ pub const LOOKS_MAX: u64 = 1_000;
 pub const SLEEP_NS_MIN: u64 = 1_000_000;
 /// Syscalls per time slice after which a thread is preempted.
 pub const TURN_CALLS_MAX: u32 = 10_000;
-/// The same limit for syscalls that only invalidate descriptors.
+/// The same limit for syscalls that are no preemption points.
 pub const TURN_CHANGES_MAX: u32 = 1_000_000;
 /// Delay of a thread that has exhausted its time slice.
 pub const TURN_NS: u64 = 1_000_000;
@@ -47,3 +47,7 @@ pub const MAPPED_BYTES_MAX: u64 = 64 << 20;
 pub const UNSYNCED_FILES_MAX: usize = 1_000;
 /// Unsynced directory operations per program. Each holds descriptors open; older ones persist.
 pub const ENTRY_CHANGES_MAX: usize = 200;
+/// Bytes of a read or write that the journal compares.
+pub const HASHED_BYTES_MAX: usize = 64 << 10;
+/// Distinct caveats per machine that may break determinism, and as many others.
+pub const CAVEATS_MAX: usize = 100;

@@ -32,6 +32,8 @@ pub(crate) enum Stop {
     VforkDone,
     /// Signal-delivery-stop.
     Signal(i32),
+    /// The signal-delivery-stop of the watchdog's signal.
+    Interrupt,
     /// Group-stop or `PTRACE_INTERRUPT`.
     Group,
     /// With the raw wait status.
@@ -51,12 +53,7 @@ fn refused(what: &'static str, thread: Pid) -> impl Fn(Errno) -> TraceError {
 
 /// Waits for a stop or exit. `None` on EINTR.
 pub(crate) fn wait(thread: Pid) -> Result<Option<Stop>, TraceError> {
-    wait_with(thread, 0)
-}
-
-/// `None` if the thread is still running.
-pub(crate) fn try_wait(thread: Pid) -> Result<Option<Stop>, TraceError> {
-    wait_with(thread, libc::WNOHANG)
+    Ok(wait_for(thread, 0)?.map(|(_, stop)| stop))
 }
 
 /// Whether a thread is in interruptible sleep.
@@ -64,6 +61,50 @@ pub(crate) fn is_sleeping(thread: Pid) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{thread}/stat")).unwrap_or_default();
     // The state follows `comm`, which may contain any character.
     status.rsplit(") ").next().is_some_and(|rest| rest.starts_with('S'))
+}
+
+/// The content of `/proc/TID/status`; empty if the thread is gone.
+pub(crate) fn status(thread: Pid) -> String {
+    // The size is unknown to `std::fs::read`, which would read it in many parts.
+    let mut bytes = vec![0; PAGE_BYTES as usize];
+    let read = std::fs::File::open(format!("/proc/{thread}/status"))
+        .and_then(|mut file| std::io::Read::read(&mut file, &mut bytes));
+    String::from_utf8_lossy(&bytes[..read.unwrap_or(0)]).into_owned()
+}
+
+/// A thread's ID in its own PID namespace.
+pub(crate) fn inner_tid(thread: Pid) -> Option<u32> {
+    let status = status(thread);
+    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
+    ids.split_whitespace().next_back()?.parse().ok()
+}
+
+/// A field of the `fdinfo` of one of the tracer's own descriptors.
+pub(crate) fn fdinfo(descriptor: i32, name: &str) -> Option<String> {
+    let text = std::fs::read_to_string(format!("/proc/self/fdinfo/{descriptor}")).ok()?;
+    Some(text.lines().find_map(|line| line.strip_prefix(name))?.trim().to_owned())
+}
+
+/// The path of a tracee's descriptor; empty if it is not open.
+pub(crate) fn path_of_fd(thread: Pid, descriptor: u64) -> PathBuf {
+    std::fs::read_link(format!("/proc/{thread}/fd/{}", descriptor as i32)).unwrap_or_default()
+}
+
+/// Sends a signal to a process or to one of its threads. `fields` begin its `siginfo_t`.
+pub(crate) fn queue_signal(process: Pid, thread: Option<Pid>, fields: &[i32]) {
+    let mut info = [0_i32; size_of::<libc::siginfo_t>() / 4];
+    info[..fields.len()].copy_from_slice(fields);
+    let (process, signal, info) = (process.as_raw(), info[0], info.as_ptr());
+    // SAFETY: the kernel only reads the array, which is as long as a `siginfo_t`. The call fails
+    // only if the recipient has exited or its queue is full.
+    unsafe {
+        match thread {
+            None => libc::syscall(libc::SYS_rt_sigqueueinfo, process, signal, info),
+            Some(it) => {
+                libc::syscall(libc::SYS_rt_tgsigqueueinfo, process, it.as_raw(), signal, info)
+            }
+        }
+    };
 }
 
 /// Waits for any tracee of the calling thread.
@@ -93,10 +134,6 @@ pub(crate) fn phase(thread: Pid) -> Option<Phase> {
         2 => Some(Phase::Exit),
         _ => None,
     }
-}
-
-fn wait_with(thread: Pid, options: i32) -> Result<Option<Stop>, TraceError> {
-    Ok(wait_for(thread, options)?.map(|(_, stop)| stop))
 }
 
 fn wait_for(thread: Pid, options: i32) -> Result<Option<(Pid, Stop)>, TraceError> {
@@ -174,6 +211,11 @@ pub(crate) fn read_into(thread: Pid, address: u64, bytes: &mut [u8]) -> bool {
 pub(crate) fn write(thread: Pid, address: u64, bytes: &[u8]) -> bool {
     let there = [RemoteIoVec { base: address as usize, len: bytes.len() }];
     process_vm_writev(thread, &[IoSlice::new(bytes)], &there) == Ok(bytes.len())
+}
+
+/// Writes a `timespec` or `timeval`.
+pub(crate) fn write_pair(thread: Pid, at: u64, first: u64, second: u64) -> bool {
+    write(thread, at, [first, second].map(u64::to_le_bytes).as_flattened())
 }
 
 /// Reads a NUL-terminated path.

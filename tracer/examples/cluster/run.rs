@@ -60,10 +60,12 @@ fn run(seed: &str, seconds: &str, programs: &[String]) -> Result<(), Box<dyn std
     });
     let end = seconds.parse::<Nanos>()? * SECOND;
     let mut courier = Courier::new(LATENCY_NS);
-    while machine.now() < end {
+    let mut running = started.len();
+    while machine.now() < end && running > 0 {
         let next = kill.map_or(end, |(_, at)| at.min(end));
         for output in courier.run(&mut machine, next)? {
             if let Output::Exited(program, exit) = output {
+                running -= 1;
                 let seconds = machine.now() as f64 / 1e9;
                 println!("program {} ended after {seconds:.3} s: {exit:?}", program + 1);
             }
@@ -72,6 +74,7 @@ fn run(seed: &str, seconds: &str, programs: &[String]) -> Result<(), Box<dyn std
             machine.kill(started[which - 1])?;
         }
     }
+    machine.caveats().iter().for_each(|caveat| println!("{caveat}"));
     println!(
         "digest {:016x}, {} calls, {} packets, {:.1} s in {:.2} s",
         machine.digest(),

@@ -1,4 +1,5 @@
-//! Virtual clocks.
+//! Virtual clocks and timers.
 
 pub(crate) mod host;
 pub(crate) mod shared_page;
+pub(crate) mod timers;

@@ -209,9 +209,10 @@ pub(crate) fn inode_of(file: &impl AsFd) -> io::Result<Inode> {
     Ok((stat.st_dev, stat.st_ino))
 }
 
-/// Resolves a path as if chrooted to `root`, following symlinks.
-pub(crate) fn open_path_in(root: &OwnedFd, path: &Path) -> io::Result<OwnedFd> {
-    let flags = OFlags::PATH | OFlags::CLOEXEC;
+/// Resolves a path as if chrooted to `root`.
+pub(crate) fn open_path_in(root: &OwnedFd, path: &Path, follows_link: bool) -> io::Result<OwnedFd> {
+    let mut flags = OFlags::PATH | OFlags::CLOEXEC;
+    flags.set(OFlags::NOFOLLOW, !follows_link);
     Ok(openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT)?)
 }
 

@@ -1,4 +1,4 @@
-//! The shared mappings of a process, from `/proc/PID/maps`.
+//! The mappings of a process, from `/proc/PID/maps`.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -10,15 +10,21 @@ use crate::fs::directory::Inode;
 
 #[derive(Debug)]
 pub(crate) struct Mapping {
-    addresses: Range<u64>,
-    offset: u64,
+    pub(crate) addresses: Range<u64>,
+    pub(crate) offset: u64,
+    is_shared: bool,
+    pub(crate) is_executable: bool,
     pub(super) is_writable: bool,
-    pub(super) inode: Inode,
-    pub(super) path: PathBuf,
+    pub(crate) inode: Inode,
+    pub(crate) path: PathBuf,
 }
 
 impl Mapping {
     pub(crate) fn shared_of(process: Pid) -> Vec<Mapping> {
+        Mapping::all_of(process).into_iter().filter(|it| it.is_shared).collect()
+    }
+
+    pub(crate) fn all_of(process: Pid) -> Vec<Mapping> {
         let maps = std::fs::read(format!("/proc/{process}/maps")).unwrap_or_default();
         String::from_utf8_lossy(&maps).lines().filter_map(Mapping::parse).collect()
     }
@@ -35,13 +41,15 @@ impl Mapping {
         let hex = |text| u64::from_str_radix(text, 16).ok();
         let mut fields = line.splitn(6, ' ');
         let (start, end) = fields.next()?.split_once('-')?;
-        let permissions = fields.next().filter(|it| it.ends_with('s'))?;
+        let permissions = fields.next()?;
         let offset = hex(fields.next()?)?;
         let (major, minor) = fields.next()?.split_once(':')?;
         let device = libc::makedev(hex(major)? as u32, hex(minor)? as u32);
         Some(Mapping {
             addresses: hex(start)?..hex(end)?,
             offset,
+            is_shared: permissions.ends_with('s'),
+            is_executable: permissions.contains('x'),
             is_writable: permissions.contains('w'),
             inode: (device, fields.next()?.parse().ok()?),
             path: fields.next()?.trim_start().into(),

@@ -1,10 +1,11 @@
-//! The file system model: power loss and a deterministic `/proc`.
+//! The file system model: power loss, virtual inodes and a deterministic `/proc`.
 
 pub(crate) mod directory;
 pub(crate) mod disk;
 pub(crate) mod faults;
 pub(crate) mod file;
 pub(crate) mod in_flight;
+pub(crate) mod inodes;
 mod journal;
 pub(crate) mod loss;
 pub(crate) mod mappings;

@@ -1,7 +1,8 @@
-//! Normalizes nondeterministic `/proc` files: memory usage, CPU time and mounts.
+//! Normalizes nondeterministic `/proc` files: usage statistics, random IDs and mounts.
 
 use std::fmt::Write as _;
 
+use crate::random::Random;
 use crate::time::Nanos;
 
 /// The reported RAM and process size.
@@ -14,11 +15,56 @@ const STATE_FIELD: usize = 3;
 const SIZE_FIELD: usize = 23;
 const RESIDENT_FIELD: usize = 24;
 
+/// A version 4 UUID.
+pub(crate) fn uuid(random: &mut Random) -> String {
+    let hex = format!("{:016x}{:016x}", random.next(), random.next());
+    let [a, b, c, d, e] = [0..8, 8..12, 13..16, 17..20, 20..32].map(|part| &hex[part]);
+    format!("{a}-{b}-4{c}-8{d}-{e}\n")
+}
+
+pub(crate) fn boot_id(host: usize) -> String {
+    uuid(&mut Random::new(host as u64))
+}
+
+/// Replaces each word that is a decimal number, apart from the first `kept` words of a line.
+fn zeroed(text: &str, kept: usize) -> String {
+    let line = |line: &str| {
+        let words = line.split_ascii_whitespace().enumerate().map(|(at, word)| {
+            let (name, value) = word.split_at(word.find('=').map_or(0, |at| at + 1));
+            let is_counter = at >= kept && value.parse::<f64>().is_ok();
+            if is_counter { format!("{name}0") } else { word.to_owned() }
+        });
+        words.collect::<Vec<_>>().join(" ") + "\n"
+    };
+    text.lines().map(line).collect()
+}
+
 /// The deterministic replacement for a file's content, or `None` to keep it.
-pub(crate) fn normalize(path: &str, text: &str, now: Nanos) -> Option<String> {
+pub(crate) fn normalize(
+    path: &str,
+    now: Nanos,
+    read: impl FnOnce() -> Option<String>,
+) -> Option<String> {
+    if let Some(name) = path.strip_prefix("/sys/fs/cgroup/") {
+        let is_usage = [".stat", ".current", ".peak", ".pressure", "usage", "usage_in_bytes"];
+        return is_usage.iter().any(|it| name.ends_with(it)).then(|| Some(zeroed(&read()?, 0)))?;
+    }
     let name = path.strip_prefix("/proc/")?;
     let seconds = now as f64 / 1e9 + 10.0;
     match name.rsplit('/').next()? {
+        _ if name.starts_with("pressure/") => Some(zeroed(&read()?, 0)),
+        "io" | "schedstat" | "sched" | "vmstat" | "snmp" | "netstat" | "sockstat"
+        | "interrupts" | "softirqs" => Some(zeroed(&read()?, 0)),
+        "diskstats" => Some(zeroed(&read()?, 3)),
+        "dev" => Some(zeroed(&read()?, 1)),
+        "file-nr" => Some("1024\t0\t1048576\n".to_owned()),
+        "entropy_avail" => Some("256\n".to_owned()),
+        "cpuinfo" => Some(replace_values(&read()?, |name, _| {
+            name.starts_with("cpu MHz").then(|| " 2000.000".to_owned())
+        })),
+        "smaps" | "smaps_rollup" => Some(replace_values(&read()?, |name, value| {
+            (value.ends_with(" kB") && !name.ends_with("Size")).then(|| " 0 kB".to_owned())
+        })),
         "uptime" => Some(format!("{seconds:.2} {seconds:.2}\n")),
         "loadavg" => Some("0.00 0.00 0.00 1/1 1\n".to_owned()),
         "meminfo" => {
@@ -39,6 +85,7 @@ pub(crate) fn normalize(path: &str, text: &str, now: Nanos) -> Option<String> {
         }
         "stat" => {
             // `comm` may contain spaces.
+            let text = read()?;
             let (first, rest) = text.rsplit_once(") ")?;
             let mut normalize = format!("{first})");
             for (number, field) in (3..).zip(rest.split_ascii_whitespace()) {
@@ -57,24 +104,32 @@ pub(crate) fn normalize(path: &str, text: &str, now: Nanos) -> Option<String> {
             let pages = PROGRAM_KIB / PAGE_KIB;
             Some(format!("{pages} {pages} 0 0 0 {pages} 0\n"))
         }
-        "status" => {
-            let normalize = |line: &str| match line.split_once(':') {
-                Some((name, value)) if value.ends_with(" kB") => {
-                    format!("{name}:\t{PROGRAM_KIB} kB\n")
-                }
-                Some((name, _)) if name.ends_with("ctxt_switches") => format!("{name}:\t0\n"),
-                Some(("State", value)) if value.trim_start().starts_with(TRACED) => {
-                    "State:\tS (sleeping)\n".to_owned()
-                }
+        "status" => Some(replace_values(&read()?, |name, value| {
+            let value = match name {
+                _ if value.ends_with(" kB") => &format!("{PROGRAM_KIB} kB"),
+                _ if name.ends_with("ctxt_switches") => "0",
+                "State" if value.trim_start().starts_with(TRACED) => "S (sleeping)",
                 // Counts queued signals across all processes of the user.
-                Some(("SigQ", _)) => "SigQ:\t0/1024\n".to_owned(),
-                _ => format!("{line}\n"),
+                "SigQ" => "0/1024",
+                // The run is pinned to whichever CPU is free.
+                "Cpus_allowed" => "f",
+                "Cpus_allowed_list" => "0-3",
+                _ => return None,
             };
-            Some(text.lines().map(normalize).collect())
-        }
-        "mountinfo" => mounts(text),
+            Some(format!("\t{value}"))
+        })),
+        "mountinfo" => mounts(&read()?),
         _ => None,
     }
+}
+
+/// Rewrites some lines of the form `name:value`.
+fn replace_values(text: &str, replace: impl Fn(&str, &str) -> Option<String>) -> String {
+    let replaced = |line: &str| {
+        let (name, value) = line.split_once(':')?;
+        Some(format!("{name}:{}", replace(name, value)?))
+    };
+    text.lines().map(|line| replaced(line).unwrap_or_else(|| line.to_owned()) + "\n").collect()
 }
 
 /// The state letter of a ptrace stop.
@@ -114,7 +169,18 @@ fn mounts(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    fn normalize(path: &str, text: &str, now: u64) -> Option<String> {
+        super::normalize(path, now, || Some(text.to_owned()))
+    }
+
+    #[test]
+    fn counters_are_zero() {
+        assert_eq!(normalize("/proc/7/io", "rchar: 91\n", 0).unwrap(), "rchar: 0\n");
+        assert_eq!(normalize("/proc/diskstats", " 254 0 vda 7 8\n", 0).unwrap(), "254 0 vda 0 0\n");
+        let pressure = normalize("/sys/fs/cgroup/cpu.pressure", "some avg10=1.25\n", 0);
+        assert_eq!(pressure.unwrap(), "some avg10=0\n");
+        assert_eq!(normalize("/sys/fs/cgroup/memory.max", "4096\n", 0), None);
+    }
 
     #[test]
     fn only_memory_and_time_are_normalized() {

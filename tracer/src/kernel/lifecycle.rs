@@ -1,23 +1,57 @@
 //! Process lifecycle: clone, exec, exit and kill.
 
+use std::fs::File;
+use std::ops::Range;
+
 use nix::libc;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::arch::registers::SyscallAbi as _;
+use crate::clock::timers::TimerId;
 use crate::error::TraceError;
+use crate::fs::file::proc_path;
 use crate::fs::mappings::Mapping;
 use crate::kernel::state::Kernel;
+use crate::patching::rdrand;
 use crate::process::program::{Exit, Output, ProcessId};
-use crate::process::table::{Process, ProcessIndex};
+use crate::process::table::{Process, ProcessIndex, executable_name};
+use crate::scheduler::thread::Thread;
 use crate::tracee;
 use crate::tracee::{CloneKind, Stop, Until};
 
 impl Kernel {
     pub(crate) fn add_thread(&mut self, id: Pid, process: ProcessIndex) -> usize {
-        let Process { host, program, .. } = self.processes[process];
-        self.digest.name_thread(self.programs[program].name(), &self.hosts[host].name);
-        self.scheduler.add(id, process, host)
+        let at = self.scheduler.add(id, process, self.processes[process].host);
+        self.name_in_journal(at);
+        at
+    }
+
+    fn name_in_journal(&mut self, at: usize) {
+        let Thread { number, process, host, .. } = self.scheduler[at];
+        if let Some(journal) = self.digest.journal() {
+            journal.name(number, &self.processes[process].name, (host, &self.hosts[host].name));
+        }
+    }
+
+    /// Makes the `rdrand` instructions of a private file mapping trap.
+    pub(crate) fn patch_rdrand(&mut self, at: usize, file: &File, bytes: Range<u64>, address: u64) {
+        if !rdrand::patch(self.scheduler[at].id, file, bytes, address) {
+            let path = std::fs::read_link(proc_path(file)).unwrap_or_default();
+            let what =
+                format!("maps {}, whose rdrand instructions cannot be patched", path.display());
+            self.caveat(at, what, true);
+        }
+    }
+
+    /// The kernel maps the executable itself, without an `mmap`.
+    fn patch_executable(&mut self, at: usize) {
+        let (id, link) = (self.scheduler[at].id, format!("/proc/{}/exe", self.scheduler[at].id));
+        let (Ok(file), Ok(path)) = (File::open(&link), std::fs::read_link(&link)) else { return };
+        for it in Mapping::all_of(id).iter().filter(|it| it.is_executable && it.path == path) {
+            let end = it.offset + it.addresses.end - it.addresses.start;
+            self.patch_rdrand(at, &file, it.offset..end, it.addresses.start);
+        }
     }
 
     /// Registers the child of a clone, fork or vfork.
@@ -40,16 +74,24 @@ impl Kernel {
                 process
             }
         };
-        self.add_thread(child, process);
+        let child = self.add_thread(child, process);
+        self.scheduler[child].has_masked_signal = self.scheduler[at].has_masked_signal;
         Ok(())
     }
 
-    /// Removes the nondeterminism in a new image's auxiliary vector: the vDSO and `AT_RANDOM`.
+    /// Removes the nondeterminism in a new image: the vDSO, `AT_RANDOM` and `rdrand`.
     pub(crate) fn on_exec(&mut self, thread: usize) -> Result<(), TraceError> {
         let process = self.scheduler[thread].id;
         let index = self.scheduler[thread].process;
         self.patcher.reset(index);
         self.processes[index].forget(None);
+        self.processes[index].name = executable_name(process);
+        self.name_in_journal(thread);
+        self.timers.retain(|it| !matches!(it.id, TimerId::Posix(of, _) if of == index));
+        // Descriptors with close-on-exec have released their locks.
+        self.scheduler.wake_contenders();
+        // Injecting syscalls discards the watchdog's signal.
+        self.scheduler[thread].has_interrupt = false;
         let mut cursor = tracee::registers(process)?.sp();
         let word = |cursor: u64| tracee::read_u64(process, cursor).unwrap_or(0);
         // Skip argv and envp.
@@ -78,6 +120,7 @@ impl Kernel {
             }
             cursor += 16;
         }
+        self.patch_executable(thread);
         Ok(())
     }
 
@@ -126,18 +169,21 @@ impl Kernel {
 
     /// Handles a thread's exit, which ends its process unless it called `exit`.
     pub(crate) fn on_thread_exit(&mut self, at: usize, status: i32) -> Result<(), TraceError> {
-        let process = self.scheduler[at].process;
+        let Thread { process, host, is_signalled, .. } = self.scheduler[at];
         self.scheduler[at].mark_exited();
         if self.scheduler[at].is_exiting && self.scheduler.threads_of(process).next().is_some() {
-            self.scheduler.wake_joined(process);
-            return Ok(());
+            self.scheduler.wake_after_exit(process, host);
+            // Another thread must take a signal that this one has left.
+            return if is_signalled { self.notice_signals_of(process) } else { Ok(()) };
         }
         let exit = self.reap_process(process).unwrap_or(Exit::of(status));
         let Process { program, parent, .. } = self.processes[process];
         match parent {
             Some(parent) => {
                 self.end_vfork(process)?;
+                self.scheduler.wake_after_exit(process, host);
                 self.scheduler.wake_parent(parent);
+                self.notice_signals(program)?;
             }
             None if self.programs[program].mark_exited() => {
                 self.digest.mix(status as u64);
@@ -169,6 +215,8 @@ impl Kernel {
             return None;
         }
         let leader = self.processes[process].id;
+        self.timers.retain(|it| it.process != process || matches!(it.id, TimerId::Descriptor(_)));
+        self.scheduler.wake_contenders();
         for thread in self.scheduler.threads_of(process) {
             // This also drops the duplicates of the descriptors that it was polling.
             thread.mark_exited();

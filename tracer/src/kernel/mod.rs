@@ -1,5 +1,8 @@
 //! The emulated kernel: combines the subsystems for the syscall handlers.
 
+pub(crate) mod caveat;
+pub(crate) mod digest;
 pub(crate) mod journal;
 pub(crate) mod lifecycle;
+mod signals;
 pub(crate) mod state;

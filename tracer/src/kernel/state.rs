@@ -6,16 +6,19 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::Pid;
 
-use crate::arch::registers::{Registers, SYSCALL_BYTES, SyscallAbi as _, below_stack};
+use crate::arch::registers::{Registers, SyscallAbi as _, below_stack};
 use crate::arch::vdso_stubs;
 use crate::clock::host::{ClockKind, HostClock};
 use crate::clock::shared_page::SharedPage;
+use crate::clock::timers::Timer;
 use crate::error::TraceError;
 use crate::fs::disk::Disk;
 use crate::fs::faults::DiskFaults;
 use crate::fs::in_flight::InFlight;
+use crate::fs::inodes::{Inodes, Timestamp, timestamp};
 use crate::fs::watch::{FileEvent, FileOp, Watch};
-use crate::kernel::journal::Digest;
+use crate::kernel::caveat::Caveat;
+use crate::kernel::digest::{Digest, hash};
 use crate::network::tcp::Network;
 use crate::patching::patcher::Patcher;
 use crate::process::instance::Instance;
@@ -23,8 +26,8 @@ use crate::process::program::{Host, Output};
 use crate::process::table::{Process, ProcessTable};
 use crate::random::Random;
 use crate::scheduler::run_queue::Scheduler;
-use crate::scheduler::thread::{Sink, Thread};
-use crate::scheduler::watchdog::Watchdog;
+use crate::scheduler::thread::Thread;
+use crate::scheduler::watchdog::{INTERRUPT, Watchdog};
 use crate::strace::log::SyscallLog;
 use crate::tracee;
 use crate::tracee::{Phase, Stop, Until};
@@ -49,11 +52,19 @@ pub(crate) struct Kernel {
     pub(crate) outputs: Vec<Output>,
     pub(crate) watch: Option<Watch>,
     pub(crate) in_flight: InFlight,
+    /// In the order of their creation.
+    pub(crate) timers: Vec<Timer>,
+    pub(crate) inodes: Inodes,
+    /// A tracee has made a FIFO, so an `open` may block.
+    pub(crate) has_fifos: bool,
+    pub(crate) caveats: Vec<Caveat>,
     /// The host under a debugger, and its syscall log.
     pub(crate) inspected: Option<(usize, SyscallLog)>,
     /// Stops that waitpid reported while another thread was awaited.
     pub(super) pending_stops: BTreeMap<Pid, Stop>,
     page: SharedPage,
+    /// The running thread's clock reads are in the page, and not yet in virtual time.
+    is_page_ahead: bool,
     patched_calls: u64,
 }
 
@@ -76,6 +87,11 @@ impl Kernel {
             outputs: Vec::new(),
             watch: None,
             in_flight: InFlight::default(),
+            timers: Vec::new(),
+            inodes: Inodes::new()?,
+            has_fifos: false,
+            caveats: Vec::new(),
+            is_page_ahead: false,
             inspected: None,
             pending_stops: BTreeMap::new(),
             page,
@@ -119,6 +135,27 @@ impl Kernel {
         self.programs[program].random()
     }
 
+    /// The timestamp of a change that a thread makes to a file now.
+    pub(crate) fn file_time(&self, at: usize) -> Timestamp {
+        timestamp(self.host(at).clock.read(ClockKind::Real, self.scheduler.now()))
+    }
+
+    pub(crate) fn keeps_journal(&mut self) -> bool {
+        self.digest.journal().is_some()
+    }
+
+    /// Notes data that a thread got from the real kernel: some aspect of a file.
+    pub(crate) fn note_input(
+        &mut self,
+        at: usize,
+        data: &[u8],
+        source: impl FnOnce() -> (&'static str, PathBuf),
+    ) {
+        if let Some(journal) = self.digest.journal() {
+            journal.input(self.scheduler[at].number, source(), hash(data));
+        }
+    }
+
     /// Calls `write` with the TID and the time, if the thread's syscalls are being logged.
     pub(crate) fn log<T>(
         &mut self,
@@ -160,47 +197,48 @@ impl Kernel {
     fn wait_logging(&mut self, at: usize, logs: bool) -> Result<Stop, TraceError> {
         let Thread { id, process, .. } = self.scheduler[at];
         self.watchdog.slice(Some((id, self.processes[process].id)));
-        let sink = self.scheduler[at].writes_to.take();
         let is_leader = id == self.processes[process].id;
-        let stop = loop {
+        let mut stop = loop {
             if let Some(stop) = self.pending_stops.remove(&id) {
                 break stop;
             }
-            let stop = match sink {
-                Some(_) => tracee::try_wait(id)?,
-                // A leader's exit is reported only after all other threads are reaped.
-                None if is_leader => self.wait_with_others(id)?,
-                None => tracee::wait(id)?,
-            };
-            match (stop, sink) {
-                (Some(Stop::SyscallExit), _) if logs => {
+            // A leader's exit is reported only after all other threads are reaped.
+            match if is_leader { self.wait_with_others(id)? } else { tracee::wait(id)? } {
+                Some(Stop::SyscallExit) if logs => {
                     self.log(at, SyscallLog::on_syscall);
                     if self.is_frozen() {
                         break Stop::SyscallExit;
                     }
                     tracee::resume(id, Until::SyscallExit, 0)?;
                 }
-                (Some(stop), _) => break stop,
-                // Drain only once the write blocks; otherwise real timing would leak in.
-                (None, Some(sink)) if tracee::is_sleeping(id) => self.drain_blocked_write(at, sink),
-                (None, Some(_)) => std::thread::yield_now(),
-                (None, None) => {}
+                Some(stop) => break stop,
+                None => {}
             }
         };
-        self.watchdog.slice(None);
+        let thread = &mut self.scheduler[at];
+        thread.has_interrupt |= self.watchdog.slice(None);
+        if stop == Stop::Signal(INTERRUPT) && std::mem::take(&mut thread.has_interrupt) {
+            stop = Stop::Interrupt;
+        }
+        let is_step = thread.is_stepping && stop == Stop::Signal(nix::libc::SIGTRAP);
         self.account_patched_calls(at);
-        if let Stop::Exited(_) = stop {
-            if let Some(state) = self.watchdog.killed_in() {
+        match stop {
+            Stop::Exited(_) if let Some(state) = self.watchdog.killed_in() => {
                 return Err(self.stuck(at, state));
             }
-        } else {
-            self.account_clock_reads(at);
+            // Real time decides where these stops are, so they must leave the clocks alone.
+            Stop::Interrupt | Stop::Group => {}
+            _ if is_step => {}
+            _ => self.account_clock_reads(at),
         }
         Ok(stop)
     }
 
     /// Publishes the host's clocks and the syscall budget in the shared page.
     pub(crate) fn prepare_resume(&mut self, at: usize) {
+        if std::mem::replace(&mut self.is_page_ahead, true) {
+            return;
+        }
         let clock = self.host(at).clock;
         let [monotonic, real] = [ClockKind::Monotonic, ClockKind::Real]
             .map(|kind| clock.read(kind, self.scheduler.now()));
@@ -212,11 +250,7 @@ impl Kernel {
 
     pub(crate) fn stuck(&self, at: usize, state: String) -> TraceError {
         let Thread { process, number, .. } = self.scheduler[at];
-        TraceError::Stuck {
-            program: self.programs[self.processes[process].program].name().to_owned(),
-            thread: number,
-            state,
-        }
+        TraceError::Stuck { program: self.processes[process].name.clone(), thread: number, state }
     }
 
     /// At syscall entry, skips the syscall and sets its return value.
@@ -233,7 +267,9 @@ impl Kernel {
         original: &Registers,
         changed: Registers,
     ) -> Result<Option<i64>, TraceError> {
-        self.scheduler[at].set_registers(changed)?;
+        if changed != self.scheduler[at].registers()? {
+            self.scheduler[at].set_registers(changed)?;
+        }
         self.scheduler[at].resume(Until::SyscallExit, 0)?;
         match self.wait(at)? {
             Stop::Exited(status) => {
@@ -245,7 +281,10 @@ impl Kernel {
         }
         let after = self.scheduler[at].registers()?;
         let args = std::array::from_fn(|index| original.arg(index));
-        self.scheduler[at].set_registers(after.with_args(args))?;
+        let restored = after.with_args(args).with_number(original.number());
+        if restored != after {
+            self.scheduler[at].set_registers(restored)?;
+        }
         Ok(Some(after.result()))
     }
 
@@ -263,16 +302,6 @@ impl Kernel {
         self.scheduler[at].set_registers(r.with_result(result))
     }
 
-    /// At syscall exit, rewinds to the `syscall` instruction.
-    pub(crate) fn restart_syscall(
-        &mut self,
-        at: usize,
-        original: &Registers,
-    ) -> Result<(), TraceError> {
-        let r = self.scheduler[at].registers()?;
-        self.scheduler[at].set_registers(r.calling(r.ip() - SYSCALL_BYTES, original.number()))
-    }
-
     /// Waits for any tracee, reaping other threads and queueing their stops.
     fn wait_with_others(&mut self, id: Pid) -> Result<Option<Stop>, TraceError> {
         match tracee::wait_for_any()? {
@@ -285,20 +314,9 @@ impl Kernel {
         }
     }
 
-    fn drain_blocked_write(&mut self, at: usize, sink: Sink) {
-        match sink {
-            Sink::Connection(connection, side) => {
-                self.network.drain_blocked_write(connection, side)
-            }
-            Sink::Stdout => {
-                let program = self.process(at).program;
-                self.programs[program].read_stdout();
-            }
-        }
-    }
-
     /// Advances virtual time by the cost of the thread's vDSO clock reads.
-    fn account_clock_reads(&mut self, at: usize) {
+    pub(crate) fn account_clock_reads(&mut self, at: usize) {
+        self.is_page_ahead = false;
         let passed = self.page.take_elapsed();
         if passed > 0 {
             let clock = self.host(at).clock;

@@ -17,6 +17,8 @@ use crate::fs::faults::DiskFaultHit;
 use crate::fs::loss::PowerLoss;
 use crate::fs::watch::{FileEvent, FileFilter, Watch};
 use crate::inspect::{Hit, Request};
+use crate::kernel::caveat::Caveat;
+use crate::kernel::digest::hash;
 use crate::kernel::journal::Journal;
 use crate::kernel::state::{HostState, Kernel};
 use crate::launch::helper::launch;
@@ -32,7 +34,7 @@ use crate::random::Random;
 use crate::skew::ClockError;
 use crate::strace::log::SyscallLog;
 use crate::strace::release::release;
-use crate::syscalls::aio;
+use crate::syscalls::{aio, timers};
 use crate::time::Nanos;
 
 /// Simulated hosts and their programs. Tracees are attached to the calling thread, and are killed
@@ -97,7 +99,6 @@ impl Machine {
     /// # Errors
     /// It cannot be started or traced.
     pub fn start(&mut self, host: usize, mut program: Program) -> Result<ProcessId, TraceError> {
-        let name = program.command.first().cloned().unwrap_or_default();
         let printed = program.printed.take();
         if let Some(printed) = &printed {
             let set = fcntl(printed, FcntlArg::F_SETFL(OFlag::O_NONBLOCK));
@@ -120,7 +121,6 @@ impl Machine {
         let random =
             Random::new(self.seed ^ ((host as u64 + 1) << 32 | starts).wrapping_mul(0x9e37_79b9));
         self.kernel.programs.push(Instance::new(
-            name,
             launched.init,
             launched.udp_injector,
             printed,
@@ -233,6 +233,11 @@ impl Machine {
         self.kernel.digest.value()
     }
 
+    /// The unsupported syscalls and the sources of nondeterminism that programs have met.
+    pub fn caveats(&self) -> &[Caveat] {
+        &self.kernel.caveats
+    }
+
     /// Records a [`Journal`]. Call this before starting any program.
     pub fn keep_journal(&mut self) {
         self.kernel.digest.journal().get_or_insert_default();
@@ -267,7 +272,8 @@ impl Machine {
             // It may have exited already.
             let _ = kill(self.kernel.processes[process].id, Signal::SIGTERM);
         }
-        self.kernel.scheduler.interrupt_signalled();
+        // A ptrace request fails only for a tracee that is gone, which the next run notices.
+        let _ = self.kernel.notice_signals(program);
     }
 
     /// Applies a fault to a host's files below `dir`, as its programs see it.
@@ -373,24 +379,38 @@ impl Machine {
                 return Ok(Vec::new());
             }
             aio::complete_due(&mut self.kernel)?;
+            timers::fire_due(&mut self.kernel)?;
             self.kernel.network.advance_to(self.now());
             self.notify_sockets();
             let since = self.now();
-            let mut has_run = false;
+            let (mut has_run, mut is_busy) = (false, false);
             while let Some(at) = self.kernel.scheduler.next_thread() {
                 has_run = true;
                 match run_thread(&mut self.kernel, at) {
                     Err(error) if error.is_tracee_gone() => {
-                        self.kernel.on_thread_exit(at, libc::SIGKILL)?
+                        self.kernel.account_clock_reads(at);
+                        self.kernel.on_thread_exit(at, libc::SIGKILL)?;
                     }
                     done => done?,
                 }
-                if self.kernel.scheduler.now() >= until || self.is_frozen() {
+                is_busy = self.kernel.scheduler.charge_if_busy();
+                if is_busy || self.kernel.scheduler.now() >= until || self.is_frozen() {
                     break;
                 }
             }
+            if is_busy {
+                self.kernel.scheduler.wake_by_time();
+                self.kernel.scheduler.wake_by_descriptors();
+            }
             self.kernel.scheduler.remove_exited();
             let packets = self.kernel.network.drain();
+            if let Some(journal) = self.kernel.digest.journal() {
+                for Packet { kind, from_host, .. } in &packets {
+                    if let PacketKind::Data(bytes) = kind {
+                        journal.send(*from_host, hash(bytes));
+                    }
+                }
+            }
             self.kernel.outputs.extend(packets.into_iter().map(Output::Packet));
             // Only a thread that ran can have written output.
             if has_run {
@@ -405,22 +425,19 @@ impl Machine {
             {
                 return Ok(std::mem::take(&mut self.kernel.outputs));
             }
-            if self.kernel.scheduler.wake_by_descriptors() {
+            if is_busy || self.kernel.scheduler.wake_by_descriptors() {
                 continue;
             }
             let deadlines = [
                 self.kernel.scheduler.next_deadline(),
                 self.kernel.in_flight.next_completion(),
                 self.kernel.network.next_deadline(),
+                timers::next_deadline(&self.kernel),
             ];
             match deadlines.into_iter().flatten().min().filter(|at| *at < until) {
-                Some(at) => {
-                    self.kernel.scheduler.advance_to(at.max(self.now()));
-                    self.kernel.scheduler.wake_by_time();
-                }
+                Some(at) => self.kernel.scheduler.idle_until(at),
                 None => {
-                    self.kernel.scheduler.advance_to(until);
-                    self.kernel.scheduler.wake_by_time();
+                    self.kernel.scheduler.idle_until(until);
                     return Ok(Vec::new());
                 }
             }

@@ -3,18 +3,16 @@
 use nix::libc;
 
 use crate::arch::registers::{Snapshot, SyscallAbi as _};
-use crate::arch::syscall_table::changes_fds;
-use crate::arch::trampoline;
+use crate::arch::{rdrand, trampoline};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::scheduler::spin::{Loop, LoopFinder, first_instruction};
-use crate::scheduler::watchdog::INTERRUPT;
 use crate::strace::log::SyscallLog;
-use crate::syscalls::dispatch::{handle_syscall, invalidate_fds};
+use crate::syscalls::dispatch::{handle_syscall, is_preemption_point};
 use crate::syscalls::sync;
 use crate::syscalls::time::emulate_rdtsc;
-use crate::tracee::{CloneKind, Stop, Until};
+use crate::tracee::{self, CloneKind, Stop, Until};
 
 /// Runs a thread until it blocks, is preempted or exits.
 pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceError> {
@@ -55,16 +53,21 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
     match stop {
         Stop::Seccomp => {
             kernel.scheduler[at].at_syscall_entry = true;
+            let r = kernel.scheduler[at].registers()?;
+            // The watchdog's signal came too late, and would interrupt the syscall.
+            if kernel.scheduler[at].has_interrupt {
+                let is_back = kernel.reenter(at, &r)?;
+                kernel.scheduler[at].has_interrupt = false;
+                if !is_back {
+                    return Ok(false);
+                }
+            }
             kernel.log(at, SyscallLog::on_syscall);
             if kernel.is_frozen() {
                 return Ok(false);
             }
-            let r = kernel.scheduler[at].registers()?;
-            if changes_fds(r.number()) && kernel.scheduler.exempts_fd_change() {
-                invalidate_fds(kernel, at, &r);
-                return Ok(true);
-            }
-            Ok(!kernel.scheduler.preempts(at) && handle_syscall(kernel, at)?)
+            let is_exempt = !is_preemption_point(&r) && kernel.scheduler.exempts_call();
+            Ok((is_exempt || !kernel.scheduler.preempts(at)) && handle_syscall(kernel, at)?)
         }
         Stop::Clone(child, kind) => {
             kernel.on_clone(at, child, kind)?;
@@ -80,13 +83,16 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             kernel.end_vfork(kernel.scheduler[at].process)?;
             Ok(true)
         }
-        Stop::Signal(INTERRUPT) if kernel.watchdog.has_interrupted() => check_spinning(kernel, at),
+        Stop::Interrupt => check_spinning(kernel, at),
+        Stop::Signal(libc::SIGSEGV) if emulate_rdtsc(kernel, at)? => {
+            Ok(!kernel.scheduler.yields_at_trap(at))
+        }
+        Stop::Signal(libc::SIGILL) if emulate_rdrand(kernel, at)? => {
+            Ok(!kernel.scheduler.yields_at_trap(at))
+        }
         Stop::Signal(signal) => {
-            kernel.digest.mix(signal as u64);
-            if signal != libc::SIGSEGV || !emulate_rdtsc(kernel, at)? {
-                kernel.scheduler[at].signal = signal;
-                kernel.log(at, |log, id, now| log.on_signal(id, now, signal));
-            }
+            kernel.scheduler[at].signal = signal;
+            kernel.note_signal(at, signal);
             Ok(true)
         }
         Stop::SyscallExit | Stop::VforkDone | Stop::Group => Ok(true),
@@ -95,6 +101,14 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             Ok(false)
         }
     }
+}
+
+/// Emulates a patched `rdrand`. Returns false if the SIGILL has another cause.
+fn emulate_rdrand(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
+    let r = kernel.scheduler[at].registers()?;
+    let Some(code) = tracee::read::<5>(kernel.scheduler[at].id, r.ip()) else { return Ok(false) };
+    let emulated = rdrand::emulate(r, &code, || kernel.random_of(at).next());
+    emulated.map_or(Ok(false), |r| kernel.scheduler[at].set_registers(r).map(|()| true))
 }
 
 /// Handles a watchdog interrupt. Returns whether the thread keeps running.
@@ -123,12 +137,18 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
             return handle_stop(kernel, at, stop);
         }
     }
+    let seconds = (limits::SPIN_TIME * limits::WORK_INTERRUPTS_MAX).as_secs();
+    let what =
+        format!("was preempted by real time, after {seconds} s of CPU time without a syscall");
+    kernel.caveat(at, what, true);
+    kernel.account_clock_reads(at);
     kernel.scheduler.deschedule(at, limits::SPIN_NS_MAX);
     Ok(false)
 }
 
 fn deschedule_spinner(kernel: &mut Kernel, at: usize, found: Loop) {
     let delay = kernel.scheduler[at].spin_state().back_off(found);
+    kernel.account_clock_reads(at);
     kernel.scheduler.deschedule(at, delay);
 }
 
@@ -178,10 +198,13 @@ fn find_loop(kernel: &mut Kernel, at: usize) -> Result<StepOutcome, TraceError> 
 
 /// Executes one instruction. Returns the registers, or the stop that intervened.
 fn single_step(kernel: &mut Kernel, at: usize) -> Result<Result<Snapshot, Stop>, TraceError> {
-    kernel.scheduler[at].resume(Until::Step, 0)?;
-    match kernel.wait(at)? {
-        Stop::Signal(libc::SIGTRAP) => Ok(Ok(kernel.scheduler[at].registers()?.snapshot())),
-        stop => Ok(Err(stop)),
+    loop {
+        kernel.scheduler[at].resume(Until::Step, 0)?;
+        return match kernel.wait(at)? {
+            Stop::Signal(libc::SIGTRAP) => Ok(Ok(kernel.scheduler[at].registers()?.snapshot())),
+            Stop::Interrupt => continue,
+            stop => Ok(Err(stop)),
+        };
     }
 }
 

@@ -1,4 +1,4 @@
-//! In-memory patching of tracees: the vDSO, and the syscall sites of Go binaries.
+//! In-memory patching of tracees: the vDSO, `rdrand`, and the syscall sites of Go binaries.
 //!
 //! Many Go syscalls need no ptrace stop: I/O on non-blocking descriptors and futex wakeups.
 //! Trampolines issue the former from an address that the seccomp filter allows, and queue the
@@ -6,5 +6,6 @@
 //! it would be preempted anyway, so patching does not change the schedule.
 
 pub(crate) mod patcher;
+pub(crate) mod rdrand;
 pub(crate) mod vdso;
 pub(crate) mod vdso_image;

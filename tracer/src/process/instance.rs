@@ -12,7 +12,6 @@ use crate::random::Random;
 use crate::tracee;
 
 pub(crate) struct Instance {
-    name: String,
     /// PID 1 of its PID namespace.
     init: Pid,
     udp_injector: Option<UdpInjector>,
@@ -30,7 +29,6 @@ pub(crate) struct Instance {
 
 impl Instance {
     pub(crate) fn new(
-        name: String,
         init: Pid,
         udp_injector: Option<UdpInjector>,
         stdout: Option<std::io::PipeReader>,
@@ -39,7 +37,6 @@ impl Instance {
     ) -> Instance {
         let (has_exited, crash_countdown, unread) = (false, None, Vec::new());
         Instance {
-            name,
             init,
             udp_injector,
             has_exited,
@@ -50,10 +47,6 @@ impl Instance {
             power_loss: None,
             random,
         }
-    }
-
-    pub(crate) fn name(&self) -> &str {
-        &self.name
     }
 
     pub(crate) fn udp_injector(&self) -> Option<&UdpInjector> {
@@ -115,7 +108,7 @@ impl Instance {
     }
 
     /// Drains the stdout pipe.
-    pub(crate) fn read_stdout(&mut self) {
+    fn read_stdout(&mut self) {
         // Ok means EOF; an open, empty pipe gives EAGAIN.
         if self.stdout.as_mut().is_some_and(|stdout| stdout.read_to_end(&mut self.unread).is_ok()) {
             self.stdout = None;

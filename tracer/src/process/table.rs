@@ -15,10 +15,14 @@ pub(crate) type ProcessIndex = usize;
 pub(crate) struct Process {
     /// The thread group leader.
     pub(crate) id: Pid,
+    /// The name of its executable.
+    pub(crate) name: String,
     pub(crate) host: usize,
     /// Inherited by children.
     pub(crate) program: ProcessId,
     pub(crate) parent: Option<ProcessIndex>,
+    /// Its POSIX timers so far.
+    pub(crate) timers_created: i32,
     pidfd: Option<OwnedFd>,
     /// Cached duplicates of its epoll descriptors.
     epoll_fds: FxHashMap<u64, Arc<OwnedFd>>,
@@ -35,6 +39,8 @@ impl Process {
         let pidfd = pidfd_of(id);
         Process {
             id,
+            name: executable_name(id),
+            timers_created: 0,
             host,
             program,
             parent,
@@ -71,6 +77,11 @@ impl Process {
     }
 }
 
+pub(crate) fn executable_name(process: Pid) -> String {
+    let path = std::fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
+    path.file_name().unwrap_or_default().to_string_lossy().escape_debug().to_string()
+}
+
 /// All processes that were ever started, by [`ProcessIndex`].
 #[derive(Default)]
 pub(crate) struct ProcessTable(Vec<Process>);
@@ -95,6 +106,7 @@ impl ProcessTable {
     /// Returns whether the process was still alive.
     pub(crate) fn mark_exited(&mut self, process: ProcessIndex) -> bool {
         self[process].forget(None);
+        self[process].pidfd = None;
         !std::mem::replace(&mut self[process].has_exited, true)
     }
 }

@@ -21,9 +21,15 @@ pub(crate) struct Scheduler {
     current: Option<Pid>,
     /// Time slices so far.
     pub(super) slices: u64,
-    /// Syscalls in the current slice, except those that only invalidate descriptors.
+    /// Syscalls in the current slice, which are preemption points or not.
     slice_calls: u32,
-    slice_fd_changes: u32,
+    slice_other_calls: u32,
+    /// Emulated instructions in the current slice.
+    slice_traps: u64,
+    /// The value of `calls` when no thread was runnable.
+    busy_since: u64,
+    /// A thread may be waiting for a [`Condition::Release`].
+    pub(super) has_contenders: bool,
     threads_started: u32,
     waits: u64,
     calls: u64,
@@ -77,6 +83,12 @@ impl Scheduler {
             .filter(move |thread| thread.process == process && !thread.has_exited())
     }
 
+    /// The indices of the live threads of a process, the main thread first.
+    pub(crate) fn indices_of(&self, process: ProcessIndex) -> Vec<usize> {
+        let is_its = |at: &usize| self[*at].process == process && !self[*at].has_exited();
+        (0..self.threads.len()).filter(is_its).collect()
+    }
+
     /// The thread that is suspended in the `vfork` of this child.
     pub(crate) fn in_vfork(&self, child: Pid) -> Option<usize> {
         self.threads.iter().position(|it| matches!(it.state, State::InVfork(of) if of == child))
@@ -99,7 +111,24 @@ impl Scheduler {
     }
 
     pub(super) fn is_paused(&self, thread: &Thread) -> bool {
-        self.paused[thread.host]
+        self.paused[thread.host] || thread.is_stopped
+    }
+
+    /// Charges virtual time if threads have kept each other runnable for long, which would otherwise
+    /// starve timers and the network. Returns whether it did.
+    pub(crate) fn charge_if_busy(&mut self) -> bool {
+        let is_due = self.calls - self.busy_since > limits::TURN_CALLS_MAX.into();
+        if is_due {
+            (self.now, self.busy_since) = (self.now + limits::TURN_NS, self.calls);
+        }
+        is_due
+    }
+
+    /// Notes that no thread is runnable, and that time advances to `time`.
+    pub(crate) fn idle_until(&mut self, time: Nanos) {
+        self.busy_since = self.calls;
+        self.advance_to(time);
+        self.wake_by_time();
     }
 
     /// Picks a runnable thread and starts its time slice.
@@ -115,7 +144,7 @@ impl Scheduler {
         let chosen = ready[self.policy.choose(&priorities, current)];
         self.current = Some(self.threads[chosen].id);
         self.slices += 1;
-        (self.slice_calls, self.slice_fd_changes) = (0, 0);
+        (self.slice_calls, self.slice_other_calls, self.slice_traps) = (0, 0, 0);
         Some(chosen)
     }
 
@@ -135,11 +164,21 @@ impl Scheduler {
         true
     }
 
-    /// Exempts a syscall that only invalidates descriptors from preemption, up to a limit per
-    /// slice.
-    pub(crate) fn exempts_fd_change(&mut self) -> bool {
-        self.slice_fd_changes += 1;
-        self.slice_fd_changes <= limits::TURN_CHANGES_MAX
+    /// Exempts a syscall that is no preemption point, up to a limit per slice.
+    pub(crate) fn exempts_call(&mut self) -> bool {
+        self.slice_other_calls += 1;
+        self.slice_other_calls <= limits::TURN_CHANGES_MAX
+    }
+
+    /// Counts an emulated instruction, such as `rdtsc` in a busy-wait. Returns whether the thread
+    /// was descheduled.
+    pub(crate) fn yields_at_trap(&mut self, at: usize) -> bool {
+        self.slice_traps += 1;
+        let yields = self.slice_traps > limits::LOOKS_MAX;
+        if yields {
+            self.deschedule(at, limits::TURN_NS);
+        }
+        yields
     }
 
     /// The number of syscalls that the running thread can make without being preempted.
@@ -162,11 +201,13 @@ impl Scheduler {
 
     pub(crate) fn block(&mut self, at: usize, deadline: Option<Nanos>, on: Condition) {
         self.waits += 1;
+        self.has_contenders |= matches!(on, Condition::Release);
         self.threads[at].state = State::Blocked(Wait { deadline, on, number: self.waits });
     }
 
     /// Deschedules a thread for a span of virtual time.
     pub(crate) fn deschedule(&mut self, at: usize, time: Nanos) {
+        self.threads[at].absolute_timeout = None;
         self.block(at, Some(self.now + time), Condition::Descheduled);
     }
 }

@@ -9,7 +9,8 @@ use nix::unistd::Pid;
 use crate::arch::registers::Registers;
 use crate::clock::host::ClockKind;
 use crate::error::TraceError;
-use crate::network::packet::{ConnectionId, Side};
+use crate::fs::directory::Inode;
+use crate::network::packet::ConnectionId;
 use crate::process::table::ProcessIndex;
 use crate::scheduler::spin::SpinState;
 use crate::time::Nanos;
@@ -31,6 +32,16 @@ pub(crate) struct Thread {
     pub(crate) absolute_timeout: Option<(ClockKind, u64)>,
     /// Bytes received so far by a `MSG_WAITALL` call.
     pub(crate) received: u64,
+    /// Bytes written so far by a blocking write.
+    pub(crate) sent: u64,
+    /// A signal that it can take arrived while it was not blocked.
+    pub(crate) is_signalled: bool,
+    /// A signal that it blocks may be pending.
+    pub(crate) has_masked_signal: bool,
+    /// The watchdog's signal is pending.
+    pub(crate) has_interrupt: bool,
+    /// Its process has a pending SIGSTOP.
+    pub(crate) is_stopped: bool,
     /// The signal to inject on resume, or 0.
     pub(crate) signal: i32,
     /// Its creation order, which unlike the TID is deterministic.
@@ -38,11 +49,11 @@ pub(crate) struct Thread {
     /// PCT priority; the highest runs first.
     pub(super) priority: u64,
     pub(crate) at_syscall_entry: bool,
+    /// It was last resumed for a single step.
+    pub(crate) is_stepping: bool,
     pub(super) spinning: SpinState,
     /// The time slice for which a polled descriptor is known to be ready.
     pub(crate) ready_in: Option<u64>,
-    /// The sink that the tracer must drain if the pending write blocks.
-    pub(crate) writes_to: Option<Sink>,
     /// It called `exit`, as opposed to `exit_group`.
     pub(crate) is_exiting: bool,
 }
@@ -58,13 +69,6 @@ pub(super) enum State {
     Exited,
 }
 
-/// A stream that the tracer reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sink {
-    Connection(ConnectionId, Side),
-    Stdout,
-}
-
 pub(super) struct Wait {
     pub(crate) deadline: Option<Nanos>,
     pub(crate) on: Condition,
@@ -77,6 +81,7 @@ pub(crate) enum Condition {
     Time,
     Futex {
         key: FutexKey,
+        address: u64,
         expected: u32,
         bits: u32,
     },
@@ -84,6 +89,8 @@ pub(crate) enum Condition {
     Descriptors(Descriptors),
     /// A `connect` completes or fails.
     Connection(ConnectionId),
+    /// A lock, a semaphore, a message queue or a FIFO may have become available.
+    Release,
     /// A child exits.
     Child,
     /// A signal arrives.
@@ -94,12 +101,12 @@ pub(crate) enum Condition {
     Descheduled,
 }
 
-/// Identifies a futex. Shared futexes have no process, and are scoped to the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FutexKey {
-    pub(crate) process: Option<ProcessIndex>,
-    pub(crate) host: usize,
-    pub(crate) address: u64,
+pub(crate) enum FutexKey {
+    /// By address.
+    Private(ProcessIndex, u64),
+    /// By host, file and offset. Each host numbers its System V segments from 0.
+    Shared(usize, Inode, u64),
 }
 
 impl Thread {
@@ -120,13 +127,18 @@ impl Thread {
             deadline: None,
             absolute_timeout: None,
             received: 0,
+            sent: 0,
+            is_signalled: false,
+            has_masked_signal: false,
+            has_interrupt: false,
+            is_stopped: false,
             signal: 0,
             number,
             priority,
             at_syscall_entry: false,
+            is_stepping: false,
             spinning: SpinState::default(),
             ready_in: None,
-            writes_to: None,
             is_exiting: false,
         }
     }
@@ -141,6 +153,31 @@ impl Thread {
 
     pub(crate) fn set_in_vfork(&mut self, child: Option<Pid>) {
         self.state = child.map_or(State::Runnable, State::InVfork);
+    }
+
+    pub(crate) fn is_in_vfork(&self) -> bool {
+        matches!(self.state, State::InVfork(_))
+    }
+
+    /// The event for which it is blocked.
+    pub(crate) fn condition(&self) -> Option<&Condition> {
+        match &self.state {
+            State::Blocked(wait) => Some(&wait.on),
+            _ => None,
+        }
+    }
+
+    /// Ends a delay that the scheduler has imposed.
+    pub(crate) fn end_delay(&mut self) {
+        if let Some(Condition::Descheduled) = self.condition() {
+            self.state = State::Runnable;
+        }
+    }
+
+    /// Abandons the wait, and returns its deadline.
+    pub(crate) fn unblock(&mut self) -> Option<Nanos> {
+        self.retry();
+        self.deadline.take()
     }
 
     pub(crate) fn spin_state(&mut self) -> &mut SpinState {
@@ -183,6 +220,7 @@ impl Thread {
     pub(crate) fn resume(&mut self, until: Until, signal: i32) -> Result<(), TraceError> {
         self.registers = None;
         self.at_syscall_entry = false;
+        self.is_stepping = until == Until::Step;
         tracee::resume(self.id, until, signal)
     }
 }

@@ -1,4 +1,4 @@
-//! Wakes blocked threads: timeouts, descriptor readiness, futexes, signals and exits.
+//! Wakes blocked threads: timeouts, descriptor readiness, futexes, locks and exits.
 
 use std::os::fd::AsFd as _;
 use std::os::fd::OwnedFd;
@@ -8,9 +8,9 @@ use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
+use crate::arch::registers::SyscallAbi as _;
 use crate::clock::host::HostClock;
 use crate::network::packet::ConnectionId;
-use crate::process::signals::{has_signal, sigmask_address};
 use crate::process::table::ProcessIndex;
 use crate::scheduler::run_queue::Scheduler;
 use crate::scheduler::thread::{Condition, FutexKey, State, Thread};
@@ -61,7 +61,7 @@ impl Scheduler {
         for thread in &mut self.threads {
             let State::Blocked(wait) = &thread.state else { continue };
             let is_due = wait.deadline.is_some_and(|deadline| deadline <= self.now);
-            if !is_due || self.paused[thread.host] {
+            if !is_due || self.paused[thread.host] || thread.is_stopped {
                 continue;
             }
             match &wait.on {
@@ -76,61 +76,49 @@ impl Scheduler {
         }
     }
 
-    /// Emulates the futex wakeup of `CLONE_CHILD_CLEARTID` after a thread exit.
-    pub(crate) fn wake_joined(&mut self, process: ProcessIndex) {
-        for thread in &mut self.threads {
-            if let State::Blocked(wait) = &thread.state
-                && let Condition::Futex { key, expected, .. } = &wait.on
-                && thread.process == process
-                && *expected != 0
-                && tracee::read_u32(thread.id, key.address) == Some(0)
-            {
-                thread.wake(0);
-            }
-        }
-    }
-
-    /// After a child's exit, wakes the parent for `wait` or SIGCHLD.
-    pub(crate) fn wake_parent(&mut self, parent: ProcessIndex) {
-        for thread in self.threads.iter_mut().filter(|thread| thread.process == parent) {
-            if matches!(&thread.state, State::Blocked(wait) if matches!(wait.on, Condition::Child))
-            {
-                thread.retry();
-            }
-        }
-        self.interrupt_signalled();
-    }
-
-    /// Interrupts blocked threads that have a deliverable signal.
-    pub(crate) fn interrupt_signalled(&mut self) {
-        for thread in &mut self.threads {
-            let State::Blocked(_) = &thread.state else { continue };
-            let Ok(r) = thread.registers() else { continue };
-            if !has_signal(thread.id, &r) {
+    /// Emulates the kernel's futex wakeups at the exit of a thread of `process`: for
+    /// `CLONE_CHILD_CLEARTID`, and for the robust futexes that it held.
+    pub(crate) fn wake_after_exit(&mut self, process: ProcessIndex, host: usize) {
+        for thread in self.threads.iter_mut().filter(|thread| thread.host == host) {
+            let Some(&Condition::Futex { key, address, expected, .. }) = thread.condition() else {
                 continue;
+            };
+            let is_sibling = thread.process == process;
+            let may_change = expected != 0 && (is_sibling || matches!(key, FutexKey::Shared(..)));
+            let value = may_change.then(|| tracee::read_u32(thread.id, address)).flatten();
+            let is_freed = |it: u32| {
+                it == 0 && is_sibling || it & !libc::FUTEX_WAITERS == libc::FUTEX_OWNER_DIED
+            };
+            if value.is_some_and(|it| it != expected && is_freed(it)) {
+                // A waiter for a priority-inheritance futex has yet to take it.
+                let operation = thread.registers().map_or(0, |r| r.arg(1) as i32);
+                match operation & libc::FUTEX_CMD_MASK {
+                    libc::FUTEX_LOCK_PI | libc::FUTEX_LOCK_PI2 => thread.retry(),
+                    _ => thread.wake(0),
+                }
             }
-            let State::Blocked(wait) = &thread.state else { continue };
-            match wait.on {
-                Condition::Descheduled => thread.state = State::Runnable,
-                Condition::Disk => {}
-                Condition::Connection(_) => thread.wake(-(Errno::EINTR as i64)),
-                Condition::Signal | Condition::Child => thread.retry(),
-                // The kernel must deliver the signal under the temporary mask.
-                _ if sigmask_address(thread.id, &r).is_some() => thread.retry(),
-                _ if thread.at_syscall_entry => thread.wake(-(Errno::EINTR as i64)),
-                _ => thread.retry(),
-            }
+        }
+    }
+
+    /// After a child's exit, wakes the threads of the parent that are in `wait`.
+    pub(crate) fn wake_parent(&mut self, parent: ProcessIndex) {
+        let waiting =
+            self.threads_of(parent).filter(|it| matches!(it.condition(), Some(Condition::Child)));
+        waiting.for_each(Thread::retry);
+    }
+
+    /// Lets all threads that wait for a [`Condition::Release`] try again.
+    pub(crate) fn wake_contenders(&mut self) {
+        if std::mem::take(&mut self.has_contenders) {
+            let waiting = self.threads.iter_mut();
+            waiting
+                .filter(|it| matches!(it.condition(), Some(Condition::Release)))
+                .for_each(Thread::retry);
         }
     }
 
     pub(crate) fn futex_wake_private(&mut self, at: usize, address: u64, count: u32) {
-        self.wake(self.key(at, libc::FUTEX_PRIVATE_FLAG, address), count, u32::MAX);
-    }
-
-    pub(crate) fn key(&self, at: usize, command: i32, address: u64) -> FutexKey {
-        let process = self.threads[at].process;
-        let is_private = command & libc::FUTEX_PRIVATE_FLAG != 0;
-        FutexKey { process: is_private.then_some(process), host: self.threads[at].host, address }
+        self.wake(FutexKey::Private(self.threads[at].process, address), count, u32::MAX);
     }
 
     pub(crate) fn wake(&mut self, key: FutexKey, count: u32, bits: u32) -> i64 {
@@ -156,7 +144,7 @@ impl Scheduler {
     }
 
     /// The waiters on a futex, in FIFO order.
-    fn waiting(&self, wanted: FutexKey, wanted_bits: u32) -> Vec<usize> {
+    pub(crate) fn waiting(&self, wanted: FutexKey, wanted_bits: u32) -> Vec<usize> {
         let waits = |at: &usize| match &self.threads[*at].state {
             State::Blocked(wait) => match wait.on {
                 Condition::Futex { key, bits, .. } if key == wanted && bits & wanted_bits != 0 => {

@@ -11,12 +11,13 @@ use nix::libc;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::arch::signatures::name_of;
 use crate::{limits, tracee};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The interrupt signal. It is suppressed before delivery.
-pub(crate) const INTERRUPT: i32 = libc::SIGWINCH;
+/// The interrupt signal, which no thread can block. It is suppressed before delivery.
+pub(crate) const INTERRUPT: i32 = libc::SIGSTOP;
 
 #[derive(Default)]
 struct Slice {
@@ -46,16 +47,12 @@ impl Watchdog {
         Ok(Watchdog { slice, thread: Some(thread) })
     }
 
-    /// Sets the running thread, as TID and PID.
-    pub(crate) fn slice(&self, running: Option<(Pid, Pid)>) {
+    /// Sets the running thread, as TID and PID. Returns whether the previous one was sent
+    /// [`INTERRUPT`].
+    pub(crate) fn slice(&self, running: Option<(Pid, Pid)>) -> bool {
         let mut slice = self.slice.0.lock().unwrap_or_else(PoisonError::into_inner);
         slice.number += 1;
         slice.running = running;
-    }
-
-    /// Reads and clears the interrupt flag.
-    pub(crate) fn has_interrupted(&self) -> bool {
-        let mut slice = self.slice.0.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::take(&mut slice.is_interrupted)
     }
 
@@ -94,11 +91,14 @@ fn watch((slice, changed): &(Mutex<Slice>, Condvar)) {
             if since.1.elapsed() > limits::SLICE_MAX && tracee::is_sleeping(thread) {
                 let call = std::fs::read_to_string(format!("/proc/{thread}/syscall"));
                 let call = call.unwrap_or_default();
-                slice.killed_in = Some(format!("in system call {}", call.trim()));
+                let number = call.split(' ').next().and_then(|it| it.parse().ok());
+                let name = number.map_or("a system call".into(), name_of);
+                slice.killed_in = Some(format!("blocked in {name}"));
                 slice.running = None;
                 // It may have exited already.
                 let _ = kill(process, Signal::SIGKILL);
-            } else if cpu_time.saturating_sub(since.2) > limits::SPIN_TIME {
+            } else if cpu_time.saturating_sub(since.2) > limits::SPIN_TIME && !slice.is_interrupted
+            {
                 since.2 = cpu_time;
                 slice.is_interrupted = true;
                 // SAFETY: the call only sends a signal.

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
-use crate::arch::signatures::signature;
+use crate::arch::signatures::{name_of, signature};
 use crate::tracee;
 
 /// Buffers are cut after this many bytes, and vectors after this many elements.
@@ -39,8 +39,7 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn name(&self) -> String {
-        let number = self.registers.number();
-        signature(number).map_or_else(|| format!("syscall_{number:#x}"), |it| it.0.to_owned())
+        name_of(self.registers.number())
     }
 
     /// The argument kinds, and the index of the first that the kernel writes.

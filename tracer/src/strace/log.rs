@@ -104,7 +104,7 @@ impl SyscallLog {
     }
 
     fn line(&mut self, thread: Pid, time: Nanos, text: String) -> Line {
-        let read = || inner_tid(thread).unwrap_or(thread.as_raw());
+        let read = || tracee::inner_tid(thread).map_or(thread.as_raw(), u32::cast_signed);
         Line { time, thread: *self.inner_tids.entry(thread).or_insert_with(read), text }
     }
 }
@@ -113,10 +113,4 @@ impl Drop for SyscallLog {
     fn drop(&mut self) {
         self.flush();
     }
-}
-
-fn inner_tid(thread: Pid) -> Option<i32> {
-    let status = std::fs::read_to_string(format!("/proc/{thread}/status")).ok()?;
-    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
-    ids.split_whitespace().next_back()?.parse().ok()
 }

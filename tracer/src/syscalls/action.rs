@@ -14,6 +14,8 @@ pub(crate) enum Action {
     Done,
     /// The thread blocks until the deadline or the condition.
     Block(Option<Nanos>, Condition),
+    /// The same after a non-blocking attempt: the syscall is entered again.
+    Retry(Option<Nanos>, Condition),
     Exited,
 }
 

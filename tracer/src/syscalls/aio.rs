@@ -28,7 +28,7 @@ use crate::syscalls::action::Action;
 use crate::syscalls::disk_faults::{self, Outcome};
 use crate::syscalls::files::{MAX_RW_COUNT, OpenFile, record};
 use crate::syscalls::sync;
-use crate::syscalls::time::{read_timespec, relative_deadline};
+use crate::syscalls::time::{read_duration, relative_deadline};
 use crate::syscalls::watch::watched_path;
 use crate::{limits, tracee};
 
@@ -260,7 +260,7 @@ pub(super) fn sys_getevents(
     let (id, least, most) = (kernel.scheduler[at].id, r.arg(1), r.arg(2));
     let ring = Ring::read(id, r.arg(0)).filter(|_| least <= most && most.cast_signed() >= 0);
     let Some(mut ring) = ring else { return Ok(Action::error(Errno::EINVAL)) };
-    let timeout = || Some(relative_deadline(kernel, at, read_timespec(id, r.arg(4))?));
+    let timeout = || Some(relative_deadline(kernel, at, read_duration(id, r.arg(4), 1).ok()?));
     let deadline = kernel.scheduler[at].deadline.or_else(timeout);
     if ring.ready() < least && deadline.is_none_or(|it| it > kernel.scheduler.now()) {
         let waiter = EventFd::from_flags(EfdFlags::EFD_CLOEXEC)

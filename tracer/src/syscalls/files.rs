@@ -10,12 +10,15 @@ use nix::unistd::{Whence, ftruncate, lseek};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
+use crate::fs::directory::inode_of;
 use crate::fs::file::{Edit, WHOLE};
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
-use crate::syscalls::io::{length, sys_write};
+use crate::syscalls::buffers::length;
+use crate::syscalls::read::RANDOM_DEVICES;
 use crate::syscalls::sync;
 use crate::syscalls::watch::{self, Pending};
+use crate::syscalls::write::sys_write;
 use crate::tracee;
 
 /// The most that Linux transfers in one call.
@@ -70,7 +73,7 @@ pub(super) fn untrackable(error: io::Error) -> TraceError {
     TraceError::own("track unsynced writes", &error)
 }
 
-/// Records a pending change, if power loss is simulated.
+/// Records a pending change in the file's times, and in the undo log if power loss is simulated.
 pub(super) fn record(
     kernel: &mut Kernel,
     at: usize,
@@ -80,6 +83,8 @@ pub(super) fn record(
     if matches!(&edit, Edit::Write(bytes) if bytes.is_empty()) {
         return Ok(());
     }
+    let now = kernel.file_time(at);
+    kernel.inodes.modify(inode_of(file).map_err(untrackable)?, now);
     kernel.disk_of(at).map_or(Ok(()), |disk| disk.before(file, edit)).map_err(untrackable)
 }
 
@@ -92,8 +97,16 @@ pub(super) fn leave_intact(
     kernel.disk_of(at).map_or(Ok(()), |disk| disk.leave_intact(file, why)).map_err(untrackable)
 }
 
-/// Handles a write, sync or resize of the descriptor in the first argument.
-pub(super) fn apply(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceError> {
+/// Handles a write, sync or resize of the descriptor in the first argument, which is a crash point.
+pub(super) fn change_file(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    super::disk_faults::intercept(kernel, at, r, apply)
+}
+
+fn apply(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceError> {
     let Some(file) = OpenFile::of(kernel, at, r.arg(0)) else { return Ok(Action::Passthrough) };
     if matches!(r.number(), libc::SYS_fsync | libc::SYS_fdatasync) {
         let flush = sync::begin(kernel, at, &file.fd, WHOLE, r.number() == libc::SYS_fdatasync)?;
@@ -126,6 +139,11 @@ pub(super) fn sys_copy(
         libc::SYS_sendfile => [r.arg(1), r.arg(2), r.arg(0), 0, r.arg(3)],
         _ => std::array::from_fn(|index| r.arg(index)),
     };
+    let source = kernel.process(at).dup_fd(from).and_then(|it| fstat(&it).ok());
+    if source.is_some_and(|it| RANDOM_DEVICES.contains(&it.st_rdev)) {
+        // Callers then fall back to read(2), which is emulated.
+        return Ok(Action::error(nix::errno::Errno::EINVAL));
+    }
     let file = match OpenFile::of(kernel, at, to) {
         Some(file) if file.is_writable() => file,
         None if r.number() == libc::SYS_sendfile => return sys_write(kernel, at, r),
@@ -145,20 +163,6 @@ pub(super) fn sys_copy(
         None => kernel.process(at).dup_fd(from).and_then(|it| rustix::io::ioctl_fionread(it).ok()),
     };
     write(kernel, at, r, file, offset(to_offset), count.min(available.unwrap_or(count)), 0)
-}
-
-/// Handles `mmap` with `MAP_SHARED`.
-pub(super) fn sys_mmap(
-    kernel: &mut Kernel,
-    at: usize,
-    r: &Registers,
-) -> Result<Action, TraceError> {
-    if let Some(file) = OpenFile::of(kernel, at, r.arg(4)).filter(OpenFile::is_writable)
-        && let Some(disk) = kernel.disk_of(at)
-    {
-        disk.before_map(&file.fd, r.arg(2) as i32 & libc::PROT_WRITE != 0).map_err(untrackable)?;
-    }
-    Ok(Action::Passthrough)
 }
 
 fn write(

@@ -2,17 +2,23 @@
 
 mod action;
 pub(crate) mod aio;
+mod buffers;
 mod disk_faults;
 pub(crate) mod dispatch;
 mod files;
 mod futex;
-mod io;
+mod ipc;
+mod mmap;
 mod paths;
 mod poll;
+mod read;
 mod signals;
+mod stat;
 pub(crate) mod sync;
 mod system;
 mod tcp;
 pub(crate) mod time;
+pub(crate) mod timers;
 mod udp;
 mod watch;
+mod write;

@@ -2,19 +2,21 @@
 
 use std::fs::read_link;
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc;
 use nix::sys::stat::fstat;
 use nix::unistd::ftruncate;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
-use crate::fs::directory::{Change, DirEntry, open_path_in, root_of};
+use crate::fs::directory::{Change, DirEntry, inode_of, open_path_in, root_of};
 use crate::fs::file::Edit;
 use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
+use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::files;
 use crate::syscalls::watch::{self, Pending};
@@ -27,7 +29,65 @@ enum Planned {
     Truncation,
 }
 
-const AT_FDCWD: u64 = libc::AT_FDCWD as u64;
+pub(super) const AT_FDCWD: u64 = libc::AT_FDCWD as u64;
+
+/// The operations that are crash points in every run.
+const REMOVALS: [i64; 5] = [
+    libc::SYS_rename,
+    libc::SYS_renameat,
+    libc::SYS_renameat2,
+    libc::SYS_unlink,
+    libc::SYS_unlinkat,
+];
+
+/// The directory, path and flags of `open` or `openat`.
+pub(super) fn open_arguments(r: &Registers) -> Option<(u64, u64, i32)> {
+    match r.number() {
+        libc::SYS_open => Some((AT_FDCWD, r.arg(0), r.arg(1) as i32)),
+        libc::SYS_openat => Some((r.arg(0), r.arg(1), r.arg(2) as i32)),
+        _ => None,
+    }
+}
+
+pub(super) fn sys_open(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
+    let (dir, path, flags) = open_arguments(&r).expect("it is an open");
+    let is_fifo = |file: OwnedFd| has_type(&file, libc::S_IFIFO);
+    if kernel.has_fifos && open_at(kernel, at, dir, path, true).is_ok_and(is_fifo) {
+        return open_fifo(kernel, at, r, flags);
+    }
+    if flags & (libc::O_CREAT | libc::O_TRUNC) != 0 {
+        return change_path(kernel, at, r);
+    }
+    if !kernel.keeps_journal() {
+        return Ok(Action::Passthrough);
+    }
+    let Some(result) = kernel.execute(at, &r, r)? else { return Ok(Action::Exited) };
+    let id = kernel.scheduler[at].id;
+    let source = || ("existence", tracee::read_path(id, path).unwrap_or_default());
+    kernel.note_input(at, &result.min(0).to_le_bytes(), source);
+    Ok(Action::Done)
+}
+
+/// Opens without blocking. A writer is tried again whenever a reader has opened a FIFO.
+fn open_fifo(
+    kernel: &mut Kernel,
+    at: usize,
+    r: Registers,
+    flags: i32,
+) -> Result<Action, TraceError> {
+    let index = if r.number() == libc::SYS_open { 1 } else { 2 };
+    let attempt = r.with_arg(index, (flags | libc::O_NONBLOCK) as u64);
+    let Some(opened) = kernel.execute(at, &r, attempt)? else { return Ok(Action::Exited) };
+    if opened == -i64::from(libc::ENXIO) && flags & libc::O_NONBLOCK == 0 {
+        return Ok(Action::Retry(None, Condition::Release));
+    }
+    if let Some(fifo) = kernel.process(at).dup_fd(opened.cast_unsigned()) {
+        // It fails only with O_PATH, which ignores the flag.
+        let _ = fcntl(fifo, FcntlArg::F_SETFL(OFlag::from_bits_retain(flags)));
+        kernel.scheduler.wake_contenders();
+    }
+    Ok(Action::Done)
+}
 
 /// Handles a directory operation, which is a crash point.
 pub(super) fn change_path(
@@ -46,9 +106,7 @@ pub(super) fn sys_truncate(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
-    let file = resolve_entry(kernel, at, AT_FDCWD, r.arg(0))
-        .and_then(|entry| open_path_in(&root_of(kernel.scheduler[at].id)?, &entry.path()?));
-    match file.ok().filter(is_file) {
+    match open_at(kernel, at, AT_FDCWD, r.arg(0), true).ok().filter(is_file) {
         None => Ok(Action::Passthrough),
         Some(_) if kernel.crash_if_due(at)? => Ok(Action::Exited),
         Some(file) => files::truncate(kernel, at, r, file),
@@ -78,32 +136,39 @@ fn watched_change(kernel: &mut Kernel, at: usize, r: &Registers) -> Option<(Path
 }
 
 fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
-    if kernel.disk_of(at).is_none() {
-        return Ok(if kernel.crash_if_due(at)? { Action::Exited } else { Action::Passthrough });
-    }
     // A path that the tracer cannot resolve fails for the tracee too.
-    let Ok(Some(planned)) = plan_change(kernel, at, &r) else { return Ok(Action::Passthrough) };
-    let disk = kernel.disk_of(at).expect("it was just there");
-    if let Planned::Entry(change) = &planned
-        && !change.dirs().all(|dir| disk.contains(dir))
-    {
-        return Ok(Action::Passthrough);
-    }
-    if kernel.crash_if_due(at)? {
+    let planned = plan_change(kernel, at, &r).ok().flatten();
+    let is_undoable = kernel.disk_of(at).map(|disk| match &planned {
+        Some(Planned::Entry(change)) => change.dirs().all(|dir| disk.contains(dir)),
+        planned => planned.is_some(),
+    });
+    let is_removal = REMOVALS.contains(&r.number());
+    if is_undoable.unwrap_or(is_removal || kernel.watch.is_some()) && kernel.crash_if_due(at)? {
         return Ok(Action::Exited);
     }
-    match planned {
-        Planned::Entry(change) => {
-            let Some(done) = kernel.execute(at, &r, r)? else { return Ok(Action::Exited) };
-            if done >= 0
-                && let Some(disk) = kernel.disk_of(at)
-            {
-                disk.record_entry_change(change);
-            }
-            Ok(Action::Done)
-        }
-        Planned::Truncation => open_and_truncate(kernel, at, r),
+    let change = match planned {
+        None => return Ok(Action::Passthrough),
+        Some(Planned::Truncation) => return open_and_truncate(kernel, at, r),
+        Some(Planned::Entry(change)) => change,
+    };
+    let Some(done) = kernel.execute(at, &r, r)? else { return Ok(Action::Exited) };
+    if done < 0 {
+        return Ok(Action::Done);
     }
+    let now = kernel.file_time(at);
+    for dir in change.dirs().filter_map(|dir| inode_of(dir).ok()) {
+        kernel.inodes.modify(dir, now);
+    }
+    if matches!(change, Change::Created(_))
+        && !matches!(r.number(), libc::SYS_link | libc::SYS_linkat)
+    {
+        change.targets().for_each(|file| kernel.inodes.create(file, now));
+    }
+    kernel.has_fifos |= matches!(r.number(), libc::SYS_mknod | libc::SYS_mknodat);
+    if let Some(disk) = kernel.disk_of(at).filter(|_| is_undoable == Some(true)) {
+        disk.record_entry_change(change);
+    }
+    Ok(Action::Done)
 }
 
 /// Splits `O_TRUNC` into open and truncate, to save the content in between.
@@ -117,12 +182,14 @@ fn open_and_truncate(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Act
             r.with_number(call).with_arg(1, flags as u64).with_arg(2, r.arg(1))
         }
     };
-    let Some(opened) = kernel.execute(at, &r, without_trunc)? else { return Ok(Action::Exited) };
+    let is_split = kernel.disk_of(at).is_some();
+    let call = if is_split { without_trunc } else { r };
+    let Some(opened) = kernel.execute(at, &r, call)? else { return Ok(Action::Exited) };
     let process = kernel.process(at);
     let file = u64::try_from(opened).ok().and_then(|opened| process.dup_fd(opened));
     if let Some(file) = file.filter(is_file) {
         files::record(kernel, at, &file, Edit::Truncate(0))?;
-        let emptied = ftruncate(&file, 0);
+        let emptied = if is_split { ftruncate(&file, 0) } else { Ok(()) };
         emptied.map_err(|errno| TraceError::Own { what: "truncate a file", errno })?;
     }
     Ok(Action::Done)
@@ -147,8 +214,8 @@ fn plan_change(kernel: &Kernel, at: usize, r: &Registers) -> io::Result<Option<P
         libc::SYS_creat => {
             return open(AT_FDCWD, r.arg(0), libc::O_CREAT | libc::O_WRONLY | libc::O_TRUNC);
         }
-        libc::SYS_mkdir => Change::create(entry(AT_FDCWD, r.arg(0))?),
-        libc::SYS_mkdirat => Change::create(entry(r.arg(0), r.arg(1))?),
+        libc::SYS_mkdir | libc::SYS_mknod => Change::create(entry(AT_FDCWD, r.arg(0))?),
+        libc::SYS_mkdirat | libc::SYS_mknodat => Change::create(entry(r.arg(0), r.arg(1))?),
         libc::SYS_link | libc::SYS_symlink => Change::create(entry(AT_FDCWD, r.arg(1))?),
         libc::SYS_linkat => Change::create(entry(r.arg(2), r.arg(3))?),
         libc::SYS_symlinkat => Change::create(entry(r.arg(1), r.arg(2))?),
@@ -170,21 +237,36 @@ fn plan_change(kernel: &Kernel, at: usize, r: &Registers) -> io::Result<Option<P
 
 /// Resolves a dirfd and path of the tracee.
 fn resolve_entry(kernel: &Kernel, at: usize, dir: u64, path: u64) -> io::Result<DirEntry> {
+    DirEntry::find(&root_of(kernel.scheduler[at].id)?, &absolute_path(kernel, at, dir, path)?)
+}
+
+/// Opens a dirfd and path of the tracee with `O_PATH`.
+pub(super) fn open_at(
+    kernel: &Kernel,
+    at: usize,
+    dir: u64,
+    path: u64,
+    follows_link: bool,
+) -> io::Result<OwnedFd> {
+    let path = absolute_path(kernel, at, dir, path)?;
+    open_path_in(&root_of(kernel.scheduler[at].id)?, &path, follows_link)
+}
+
+/// A path to resolve from the tracee's root, so that symlinks stay in its mount namespace.
+fn absolute_path(kernel: &Kernel, at: usize, dir: u64, path: u64) -> io::Result<PathBuf> {
     let id = kernel.scheduler[at].id;
     let path = tracee::read_path(id, path).ok_or(io::ErrorKind::InvalidInput)?;
-    // Resolve from the tracee's root, so that symlinks stay in its mount namespace.
-    let whole = match (path.is_absolute(), dir as i32 == AT_FDCWD as i32) {
+    Ok(match (path.is_absolute(), dir as i32 == AT_FDCWD as i32) {
         (true, _) => path,
         (false, true) => read_link(format!("/proc/{id}/cwd"))?.join(path),
-        (false, false) => {
-            let process = kernel.process(at);
-            let dir = process.dup_fd(dir).ok_or(io::ErrorKind::NotFound)?;
-            read_link(format!("/proc/self/fd/{}", dir.as_raw_fd()))?.join(path)
-        }
-    };
-    DirEntry::find(&root_of(id)?, &whole)
+        (false, false) => read_link(format!("/proc/{id}/fd/{}", dir as i32))?.join(path),
+    })
 }
 
 fn is_file(file: &OwnedFd) -> bool {
-    fstat(file).is_ok_and(|file| file.st_mode & libc::S_IFMT == libc::S_IFREG)
+    has_type(file, libc::S_IFREG)
+}
+
+fn has_type(file: &OwnedFd, kind: u32) -> bool {
+    fstat(file).is_ok_and(|file| file.st_mode & libc::S_IFMT == kind)
 }

@@ -1,20 +1,25 @@
 //! Emulation of poll, select and epoll_wait.
 
+use std::os::fd::AsRawFd as _;
+
 use nix::libc;
 use nix::poll::PollFlags;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::arch::syscall_table::timeout_argument;
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
-use crate::process::signals::{has_signal, sigmask_address};
+use crate::process::signals::{Signals, unblocks_signal};
 use crate::scheduler::thread::{Condition, Descriptors};
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
-use crate::syscalls::time::{SECOND, read_timespec, relative_deadline, write_pair};
-use crate::time::Nanos;
+use crate::syscalls::time::{read_duration, relative_deadline};
+use crate::time::{Nanos, SECOND};
+use crate::tracee::write_pair;
 use crate::{limits, tracee};
 
-const FD_SETSIZE: u64 = 1_024;
+/// The most descriptors that are examined; the kernel rejects more than `RLIMIT_NOFILE`.
+const POLLED_MAX: u64 = 1 << 20;
 const MILLISECOND: u64 = 1_000_000;
 
 /// Events that are reported without being requested.
@@ -45,14 +50,17 @@ pub(super) fn sys_poll(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
         let Some(descriptors) = polled_descriptors(kernel, at, &r) else {
             return Ok(Action::Passthrough);
         };
-        is_ready = any_ready(&descriptors);
-        if !is_ready && deadline.is_none_or(|deadline| deadline > kernel.scheduler.now()) {
+        let may_wait = deadline.is_none_or(|deadline| deadline > kernel.scheduler.now());
+        if is_epoll(r.number()) && masked_signals(kernel, at) != 0 {
+            return probe_epoll(kernel, at, r, may_wait.then_some((deadline, descriptors)));
+        }
+        is_ready = any_ready(&descriptors) || has_ready_signalfd(kernel, at, &descriptors);
+        if !is_ready && may_wait {
             // A pending signal that the temporary mask unblocks gives EINTR at once.
-            let id = kernel.scheduler[at].id;
-            if sigmask_address(id, &r).is_some() && has_signal(id, &r) {
-                return Ok(Action::Passthrough);
-            }
-            return Ok(Action::Block(deadline, Condition::Descriptors(descriptors)));
+            return Ok(match unblocks_signal(kernel.scheduler[at].id, &r) {
+                true => Action::Passthrough,
+                false => Action::Block(deadline, Condition::Descriptors(descriptors)),
+            });
         }
     }
     match r.number() {
@@ -61,6 +69,41 @@ pub(super) fn sys_poll(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
         call if is_epoll(call) || (call == libc::SYS_poll && is_ready) => Ok(Action::Passthrough),
         _ => poll_now(kernel, at, r, deadline),
     }
+}
+
+/// The pending signals that a thread blocks.
+fn masked_signals(kernel: &mut Kernel, at: usize) -> u64 {
+    let thread = &mut kernel.scheduler[at];
+    let signals = thread.has_masked_signal.then(|| Signals::of(thread.id));
+    let masked = signals.map_or(0, |it| it.pending() & it.blocked);
+    thread.has_masked_signal = masked != 0;
+    masked
+}
+
+/// The tracer cannot poll a signalfd, which reports the signals of the polling thread.
+pub(super) fn has_ready_signalfd(kernel: &mut Kernel, at: usize, polled: &Descriptors) -> bool {
+    let masked = masked_signals(kernel, at);
+    let mask_of = |fd| u64::from_str_radix(&tracee::fdinfo(fd, "sigmask:")?, 16).ok();
+    let mut read = polled.iter().filter(|(_, events)| events.contains(PollFlags::POLLIN));
+    masked != 0 && read.any(|(it, _)| mask_of(it.as_raw_fd()).is_some_and(|it| it & masked != 0))
+}
+
+/// Lets the tracee poll an epoll set that may hold a ready signalfd. If the tracer did, the kernel
+/// would find the signalfd idle, and drop it from the ready list.
+fn probe_epoll(
+    kernel: &mut Kernel,
+    at: usize,
+    r: Registers,
+    wait: Option<(Option<Nanos>, Descriptors)>,
+) -> Result<Action, TraceError> {
+    if unblocks_signal(kernel.scheduler[at].id, &r) {
+        return Ok(Action::Passthrough);
+    }
+    Ok(match (kernel.execute(at, &r, with_zero_timeout(kernel, at, r))?, wait) {
+        (None, _) => Action::Exited,
+        (Some(0), Some((deadline, set))) => Action::Retry(deadline, Condition::Descriptors(set)),
+        (Some(_), _) => Action::Done,
+    })
 }
 
 /// Executes the syscall with a zero timeout, and writes back the remaining virtual time.
@@ -93,11 +136,13 @@ fn poll_timeout(kernel: &Kernel, at: usize, r: &Registers) -> WaitLimit {
         timeout @ 1.. => WaitLimit::For(timeout as u64 * MILLISECOND),
         _ => WaitLimit::Forever,
     };
-    let timespec = |address: u64| match (address, read_timespec(id, address)) {
+    // The kernel rejects an invalid timeout without blocking.
+    let at_address = |address: u64, unit| match (address, read_duration(id, address, unit)) {
         (0, _) => WaitLimit::Forever,
-        (_, Some(0) | None) => WaitLimit::None,
-        (_, Some(nanos)) => WaitLimit::For(nanos),
+        (_, Ok(0) | Err(_)) => WaitLimit::None,
+        (_, Ok(nanos)) => WaitLimit::For(nanos),
     };
+    let timespec = |address| at_address(address, 1);
     match r.number() {
         libc::SYS_epoll_wait | libc::SYS_epoll_pwait => in_milliseconds(r.arg(3)),
         libc::SYS_poll => in_milliseconds(r.arg(2)),
@@ -116,13 +161,14 @@ fn poll_timeout(kernel: &Kernel, at: usize, r: &Registers) -> WaitLimit {
 }
 
 fn with_zero_timeout(kernel: &Kernel, at: usize, r: Registers) -> Registers {
-    if r.number() == libc::SYS_poll {
-        return r.with_arg(2, 0);
+    if let Some(argument) = timeout_argument(r.number()) {
+        return r.with_arg(argument.into(), 0);
     }
     let zeros = kernel.scratch(at, &r, 16);
     tracee::write(kernel.scheduler[at].id, zeros, &[0; 16]);
     match r.number() {
         libc::SYS_ppoll => r.with_arg(2, zeros),
+        libc::SYS_epoll_pwait2 => r.with_arg(3, zeros),
         _ => r.with_arg(4, zeros),
     }
 }
@@ -134,8 +180,8 @@ fn polled_descriptors(kernel: &mut Kernel, at: usize, r: &Registers) -> Option<D
     match r.number() {
         call if is_epoll(call) => Some(vec![(process.epoll_fd(r.arg(0))?, PollFlags::POLLIN)]),
         libc::SYS_poll | libc::SYS_ppoll => {
-            let requested =
-                (0..r.arg(1)).filter_map(|number| tracee::read_u64(id, r.arg(0) + 8 * number));
+            let array = read_words(id, r.arg(0), r.arg(1) & 0xffff_ffff)?;
+            let requested = array.into_iter();
             let requested = requested.filter(|requested| (*requested as i32) >= 0);
             let requested = requested.map(|requested| {
                 let flags = PollFlags::from_bits_retain((requested >> 32) as i16);
@@ -149,17 +195,23 @@ fn polled_descriptors(kernel: &mut Kernel, at: usize, r: &Registers) -> Option<D
                 (r.arg(2), PollFlags::POLLOUT | PollFlags::POLLERR),
                 (r.arg(3), PollFlags::POLLPRI),
             ];
-            let named = |(set, flags): (u64, PollFlags)| {
-                let has = move |number: &u64| {
-                    let word = tracee::read_u64(id, set + number / 64 * 8);
-                    set != 0 && word.is_some_and(|word| word >> (number % 64) & 1 == 1)
-                };
-                (0..r.arg(0).min(FD_SETSIZE)).filter(has).map(move |number| (number, flags))
-            };
-            let named = sets.into_iter().flat_map(named);
-            named.map(|(number, flags)| Some((process.dup_fd(number)?.into(), flags))).collect()
+            let (count, mut polled) = (r.arg(0) & 0xffff_ffff, Vec::new());
+            for (set, flags) in sets.into_iter().filter(|(set, _)| *set != 0) {
+                let words = read_words(id, set, count.div_ceil(64))?;
+                for number in (0..count).filter(|it| words[*it as usize / 64] >> (it % 64) & 1 == 1)
+                {
+                    polled.push((process.dup_fd(number)?.into(), flags));
+                }
+            }
+            Some(polled)
         }
     }
+}
+
+fn read_words(thread: nix::unistd::Pid, address: u64, count: u64) -> Option<Vec<u64>> {
+    let mut bytes = vec![0; 8 * (count <= POLLED_MAX).then_some(count)? as usize];
+    let is_read = tracee::read_into(thread, address, &mut bytes);
+    is_read.then(|| bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
 }
 
 fn is_epoll(call: i64) -> bool {

@@ -6,22 +6,28 @@ use nix::libc;
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
-use crate::process::signals::has_signal;
+use crate::network::socket::is_nonblocking;
+use crate::process::signals::unblocks_signal;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
-use crate::syscalls::time::{read_timespec, relative_deadline};
+use crate::syscalls::system::RUSAGE_BYTES;
+use crate::syscalls::time::{read_duration, relative_deadline};
 use crate::tracee;
 
 const SIGINFO_BYTES: usize = size_of::<libc::siginfo_t>();
 const SI_PID_OFFSET: u64 = 16;
+const SI_UTIME_OFFSET: u64 = 32;
 
 /// Polls with `WNOHANG`, and blocks in the scheduler.
 pub(super) fn sys_wait(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
     let is_wait4 = r.number() == libc::SYS_wait4;
     let options = if is_wait4 { r.arg(2) } else { r.arg(3) };
-    if options as i32 & libc::WNOHANG != 0 {
+    let is_pidfd = !is_wait4 && r.arg(0) as u32 == libc::P_PIDFD;
+    let pidfd = is_pidfd.then(|| kernel.process(at).dup_fd(r.arg(1))).flatten();
+    if pidfd.is_some_and(|it| is_nonblocking(&it)) {
         return Ok(Action::Passthrough);
     }
+    let waits = options as i32 & libc::WNOHANG == 0;
     let options = options | libc::WNOHANG as u64;
     // `waitid` returns 0 either way; `si_pid` tells whether a child has exited.
     let about = if r.arg(2) == 0 { kernel.scratch(at, &r, SIGINFO_BYTES) } else { r.arg(2) };
@@ -32,11 +38,16 @@ pub(super) fn sys_wait(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     let Some(found) = kernel.execute(at, &r, requested)? else { return Ok(Action::Exited) };
     let id = kernel.scheduler[at].id;
     let names_child = || tracee::read_u32(id, about + SI_PID_OFFSET) != Some(0);
-    if found != 0 || !is_wait4 && names_child() {
-        return Ok(Action::Done);
+    if found > 0 || found == 0 && !is_wait4 && names_child() {
+        // The child's CPU time is real.
+        tracee::write(id, r.arg(if is_wait4 { 3 } else { 4 }), &[0; RUSAGE_BYTES]);
+        if !is_wait4 {
+            tracee::write_pair(id, about + SI_UTIME_OFFSET, 0, 0);
+        }
+    } else if found == 0 && waits {
+        return Ok(Action::Retry(None, Condition::Child));
     }
-    kernel.restart_syscall(at, &r)?;
-    Ok(Action::Block(None, Condition::Child))
+    Ok(Action::Done)
 }
 
 /// Sends the signal, and interrupts blocked recipients.
@@ -44,7 +55,7 @@ pub(super) fn sys_kill(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     if kernel.execute(at, &r, r)?.is_none() {
         return Ok(Action::Exited);
     }
-    kernel.scheduler.interrupt_signalled();
+    kernel.notice_signals(kernel.process(at).program)?;
     Ok(Action::Done)
 }
 
@@ -53,7 +64,11 @@ pub(super) fn sys_sigtimedwait(
     at: usize,
     r: Registers,
 ) -> Result<Action, TraceError> {
-    let timeout = read_timespec(kernel.scheduler[at].id, r.arg(2));
+    let timeout = (r.arg(2) != 0).then(|| read_duration(kernel.scheduler[at].id, r.arg(2), 1));
+    let timeout = match timeout.transpose() {
+        Ok(timeout) => timeout,
+        Err(errno) => return Ok(Action::error(errno)),
+    };
     let deadline = match (kernel.scheduler[at].deadline, timeout) {
         (None, Some(nanos)) => Some(relative_deadline(kernel, at, nanos)),
         (kept, _) => kept,
@@ -68,13 +83,12 @@ pub(super) fn sys_sigtimedwait(
     {
         return Ok(Action::Done);
     }
-    kernel.restart_syscall(at, &r)?;
-    Ok(Action::Block(deadline, Condition::Signal))
+    Ok(Action::Retry(deadline, Condition::Signal))
 }
 
-/// Blocks until a signal is pending; the real syscall then returns at once.
+/// Handles `pause` and `rt_sigsuspend`. With a pending signal the latter returns at once.
 pub(super) fn sys_sigsuspend(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    match has_signal(kernel.scheduler[at].id, r) {
+    match unblocks_signal(kernel.scheduler[at].id, r) {
         true => Action::Passthrough,
         false => Action::Block(None, Condition::Signal),
     }

@@ -7,10 +7,10 @@ use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
-use crate::syscalls::time::SECOND;
+use crate::time::SECOND;
 use crate::tracee;
 
-const RUSAGE_BYTES: usize = 144;
+pub(super) const RUSAGE_BYTES: usize = 144;
 const SYSINFO_BYTES: usize = 112;
 /// The reported disk size and inode count.
 const DISK_BYTES: u64 = 100 << 30;
@@ -34,7 +34,12 @@ pub(super) fn system_info(kernel: &mut Kernel, at: usize, r: &Registers) -> Acti
             (write(r.arg(2), &processors.to_le_bytes()), 8)
         }
         libc::SYS_sched_getaffinity => return Action::error(Errno::EINVAL),
+        // The run stays on its CPU.
+        libc::SYS_sched_setaffinity => (true, 0),
         libc::SYS_getcpu => (write(r.arg(0), &[0; 4]) && write(r.arg(1), &[0; 4]), 0),
+        libc::SYS_getrusage if !(-1..=1).contains(&(r.arg(0) as i32)) => {
+            return Action::error(Errno::EINVAL);
+        }
         // CPU time is reported as zero.
         libc::SYS_getrusage => (write(r.arg(1), &[0; RUSAGE_BYTES]), 0),
         libc::SYS_times => {
@@ -53,8 +58,8 @@ pub(super) fn system_info(kernel: &mut Kernel, at: usize, r: &Registers) -> Acti
             bytes[104] = 1;
             (write(r.arg(0), &bytes), 0)
         }
-        // rseq, io_uring, futex_waitv and kernel timers are unsupported.
-        _ => return Action::error(Errno::ENOSYS),
+        libc::SYS_rseq => return Action::error(Errno::ENOSYS),
+        call => unreachable!("the table lists syscall {call} as emulated, but it has no handler"),
     };
     if written { Action::Return(result) } else { Action::error(Errno::EFAULT) }
 }

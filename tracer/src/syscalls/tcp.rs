@@ -20,12 +20,12 @@ use crate::network::tcp::own_address;
 use crate::scheduler::thread::{Condition, Descriptors};
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
-use crate::syscalls::io::sys_read;
 use crate::syscalls::poll::ERR_OR_HUP;
-use crate::syscalls::time::{relative_deadline, write_pair};
+use crate::syscalls::read::sys_read;
+use crate::syscalls::time::relative_deadline;
 use crate::syscalls::udp::{choose_port, set_udp_option};
 use crate::time::Nanos;
-use crate::tracee;
+use crate::tracee::{self, write_pair};
 
 /// Values of `tcpi_state`.
 const TCP_ESTABLISHED: i32 = 1;

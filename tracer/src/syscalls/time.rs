@@ -10,26 +10,35 @@ use crate::error::TraceError;
 use crate::kernel::state::Kernel;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
-use crate::time::Nanos;
+use crate::time::{Nanos, SECOND};
+use crate::tracee::write_pair;
 use crate::{limits, tracee};
 
-pub(super) const SECOND: u64 = 1_000_000_000;
+/// The size of `struct timex`, and the offset of its `time`.
+const TIMEX_BYTES: usize = 208;
+const TIMEX_TIME: u64 = 72;
 
-/// Reads a `timespec` from the tracee, as nanoseconds.
-pub(super) fn read_timespec(thread: Pid, at: u64) -> Option<u64> {
-    if at == 0 {
-        return None;
+/// Reads a `timespec` (`unit` is 1) or a `timeval` (1,000) from the tracee, as nanoseconds.
+pub(super) fn read_duration(thread: Pid, at: u64, unit: u64) -> Result<u64, Errno> {
+    let [seconds, fraction] = tracee::read_pair(thread, at).ok_or(Errno::EFAULT)?;
+    if seconds.cast_signed() < 0 || fraction >= SECOND / unit {
+        return Err(Errno::EINVAL);
     }
-    let [seconds, nanos] = tracee::read_pair(thread, at)?;
-    Some(seconds.saturating_mul(SECOND).saturating_add(nanos))
+    Ok(seconds.saturating_mul(SECOND).saturating_add(fraction * unit).min(i64::MAX as u64))
 }
 
-/// Writes a `timespec` or `timeval` to the tracee.
-pub(super) fn write_pair(thread: Pid, at: u64, first: u64, second: u64) -> bool {
-    let mut bytes = [0; 16];
-    bytes[..8].copy_from_slice(&first.to_le_bytes());
-    bytes[8..].copy_from_slice(&second.to_le_bytes());
-    tracee::write(thread, at, &bytes)
+/// The clock of a timer or sleep; `None` for CPU time.
+pub(super) fn timer_clock(clock: u64) -> Result<Option<ClockKind>, Errno> {
+    match clock as i32 {
+        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_ALARM | libc::CLOCK_TAI => {
+            Ok(Some(ClockKind::Real))
+        }
+        libc::CLOCK_MONOTONIC | libc::CLOCK_BOOTTIME | libc::CLOCK_BOOTTIME_ALARM => {
+            Ok(Some(ClockKind::Monotonic))
+        }
+        ..0 | libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID => Ok(None),
+        _ => Err(Errno::EINVAL),
+    }
 }
 
 /// Maps a clock ID. CPU-time clocks count as monotonic.
@@ -72,6 +81,19 @@ pub(super) fn sys_time(kernel: &mut Kernel, at: usize, r: &Registers) -> Action 
     Action::Return(seconds as i64)
 }
 
+/// Reports a synchronized clock without an error, and refuses to adjust it.
+pub(super) fn sys_adjtimex(kernel: &mut Kernel, at: usize, address: u64) -> Action {
+    let (id, now) = (kernel.scheduler[at].id, read_clock(kernel, at, ClockKind::Real));
+    match tracee::read_u32(id, address) {
+        Some(0 | libc::ADJ_OFFSET_SS_READ) if tracee::write(id, address, &[0; TIMEX_BYTES]) => {
+            write_pair(id, address + TIMEX_TIME, now / SECOND, now % SECOND / 1_000);
+            Action::Return(libc::TIME_OK.into())
+        }
+        Some(1..) => Action::error(Errno::EPERM),
+        _ => Action::error(Errno::EFAULT),
+    }
+}
+
 /// Converts a relative timeout on the host's clock to virtual time.
 pub(super) fn relative_deadline(kernel: &Kernel, at: usize, duration: u64) -> Nanos {
     kernel.host(at).clock.after(kernel.scheduler.now(), duration)
@@ -90,13 +112,13 @@ pub(super) fn absolute_deadline(
 }
 
 pub(super) fn sys_nanosleep(kernel: &mut Kernel, at: usize, duration: u64) -> Action {
-    match read_timespec(kernel.scheduler[at].id, duration) {
-        Some(duration) => {
+    match read_duration(kernel.scheduler[at].id, duration, 1) {
+        Ok(duration) => {
             let deadline = relative_deadline(kernel, at, duration)
                 .max(kernel.scheduler.now() + limits::SLEEP_NS_MIN);
             Action::Block(Some(deadline), Condition::Time)
         }
-        None => Action::error(Errno::EFAULT),
+        Err(errno) => Action::error(errno),
     }
 }
 
@@ -104,13 +126,13 @@ pub(super) fn sys_clock_nanosleep(kernel: &mut Kernel, at: usize, r: &Registers)
     if r.arg(1) as i32 & libc::TIMER_ABSTIME == 0 {
         return sys_nanosleep(kernel, at, r.arg(2));
     }
-    match read_timespec(kernel.scheduler[at].id, r.arg(2)) {
-        Some(absolute_timeout) => {
+    match read_duration(kernel.scheduler[at].id, r.arg(2), 1) {
+        Ok(absolute_timeout) => {
             let deadline =
                 absolute_deadline(kernel, at, kind(r.arg(0)) == ClockKind::Real, absolute_timeout);
             Action::Block(Some(deadline), Condition::Time)
         }
-        None => Action::error(Errno::EFAULT),
+        Err(errno) => Action::error(errno),
     }
 }
 

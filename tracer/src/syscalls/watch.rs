@@ -43,7 +43,7 @@ pub(super) fn complete(
         },
         Action::Done => (kernel.scheduler[at].registers()?.result(), action),
         Action::Return(result) => (result, action),
-        Action::Block(..) | Action::Exited => return Ok(action),
+        Action::Block(..) | Action::Retry(..) | Action::Exited => return Ok(action),
     };
     let Ok(result) = usize::try_from(result) else { return Ok(action) };
     let failed = |error| TraceError::own("read a watched file", &error);

@@ -1,5 +1,8 @@
 //! x86-64: registers, syscall numbers and injected machine code.
 
+mod decode;
+mod file_cache;
+pub(crate) mod rdrand;
 pub(crate) mod registers;
 pub(crate) mod signatures;
 pub(crate) mod sites;

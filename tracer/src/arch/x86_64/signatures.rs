@@ -76,16 +76,28 @@ const TABLE: &str = "
     436:close_range:ddx 437:openat2 438:pidfd_getfd 439:faccessat2:fsxx 440:process_madvise
     441:epoll_pwait2:fpdtpl 442:mount_setattr 443:quotactl_fd 444:landlock_create_ruleset
     445:landlock_add_rule 446:landlock_restrict_self 447:memfd_secret 448:process_mrelease
-    449:futex_waitv 450:set_mempolicy_home_node";
+    449:futex_waitv 450:set_mempolicy_home_node 451:cachestat 452:fchmodat2 453:map_shadow_stack
+    454:futex_wake 455:futex_wait 456:futex_requeue 457:statmount 458:listmount 462:mseal
+    463:setxattrat 464:getxattrat 465:listxattrat 466:removexattrat";
+
+static PARSED: LazyLock<FxHashMap<i64, (&str, &str)>> = LazyLock::new(|| {
+    let entries = TABLE.split_whitespace().filter_map(|entry| {
+        let (number, rest) = entry.split_once(':')?;
+        Some((number.parse().ok()?, rest.split_once(':').unwrap_or((rest, "xxxxxx"))))
+    });
+    entries.collect()
+});
 
 /// The name and argument kinds of a syscall.
 pub(crate) fn signature(number: i64) -> Option<(&'static str, &'static str)> {
-    static PARSED: LazyLock<FxHashMap<i64, (&str, &str)>> = LazyLock::new(|| {
-        let entries = TABLE.split_whitespace().filter_map(|entry| {
-            let (number, rest) = entry.split_once(':')?;
-            Some((number.parse().ok()?, rest.split_once(':').unwrap_or((rest, "xxxxxx"))))
-        });
-        entries.collect()
-    });
     PARSED.get(&number).copied()
+}
+
+/// The name of a syscall, as strace prints it.
+pub(crate) fn name_of(number: i64) -> String {
+    signature(number).map_or_else(|| format!("syscall_{number:#x}"), |it| it.0.to_owned())
+}
+
+pub(super) fn number_of(name: &str) -> Option<i64> {
+    PARSED.iter().find(|(_, it)| it.0 == name).map(|(number, _)| *number)
 }

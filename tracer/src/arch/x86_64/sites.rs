@@ -1,16 +1,17 @@
 //! Finds the patchable syscall sites of Go binaries.
 
-use std::collections::HashMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 
 use memchr::memmem;
 use nix::unistd::Pid;
 use object::LittleEndian as LE;
 use object::elf::{ET_EXEC, FileHeader64, PF_X, PT_LOAD, ProgramHeader64};
 use object::read::elf::{FileHeader as _, ProgramHeader as _};
+
+use crate::arch::file_cache::FileCache;
 
 const SYSCALL: [u8; 2] = [0x0f, 0x05];
 /// The opcode of `mov eax, imm32`, which loads a constant syscall number.
@@ -36,25 +37,10 @@ pub(crate) struct Site {
     pub(crate) next: Vec<u8>,
 }
 
-/// Device, inode, size and mtime.
-type FileVersion = [u64; 5];
-
-static CACHE: Mutex<Option<HashMap<FileVersion, Arc<[Site]>>>> = Mutex::new(None);
-
 /// The sites in a process's executable. Empty unless it is a non-PIE Go binary.
-pub(crate) fn sites_of(process: Pid) -> io::Result<Arc<[Site]>> {
-    let file = File::open(format!("/proc/{process}/exe"))?;
-    let metadata = file.metadata()?;
-    let time = [metadata.mtime(), metadata.mtime_nsec()].map(i64::cast_unsigned);
-    let version = [metadata.dev(), metadata.ino(), metadata.size(), time[0], time[1]];
-    let mut known = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    let known = known.get_or_insert_default();
-    if let Some(sites) = known.get(&version) {
-        return Ok(Arc::clone(sites));
-    }
-    let sites: Arc<[Site]> = find(&file)?.into();
-    known.insert(version, Arc::clone(&sites));
-    Ok(sites)
+pub(crate) fn sites_of(process: Pid) -> io::Result<Arc<Vec<Site>>> {
+    static CACHE: FileCache<Vec<Site>> = FileCache::new();
+    CACHE.get(&File::open(format!("/proc/{process}/exe"))?, find)
 }
 
 fn find(file: &File) -> io::Result<Vec<Site>> {

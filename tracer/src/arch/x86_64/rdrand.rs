@@ -1,0 +1,179 @@
+//! Finds and emulates `rdrand`, `rdseed` and `rdpid`.
+//!
+//! No user-space mechanism traps them, and CPUID faulting, which could hide them, is missing on many
+//! virtual machines. One byte of each is therefore patched in memory, which makes it `ud0`.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
+
+use memchr::memmem;
+use object::LittleEndian as LE;
+use object::elf::{FileHeader64, PF_X, PT_LOAD, ProgramHeader64, SHF_EXECINSTR, SectionHeader64};
+use object::pod::{Pod, slice_from_all_bytes};
+use object::read::elf::{FileHeader as _, ProgramHeader as _, SectionHeader as _};
+
+use crate::arch::decode::decode;
+use crate::arch::file_cache::FileCache;
+use crate::arch::registers::Registers;
+
+const OPCODE: [u8; 2] = [0x0f, 0xc7];
+/// Replaces the second byte of [`OPCODE`].
+pub(crate) const UD0: u8 = 0xff;
+/// ModRM bytes from here on have a register operand and the extension /6 or /7.
+const MODRM_MIN: u8 = 0xf0;
+/// Decoding starts this far before a candidate, at each of [`STARTS`] offsets.
+const LOOKBEHIND: usize = 128;
+const STARTS: usize = 15;
+/// BoringSSL's and AWS-LC's message when the hash of their own code is wrong.
+const SELF_TEST: &[u8] = b"FIPS integrity test";
+/// CF, PF, AF, ZF, SF and OF. CF alone means success.
+const STATUS_FLAGS: u64 = 0x8d5;
+
+/// The instructions in an ELF file.
+#[derive(Debug, Default)]
+pub(crate) struct Sites {
+    /// The file offsets of the bytes to patch.
+    pub(crate) offsets: Vec<u64>,
+    /// The file would detect a patch, and abort.
+    pub(crate) verifies_itself: bool,
+}
+
+pub(crate) fn sites_in(file: &File) -> io::Result<Arc<Sites>> {
+    static CACHE: FileCache<Sites> = FileCache::new();
+    CACHE.get(file, |file| {
+        let mut offsets = Vec::new();
+        for (start, length) in code_ranges(file).unwrap_or_default() {
+            let code = read(file, start, length)?;
+            offsets.extend(find_in(&code).map(|at| start + at as u64 + 1));
+        }
+        let verifies_itself =
+            !offsets.is_empty() && memmem::find(&read(file, 0, u64::MAX)?, SELF_TEST).is_some();
+        Ok(Sites { offsets, verifies_itself })
+    })
+}
+
+/// Reads at most to the end of the file, so that a corrupt header allocates no more.
+fn read(file: &File, start: u64, length: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; length.min(file.metadata()?.len().saturating_sub(start)) as usize];
+    file.read_exact_at(&mut bytes, start)?;
+    Ok(bytes)
+}
+
+fn table<T: Pod>(file: &File, start: u64, count: u16) -> Option<Vec<T>> {
+    let bytes = read(file, start, u64::from(count) * size_of::<T>() as u64).ok()?;
+    Some(slice_from_all_bytes(&bytes).ok()?.to_vec())
+}
+
+/// Offsets and lengths of the executable sections. Segments, the fallback, may include data.
+fn code_ranges(file: &File) -> Option<Vec<(u64, u64)>> {
+    let head = read(file, 0, size_of::<FileHeader64<LE>>() as u64).ok()?;
+    let header = FileHeader64::<LE>::parse(&*head).ok()?;
+    let sections = table::<SectionHeader64<LE>>(file, header.e_shoff(LE), header.e_shnum(LE));
+    if let Some(sections) = sections.filter(|it| !it.is_empty()) {
+        let code = sections.iter().filter(|it| it.sh_flags(LE) & SHF_EXECINSTR == SHF_EXECINSTR);
+        return Some(code.filter_map(|it| it.file_range(LE)).collect());
+    }
+    let segments = table::<ProgramHeader64<LE>>(file, header.e_phoff(LE), header.e_phnum(LE))?;
+    let code =
+        segments.iter().filter(|it| it.p_type(LE) == PT_LOAD && it.p_flags(LE) & PF_X == PF_X);
+    Some(code.map(|it| it.file_range(LE)).collect())
+}
+
+/// The offsets of the opcodes. The same bytes occur in operands and in tables among the code, where
+/// a patch would corrupt the program. x86 decoding resynchronises within a few instructions, and
+/// soon fails on data: so a candidate counts if every valid decoding of the bytes before it agrees.
+fn find_in(code: &[u8]) -> impl Iterator<Item = usize> {
+    let reaches = |mut at: usize, candidate: usize| loop {
+        let (opcode, length) = decode(&code[at..])?;
+        if at + length > candidate {
+            return Some(at + opcode == candidate);
+        }
+        at += length;
+    };
+    memmem::find_iter(code, &OPCODE).filter(move |&candidate| {
+        let starts = match candidate.checked_sub(LOOKBEHIND) {
+            Some(first) => first..first + STARTS,
+            None => 0..1,
+        };
+        let mut outcomes = starts.filter_map(|start| reaches(start, candidate)).peekable();
+        code.get(candidate + 2).is_some_and(|modrm| *modrm >= MODRM_MIN)
+            && outcomes.peek().is_some()
+            && outcomes.all(|agrees| agrees)
+    })
+}
+
+/// The registers after `code`, if it starts with a patched instruction.
+pub(crate) fn emulate(
+    mut r: Registers,
+    code: &[u8],
+    random: impl FnOnce() -> u64,
+) -> Option<Registers> {
+    let (start, length) = decode(code)?;
+    let (prefixes, &[0x0f, UD0, modrm @ MODRM_MIN..=0xff, ..]) = code.split_at(start) else {
+        return None;
+    };
+    let rex = prefixes.last().filter(|it| *it & 0xf0 == 0x40).unwrap_or(&0);
+    let is_rdpid = prefixes.contains(&0xf3);
+    r.rip += length as u64;
+    if !is_rdpid {
+        r.eflags = r.eflags & !STATUS_FLAGS | 1;
+    }
+    let Registers {
+        rax,
+        rcx,
+        rdx,
+        rbx,
+        rsp,
+        rbp,
+        rsi,
+        rdi,
+        r8,
+        r9,
+        r10,
+        r11,
+        r12,
+        r13,
+        r14,
+        r15,
+        ..
+    } = &mut r;
+    let all = [rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15];
+    let target = all.into_iter().nth(usize::from(modrm & 7 | (rex & 1) << 3))?;
+    *target = match rex & 8 != 0 {
+        _ if is_rdpid => 0,
+        true => random(),
+        false if prefixes.contains(&0x66) => *target & !0xffff | random() & 0xffff,
+        false => random() & 0xffff_ffff,
+    };
+    Some(r)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::random::Random;
+
+    #[test]
+    fn operands_are_not_instructions() {
+        let mut code = vec![0x90; 200];
+        // mov eax, 0x00f0c70f; rdrand r9; cmpxchg8b [rax]; rdseed eax
+        code.extend([0xb8, 0x0f, 0xc7, 0xf0, 0x00, 0x49, 0x0f, 0xc7, 0xf1]);
+        code.extend([0x0f, 0xc7, 0x08, 0x0f, 0xc7, 0xf8]);
+        assert_eq!(find_in(&code).collect::<Vec<_>>(), [206, 212]);
+        assert_eq!(find_in(&code[190..]).collect::<Vec<_>>(), [16, 22]);
+    }
+
+    #[test]
+    fn random_data_is_rarely_taken_for_code() {
+        let (mut random, mut data) = (Random::new(1), [0; 256]);
+        let mistaken = (0..10_000).filter(|_| {
+            random.fill(&mut data);
+            data[200..203].copy_from_slice(&[0x0f, 0xc7, 0xf0]);
+            find_in(&data).count() > 0
+        });
+        // A table has such a candidate once per MiB.
+        assert!(mistaken.count() < 10);
+    }
+}

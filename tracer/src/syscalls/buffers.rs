@@ -1,0 +1,56 @@
+//! The data buffers of read and write syscalls.
+
+use nix::libc;
+use nix::unistd::Pid;
+
+use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::tracee;
+
+const UIO_MAXIOV: u64 = 1_024;
+
+/// Addresses and lengths. `None` if the syscall has none, or will fail.
+pub(super) fn buffers(thread: Pid, r: &Registers) -> Option<Vec<[u64; 2]>> {
+    let [vector, count] = match r.number() {
+        libc::SYS_read
+        | libc::SYS_pread64
+        | libc::SYS_write
+        | libc::SYS_pwrite64
+        | libc::SYS_sendto => return Some(vec![[r.arg(1), r.arg(2)]]),
+        libc::SYS_readv
+        | libc::SYS_preadv
+        | libc::SYS_preadv2
+        | libc::SYS_writev
+        | libc::SYS_pwritev
+        | libc::SYS_pwritev2 => [r.arg(1), r.arg(2) & 0xffff_ffff],
+        libc::SYS_sendmsg => tracee::read_pair(thread, r.arg(1).wrapping_add(16))?,
+        _ => return None,
+    };
+    let parts = (0..count).map(|part| tracee::read_pair(thread, vector.wrapping_add(16 * part)));
+    (count <= UIO_MAXIOV).then(|| parts.collect())?
+}
+
+/// The total length, if known.
+pub(super) fn length(thread: Pid, r: &Registers) -> Option<u64> {
+    buffers(thread, r)?.iter().try_fold(0_u64, |sum, [_, length]| sum.checked_add(*length))
+}
+
+/// The first bytes of the buffers, as far as they are readable.
+pub(super) fn gather(thread: Pid, r: &Registers, most: usize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for [address, length] in buffers(thread, r).into_iter().flatten() {
+        let before = bytes.len();
+        bytes.resize(before + (most - before).min(length as usize), 0);
+        tracee::read_into(thread, address, &mut bytes[before..]);
+    }
+    bytes
+}
+
+/// Fills the buffers. Returns how many bytes fit, or `None` for a bad address.
+pub(super) fn scatter(thread: Pid, r: &Registers, bytes: &[u8]) -> Option<usize> {
+    let mut rest = bytes;
+    for [address, length] in buffers(thread, r)? {
+        let part = rest.split_off(..rest.len().min(length as usize))?;
+        tracee::write(thread, address, part).then_some(())?;
+    }
+    Some(bytes.len() - rest.len())
+}

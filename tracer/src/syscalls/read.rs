@@ -1,0 +1,174 @@
+//! Reads: blocking descriptors, random devices and `/proc`.
+
+use std::os::fd::OwnedFd;
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::poll::PollFlags;
+use nix::sys::stat::{SFlag, fstat};
+use nix::unistd::{Whence, lseek};
+use rustix::net::SocketType;
+use rustix::net::sockopt::{Timeout, socket_type};
+
+use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::error::TraceError;
+use crate::fs::file::proc_path;
+use crate::fs::procfs;
+use crate::kernel::state::Kernel;
+use crate::limits;
+use crate::network::socket::is_nonblocking;
+use crate::scheduler::wakeups::any_ready;
+use crate::syscalls::action::Action;
+use crate::syscalls::buffers::{gather, length, scatter};
+use crate::syscalls::poll::{ERR_OR_HUP, has_ready_signalfd};
+use crate::syscalls::tcp::{block_until_timeout, pending_error};
+use crate::tracee;
+
+/// Device numbers of `/dev/random` and `/dev/urandom`.
+pub(super) const RANDOM_DEVICES: [u64; 2] = [libc::makedev(1, 8), libc::makedev(1, 9)];
+
+/// A longer read from them is short.
+const RANDOM_BYTES_MAX: u64 = 32 << 20;
+
+const READABLE: PollFlags = PollFlags::POLLIN.union(ERR_OR_HUP);
+
+/// Whether a receive blocks until its buffer is full.
+fn wants_all(r: &Registers, socket: &OwnedFd) -> bool {
+    let wants = |flag| r.arg(3) as i32 & (flag | libc::MSG_DONTWAIT | libc::MSG_PEEK) == flag;
+    match r.number() {
+        // MSG_WAITALL has no effect on datagram sockets.
+        libc::SYS_recvfrom => {
+            wants(libc::MSG_WAITALL) && socket_type(socket) == Ok(SocketType::STREAM)
+        }
+        libc::SYS_recvmmsg => r.arg(3) as i32 & libc::MSG_WAITFORONE == 0 && wants(0),
+        _ => false,
+    }
+}
+
+pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
+    let process = kernel.process(at);
+    let Some(descriptor) = process.dup_fd(r.arg(0)) else { return Ok(Action::Passthrough) };
+    let Ok(file) = fstat(&descriptor) else { return Ok(Action::Passthrough) };
+    let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
+    match kind {
+        SFlag::S_IFREG => {
+            // Files of procfs have size 0.
+            let emulated = (file.st_size == 0).then(|| read_proc(kernel, at, &r, &descriptor));
+            emulated.flatten().map_or_else(|| read_file(kernel, at, &r), Ok)
+        }
+        SFlag::S_IFDIR => Ok(Action::Passthrough),
+        SFlag::S_IFCHR if RANDOM_DEVICES.contains(&file.st_rdev) => {
+            let id = kernel.scheduler[at].id;
+            let Some(length) = length(id, &r) else { return Ok(Action::Passthrough) };
+            let mut bytes = vec![0; length.min(RANDOM_BYTES_MAX) as usize];
+            kernel.random_of(at).fill(&mut bytes);
+            Ok(copied(scatter(id, &r, &bytes)))
+        }
+        // It fails with ESPIPE, or reads from a device that does not block.
+        _ if offset(&r).is_some() => Ok(Action::Passthrough),
+        _ => {
+            if let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Recv) {
+                return Ok(next);
+            }
+            let is_nonblocking = is_nonblocking(&descriptor);
+            if is_nonblocking {
+                kernel.patcher.mark_nonblocking(&kernel.scheduler[at], &r, &descriptor, kind);
+            }
+            let waits_for_all = !is_nonblocking && wants_all(&r, &descriptor);
+            match wait_to_read(kernel, at, &r, descriptor) {
+                Action::Passthrough if waits_for_all => receive_all(kernel, at, r),
+                next => Ok(next),
+            }
+        }
+    }
+}
+
+fn copied(bytes: Option<usize>) -> Action {
+    bytes.map_or(Action::error(Errno::EFAULT), |bytes| Action::Return(bytes as i64))
+}
+
+/// The explicit file offset of a read.
+fn offset(r: &Registers) -> Option<u64> {
+    match r.number() {
+        libc::SYS_pread64 | libc::SYS_preadv => Some(r.arg(3)),
+        libc::SYS_preadv2 => Some(r.arg(3)).filter(|it| *it != u64::MAX),
+        _ => None,
+    }
+}
+
+/// Reads natively, and notes the data in the journal.
+fn read_file(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceError> {
+    if !kernel.keeps_journal() {
+        return Ok(Action::Passthrough);
+    }
+    let Some(result) = kernel.execute(at, r, *r)? else { return Ok(Action::Exited) };
+    let id = kernel.scheduler[at].id;
+    let data = gather(id, r, limits::HASHED_BYTES_MAX.min(result.max(0) as usize));
+    kernel.note_input(at, &data, || ("content", tracee::path_of_fd(id, r.arg(0))));
+    Ok(Action::Done)
+}
+
+/// Emulates a read from [`procfs`]. `None` if the file needs no normalization.
+fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> Option<Action> {
+    let (id, path) = (kernel.scheduler[at].id, std::fs::read_link(proc_path(file)).ok()?);
+    let (now, host) = (kernel.scheduler.now(), kernel.scheduler[at].host);
+    let text = match path.to_str()? {
+        "/proc/sys/kernel/random/uuid" => procfs::uuid(kernel.random_of(at)),
+        "/proc/sys/kernel/random/boot_id" => procfs::boot_id(host),
+        // Read from the start: offsets refer to the normalized text.
+        path => procfs::normalize(path, now, || std::fs::read_to_string(proc_path(file)).ok())?,
+    };
+    let from = offset(r).or_else(|| Some(lseek(file, 0, Whence::SeekCur).ok()?.cast_unsigned()))?;
+    let rest = text.as_bytes().get(from as usize..).unwrap_or_default();
+    let count = scatter(id, r, rest);
+    if offset(r).is_none() {
+        lseek(file, (from + count.unwrap_or(0) as u64).cast_signed(), Whence::SeekSet).ok()?;
+    }
+    kernel.note_input(at, rest, || ("content", path));
+    Some(copied(count))
+}
+
+/// Blocks in the scheduler instead of the kernel.
+fn wait_to_read(kernel: &mut Kernel, at: usize, r: &Registers, descriptor: OwnedFd) -> Action {
+    let flags = match r.number() {
+        libc::SYS_recvfrom | libc::SYS_recvmmsg => r.arg(3),
+        libc::SYS_recvmsg => r.arg(2),
+        _ => 0,
+    };
+    let never_blocks = libc::MSG_DONTWAIT | libc::MSG_ERRQUEUE | libc::MSG_OOB;
+    if r.number() == libc::SYS_read && r.arg(2) == 0
+        || is_nonblocking(&descriptor)
+        || flags as i32 & never_blocks != 0
+    {
+        return Action::Passthrough;
+    }
+    let descriptors = vec![(descriptor.into(), READABLE)];
+    if any_ready(&descriptors) || has_ready_signalfd(kernel, at, &descriptors) {
+        return Action::Passthrough;
+    }
+    block_until_timeout(kernel, at, descriptors, Timeout::Recv)
+}
+
+/// Emulates `MSG_WAITALL` with repeated non-blocking receives.
+fn receive_all(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
+    let [buffer, wanted, flags] = [1, 2, 3].map(|index| r.arg(index));
+    if r.number() == libc::SYS_recvmmsg {
+        let some = r.with_arg(3, flags | libc::MSG_WAITFORONE as u64);
+        let received = kernel.execute(at, &r, some)?;
+        return Ok(received.map_or(Action::Exited, |_| Action::Done));
+    }
+    let before = std::mem::take(&mut kernel.scheduler[at].received);
+    let flags = flags & !(libc::MSG_WAITALL as u64) | libc::MSG_DONTWAIT as u64;
+    let rest = r.with_arg(1, buffer + before).with_arg(2, wanted - before).with_arg(3, flags);
+    let Some(now) = kernel.execute(at, &r, rest)? else { return Ok(Action::Exited) };
+    let received = before + now.max(0).cast_unsigned();
+    if now > 0 && received < wanted {
+        kernel.scheduler[at].received = received;
+        let polled = kernel.process(at).dup_fd(r.arg(0)).map(|it| (it.into(), READABLE));
+        return Ok(match block_until_timeout(kernel, at, Vec::from_iter(polled), Timeout::Recv) {
+            Action::Block(deadline, on) => Action::Retry(deadline, on),
+            timed_out => timed_out,
+        });
+    }
+    Ok(if received > 0 { Action::Return(received.cast_signed()) } else { Action::Done })
+}

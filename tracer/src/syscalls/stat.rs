@@ -1,0 +1,176 @@
+//! Syscalls that read or set inode numbers and file times.
+
+use std::os::unix::fs::MetadataExt as _;
+
+use nix::libc;
+
+use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::error::TraceError;
+use crate::fs::directory::inode_of;
+use crate::fs::inodes::{Times, Timestamp};
+use crate::kernel::state::Kernel;
+use crate::syscalls::action::Action;
+use crate::syscalls::paths::{AT_FDCWD, open_at};
+use crate::tracee;
+
+/// The offsets of the fields of `struct stat` or `struct statx`.
+struct Layout {
+    mode: usize,
+    inode: usize,
+    blocks: usize,
+    /// Access, modification, change and birth.
+    times: [usize; 4],
+    bytes: usize,
+}
+
+const STAT: Layout =
+    Layout { mode: 24, inode: 8, blocks: 64, times: [72, 88, 104, 104], bytes: 120 };
+const STATX: Layout =
+    Layout { mode: 28, inode: 32, blocks: 48, times: [64, 112, 96, 80], bytes: 152 };
+const STATX_DEVICE: usize = 136;
+const STATX_MOUNT: usize = 144;
+
+fn word(bytes: &[u8], at: usize) -> u64 {
+    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("it has 8 bytes"))
+}
+
+fn put(bytes: &mut [u8], at: usize, value: u64) {
+    bytes[at..at + 8].copy_from_slice(&value.to_le_bytes());
+}
+
+pub(super) fn sys_stat(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    let is_statx = r.number() == libc::SYS_statx;
+    let (call, path, address) = match r.number() {
+        // The times decide whether the file is older than the run.
+        libc::SYS_statx => {
+            (r.with_arg(3, r.arg(3) | u64::from(libc::STATX_BASIC_STATS)), r.arg(1), r.arg(4))
+        }
+        libc::SYS_newfstatat => (*r, r.arg(1), r.arg(2)),
+        libc::SYS_fstat => (*r, 0, r.arg(1)),
+        _ => (*r, r.arg(0), r.arg(1)),
+    };
+    let Some(result) = kernel.execute(at, r, call)? else { return Ok(Action::Exited) };
+    let (id, layout) = (kernel.scheduler[at].id, if is_statx { STATX } else { STAT });
+    let mut bytes = vec![0; if result == 0 { layout.bytes } else { 0 }];
+    if result == 0 && tracee::read_into(id, address, &mut bytes) {
+        virtualize(kernel, at, &mut bytes, &layout, is_statx);
+        tracee::write(id, address, &bytes);
+    }
+    kernel.note_input(at, &bytes, || {
+        let named = tracee::read_path(id, path).filter(|it| !it.as_os_str().is_empty());
+        ("status", named.unwrap_or_else(|| tracee::path_of_fd(id, r.arg(0))))
+    });
+    Ok(Action::Done)
+}
+
+fn virtualize(kernel: &mut Kernel, at: usize, bytes: &mut [u8], layout: &Layout, is_statx: bool) {
+    let device = match is_statx {
+        true => {
+            let both = word(bytes, STATX_DEVICE);
+            libc::makedev(both as u32, (both >> 32) as u32)
+        }
+        false => word(bytes, 0),
+    };
+    let inode = (device, word(bytes, layout.inode));
+    let [access, modify, change, birth] =
+        layout.times.map(|at| (word(bytes, at).cast_signed(), word(bytes, at + 8) as u32));
+    let is_stored = word(bytes, layout.mode) as u32 & libc::S_IFMT == libc::S_IFREG
+        && word(bytes, layout.blocks) > 0;
+    let now = kernel.file_time(at);
+    let real = is_stored.then_some(Times { access, modify, change, birth });
+    let Times { access, modify, change, birth } = *kernel.inodes.times(inode, real, now);
+    // `struct stat` has no birth time: its ctime is written last.
+    for (at, (seconds, nanos)) in
+        layout.times.into_iter().zip([access, modify, change, birth]).rev()
+    {
+        put(bytes, at, seconds.cast_unsigned());
+        put(bytes, at + 8, nanos.into());
+    }
+    let (device, number) = kernel.inodes.identify(inode);
+    put(bytes, layout.inode, number);
+    if is_statx {
+        put(
+            bytes,
+            STATX_DEVICE,
+            u64::from(libc::major(device)) | u64::from(libc::minor(device)) << 32,
+        );
+        put(bytes, STATX_MOUNT, device);
+    } else {
+        put(bytes, 0, device);
+    }
+}
+
+/// Handles `getdents` and `getdents64`.
+pub(super) fn sys_getdents(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    let Some(result) = kernel.execute(at, r, *r)? else { return Ok(Action::Exited) };
+    let id = kernel.scheduler[at].id;
+    let dir = kernel.process(at).dup_fd(r.arg(0)).and_then(|it| inode_of(&it).ok());
+    let mut bytes = vec![0; result.max(0) as usize];
+    let Some(dir) = dir.filter(|_| tracee::read_into(id, r.arg(1), &mut bytes)) else {
+        return Ok(Action::Done);
+    };
+    // A record has `d_ino`, `d_off` and `d_reclen`, then `d_type` in the newer call.
+    let name_at = if r.number() == libc::SYS_getdents64 { 19 } else { 18 };
+    let (mut rest, mut names) = (&mut bytes[..], Vec::new());
+    while let Some(&[low, high]) = rest.get(16..18)
+        && let length = usize::from(u16::from_le_bytes([low, high]))
+        && length > name_at
+        && let Some(record) = rest.split_off_mut(..length)
+    {
+        let name = record[name_at..].split(|byte| *byte == 0).next().unwrap_or_default();
+        let number = kernel.inodes.identify_entry(dir, name, word(record, 0));
+        names.extend(name);
+        put(record, 0, number);
+    }
+    tracee::write(id, r.arg(1), &bytes);
+    kernel.note_input(at, &names, || ("listing", tracee::path_of_fd(id, r.arg(0))));
+    Ok(Action::Done)
+}
+
+/// Handles `utime`, `utimes`, `futimesat` and `utimensat`.
+pub(super) fn sys_utimes(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    let Some(result) = kernel.execute(at, r, *r)? else { return Ok(Action::Exited) };
+    let (id, now) = (kernel.scheduler[at].id, kernel.file_time(at));
+    let (dir, path, address) = match r.number() {
+        libc::SYS_utime | libc::SYS_utimes => (AT_FDCWD, r.arg(0), r.arg(1)),
+        _ => (r.arg(0), r.arg(1), r.arg(2)),
+    };
+    let is_nanos = r.number() == libc::SYS_utimensat;
+    let follows = !is_nanos || r.arg(3) as i32 & libc::AT_SYMLINK_NOFOLLOW == 0;
+    let file = match path {
+        0 => kernel.process(at).dup_fd(dir),
+        _ => open_at(kernel, at, dir, path, follows).ok(),
+    };
+    let file = file.filter(|_| result == 0).and_then(|it| std::fs::File::from(it).metadata().ok());
+    let Some(file) = file else { return Ok(Action::Done) };
+    let requested = |index: u64| -> Option<Timestamp> {
+        if address == 0 {
+            return Some(now);
+        }
+        if r.number() == libc::SYS_utime {
+            return Some((tracee::read_u64(id, address + 8 * index)?.cast_signed(), 0));
+        }
+        match tracee::read_pair(id, address + 16 * index)?.map(u64::cast_signed) {
+            [_, libc::UTIME_NOW] if is_nanos => Some(now),
+            [_, libc::UTIME_OMIT] if is_nanos => None,
+            [seconds, part] => Some((seconds, part as u32 * if is_nanos { 1 } else { 1_000 })),
+        }
+    };
+    let times = kernel.inodes.times((file.dev(), file.ino()), None, now);
+    times.access = requested(0).unwrap_or(times.access);
+    times.modify = requested(1).unwrap_or(times.modify);
+    times.change = now;
+    Ok(Action::Done)
+}

@@ -1,0 +1,192 @@
+//! Writes to pipes and sockets.
+//!
+//! A blocking write may not wait in the kernel, where no reader could run. It is executed without
+//! blocking, and continues when there is room, until all of it is written.
+
+use std::os::fd::OwnedFd;
+
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::libc;
+use nix::poll::PollFlags;
+use nix::sys::stat::{SFlag, fstat};
+use nix::unistd::Pid;
+use rustix::net::sockopt::Timeout;
+
+use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::error::TraceError;
+use crate::kernel::digest::hash;
+use crate::kernel::journal::Step;
+use crate::kernel::state::Kernel;
+use crate::limits;
+use crate::network::socket::is_nonblocking;
+use crate::scheduler::thread::Descriptors;
+use crate::scheduler::wakeups::any_ready;
+use crate::syscalls::action::Action;
+use crate::syscalls::buffers::{buffers, gather};
+use crate::syscalls::files;
+use crate::syscalls::poll::ERR_OR_HUP;
+use crate::syscalls::tcp::{block_until_timeout, pending_error};
+use crate::syscalls::udp::send_datagrams;
+
+/// A writable pipe or socket accepts at least this many bytes without blocking.
+const PIPE_BUF: u64 = 4_096;
+const EAGAIN: i64 = -(libc::EAGAIN as i64);
+
+/// Blocks in the scheduler instead of the kernel. A write to a regular file is a crash point.
+pub(super) fn sys_write(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    let process = kernel.process(at);
+    let Some(descriptor) = process.dup_fd(r.arg(0)) else { return Ok(Action::Passthrough) };
+    let Ok(file) = fstat(&descriptor) else { return Ok(Action::Passthrough) };
+    let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
+    // stdout and stderr are logs, not data files.
+    if kind == SFlag::S_IFREG && r.arg(0) <= 2 {
+        let now = kernel.file_time(at);
+        kernel.inodes.modify((file.st_dev, file.st_ino), now);
+        files::leave_intact(kernel, at, &descriptor, "written through stdout or stderr")?;
+        return Ok(Action::Passthrough);
+    }
+    if kernel.keeps_journal() {
+        let data = gather(kernel.scheduler[at].id, r, limits::HASHED_BYTES_MAX);
+        kernel.digest.note(kernel.scheduler[at].number, Step::Write, hash(&data));
+    }
+    match kind {
+        SFlag::S_IFREG => return files::change_file(kernel, at, r),
+        SFlag::S_IFIFO | SFlag::S_IFSOCK => {}
+        _ => return Ok(Action::Passthrough),
+    }
+    // A write that has made progress returns its count, and leaves the error to the next.
+    if kernel.scheduler[at].sent == 0
+        && let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Send)
+    {
+        return Ok(next);
+    }
+    if let Some(next) = send_datagrams(kernel, at, r, &descriptor) {
+        return Ok(next);
+    }
+    if is_nonblocking(&descriptor) && kernel.scheduler[at].sent == 0 {
+        kernel.patcher.mark_nonblocking(&kernel.scheduler[at], r, &descriptor, kind);
+        return Ok(Action::Passthrough);
+    }
+    match send_flags(r) as i32 & libc::MSG_DONTWAIT {
+        0 => write_all(kernel, at, r, descriptor, kind),
+        _ => Ok(Action::Passthrough),
+    }
+}
+
+fn send_flags(r: &Registers) -> u64 {
+    match r.number() {
+        libc::SYS_sendto | libc::SYS_sendmmsg => r.arg(3),
+        libc::SYS_sendmsg => r.arg(2),
+        _ => 0,
+    }
+}
+
+fn write_all(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+    descriptor: OwnedFd,
+    kind: SFlag,
+) -> Result<Action, TraceError> {
+    let (id, sent) = (kernel.scheduler[at].id, kernel.scheduler[at].sent);
+    let total = match r.number() {
+        libc::SYS_sendfile => Some(r.arg(3).min(files::MAX_RW_COUNT)),
+        _ => buffers(id, r).map(|it| it.iter().fold(0, |sum: u64, it| sum.saturating_add(it[1]))),
+    };
+    let polled: Descriptors = vec![(descriptor.into(), PollFlags::POLLOUT | ERR_OR_HUP)];
+    if sent == 0 && total.is_some_and(|it| it <= PIPE_BUF) && any_ready(&polled) {
+        return Ok(Action::Passthrough);
+    }
+    let attempt = if sent == 0 { *r } else { rest_of(id, r, sent, kind) };
+    let Some(result) = execute_nonblocking(kernel, at, r, attempt, &polled[0].0)? else {
+        return Ok(Action::Exited);
+    };
+    let sent = sent + result.max(0).cast_unsigned();
+    kernel.scheduler[at].sent = 0;
+    if result == EAGAIN || result > 0 && total.is_some_and(|total| sent < total) {
+        match block_until_timeout(kernel, at, polled, Timeout::Send) {
+            Action::Block(deadline, on) => {
+                kernel.scheduler[at].sent = sent;
+                return Ok(Action::Retry(deadline, on));
+            }
+            timed_out if sent == 0 => return Ok(timed_out),
+            _ => {}
+        }
+    }
+    Ok(if sent > 0 { Action::Return(sent.cast_signed()) } else { Action::Done })
+}
+
+/// A call that continues a write after `sent` bytes. Ancillary data went with the first byte.
+fn rest_of(thread: Pid, r: &Registers, mut sent: u64, kind: SFlag) -> Registers {
+    if r.number() == libc::SYS_sendfile {
+        // The kernel has advanced the offset.
+        return r.with_arg(3, r.arg(3) - sent);
+    }
+    let rest = buffers(thread, r).into_iter().flatten().find_map(|[address, length]| {
+        let skipped = sent.min(length);
+        sent -= skipped;
+        (skipped < length).then_some([address + skipped, length - skipped])
+    });
+    let [address, length] = rest.unwrap_or_default();
+    let call = if kind == SFlag::S_IFSOCK { libc::SYS_sendto } else { libc::SYS_write };
+    // Linux raises no SIGPIPE for a socket after progress.
+    let flags = send_flags(r) | libc::MSG_NOSIGNAL as u64;
+    r.with_number(call).with_args([r.arg(0), address, length, flags, 0, 0])
+}
+
+/// Executes a call with `O_NONBLOCK` set on a descriptor. No other tracee runs meanwhile.
+fn execute_nonblocking(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+    attempt: Registers,
+    descriptor: &OwnedFd,
+) -> Result<Option<i64>, TraceError> {
+    let failed = |errno| TraceError::Own { what: "set O_NONBLOCK", errno };
+    let flags = OFlag::from_bits_retain(fcntl(descriptor, FcntlArg::F_GETFL).map_err(failed)?);
+    fcntl(descriptor, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK)).map_err(failed)?;
+    let result = kernel.execute(at, r, attempt);
+    fcntl(descriptor, FcntlArg::F_SETFL(flags)).map_err(failed)?;
+    result
+}
+
+/// Handles `splice`, `tee` and `vmsplice`, which may return short counts.
+pub(super) fn sys_splice(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    let (from, to, flags) = match r.number() {
+        libc::SYS_splice => (Some(r.arg(0)), r.arg(2), 5),
+        libc::SYS_tee => (Some(r.arg(0)), r.arg(1), 3),
+        _ => (None, r.arg(0), 3),
+    };
+    let Some(output) = kernel.process(at).dup_fd(to) else { return Ok(Action::Passthrough) };
+    let input = from.and_then(|from| kernel.process(at).dup_fd(from));
+    if let Some(input) = &input
+        && let Some(next) = pending_error(kernel, at, input, Timeout::Recv)
+    {
+        return Ok(next);
+    }
+    let never_blocks = r.arg(flags) as u32 & libc::SPLICE_F_NONBLOCK != 0;
+    // `vmsplice` works in either direction, and an end of a pipe is ready in only one.
+    let events = PollFlags::POLLOUT | if from.is_none() { PollFlags::POLLIN } else { ERR_OR_HUP };
+    let ends = input.map(|it| (it, PollFlags::POLLIN, Timeout::Recv)).into_iter();
+    for (end, events, direction) in ends.chain([(output, events, Timeout::Send)]) {
+        let is_pipe = fstat(&end).is_ok_and(|it| it.st_mode & libc::S_IFMT == libc::S_IFIFO);
+        let waits = !(is_nonblocking(&end) || is_pipe && never_blocks);
+        let polled = vec![(end.into(), events | ERR_OR_HUP)];
+        if waits && !any_ready(&polled) {
+            return Ok(block_until_timeout(kernel, at, polled, direction));
+        }
+    }
+    if files::OpenFile::of(kernel, at, to).is_some() {
+        return files::sys_copy(kernel, at, r);
+    }
+    let Some(output) = kernel.process(at).dup_fd(to) else { return Ok(Action::Passthrough) };
+    Ok(execute_nonblocking(kernel, at, r, *r, &output)?.map_or(Action::Exited, |_| Action::Done))
+}

@@ -1,0 +1,25 @@
+// Programs that a run must report.
+#include "case.h"
+
+CASE(unsupported) {
+    SHOW(syscall(SYS_io_uring_setup, 0, NULL)), SHOW(syscall(9999));
+    setitimer(ITIMER_PROF, &(struct itimerval){.it_value = {1, 0}}, NULL);
+}
+
+static volatile int is_done;
+static void *finish(void *unused) { return usleep(1000), is_done = 1, unused; }
+
+// The iterations differ, so there is no canonical place at which to preempt it.
+CASE(counts_while_it_waits) {
+    pthread_t thread;
+    unsigned long count = 0;
+    sigset_t all;
+    sigfillset(&all), pthread_sigmask(SIG_BLOCK, &all, NULL), pthread_create(&thread, NULL, finish, NULL);
+    while (!is_done) count++;
+    SHOW(count > 0);
+}
+
+CASE(sleeps_as_a_file_says) {
+    char text[16] = "";
+    OK(read(OK(open("input", O_RDONLY)), text, sizeof text - 1)), sleep(atoi(text));
+}

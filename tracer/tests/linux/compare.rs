@@ -1,0 +1,152 @@
+//! Every `*.c` file here is compiled, and each of its cases becomes a test. See `case.h`.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, Stdio};
+
+use libtest_mimic::{Arguments, Trial};
+use nix::sched::CloneFlags;
+use whitewater_tracer::{Courier, Exit, Host, Journal, Machine, Output, Program};
+
+/// Between them, they use every scheduling strategy.
+const SEEDS: std::ops::Range<u64> = 0..8;
+const VIRTUAL_NS_MAX: u64 = 60_000_000_000;
+const PROBE: &str = "--probe-namespaces";
+
+pub fn main() -> ExitCode {
+    if let Some(code) = whitewater_tracer::run_if_asked() {
+        return code;
+    }
+    if std::env::args().nth(1).is_some_and(|it| it == PROBE) {
+        let made = whitewater_tracer::unshare_as_allowed(CloneFlags::CLONE_NEWNET);
+        return ExitCode::from(u8::from(made.is_err()));
+    }
+    if !Command::new(std::env::current_exe().unwrap()).arg(PROBE).status().unwrap().success() {
+        eprintln!("SKIPPED linux: this computer allows no namespaces");
+        return ExitCode::SUCCESS;
+    }
+    let built = tempfile::tempdir().unwrap();
+    let sources = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/linux")).unwrap();
+    let sources = sources.map(|entry| entry.unwrap().path());
+    let mut trials = Vec::new();
+    for source in sources.filter(|it| it.extension().is_some_and(|it| it == "c")) {
+        let file = source.file_stem().unwrap().to_str().unwrap().to_owned();
+        let program = built.path().join(&file);
+        let flags = ["-O1", "-Wall", "-Wextra", "-pthread", "-lrt", "-o"];
+        stdout_of(Command::new("cc").arg(&source).args(flags).arg(&program));
+        for name in stdout_of(&mut Command::new(&program)).lines() {
+            let test = match &*file {
+                "entropy" => repeats,
+                "caveats" => is_reported,
+                _ => behaves_as_natively,
+            };
+            let case = Case { program: program.clone(), name: name.to_owned() };
+            trials.push(Trial::test(format!("{file}::{name}"), move || {
+                test(&case);
+                Ok(())
+            }));
+        }
+    }
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+}
+
+fn behaves_as_natively(case: &Case) {
+    let native = case.native();
+    assert!(!native.is_empty());
+    for seed in SEEDS {
+        let traced = case.traced(seed, "");
+        assert!(traced.printed == native, "seed {seed}:\n{}natively:\n{native}", traced.printed);
+        assert_eq!(traced.caveats, [""; 0]);
+        assert_eq!(traced.digest, case.traced(seed, "").digest, "seed {seed} does not repeat");
+    }
+}
+
+fn repeats(case: &Case) {
+    assert_ne!(case.native(), case.native());
+    assert_eq!(case.traced(1, "").printed, case.traced(1, "").printed);
+}
+
+fn is_reported(case: &Case) {
+    let run = case.traced(1, "1");
+    let expected: &[&str] = match &*case.name {
+        "unsupported" => &[
+            "caveats on n1 called io_uring_setup, which is unsupported (ENOSYS)",
+            "caveats on n1 called syscall_0x270f, which is unsupported (ENOSYS)",
+            "caveats on n1 set a timer on CPU time, which never expires",
+        ],
+        "counts_while_it_waits" => {
+            &["caveats on n1 was preempted by real time, after 2 s of CPU time without a syscall"]
+        }
+        _ => {
+            let text = run.journal.first_difference(&case.traced(1, "2").journal).unwrap();
+            let input = "input: the content of /srv/input, for caveats on n1.";
+            assert!(text.contains("different timeouts") && text.contains(input), "{text}");
+            &[]
+        }
+    };
+    assert_eq!(run.caveats, expected);
+}
+
+fn stdout_of(command: &mut Command) -> String {
+    let child = whitewater_tracer::spawn(command.stdout(Stdio::piped())).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", output.status);
+    String::from_utf8(output.stdout).unwrap()
+}
+
+struct Case {
+    program: PathBuf,
+    name: String,
+}
+
+struct Traced {
+    printed: String,
+    digest: u64,
+    caveats: Vec<String>,
+    journal: Journal,
+}
+
+impl Case {
+    fn native(&self) -> String {
+        let dir = tempfile::tempdir().unwrap();
+        stdout_of(Command::new(&self.program).arg(&self.name).current_dir(&dir))
+    }
+
+    /// Runs it behind a shell. The file `input` gets this content, unless that is empty.
+    fn traced(&self, seed: u64, input: &str) -> Traced {
+        let [scratch, dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let host = Host { name: "n1".to_owned(), address: Ipv4Addr::new(10, 77, 0, 1).into() };
+        let mut machine = Machine::new(seed, vec![host], scratch.path()).unwrap();
+        machine.keep_journal();
+        if !input.is_empty() {
+            std::fs::write(dir.path().join("input"), input).unwrap();
+        }
+        let log = scratch.path().join("printed");
+        let printed = File::options().create(true).append(true).open(&log).unwrap();
+        let command =
+            ["/bin/sh", "-c", r#"exec "$0" "$1""#, self.program.to_str().unwrap(), &self.name];
+        let program = Program {
+            command: command.map(str::to_owned).into(),
+            environment: BTreeMap::new(),
+            directory: "/srv".into(),
+            folders: vec![(dir.path().to_owned(), Path::new("/srv").to_owned())],
+            descriptors: [File::open("/dev/null").unwrap(), printed.try_clone().unwrap(), printed]
+                .map(Into::into),
+            forgets: seed % 2 == 1,
+            datagrams: false,
+            printed: None,
+        };
+        machine.start(0, program).unwrap();
+        let outputs = Courier::new(0).run(&mut machine, VIRTUAL_NS_MAX).unwrap();
+        let printed = std::fs::read_to_string(log).unwrap();
+        assert_eq!(outputs, [Output::Exited(0, Exit::Code(0))], "seed {seed}:\n{printed}");
+        Traced {
+            printed,
+            digest: machine.digest(),
+            caveats: machine.caveats().iter().map(ToString::to_string).collect(),
+            journal: machine.take_journal().unwrap(),
+        }
+    }
+}

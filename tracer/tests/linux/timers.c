@@ -1,0 +1,91 @@
+// Interval timers, POSIX timers and timerfds.
+#include "case.h"
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/timerfd.h>
+#include <sys/timex.h>
+
+static void arm(int timer, long interval, long value) {
+    OK(timerfd_settime(timer, 0, &(struct itimerspec){{0, interval}, {0, value}}, NULL));
+}
+
+CASE(itimer_expires_once_and_is_not_inherited) {
+    struct itimerval old;
+    sigset_t set = block(SIGALRM);
+    SHOW(alarm(100));
+    SHOW(status_of(LATER(_exit(alarm(0)))));
+    long began = now(CLOCK_MONOTONIC);
+    OK(setitimer(ITIMER_REAL, &(struct itimerval){.it_value = {0, 30000}}, &old));
+    SHOW(old.it_value.tv_sec > 50 && old.it_value.tv_sec < 100);
+    SHOW(sigwaitinfo(&set, NULL));
+    SHOW(now(CLOCK_MONOTONIC) - began >= 30 * MS);
+    OK(getitimer(ITIMER_REAL, &old)), SHOW(old.it_value.tv_sec + old.it_value.tv_usec);
+    SHOW(setitimer(ITIMER_REAL, &(struct itimerval){.it_value = {0, 1000000}}, NULL));
+    SHOW(getitimer(7, &old));
+}
+
+CASE(alarm_survives_exec_and_kills) {
+    SHOW(status_of(LATER(ualarm(50000, 0), execlp("sleep", "sleep", "100", NULL))));
+}
+
+CASE(posix_timer_carries_its_value_and_counts_overruns) {
+    sigset_t set = block(SIGRTMIN);
+    struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGRTMIN};
+    siginfo_t info;
+    timer_t timer;
+    event.sigev_value.sival_int = 42;
+    OK(timer_create(CLOCK_REALTIME, &event, &timer));
+    OK(timer_settime(timer, TIMER_ABSTIME, &(struct itimerspec){{0, MS}, after(CLOCK_REALTIME, MS)}, NULL));
+    usleep(30000);
+    SHOW(sigwaitinfo(&set, &info) == SIGRTMIN), SHOW(info.si_code), SHOW(info.si_value.sival_int);
+    SHOW(timer_getoverrun(timer) >= 20);
+    SHOW(timer_delete(timer)), SHOW(timer_delete(timer));
+    SHOW(timer_create(99, NULL, &timer));
+}
+
+static void post(union sigval value) { OK(eventfd_write(value.sival_int, 7)); }
+
+CASE(posix_timer_starts_a_thread) {
+    struct sigevent event = {.sigev_notify = SIGEV_THREAD, .sigev_notify_function = post};
+    eventfd_t value;
+    timer_t timer;
+    event.sigev_value.sival_int = OK(eventfd(0, 0));
+    OK(timer_create(CLOCK_MONOTONIC, &event, &timer));
+    OK(timer_settime(timer, 0, &(struct itimerspec){.it_value = {0, 5 * MS}}, NULL));
+    OK(eventfd_read(event.sigev_value.sival_int, &value)), SHOW(value);
+}
+
+CASE(timerfd_wakes_epoll_and_counts) {
+    int timer = OK(timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK)), set = OK(epoll_create1(0));
+    struct epoll_event event = {.events = EPOLLIN};
+    struct itimerspec left;
+    long count;
+    OK(epoll_ctl(set, EPOLL_CTL_ADD, timer, &event));
+    SHOW(read(timer, &count, 8));
+    arm(timer, 0, 10 * MS);
+    SHOW(epoll_wait(set, &event, 1, -1)), SHOW(read(timer, &count, 8)), SHOW(count);
+    arm(timer, MS / 10, MS), usleep(30000);
+    OK(read(timer, &count, 8)), SHOW(count > 200);
+    OK(timerfd_gettime(timer, &left)), SHOW(left.it_interval.tv_nsec);
+    // Setting it discards the expirations.
+    usleep(5000), arm(timer, 0, 0), SHOW(epoll_wait(set, &event, 1, 10));
+    SHOW(timerfd_gettime(OK(eventfd(0, 0)), &left));
+}
+
+CASE(timerfd_follows_dup_and_close) {
+    int timer = OK(timerfd_create(CLOCK_BOOTTIME, 0)), copy = OK(dup(timer));
+    long count;
+    arm(timer, 0, 10 * MS), close(timer);
+    SHOW(read(copy, &count, 8));
+    arm(copy, MS, MS), close(copy);
+    // The next descriptors reuse the numbers and the ID.
+    struct pollfd others[] = {{OK(eventfd(0, 0)), POLLIN, 0}, {OK(eventfd(0, 0)), POLLIN, 0}};
+    SHOW(poll(others, 2, 10));
+}
+
+CASE(sleeps_reject_invalid_times) {
+    struct timex clock = {0};
+    SHOW(nanosleep(&(struct timespec){0, 1000 * MS}, NULL));
+    SHOW(nanosleep(&(struct timespec){-1, 0}, NULL));
+    OK(adjtimex(&clock)), SHOW(labs(clock.time.tv_sec - time(NULL)) < 60);
+}
