@@ -11,6 +11,9 @@ fn main() -> ExitCode {
     if let Some(code) = whitewater::host::guardian::run_if_asked() {
         return code;
     }
+    if let Some(code) = whitewater::host::supervisor::run_if_asked() {
+        return code;
+    }
     if let Some(code) = whitewater::net::netns::run_if_asked() {
         return code;
     }

@@ -44,6 +44,15 @@ pub struct DiskHit {
     pub is_error: bool,
 }
 
+/// The part of a supervised node that caused its exit.
+#[derive(Clone, Debug)]
+pub enum Culprit {
+    /// The product never ran, because of `user`, `init` or a missing program; why.
+    Launch(String),
+    /// The process of this name.
+    Process(String),
+}
+
 /// Something happened.
 #[derive(Clone, Debug)]
 pub enum Event {
@@ -77,6 +86,7 @@ pub enum Event {
         by_us: bool,
         /// Whether something of the harness's own making explains it (a full disk).
         excuse: Option<String>,
+        culprit: Option<Culprit>,
         /// The last lines of its log.
         log_tail: Vec<String>,
     },

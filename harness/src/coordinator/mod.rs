@@ -49,7 +49,7 @@ use crate::nemesis::schedule::Pace;
 use crate::nemesis::{FaultKind, stage};
 use crate::system::Membership;
 use clients::Clients;
-use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, nanos};
+use event::{Action, Armed, Culprit, Ending, Event, Invoke, Nanos, Note, nanos};
 use faults::{Faults, Setup};
 use host_load::HostLoad;
 pub use limits::ORDERLY_STOP;
@@ -64,6 +64,8 @@ pub use totals::Totals;
 /// What fixes a run.
 pub struct Plan {
     pub nodes: Vec<NodeId>,
+    /// The nodes that serve client requests.
+    pub client_nodes: Vec<NodeId>,
     /// Seed of every random choice.
     pub seed: u64,
     /// Number of clients.
@@ -189,7 +191,7 @@ impl Coordinator {
     /// A run that has not begun.
     pub fn new(plan: Plan) -> Self {
         let replicas = plan.tells_replicas.then(|| {
-            let mut replicas = Replicas::new(plan.clients, plan.nodes.clone());
+            let mut replicas = Replicas::new(plan.clients, plan.client_nodes.clone());
             plan.workload.replica_keys().iter().for_each(|key| replicas.used(key));
             replicas
         });
@@ -198,7 +200,7 @@ impl Coordinator {
             host_load: probes_faults.then(|| HostLoad::new(&plan.timing)),
             probes_from: if probes_faults { Note::WorkloadBegan } else { Note::Healed },
             replicas,
-            support: Some(Support::new(&plan.workload, plan.clients, plan.nodes.len())),
+            support: Some(Support::new(&plan.workload, plan.clients, plan.client_nodes.len())),
             heal_at: Nanos::MAX,
             time_limit: nanos(plan.pace.length),
             start_limit: plan.start_limit,
@@ -224,9 +226,15 @@ impl Coordinator {
                     .with_membership(plan.membership),
             })
             .with_upgrade_hook(plan.upgrade_hook),
-            clients: Clients::new(plan.seed, plan.clients, plan.nodes, plan.op_timeout, plan.rate)
-                .with_script(plan.operations)
-                .with_retries(plan.retry_safe),
+            clients: Clients::new(
+                plan.seed,
+                plan.clients,
+                plan.client_nodes,
+                plan.op_timeout,
+                plan.rate,
+            )
+            .with_script(plan.operations)
+            .with_retries(plan.retry_safe),
             workload: plan.workload,
             phase: Phase::Finished,
             ending: Ending::Completed,
@@ -352,8 +360,8 @@ impl Coordinator {
             Event::Continued { node, incarnation } => {
                 self.nodes.continued(&node, incarnation);
             }
-            Event::Exited { node, incarnation, status, by_us, excuse, log_tail } => {
-                self.exited(now, node, incarnation, status, by_us, excuse, log_tail, out);
+            Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail } => {
+                self.exited(now, node, incarnation, status, by_us, excuse, culprit, log_tail, out);
             }
             Event::Answered { msg_id, reply, .. } if Replicas::is_own(msg_id) => {
                 self.replicas.iter_mut().for_each(|it| it.answered(now, msg_id, &reply));
@@ -458,9 +466,12 @@ impl Coordinator {
         why: String,
         out: &mut Vec<Action>,
     ) {
-        if self.nodes.exited(&node, incarnation).is_none() {
-            return;
+        if self.nodes.exited(&node, incarnation).is_some() {
+            self.stop_unstarted(now, &node, &why, out);
         }
+    }
+
+    fn stop_unstarted(&mut self, now: Nanos, node: &NodeId, why: &str, out: &mut Vec<Action>) {
         let why = format!("node {node} could not be started: {why}");
         let ending = match self.phase {
             Phase::Starting { .. } => Ending::NeverServed(why),
@@ -479,6 +490,7 @@ impl Coordinator {
         status: ExitStatus,
         by_us: bool,
         excuse: Option<String>,
+        culprit: Option<Culprit>,
         log_tail: Vec<String>,
         out: &mut Vec<Action>,
     ) {
@@ -499,14 +511,18 @@ impl Coordinator {
             }
             return;
         }
+        let described = match culprit {
+            Some(Culprit::Launch(why)) => return self.stop_unstarted(now, &node, &why, out),
+            Some(Culprit::Process(name)) => format!("{status} in process `{name}`"),
+            None => status.to_string(),
+        };
         if let Some(rejoin) = &mut self.faults.operator.rejoin
             && rejoin.expects_exit(now, &node, status, &log_tail)
         {
             return self.nodes.retire(&node, out);
         }
         let lost_data = &mut self.faults.restarts.lost_data;
-        if excuse.is_none() && lost_data.refuses(&node, incarnation, &status.to_string(), now, out)
-        {
+        if excuse.is_none() && lost_data.refuses(&node, incarnation, &described, now, out) {
             if !self.is_stopping() {
                 self.nodes.start_if_free(&node, out);
             }
@@ -523,10 +539,10 @@ impl Coordinator {
         if let Phase::Starting { .. } = self.phase {
             let ending = match excuse {
                 Some(excuse) => Ending::HarnessFailed(format!(
-                    "node {node} ended ({status}) before it ever served: {excuse}"
+                    "node {node} ended ({described}) before it ever served: {excuse}"
                 )),
                 None => Ending::NeverServed(format!(
-                    "node {node} ended ({status}) before it ever served; {}",
+                    "node {node} ended ({described}) before it ever served; {}",
                     end_of_log(&log_tail)
                 )),
             };
@@ -537,7 +553,7 @@ impl Coordinator {
         out.push(Action::Note(Note::UnexpectedExit {
             node,
             incarnation,
-            status: status.to_string(),
+            status: described,
             excuse,
             log_tail,
         }));

@@ -292,7 +292,8 @@ impl Coordinator {
         }
         let offers_status = reports().any(|report| matches!(report, Report::Status(_)));
         let Some(at) = self.nodes.leader() else {
-            return !offers_status && reports().any(|r| *r == Report::Plain { serves: true });
+            let mut asked = self.nodes.iter().filter(|node| self.clients.use_node(&node.id));
+            return !offers_status && asked.any(|it| it.report == Report::Plain { serves: true });
         };
         let leader = self.nodes.iter().nth(at).map(|node| &node.id);
         let named = || self.nodes.statuses().filter_map(|(_, status)| status.leader.as_ref());

@@ -23,6 +23,8 @@ pub struct HealthCheck {
     extensions: Extensions,
     /// Shows whether a node without `status` serves.
     probe: AnyRequest,
+    /// Whether the node serves client requests. If not, it receives neither `setup` nor the probe.
+    has_clients: bool,
     /// The last request.
     asked: Asked,
     /// Whether there is nothing to prepare, or it was done.
@@ -64,6 +66,7 @@ impl HealthCheck {
             node,
             extensions,
             probe,
+            has_clients: true,
             asked: Asked::Probe,
             is_set_up: !extensions.setup,
             greeted: None,
@@ -75,10 +78,16 @@ impl HealthCheck {
         }
     }
 
+    /// For a node that serves no client requests.
+    #[must_use]
+    pub fn without_clients(self) -> HealthCheck {
+        HealthCheck { has_clients: false, is_set_up: true, ..self }
+    }
+
     /// Assumes that a ready node answers `status`.
     #[must_use]
     pub fn with_status(mut self) -> HealthCheck {
-        self.has_status = self.extensions.status;
+        self.has_status = self.extensions.status && self.has_clients;
         self
     }
 
@@ -97,6 +106,10 @@ impl HealthCheck {
             (false, true) => Asked::Status,
             (false, false) => Asked::Probe,
         };
+        if self.asked == Asked::Probe && !self.has_clients {
+            self.reads_next = false;
+            return Question::Known(Report::Plain { serves: true });
+        }
         Question::Ask(match self.asked {
             Asked::Setup => unreachable!("it was asked above"),
             Asked::Hello => Request::Hello { version: PROTOCOL_VERSION }.into(),

@@ -5,19 +5,27 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
+use protocol::any::AnyRequest;
 use protocol::launch::{LAUNCH_FORMAT, Lockstep, NodeConfig, Timing};
 use results::RunDir;
 
 use super::client_program::CLIENT_PROGRAM;
+use super::health_check::HealthCheck;
+use super::initialization::{self, Saved};
+use super::supervised::{self, write_file};
 use super::{data_dir, limits};
 use crate::coordinator::event::{Change, DataChange};
 use crate::host::crash_log;
 use crate::host::guardian::StartNode;
+use crate::host::supervisor;
 use crate::net::Addresses;
 use crate::net::netns;
 use crate::programs::{http_client, line_client};
 use crate::system::options::Values;
-use crate::system::{Places, Ports, Restart, RestartData, System, SystemError, Upgrade, fill};
+use crate::system::{
+    MAIN_PROCESS, NodeSpec, Places, Ports, Restart, RestartData, System, SystemError, Upgrade,
+    file_path, fill,
+};
 
 /// Launch settings shared by all nodes.
 pub struct Launcher {
@@ -29,6 +37,8 @@ pub struct Launcher {
     pub restarts: BTreeMap<NodeId, Restart>,
     /// The nodes that run the version of `upgrade_to`.
     pub upgraded: BTreeSet<NodeId>,
+    /// The initialisation state that belongs to the copies of each data directory.
+    pub saved: BTreeMap<NodeId, Saved>,
     /// All nodes.
     pub nodes: Vec<NodeId>,
     /// Placeholders that hold for all nodes.
@@ -116,7 +126,7 @@ impl Launcher {
     }
 
     /// The same for a node on a host of its own, which finds its folder and its data at the same place in every
-    /// run.
+    /// run. `data` is its real data directory.
     ///
     /// # Errors
     /// [`PrepareError`].
@@ -125,6 +135,7 @@ impl Launcher {
         node: &NodeId,
         incarnation: u32,
         folder: &Path,
+        data: &Path,
     ) -> Result<StartNode, PrepareError> {
         let address = |of: &NodeId, port| {
             let number = self.nodes.iter().position(|known| known == of).map_or(0, |at| at + 1);
@@ -147,7 +158,7 @@ impl Launcher {
             peers: peers.map(|peer| (peer.clone(), address(peer, Ports::PEER))).collect(),
             ..config
         };
-        self.start_in(&config, "tcp", folder)
+        self.start_in(&config, "tcp", folder, Some(data))
     }
 
     /// Applies a change to a node that has its files in `data`. Returns whether they were removed.
@@ -173,9 +184,14 @@ impl Launcher {
             Change::Version { upgraded: false } => _ = self.upgraded.remove(node),
             Change::Data(step) => steps.push(*step),
         }
+        let files = self.system.node_spec(node, &self.nodes).files;
+        let once = files.iter().filter(|(_, file)| file.is_once()).map(|(key, _)| file_path(key));
+        let once: Vec<PathBuf> = once.filter(|path| !path.starts_with("data")).collect();
+        let saved = self.saved.entry(node.clone()).or_default();
         for step in &steps {
             let verb = if *step == DataChange::Backup { "back up" } else { "replace" };
             data_dir::apply(*step, data)
+                .and_then(|()| saved.apply(*step, &self.run_dir.node_dir(node), &once))
                 .map_err(|error| format!("cannot {verb} {}: {error}", data.display()))?;
         }
         Ok(steps.contains(&DataChange::Empty))
@@ -223,47 +239,83 @@ impl Launcher {
             return Ok(vec![program, line_client::SUBCOMMAND.to_owned(), port]);
         }
         let command = client.map(|client| &client.command[..]);
+        Ok(self.client_places()?.fill_all(command.unwrap_or_default())?)
+    }
+
+    /// The environment of that program.
+    ///
+    /// # Errors
+    /// A placeholder that does not exist.
+    pub fn client_env(&self) -> Result<BTreeMap<String, String>, SystemError> {
+        self.system.client_env(&self.client_places()?)
+    }
+
+    fn client_places(&self) -> Result<Places, SystemError> {
         let mut places = self.places.clone();
         for (name, value) in &self.options {
             places.set_option(name, value);
         }
         self.system.set_node_places(&mut places, &CLIENT_PROGRAM.into(), &self.nodes)?;
-        Ok(places.fill_all(command.unwrap_or_default())?)
+        Ok(places)
+    }
+
+    /// The health check of a node; `probe` is the workload's readiness request.
+    pub(super) fn health_check(&self, node: &NodeId, probe: &AnyRequest) -> HealthCheck {
+        let check = HealthCheck::new(node.clone(), self.system.extensions(), probe.clone());
+        let has_clients = self.system.client_nodes(&self.nodes).contains(node);
+        if has_clients { check } else { check.without_clients() }
     }
 
     pub fn start(&self, config: &NodeConfig, mode: &str) -> Result<StartNode, PrepareError> {
-        self.start_in(config, mode, &self.run_dir.node_dir(&config.id))
+        self.start_in(config, mode, &self.run_dir.node_dir(&config.id), None)
     }
 
-    /// Writes a node's files. `folder` is where the node sees them.
+    /// Writes a node's files. `folder` is where the node sees them. A traced node sees `traced_data`
+    /// as its data directory.
     fn start_in(
         &self,
         config: &NodeConfig,
         mode: &str,
         folder: &Path,
+        traced_data: Option<&Path>,
     ) -> Result<StartNode, PrepareError> {
         let (node, incarnation) = (&config.id, config.incarnation);
-        let path = self.run_dir.node_config(node);
+        let (path, node_dir) = (self.run_dir.node_config(node), self.run_dir.node_dir(node));
         let text = serde_json::to_vec_pretty(config).expect("a node's configuration is JSON");
         results::write_atomically(&path, &text)?;
         let seen_as = path.file_name().map_or_else(|| path.clone(), |name| folder.join(name));
         let mut places = self.node_places(config, &seen_as, mode);
         places.set("node_dir", folder.display().to_string());
         self.system.set_node_places(&mut places, node, &self.nodes)?;
-        for (name, text) in self.system.filled_files(&places)? {
-            let path = self.run_dir.node_dir(node).join(name);
-            let folder = path.parent().unwrap_or(Path::new("."));
-            std::fs::create_dir_all(folder).map_err(|source| {
-                let path = folder.to_owned();
-                results::Error::Io { doing: "create", path, source }
-            })?;
-            results::write_atomically(&path, text.as_bytes())?;
+        let system = self.upgrade(node).map_or(&self.system, |it| &it.system);
+        let mut spec = system.node_spec(node, &self.nodes);
+        let is_initialized = initialization::is_initialized(&node_dir);
+        if is_initialized {
+            spec.init.clear();
         }
-        let command = self.upgrade(node).map_or(&self.system.command, |it| &it.command);
-        let (mut argv, mut env) = (places.fill_all(command)?, self.environment());
+        let data = traced_data.unwrap_or(&config.data_dir);
+        self.write_files(&spec, &places, [&node_dir, data], is_initialized)?;
+        let (mut argv, mut env) = (places.fill_all(&spec.command)?, places.fill_env(&spec.env));
         if let Some(restart) = self.restarts.get(node) {
             argv.extend(places.fill_all(&restart.args)?);
-            env.extend(restart.env.clone());
+            env.extend(places.fill_env(&restart.env));
+        }
+        env.extend(self.system.scenario_env.clone());
+        system.extend_path(&mut env, &places);
+        let user = system.user.as_ref().map(|user| user.account()).transpose();
+        let user = user.map_err(SystemError::Malformed)?;
+        if let Some(name) = user.as_ref().and_then(|user| user.name.as_ref()) {
+            for variable in ["USER", "LOGNAME"] {
+                env.entry(variable.to_owned()).or_insert_with(|| name.clone());
+            }
+        }
+        if user.is_some() || !spec.init.is_empty() || !spec.processes.is_empty() {
+            let user = user.map(|user| (user.uid, user.gid));
+            let supervision = self.supervision(&spec, argv, &places)?;
+            let is_traced = traced_data.is_some();
+            supervised::prepare(&node_dir, &supervisor::Spec { user, is_traced, ..supervision })?;
+            let directory = folder.join(supervisor::DIRECTORY).display().to_string();
+            argv = vec![fill("{whitewater}", &places)?, supervisor::SUBCOMMAND.into(), directory];
         }
         let mut start = StartNode {
             node: node.clone(),
@@ -277,11 +329,70 @@ impl Launcher {
             world: None,
             sets_clocks: self.sets_clocks,
         };
-        start.env.extend(self.system.scenario_env.clone());
         if self.system.antithesis {
-            super::antithesis::prepare(&self.run_dir.node_dir(node), &mut start)?;
+            super::antithesis::prepare(&node_dir, &mut start)?;
         }
         Ok(start)
+    }
+
+    /// Writes `[files]`, after clearing the remains of an interrupted `init`.
+    fn write_files(
+        &self,
+        spec: &NodeSpec,
+        places: &Places,
+        [node_dir, data]: [&Path; 2],
+        is_initialized: bool,
+    ) -> Result<(), PrepareError> {
+        if !spec.init.is_empty() {
+            let failed = |source| results::Error::Io { doing: "empty", path: data.into(), source };
+            data_dir::remove(data).and_then(|()| std::fs::create_dir(data)).map_err(failed)?;
+        }
+        let files = self.system.filled_files(spec, places)?;
+        for file in files.iter().filter(|file| !(file.is_once && is_initialized)) {
+            let own = node_dir.join(&file.path);
+            write_file(&own, file.text.as_bytes())?;
+            // In lockstep the data directory lies elsewhere.
+            let in_data = file.path.strip_prefix("data").map(|inside| data.join(inside));
+            if let Some(path) = in_data.ok().filter(|path| *path != own) {
+                write_file(&path, file.text.as_bytes())?;
+            }
+        }
+        if !is_initialized && spec.init.is_empty() && files.iter().any(|file| file.is_once) {
+            write_file(&initialization::marker(node_dir), b"\n")?;
+        }
+        Ok(())
+    }
+
+    /// The commands for the supervisor; `main` is filled already.
+    fn supervision(
+        &self,
+        spec: &NodeSpec,
+        main: Vec<String>,
+        places: &Places,
+    ) -> Result<supervisor::Spec, SystemError> {
+        // The supervisor runs in the node's directory, but programs are relative to ours.
+        let anchored = |mut argv: Vec<String>| {
+            if let Some(path) = std::path::absolute(&argv[0]).ok().filter(|_| argv[0].contains('/'))
+            {
+                argv[0] = path.display().to_string();
+            }
+            argv
+        };
+        let (name, command) = (MAIN_PROCESS.to_owned(), anchored(main));
+        let mut processes = vec![supervisor::Process { name, command, env: BTreeMap::new() }];
+        for (name, process) in &spec.processes {
+            let (command, mut env) =
+                (places.fill_all(&process.command)?, places.fill_env(&process.env));
+            env.retain(|name, _| !self.system.scenario_env.contains_key(name));
+            processes.push(supervisor::Process {
+                name: name.clone(),
+                command: anchored(command),
+                env,
+            });
+        }
+        let init = spec.init.iter().map(|command| places.fill_all(command).map(anchored));
+        let init = init.collect::<Result<_, _>>()?;
+        Ok(supervisor::Spec { user: None, init, processes, is_traced: false })
     }
 
     fn node_places(&self, config: &NodeConfig, path: &Path, mode: &str) -> Places {
@@ -296,10 +407,6 @@ impl Launcher {
             places.set_option(name, value);
         }
         places
-    }
-
-    fn environment(&self) -> BTreeMap<String, String> {
-        self.system.env.clone()
     }
 }
 

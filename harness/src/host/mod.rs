@@ -11,5 +11,6 @@ pub(crate) mod panics;
 pub(crate) mod scratch;
 pub(crate) mod shell;
 pub(crate) mod standstill;
+pub mod supervisor;
 pub(crate) mod time;
 pub(crate) mod words;

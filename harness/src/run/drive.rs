@@ -62,7 +62,7 @@ impl Prepared {
         let on_loopback = backend == Backend::RealTimeTcp && !self.has_own_networks();
         let subnet = on_loopback.then(|| Subnet::claim(machine::entropy()));
         let subnet = subnet.transpose().map_err(|e| fail(&e))?;
-        let workload = match self.workload(seed, &nodes) {
+        let workload = match self.workload(seed, &self.system.client_nodes(&nodes)) {
             Ok(workload) => workload,
             // Nothing was started yet.
             Err(why) => return Ok(Ending::NeverServed(why)),
@@ -154,9 +154,10 @@ impl Prepared {
         let (scenario, backend) = (&self.scenario, self.backend());
         Ok(Launcher {
             run_dir: run_dir.clone(),
-            system: self.system.with_options(&self.options(seed)),
+            system: self.system.clone(),
             restarts: BTreeMap::new(),
             upgraded: Default::default(),
+            saved: BTreeMap::new(),
             nodes: self.system.nodes(scenario.nodes),
             places: self.places.clone(),
             timing: scenario.timing,
@@ -214,6 +215,7 @@ impl Prepared {
         let rollout = crate::nemesis::upgrade::rollout(scenario, seed, &nodes);
         let has_hook = self.system.client.as_ref().is_some_and(|it| it.offers("upgrade"));
         Plan {
+            client_nodes: self.system.client_nodes(&nodes),
             nodes,
             seed,
             clients: scenario.clients as usize,
@@ -373,7 +375,7 @@ impl Prepared {
         if !system::built_in_names().contains(&name) {
             snapshot.add_bundle(name, "{system_dir}/");
         }
-        let mut commands = vec![self.system.command.clone()];
+        let mut commands = self.system.node_commands();
         commands.extend(self.system.client.iter().map(|it| it.command.clone()));
         if self.overrides().binary.is_none() {
             // The product behind a wrapper script.
@@ -390,7 +392,7 @@ impl Prepared {
         // The manifest's `binaries` covers these.
         let covered = [std::env::current_exe().ok(), self.overrides().binary.map(PathBuf::from)];
         let names = commands.iter().filter_map(|it| system::fill(it.first()?, &self.places).ok());
-        for path in names.map(|name| program(&name)).chain(self.system_files()) {
+        for path in names.map(|name| self.program(&name)).chain(self.system_files()) {
             if !covered.iter().flatten().any(|it| *it == path) {
                 snapshot.add_program(&path);
             }
@@ -401,11 +403,13 @@ impl Prepared {
     fn system_files(&self) -> Vec<PathBuf> {
         let own = Path::new(self.system_name());
         let own = own.extension().is_some_and(|ending| ending == "toml").then(|| own.to_owned());
-        let parts = self.system.command.iter().enumerate().filter_map(|(at, part)| {
-            let part = system::fill(part, &self.places).ok()?;
-            // Only the program is looked for in PATH.
-            Some(if at == 0 { program(&part) } else { part.into() })
-        });
+        let commands = self.system.node_commands();
+        let parts =
+            commands.iter().flat_map(|it| it.iter().enumerate()).filter_map(|(at, part)| {
+                let part = system::fill(part, &self.places).ok()?;
+                // Only the program is looked for in PATH.
+                Some(if at == 0 { self.program(&part) } else { part.into() })
+            });
         let mut files: Vec<PathBuf> = own.into_iter().chain(parts).collect();
         if let Some(binary) = self.overrides().binary.map(PathBuf::from)
             && !files.contains(&binary)
@@ -425,10 +429,9 @@ impl Prepared {
         if let Ok(exe) = std::env::current_exe() {
             programs.push(("whitewater", exe));
         }
-        let command = self.system.command.first();
-        let name = command.and_then(|part| system::fill(part, &self.places).ok());
+        let name = system::fill(&self.system.node_commands()[0][0], &self.places).ok();
         if let Some(name) = self.overrides().binary.or(name) {
-            programs.push(("node", program(&name)));
+            programs.push(("node", self.program(&name)));
         }
         if let Some(path) = self.overrides().upgrade_to.filter(|it| Overrides::is_path(it)) {
             programs.push(("upgrade", path.into()));
@@ -439,13 +442,11 @@ impl Prepared {
             .filter_map(|(role, path)| Some((role.to_owned(), digests.of(&path)?)))
             .collect()
     }
-}
 
-/// The file of a program that is named as in a shell.
-fn program(name: &str) -> PathBuf {
-    let folders = std::env::var_os("PATH").filter(|_| !name.contains('/')).unwrap_or_default();
-    let mut files = std::env::split_paths(&folders).map(|folder| folder.join(name));
-    files.find(|path| path.is_file()).unwrap_or_else(|| name.into())
+    /// The file of a program that is named as in a shell.
+    fn program(&self, name: &str) -> PathBuf {
+        self.system.find_program(name, &self.places).unwrap_or_else(|| name.into())
+    }
 }
 
 fn outcome(ending: &Ending) -> RunOutcome {

@@ -92,6 +92,8 @@ impl Prepared {
             .of_system(&scenario.system, &system)
             .map_err(|e| usage(&e))?;
         system.apply(&scenario.overrides(), &mut places).map_err(UsageError)?;
+        system.check_requirements(&places).map_err(|e| usage(&e))?;
+        check_roles(&scenario, &system)?;
         let workloads = Workloads::new(&scenario, &system)?;
         let operations = faults::operations(&scenario, workloads.has_own())?;
         system.upgrade = system::Upgrade::prepare(&scenario, watch).map_err(UsageError)?;
@@ -108,10 +110,7 @@ impl Prepared {
             ));
         }
         let options = Options::of(&system, describe.as_ref());
-        places.with_a_node(&system, &options).fill_all(&system.command).map_err(|e| usage(&e))?;
-        for restart in system.restart.values() {
-            places.with_a_node(&system, &options).fill_all(&restart.args).map_err(|e| usage(&e))?;
-        }
+        system.check_launch(&places, &options).map_err(|e| usage(&e))?;
         check_bugs(&scenario, &system, describe.as_ref())?;
         options.check(&scenario.options).map_err(UsageError)?;
         let Faults { chosen: faults, script, outside: outside_model, left_out } =
@@ -155,6 +154,7 @@ impl Prepared {
             ));
         }
         check_mode(scenario.mode, &self.system)?;
+        check_roles(&scenario, &self.system)?;
         check_bugs(&scenario, &self.system, self.describe.as_ref())?;
         self.options.check(&scenario.options).map_err(UsageError)?;
         let workloads = Workloads::new(&scenario, &self.system)?;
@@ -482,6 +482,17 @@ fn check_mode(mode: Mode, system: &System) -> Result<(), UsageError> {
         )));
     }
     Ok(())
+}
+
+fn check_roles(scenario: &Resolved, system: &System) -> Result<(), UsageError> {
+    system.check_node_count(scenario.nodes).map_err(UsageError)?;
+    let nodes = system.nodes(scenario.nodes);
+    let serving = system.client_nodes(&nodes);
+    let mut named = scenario.op.iter().filter_map(|op| op.node.as_ref());
+    match named.find(|node| nodes.contains(node) && !serving.contains(node)) {
+        Some(node) => Err(UsageError(format!("an `[[op]]` names {node}, which serves no clients"))),
+        None => Ok(()),
+    }
 }
 
 fn check_bugs(

@@ -29,7 +29,8 @@ impl System {
     pub(super) fn use_binary(&mut self, path: &str, places: &mut Places) -> Result<(), String> {
         let file = std::fs::metadata(path).map_err(|error| error.to_string())?;
         self.mark_binary()?;
-        for part in self.command.iter().filter(|part| part.contains(OWN_BINARY)) {
+        let commands = self.node_commands();
+        for part in commands.iter().flatten().filter(|part| part.contains(OWN_BINARY)) {
             if part.contains(&format!("{OWN_BINARY}/")) && !file.is_dir() {
                 return Err(format!("system {} needs a directory, for `{part}`", self.name));
             }
@@ -37,7 +38,7 @@ impl System {
                 return Err("the command has it in a script, so it must not need quoting".into());
             }
         }
-        if self.command[0] == OWN_BINARY && !is_program(Path::new(path)) {
+        if commands.iter().any(|command| command[0] == OWN_BINARY) && !is_program(Path::new(path)) {
             return Err("it is not an executable file".to_owned());
         }
         places.set("binary", path);
@@ -55,24 +56,65 @@ impl System {
 
     /// Replaces the product with [`OWN_BINARY`]: `binary`, else `builds`, else the program.
     fn mark_binary(&mut self) -> Result<(), String> {
-        let product = if self.binary.is_empty() { &self.builds } else { &self.binary };
-        if mark(&mut self.command, product) {
-            mark(&mut self.describe, product);
-            return Ok(());
+        let mut product = if self.binary.is_empty() { &self.builds } else { &self.binary }.clone();
+        if !self.mark_product(&product) {
+            product.clone_from(&self.node_commands()[0][0]);
+            if !self.binary.is_empty()
+                || INTERPRETERS
+                    .contains(&product.trim_start_matches("/usr").trim_start_matches("/bin/"))
+            {
+                return Err(format!(
+                    "set `binary` in the file of system {} to the part of `command` to replace",
+                    self.name
+                ));
+            }
+            let (main, others) = self.commands_mut();
+            let programs = main.into_iter().chain(others).filter_map(|it| it.first_mut());
+            programs.filter(|it| **it == product).for_each(|it| OWN_BINARY.clone_into(it));
+            if let Some(program) = self.describe.first_mut().filter(|it| **it == product) {
+                OWN_BINARY.clone_into(program);
+            }
         }
-        let program = self.command[0].clone();
-        if !self.binary.is_empty()
-            || INTERPRETERS
-                .contains(&program.trim_start_matches("/usr").trim_start_matches("/bin/"))
-        {
-            return Err(format!(
-                "set `binary` in the file of system {} to the part of `command` to replace",
-                self.name
-            ));
-        }
-        let programs = self.command.first_mut().into_iter().chain(self.describe.first_mut());
-        programs.filter(|it| **it == program).for_each(|it| OWN_BINARY.clone_into(it));
+        self.requires.retain(|name, _| !Path::new(name).starts_with(&product));
         Ok(())
+    }
+
+    /// Replaces `product` in all commands; returns whether those of nodes have it.
+    fn mark_product(&mut self, product: &str) -> bool {
+        let is_path = product.contains(['/', '{']);
+        let (main, others) = self.commands_mut();
+        let mut is_found = false;
+        for command in main {
+            is_found |= mark(command, product);
+        }
+        for command in others {
+            // As an argument, a bare name may mean something else: `initdb -U postgres`.
+            let parts = if is_path { command.len() } else { command.len().min(1) };
+            is_found |= mark(&mut command[..parts], product);
+        }
+        if product.contains('{') {
+            let roles = self.roles.0.iter_mut();
+            let of_roles = roles.flat_map(|(_, role)| role.env.values_mut().chain(&mut role.args));
+            for text in self.env.values_mut().chain(of_roles).chain(&mut self.path) {
+                is_found |= mark(std::slice::from_mut(text), product);
+            }
+        }
+        if is_found {
+            mark(&mut self.describe, product);
+        }
+        is_found
+    }
+
+    /// The main commands of nodes, and their other commands.
+    fn commands_mut(&mut self) -> (Vec<&mut Vec<String>>, Vec<&mut Vec<String>>) {
+        let (mut main, mut others) = (vec![&mut self.command], Vec::from_iter(&mut self.init.0));
+        others.extend(self.processes.values_mut().map(|it| &mut it.command));
+        for (_, role) in &mut self.roles.0 {
+            main.extend(&mut role.command);
+            others.extend(role.init.iter_mut().flat_map(|it| &mut it.0));
+            others.extend(role.processes.values_mut().map(|it| &mut it.command));
+        }
+        (main, others)
     }
 }
 
@@ -125,6 +167,20 @@ mod tests {
             (System { builds: String::new(), ..load("btcd") }, "/bin/sh", "set `binary`"),
         ] {
             assert!(with_binary(system, path).unwrap_err().contains(says), "{says}");
+        }
+    }
+
+    #[test]
+    fn every_command_runs_the_binary_and_it_is_no_longer_required() {
+        let text = "init = [[\"x\", \"format\"], [\"setup\", \"-U\", \"x\"]]\n\
+                    requires = { x = \"\", setup = \"\" }\n\
+                    [roles.a]\ncommand = [\"x\", \"a\"]\nprocesses.b.command = [\"x\", \"b\"]";
+        for binary in ["", "binary = \"x\""] {
+            let system = crate::system::tests::parse(&format!("{binary}\n{text}")).unwrap();
+            let system = with_binary(system, "/bin/sh").unwrap();
+            let commands = system.node_commands().into_iter().map(|it| it.join(" "));
+            assert!(commands.eq(["{binary} a", "{binary} b", "{binary} format", "setup -U x"]));
+            assert!(system.requires.keys().eq(["setup"]));
         }
     }
 

@@ -1,5 +1,6 @@
 //! Brings a system's program up to date before a run.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -22,7 +23,7 @@ pub fn build(system: &System, places: &Places, watch: Watch) -> Result<(), Syste
         return build_once(system, places, watch);
     }
     let argv = places.fill_all(&system.build)?;
-    run(system, &argv, None, watch)
+    run(system, places, &argv, None, watch)
 }
 
 /// Runs the `build` command of the system's decoder, if it has one.
@@ -34,19 +35,22 @@ pub fn build_decoder(system: &System, places: &Places, watch: Watch) -> Result<(
     places.fill_all(&decoder.command)?;
     match decoder.build.is_empty() {
         true => Ok(()),
-        false => run(system, &places.fill_all(&decoder.build)?, None, watch),
+        false => run(system, places, &places.fill_all(&decoder.build)?, None, watch),
     }
 }
 
 /// Runs the command in a folder.
 fn run(
     system: &System,
+    places: &Places,
     argv: &[String],
     folder: Option<&Path>,
     watch: Watch,
 ) -> Result<(), SystemError> {
     let mut command = Command::new(&argv[0]);
-    command.args(&argv[1..]).stdin(Stdio::null());
+    let mut env = BTreeMap::new();
+    system.extend_path(&mut env, places);
+    command.args(&argv[1..]).envs(env).stdin(Stdio::null());
     if let Some(folder) = folder {
         command.current_dir(folder);
     }
@@ -90,7 +94,7 @@ fn build_once(system: &System, places: &Places, watch: Watch) -> Result<(), Syst
     }
     let version = system.version.as_deref().unwrap_or_default();
     anstream::eprintln!("building {} {version} in {}, once", system.name, folder.display());
-    run(system, &argv, Some(folder), watch)?;
+    run(system, places, &argv, Some(folder), watch)?;
     match program.exists() {
         true => Ok(()),
         false => Err(SystemError::Command {

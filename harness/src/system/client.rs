@@ -1,5 +1,7 @@
 //! Programs that speak with the nodes for the harness's clients: the table `[client]` of a system file.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::http::Http;
@@ -14,6 +16,9 @@ pub struct Client {
     /// In place of a program: the requests as the product's HTTP API takes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<Http>,
+    /// Its own environment variables, with placeholders.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, String>,
     /// What it understands beside the requests of workloads, such as `status`.
     #[serde(default)]
     pub features: Vec<String>,

@@ -41,6 +41,9 @@ pub enum SystemError {
     /// The file's content is wrong. The text names file, line and column.
     #[error("{0}")]
     Malformed(String),
+    /// Programs of `requires` are not installed; a line for each.
+    #[error("{0}")]
+    Missing(String),
     /// A placeholder that does not exist.
     #[error("unknown placeholder `{{{name}}}` in `{text}`: there are {known}")]
     Placeholder {

@@ -20,9 +20,12 @@ pub mod options;
 mod placeholder;
 mod ports;
 mod promises;
+mod requires;
+mod roles;
 mod templates;
 mod timing;
 mod upgrade;
+mod user;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -52,9 +55,11 @@ pub use options::Options;
 pub use placeholder::{Places, fill};
 pub use ports::{Ports, Protocol};
 pub use promises::{Promises, Reads};
-pub use templates::Join;
+pub use roles::{Commands, MAIN_PROCESS, NodeSpec, Process, Roles};
+pub use templates::{FileTemplate, Join, file_path};
 pub use timing::ElectionTimeouts;
 pub use upgrade::Upgrade;
+pub use user::User;
 
 /// A system file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -63,7 +68,26 @@ pub struct System {
     /// What it is called in run records.
     pub name: String,
     /// Starts a node: program and arguments, with placeholders (see [`fill`]).
+    #[serde(default)]
     pub command: Vec<String>,
+    /// Prepares a node's data directory.
+    #[serde(default, skip_serializing_if = "Commands::is_empty")]
+    pub init: Commands,
+    /// Further processes of each node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub processes: BTreeMap<String, Process>,
+    /// Kinds of nodes.
+    #[serde(default, skip_serializing_if = "Roles::is_empty")]
+    pub roles: Roles,
+    /// The user of the nodes' commands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<User>,
+    /// Programs that must be installed, and how to install each.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub requires: BTreeMap<String, String>,
+    /// Directories that are searched before `PATH`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub path: Vec<String>,
     /// Brings the program up to date before a run.
     #[serde(default)]
     pub build: Vec<String>,
@@ -137,9 +161,9 @@ pub struct System {
     /// Texts that no line of a node's log may contain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,
-    /// Files in a node's folder, written before each start; with placeholders.
+    /// Files in a node's folder, by their paths.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub files: BTreeMap<String, String>,
+    pub files: BTreeMap<String, FileTemplate>,
     /// Lists of all nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub join: BTreeMap<String, Join>,
@@ -303,6 +327,12 @@ impl System {
         System {
             name,
             command: vec![format!("{{system_dir}}/{file}")],
+            init: Commands::default(),
+            processes: BTreeMap::new(),
+            roles: Roles::default(),
+            user: None,
+            requires: BTreeMap::new(),
+            path: Vec::new(),
             build: Vec::new(),
             build_limit: half_an_hour(),
             describe: Vec::new(),
@@ -355,9 +385,9 @@ impl System {
             let (line, column) = error.span().map_or((1, 1), |span| position(text, span.start));
             SystemError::Malformed(format!("{origin}:{line}:{column}: {}", error.message()))
         })?;
-        if system.command.is_empty() {
+        if system.command.is_empty() && system.roles.is_empty() {
             return Err(SystemError::Malformed(format!(
-                "{origin}: `command` is empty: give the program and its arguments, such as \
+                "{origin}: `command` is empty or missing: give the program and its arguments, such as \
                  [\"./my-node\", \"--config\", \"{{config}}\"]"
             )));
         }
@@ -366,6 +396,8 @@ impl System {
         system
             .validate_membership()
             .and_then(|()| system.validate_promises())
+            .and_then(|()| system.validate_roles())
+            .and_then(|()| system.validate_requirements())
             .and_then(|()| system.trace_events.iter().try_for_each(|it| observer::check_event(it)))
             .map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         let wrong = match &system.client {
@@ -410,7 +442,9 @@ impl System {
 
     /// What scenarios leave open; `name` is how the system was asked for.
     pub fn scenario(&self, name: &str) -> Option<Scenario> {
-        let mut defaults = *self.defaults.clone()?;
+        let nodes = self.roles.fixed_count();
+        let mut defaults = *self.defaults.clone().or_else(|| nodes.map(|_| Box::default()))?;
+        defaults.nodes = defaults.nodes.or(nodes);
         // What is wrong with the system's files is reported when it is prepared.
         if let (Some(workload), Ok(places)) =
             (&mut defaults.workload, Places::default().of_system(name, self))
@@ -523,7 +557,11 @@ impl System {
         if self.describe.is_empty() {
             return Ok(None);
         }
-        let argv = places.fill_all(&self.describe)?;
+        let mut argv = places.fill_all(&self.describe)?;
+        if let Some(program) = self.find_program(&argv[0], places).filter(|_| !self.path.is_empty())
+        {
+            argv[0] = program.display().to_string();
+        }
         let failed = |why: String| SystemError::Command {
             role: "describe",
             system: self.name.clone(),
@@ -556,6 +594,16 @@ fn position(text: &str, offset: usize) -> (usize, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Parses a minimal system file with these additional keys.
+    pub(super) fn parse(keys: &str) -> Result<System, SystemError> {
+        let model =
+            "family = \"none\"\ndurable = true\nretry_safe = false\npeer_delivery = \"fifo\"";
+        System::parse(
+            &format!("name = \"x\"\ncommand = [\"x\"]\n{keys}\n[model]\n{model}\n"),
+            "x.toml",
+        )
+    }
 
     #[test]
     fn built_in_systems_parse() {

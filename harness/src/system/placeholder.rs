@@ -5,22 +5,11 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value as Json;
 
-use super::options::Values;
 use super::{Options, System, SystemError, cache, split_version};
 
-/// Placeholders that stand for something of a node.
-const NODE_PLACES: [&str; 10] = [
-    "config",
-    "id",
-    "data_dir",
-    "node_dir",
-    "client_addr",
-    "peer_addr",
-    "mode",
-    "ip",
-    "number",
-    "count",
-];
+/// Placeholders whose values differ between nodes, or that exist only for nodes.
+const NODE_PLACES: [&str; 9] =
+    ["config", "id", "data_dir", "node_dir", "client_addr", "peer_addr", "mode", "ip", "number"];
 
 /// How system files name the reference node that were written while it was a program beside the
 /// harness. Where there is no such program, they get the one within the harness.
@@ -86,12 +75,10 @@ impl Places {
     /// before a node is there.
     pub fn with_a_node(&self, system: &System, options: &Options) -> Places {
         let mut places = self.clone();
-        for name in NODE_PLACES {
+        for name in system.node_places() {
             places.set(name, "");
         }
-        for name in system.join.keys() {
-            places.set(format!("join.{name}"), "");
-        }
+        places.set("count", "");
         for (name, option) in options.iter() {
             places.set_option(name, &option.default);
         }
@@ -111,6 +98,25 @@ impl Places {
     /// Whether this binary lies in the target folder of its own source tree.
     pub fn has_source(&self) -> bool {
         self.values.contains_key("source_dir")
+    }
+
+    /// Fills the values of environment variables. Unknown names in braces are literal there, and so
+    /// is `${name}` unless it names an option.
+    pub fn fill_env(&self, env: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let fill_value = |text: &str| {
+            let mut parts = text.split('{');
+            let mut out = parts.next().unwrap_or_default().to_owned();
+            for part in parts {
+                let is_place = |name: &str| !out.ends_with('$') || name.starts_with("options.");
+                let named = part.split_once('}').filter(|(name, _)| is_place(name));
+                match named.and_then(|(name, rest)| Some([self.values.get(name)?, rest])) {
+                    Some(filled) => out.extend(filled),
+                    None => out.extend(["{", part]),
+                }
+            }
+            out
+        };
+        env.iter().map(|(name, text)| (name.clone(), fill_value(text))).collect()
     }
 
     /// Fills all parts of a command.
@@ -133,16 +139,47 @@ fn option_text(value: &Json) -> String {
 }
 
 impl System {
-    /// The system with `{options.NAME}` replaced in its environment. Other braces are literal there.
-    pub fn with_options(&self, options: &Values) -> System {
-        let mut system = self.clone();
-        let of_restarts = system.restart.values_mut().flat_map(|it| it.env.values_mut());
-        for text in system.env.values_mut().chain(of_restarts) {
-            for (name, value) in options {
-                *text = text.replace(&format!("{{options.{name}}}"), &option_text(value));
-            }
+    /// The names of the placeholders that belong to a node.
+    fn node_places(&self) -> impl Iterator<Item = String> {
+        let role = (!self.roles.is_empty()).then_some("role");
+        let fixed = NODE_PLACES.into_iter().chain(role).map(str::to_owned);
+        fixed.chain(self.join.keys().map(|name| format!("join.{name}")))
+    }
+
+    /// The client program's environment: `[env]` without the variables that need a node, and
+    /// `client.env`.
+    ///
+    /// # Errors
+    /// An unknown placeholder in `client.env`.
+    pub fn client_env(&self, places: &Places) -> Result<BTreeMap<String, String>, SystemError> {
+        let of_node = Places { values: self.node_places().map(|it| (it, String::new())).collect() };
+        let (mut env, emptied) = (self.env.clone(), of_node.fill_env(&self.env));
+        env.retain(|name, text| emptied[name] == *text);
+        let mut env = places.fill_env(&env);
+        for (name, text) in self.client.iter().flat_map(|client| &client.env) {
+            env.insert(name.clone(), fill(text, places)?);
         }
-        system
+        self.extend_path(&mut env, places);
+        Ok(env)
+    }
+
+    /// Checks `user`, and the placeholders of all that nodes and the client program start with.
+    ///
+    /// # Errors
+    /// The first mistake.
+    pub fn check_launch(&self, places: &Places, options: &Options) -> Result<(), SystemError> {
+        if let Some(user) = &self.user {
+            user.account().map_err(SystemError::Malformed)?;
+        }
+        let mut places = places.with_a_node(self, options);
+        for command in self.node_commands().iter().chain(self.restart.values().map(|it| &it.args)) {
+            places.fill_all(command)?;
+        }
+        for spec in self.node_specs() {
+            self.filled_files(&spec, &places)?;
+        }
+        places.values.retain(|name, _| !NODE_PLACES.contains(&name.as_str()) && name != "role");
+        self.client_env(&places).map(drop)
     }
 }
 
@@ -239,6 +276,18 @@ mod tests {
         assert_eq!(fill("-s{options.size}", &places).unwrap(), "-s30");
         let error = fill("{confg}", &places).unwrap_err().to_string();
         assert!(error.contains("{confg}") && error.contains("{config}"), "{error}");
+    }
+
+    #[test]
+    fn the_client_program_gets_no_variables_with_node_placeholders() {
+        let text = "[ports]\nclient = 7\n[client]\ncommand = [\"c\"]\nenv = { N = \"{count}\" }\n\
+                    [env]\nA = \"{id}/{count}\"\nB = '{\"a\": {count}} {level} ${id} {'\nN = \"0\"";
+        let (system, mut places) = (crate::system::tests::parse(text).unwrap(), Places::default());
+        places.set("count", "3");
+        let literal = "{\"a\": 3} {level} ${id} {";
+        assert!(system.client_env(&places).unwrap().values().eq([literal, "3"]));
+        places.set("id", "n1");
+        assert!(places.fill_env(&system.env).values().eq(["n1/3", literal, "0"]));
     }
 
     #[test]

@@ -1,13 +1,12 @@
 //! Configuration files of nodes, and lists of all nodes for them: the tables `[files]` and `[join.NAME]`.
 
-use std::collections::BTreeMap;
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::placeholder::{Places, fill};
-use super::{System, SystemError};
+use super::{NodeSpec, System, SystemError};
 use crate::net::netns;
 
 /// A text for each node, joined: `{join.NAME}`.
@@ -22,6 +21,51 @@ pub struct Join {
     /// Whether the node itself is left out.
     #[serde(default)]
     pub others_only: bool,
+    /// Lists only the nodes of this role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
+}
+
+/// A value of `[files]`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, deny_unknown_fields)]
+#[serde(expecting = "expected a string, or a table such as { text = \"...\", once = true }")]
+pub enum FileTemplate {
+    Text(String),
+    Table {
+        text: String,
+        #[serde(default)]
+        once: bool,
+    },
+}
+
+impl FileTemplate {
+    pub fn text(&self) -> &str {
+        let (FileTemplate::Text(text) | FileTemplate::Table { text, .. }) = self;
+        text
+    }
+
+    /// Whether it is written only when the node is initialised.
+    pub fn is_once(&self) -> bool {
+        matches!(self, FileTemplate::Table { once: true, .. })
+    }
+}
+
+/// A file of a node, with placeholders filled.
+#[derive(Debug)]
+pub struct NodeFile {
+    /// Relative to the node's directory, in which `data` is the data directory.
+    pub path: PathBuf,
+    pub text: String,
+    pub is_once: bool,
+}
+
+/// The path that a key of `[files]` has in the node's directory.
+pub fn file_path(key: &str) -> PathBuf {
+    match key.strip_prefix("{data_dir}/") {
+        Some(inside) => Path::new("data").join(inside),
+        None => key.strip_prefix("{node_dir}/").unwrap_or(key).into(),
+    }
 }
 
 fn comma() -> String {
@@ -47,9 +91,17 @@ impl System {
         places.set("ip", ip(node));
         places.set("number", number(node).to_string());
         places.set("count", nodes.len().to_string());
+        let role = |of: &NodeId| self.roles.of(of, nodes).map(|(name, _)| name);
+        if let Some(role) = role(node) {
+            places.set("role", role);
+        }
         for (name, join) in &self.join {
+            let is_listed = |peer: &&NodeId| {
+                (!join.others_only || *peer != node)
+                    && (join.role.is_none() || role(peer) == join.role.as_ref())
+            };
             let mut parts = Vec::new();
-            for peer in nodes.iter().filter(|peer| !join.others_only || *peer != node) {
+            for peer in nodes.iter().filter(is_listed) {
                 let mut of_peer = places.clone();
                 of_peer.set("peer", peer.as_str());
                 of_peer.set("peer.ip", ip(peer));
@@ -61,23 +113,27 @@ impl System {
         Ok(())
     }
 
-    /// The node's files, by their paths in its folder.
+    /// The files of a node.
     ///
     /// # Errors
     /// A placeholder that does not exist, or a path that leads out of the folder.
-    pub fn filled_files(&self, places: &Places) -> Result<BTreeMap<String, String>, SystemError> {
-        let fill_one = |(path, text): (&String, &String)| {
-            let is_inside =
-                Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
-            if !is_inside || path.is_empty() {
+    pub fn filled_files(
+        &self,
+        spec: &NodeSpec,
+        places: &Places,
+    ) -> Result<Vec<NodeFile>, SystemError> {
+        let fill_one = |(key, template): (&String, &FileTemplate)| {
+            let path = file_path(key);
+            let is_inside = path.components().all(|part| matches!(part, Component::Normal(_)));
+            if !is_inside || path.as_os_str().is_empty() {
                 return Err(SystemError::Malformed(format!(
-                    "system {}: the file path {path:?} is outside the node's directory",
+                    "system {}: the file path {key:?} is outside the node's directory",
                     self.name
                 )));
             }
-            Ok((path.clone(), fill(text, places)?))
+            Ok(NodeFile { path, text: fill(template.text(), places)?, is_once: template.is_once() })
         };
-        self.files.iter().map(fill_one).collect()
+        spec.files.iter().map(fill_one).collect()
     }
 }
 
@@ -86,9 +142,7 @@ mod tests {
     use super::*;
 
     fn system(text: &str) -> System {
-        let model = "[model]\nfamily = \"none\"\ndurable = true\nretry_safe = false\npeer_delivery = \"fifo\"\n";
-        let text = format!("name = \"x\"\ncommand = [\"x\"]\n{text}\n{model}");
-        System::parse(&text, "x.toml").unwrap()
+        crate::system::tests::parse(text).unwrap()
     }
 
     #[test]
@@ -101,19 +155,28 @@ mod tests {
         let nodes = ["n1", "n2", "n3"].map(NodeId::new).to_vec();
         let mut places = Places::default();
         system.set_node_places(&mut places, &nodes[1], &nodes).unwrap();
-        let files = system.filled_files(&places).unwrap();
+        let files = system.filled_files(&system.node_specs()[0], &places).unwrap();
         assert_eq!(
-            files["conf/a.cfg"],
+            files[0].text,
             "me=2\nall=n1=http://10.77.0.1:7,n2=http://10.77.0.2:7,n3=http://10.77.0.3:7\n\
              server.1\nserver.3\nlog { dir: \"x\" } %d{ISO8601}"
         );
     }
 
     #[test]
+    fn a_misspelt_key_of_a_file_is_refused() {
+        let error = crate::system::tests::parse("[files]\na = { text = \"\", onec = true }");
+        assert!(error.unwrap_err().to_string().contains("once = true"));
+    }
+
+    #[test]
     fn a_file_stays_in_the_folder_of_its_node() {
-        for path in ["../x", "/etc/x", ""] {
+        for path in ["../x", "/etc/x", "", "{data_dir}/../x"] {
             let system = system(&format!("[files]\n\"{path}\" = \"\""));
-            let error = system.filled_files(&Places::default()).unwrap_err().to_string();
+            let error = system
+                .filled_files(&system.node_specs()[0], &Places::default())
+                .unwrap_err()
+                .to_string();
             assert!(error.contains("is outside the node's directory"), "{error}");
         }
     }

@@ -3,13 +3,14 @@
 use results::Resolved;
 use results::scenario::Overrides;
 
-use super::{Places, System, build, split_version};
+use super::{FileTemplate, Places, System, build, split_version};
 use crate::host::command::Watch;
 
 /// How an upgraded node starts. All other settings are those of the initial version.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Upgrade {
-    pub command: Vec<String>,
+    /// The source of its commands.
+    pub system: Box<System>,
     pub places: Places,
     /// The initial and the target version, or their paths.
     pub versions: [Option<String>; 2],
@@ -50,8 +51,7 @@ impl Upgrade {
         }
         let is_path = Overrides::is_path(target);
         if !is_path {
-            let mut texts = system.command.iter().chain(system.files.values());
-            if !texts.any(|it| it.contains("{version}") || it.contains("{cache_dir}")) {
+            if !system.names_version() {
                 return Err("the system's command has no version; a path needs a `/`".into());
             }
             system = System::load(&format!("{}@{target}", split_version(&scenario.system).0))?;
@@ -61,6 +61,18 @@ impl Upgrade {
             system.use_binary(target, &mut places)?;
         }
         build(&system, &places, watch)?;
-        Ok(Upgrade { command: system.command, places, versions: [initial, Some(target.into())] })
+        Ok(Upgrade { system: Box::new(system), places, versions: [initial, Some(target.into())] })
+    }
+}
+
+impl System {
+    /// Whether the nodes' launch settings depend on the version.
+    fn names_version(&self) -> bool {
+        self.node_specs().iter().any(|spec| {
+            let words = spec.commands().flatten().chain(spec.env.values()).chain(&self.path);
+            let files = spec.files.values().map(FileTemplate::text);
+            let mut texts = words.map(String::as_str).chain(files);
+            texts.any(|it| it.contains("{version}") || it.contains("{cache_dir}"))
+        })
     }
 }

@@ -145,6 +145,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
     let seconds = std::time::Duration::from_secs;
     Plan {
         nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
+        client_nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
         seed,
         clients: CLIENTS,
         rate,
@@ -452,7 +453,8 @@ impl World {
         let draw = &mut self.draw();
         let after = if draw.chance(0.05) { 2_500 * MS } else { draw.range(41..60) * MS };
         let (excuse, log_tail) = (None, Vec::new());
-        let exited = Event::Exited { node, incarnation, status, by_us, excuse, log_tail };
+        let exited =
+            Event::Exited { node, incarnation, status, by_us, excuse, culprit: None, log_tail };
         self.later(after, Due::Coordinator(exited));
     }
 

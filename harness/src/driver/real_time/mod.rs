@@ -25,7 +25,6 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
 use self::guarded::is_helper;
 use super::drive_error::DriveError;
-use super::health_check::HealthCheck;
 use super::node_files::{Launcher, PrepareError, log_tail};
 use super::record::records::Records;
 use super::{Recorder, Watcher, limits};
@@ -208,10 +207,10 @@ impl RealTime {
         let (guardian, guardian_events) = Guardian::spawn(Default::default()).await?;
         let messages = records.recorder.start_messages()?;
         let names: Vec<NodeId> = (0..plan.speakers()).map(client_name).collect();
-        let (extensions, read) = (launcher.system.extensions(), plan.probe());
+        let read = plan.probe();
         let has_program = launcher.system.client.is_some();
         let check = |node: &NodeId| {
-            let check = HealthCheck::new(node.clone(), extensions, read.clone());
+            let check = launcher.health_check(node, &read);
             if has_program { check.with_status() } else { check }
         };
         let wanted = Wanted::default();

@@ -83,7 +83,7 @@ pub(super) fn start_program(
         incarnation: 0,
         program: argv[0].clone().into(),
         args: argv[1..].to_vec(),
-        env: launcher.system.env.clone(),
+        env: launcher.client_env().map_err(|error| DriveError::Client(error.to_string()))?,
         cwd: launcher.run_dir.path().to_owned(),
         log_path: launcher.run_dir.client_log(),
         is_piped: true,

@@ -271,6 +271,10 @@ impl Recorder {
         log_tail_from(&self.run_dir.node_log(node), self.logs.get(node).map_or(0, |log| log.start))
     }
 
+    pub(super) fn node_dir(&self, node: &NodeId) -> std::path::PathBuf {
+        self.run_dir.node_dir(node)
+    }
+
     /// Excuses all output of an incarnation that has just exited.
     ///
     /// # Errors

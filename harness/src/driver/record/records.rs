@@ -8,7 +8,7 @@ use results::FaultEvent;
 use super::digest::Digest;
 use super::recorder::Recorder;
 use crate::coordinator::event::{Complete, Ending, Event, Invoke, Nanos, Report};
-use crate::driver::storage;
+use crate::driver::{storage, supervised};
 use crate::host::guardian::ExitStatus;
 use crate::host::panics;
 
@@ -91,7 +91,8 @@ impl Records {
         let log_tail = if by_us { Vec::new() } else { self.recorder.log_tail(&node) };
         let excuse = || self.failure.clone().or_else(|| storage::excuse(dirs, status, &log_tail));
         let excuse = (!by_us).then(excuse).flatten();
-        Event::Exited { node, incarnation, status, by_us, excuse, log_tail }
+        let culprit = supervised::take_culprit(&self.recorder.node_dir(&node)).filter(|_| !by_us);
+        Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail }
     }
 
     /// The first panic of the harness during this run.

@@ -18,7 +18,6 @@ use super::trace_log::TraceLog;
 use crate::coordinator::event::{Armed, ClientIndex, Event, Nanos, client_name};
 use crate::driver::Watcher;
 use crate::driver::drive_error::DriveError;
-use crate::driver::health_check::HealthCheck;
 use crate::driver::services::{self, Services};
 use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::limits::LATENCY;
@@ -125,10 +124,8 @@ impl Lockstep {
             draws,
         });
         let names = Names::new(plan.nodes.iter().chain(&clients), client_name(plan.speakers()));
-        let (extensions, read) = (launcher.system.extensions(), plan.probe());
-        let node = |id: &NodeId| {
-            Node::new(id.clone(), HealthCheck::new(id.clone(), extensions, read.clone()))
-        };
+        let read = plan.probe();
+        let node = |id: &NodeId| Node::new(id.clone(), launcher.health_check(id, &read));
         let triggers =
             plan.script.iter().flat_map(|(script, _)| crate::nemesis::stage::triggers(script));
         let sends = triggers.filter(|when| when.point != Some(Point::Arriving));

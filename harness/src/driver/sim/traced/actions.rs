@@ -19,6 +19,7 @@ use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::freeze::Stopped;
 use crate::driver::sim::state::Sim;
 use crate::host::guardian::{ExitStatus, NodeSignal};
+use crate::host::supervisor;
 use crate::net::{Effect, FaultCounters, FaultId, Link, LinkTable, TableError};
 
 impl Driver for Traced {
@@ -127,17 +128,9 @@ impl Driver for Traced {
     fn start(&mut self, at: usize, incarnation: u32) -> Result<Option<Event>, String> {
         let id = &self.nodes[at].id.clone();
         let data = self.sim.create_data_dir(id)?;
-        let start = self.sim.launcher.prepare_on_host(id, incarnation, FOLDER.as_ref());
+        let start = self.sim.launcher.prepare_on_host(id, incarnation, FOLDER.as_ref(), &data);
         let start = start.map_err(|error| error.to_string())?;
         let run_dir = &self.sim.launcher.run_dir;
-        // Copy the system file's `data/` templates into the real data directory.
-        for name in self.sim.launcher.system.files.keys() {
-            let Ok(inside) = std::path::Path::new(name).strip_prefix("data") else { continue };
-            let to = data.join(inside);
-            std::fs::create_dir_all(to.parent().unwrap_or(&data))
-                .and_then(|()| std::fs::copy(run_dir.node_dir(id).join(name), &to))
-                .map_err(|error| format!("cannot write {}: {error}", to.display()))?;
-        }
         let open = || {
             let log = open_log(&start.log_path)?;
             let input = std::fs::File::open("/dev/null")?;
@@ -151,6 +144,9 @@ impl Driver for Traced {
             if let Ok(inside) = record.strip_prefix(&node_dir) {
                 self.machine.exempt_from_power_loss(folder.join(inside));
             }
+        }
+        if node_dir.join(supervisor::DIRECTORY).join(supervisor::SPEC).exists() {
+            self.machine.exempt_from_power_loss(folder.join(supervisor::DIRECTORY));
         }
         if let Some(observer) = self.sim.observer() {
             observer.read_files(id, &data);

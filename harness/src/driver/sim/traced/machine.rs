@@ -23,7 +23,6 @@ use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Event, Nanos, client_name};
 use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::driver::drive_error::DriveError;
-use crate::driver::health_check::HealthCheck;
 use crate::driver::node_files::log_tail;
 use crate::driver::record::digest::Part;
 use crate::driver::sim::event_loop::Driver;
@@ -182,7 +181,6 @@ impl Traced {
             draws,
         };
         let datagrams = Router::new(RouterConfig { peers: Delivery::Lossy, ..links.clone() });
-        let extensions = launcher.system.extensions();
         let harness = client_name(launcher.nodes.len() + limits::CLIENTS_MAX);
         let node = |id: &NodeId| Node {
             id: id.clone(),
@@ -191,9 +189,7 @@ impl Traced {
             has_crash_point: false,
             is_terminating: false,
             senders: BTreeSet::new(),
-            health: HealthPoller::new(
-                HealthCheck::new(id.clone(), extensions, read.clone()).with_status(),
-            ),
+            health: HealthPoller::new(launcher.health_check(id, &read).with_status()),
         };
         Ok(Traced {
             nodes: launcher.nodes.iter().map(node).collect(),
@@ -513,7 +509,7 @@ fn start_client(
     let log = open_log(&launcher.run_dir.client_log()).map_err(|error| failed(&error))?;
     let program = Program {
         command,
-        environment: environment(&launcher.system.env),
+        environment: environment(&launcher.client_env().map_err(|error| failed(&error))?),
         directory: "/".into(),
         folders: Vec::new(),
         descriptors: [input.into(), output.into(), log.into()],

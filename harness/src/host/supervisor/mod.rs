@@ -1,0 +1,156 @@
+//! The supervisor: the first process of a node that has `user`, `init` or `processes`.
+//!
+//! It is the harness's own binary, single-threaded, and runs inside the node's namespaces; in
+//! lockstep it is traced like the product. It switches the user, runs `init`, and execs the main
+//! command. Only a node with several processes keeps it as their parent.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitCode, Stdio};
+
+use nix::sched::{CloneFlags, unshare};
+use nix::unistd::{getegid, geteuid};
+use serde::{Deserialize, Serialize};
+
+use super::guardian::ExitStatus;
+use super::shell::quoted;
+
+/// The hidden subcommand.
+pub const SUBCOMMAND: &str = "__supervise";
+
+/// Holds the files below, in the node's directory. Power loss does not affect it.
+pub const DIRECTORY: &str = "supervisor";
+/// The [`Spec`], as JSON.
+pub const SPEC: &str = "spec.json";
+/// Not empty once the node is initialised.
+pub const INITIALIZED: &str = "initialized";
+/// The output of the latest `init`. In the node's log it would reach observers and `alarms`.
+pub const INIT_LOG: &str = "init.log";
+/// The [`ExitCause`] of the latest incarnation as JSON, or empty.
+pub const EXIT_CAUSE: &str = "exit-cause.json";
+
+/// What the supervisor runs.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Spec {
+    /// The uid and gid to switch to.
+    pub user: Option<(u32, u32)>,
+    /// Empty if the node is initialised.
+    pub init: Vec<Vec<String>>,
+    /// The main process comes first.
+    pub processes: Vec<Process>,
+    /// Whether the node runs under the tracer.
+    pub is_traced: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Process {
+    pub name: String,
+    pub command: Vec<String>,
+    /// Added to the supervisor's environment.
+    pub env: BTreeMap<String, String>,
+}
+
+/// Why the supervisor exited.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ExitCause {
+    /// It could not switch the user or execute a program.
+    Launch(String),
+    /// A command of `init` failed.
+    Init { command: String, status: ExitStatus },
+    /// This process exited unprompted. The supervisor exits with the same status.
+    Process(String),
+}
+
+/// Runs the supervisor if `argv[1]` selects it. Call this before starting any thread.
+pub fn run_if_asked() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os().skip(1);
+    if arguments.next()? != SUBCOMMAND {
+        return None;
+    }
+    let directory = PathBuf::from(arguments.next()?);
+    let Err(cause) = run(&directory);
+    if let ExitCause::Launch(why) = &cause {
+        eprintln!("whitewater: {why}");
+    }
+    record(&directory, &cause);
+    Some(ExitCode::FAILURE)
+}
+
+fn record(directory: &Path, cause: &ExitCause) {
+    let text = serde_json::to_vec(cause).expect("a cause is JSON");
+    if let Err(error) = fs::write(directory.join(EXIT_CAUSE), text) {
+        eprintln!("whitewater: cannot record {cause:?}: {error}");
+    }
+}
+
+fn cannot(what: &str) -> impl FnOnce(io::Error) -> ExitCause {
+    move |error| ExitCause::Launch(format!("cannot {what}: {error}"))
+}
+
+fn run(directory: &Path) -> Result<std::convert::Infallible, ExitCause> {
+    let spec = fs::read(directory.join(SPEC)).and_then(|text| Ok(serde_json::from_slice(&text)?));
+    let spec: Spec = spec.map_err(cannot("read the supervisor's spec"))?;
+    if let Some((uid, gid)) = spec.user {
+        switch_user(uid, gid).map_err(cannot("create a user namespace for `user`"))?;
+    }
+    if !spec.init.is_empty() {
+        initialize(&spec, directory)?;
+    }
+    let main = &spec.processes[0];
+    let error = command(&main.command).envs(&main.env).exec();
+    Err(cannot(&format!("execute {}", main.command[0]))(error))
+}
+
+/// Maps the caller's ids to these in a new user namespace, which needs no privileges. The node's
+/// files then appear to belong to that user.
+fn switch_user(uid: u32, gid: u32) -> io::Result<()> {
+    let (own_uid, own_gid) = (geteuid(), getegid());
+    unshare(CloneFlags::CLONE_NEWUSER)?;
+    fs::write("/proc/self/setgroups", "deny")?;
+    fs::write("/proc/self/uid_map", format!("{uid} {own_uid} 1"))?;
+    fs::write("/proc/self/gid_map", format!("{gid} {own_gid} 1"))
+}
+
+fn initialize(spec: &Spec, directory: &Path) -> Result<(), ExitCause> {
+    let log = File::options().append(true).open(directory.join(INIT_LOG));
+    let log = log.map_err(cannot("open the log of `init`"))?;
+    let output = || log.try_clone().map_err(cannot("duplicate a descriptor"));
+    for argv in &spec.init {
+        let mut child =
+            spawn(command(argv).stdin(Stdio::null()).stdout(output()?).stderr(output()?))?;
+        let status = child.wait().map_err(cannot("wait for `init`"))?;
+        if !status.success() {
+            let command = argv.iter().map(|it| quoted(it)).collect::<Vec<_>>().join(" ");
+            return Err(ExitCause::Init { command, status: exit_status(status) });
+        }
+    }
+    // Only the tracer simulates power loss, and it emulates sync(2). A real one would flush the
+    // whole machine.
+    if spec.is_traced {
+        nix::unistd::sync();
+    }
+    fs::write(directory.join(INITIALIZED), "\n").map_err(cannot("record the end of `init`"))
+}
+
+fn command(argv: &[String]) -> Command {
+    let mut command = Command::new(&argv[0]);
+    command.args(&argv[1..]);
+    command
+}
+
+#[expect(clippy::disallowed_methods, reason = "the supervisor process has no traced runs")]
+fn spawn(command: &mut Command) -> Result<Child, ExitCause> {
+    let spawned = command.spawn();
+    spawned.map_err(cannot(&format!("execute {}", command.get_program().display())))
+}
+
+fn exit_status(status: std::process::ExitStatus) -> ExitStatus {
+    match status.signal() {
+        Some(signal) => ExitStatus::Signal { signal, core: status.core_dumped() },
+        None => ExitStatus::Code { code: status.code().unwrap_or_default() },
+    }
+}

@@ -1,0 +1,121 @@
+//! Installed programs: the keys `requires` and `path`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::{Places, System, SystemError, fill, is_program};
+
+impl System {
+    /// The existing directories of `path`, in search order.
+    fn directories(&self, places: &Places) -> Vec<PathBuf> {
+        let patterns = self.path.iter().filter_map(|pattern| fill(pattern, places).ok());
+        let found = patterns.flat_map(|pattern| expand(&pattern)).filter(|path| path.is_dir());
+        // Each node has another working directory.
+        found.filter_map(|path| std::path::absolute(path).ok()).collect()
+    }
+
+    /// Prepends the directories of `path` to `PATH` in `env`, or to the inherited one.
+    pub fn extend_path(&self, env: &mut BTreeMap<String, String>, places: &Places) {
+        let own = self.directories(places).into_iter().map(|it| it.display().to_string());
+        let mut parts: Vec<String> = own.collect();
+        if !parts.is_empty() {
+            parts.extend(env.remove("PATH").or_else(|| std::env::var("PATH").ok()));
+            env.insert("PATH".to_owned(), parts.join(":"));
+        }
+    }
+
+    /// The file of a program, searched in `path` and `PATH` unless its name has a `/`.
+    pub fn find_program(&self, name: &str, places: &Places) -> Option<PathBuf> {
+        if name.contains('/') {
+            return Some(PathBuf::from(name)).filter(|path| path.exists());
+        }
+        let inherited = std::env::var_os("PATH").unwrap_or_default();
+        let all = self.directories(places).into_iter().chain(std::env::split_paths(&inherited));
+        all.map(|directory| directory.join(name)).find(|path| is_program(path))
+    }
+
+    /// Checks that the programs of `requires` are installed.
+    ///
+    /// # Errors
+    /// All that are missing, each with its advice; or an unknown placeholder in `path`.
+    pub fn check_requirements(&self, places: &Places) -> Result<(), SystemError> {
+        places.fill_all(&self.path)?;
+        let missing = self.requires.iter().filter(|it| self.find_program(it.0, places).is_none());
+        let describe = |(name, advice): (&String, &String)| {
+            let problem = match (name.starts_with('/'), self.path.is_empty()) {
+                (true, _) => "does not exist".to_owned(),
+                (false, true) => "is not in PATH".to_owned(),
+                (false, false) => format!("is not in {} or PATH", self.path.join(", ")),
+            };
+            format!("system {} requires `{name}`, which {problem}: {advice}", self.name)
+        };
+        let lines: Vec<String> = missing.map(describe).collect();
+        if lines.is_empty() { Ok(()) } else { Err(SystemError::Missing(lines.join("\n"))) }
+    }
+
+    pub(super) fn validate_requirements(&self) -> Result<(), String> {
+        let is_invalid =
+            |name: &&String| name.is_empty() || name.find('/').is_some_and(|at| at > 0);
+        if let Some(name) = self.requires.keys().find(is_invalid) {
+            return Err(format!("`requires`: `{name}` is no program name or absolute path"));
+        }
+        match self.path.iter().find(|it| it.matches('*').count() > 1 || it.contains(':')) {
+            Some(pattern) => Err(format!("`path`: `{pattern}` may have one `*`, and no `:`")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The paths that match a pattern with at most one `*`, highest version first.
+fn expand(pattern: &str) -> Vec<PathBuf> {
+    let Some((before, after)) = pattern.split_once('*') else { return vec![pattern.into()] };
+    let (parent, prefix) = before.split_at(before.rfind('/').map_or(0, |at| at + 1));
+    let (suffix, rest) = after.split_once('/').unwrap_or((after, ""));
+    let parent = Path::new(".").join(parent);
+    let entries = std::fs::read_dir(&parent).into_iter().flatten().flatten();
+    let mut names: Vec<String> =
+        entries.filter_map(|it| it.file_name().into_string().ok()).collect();
+    names.retain(|name| name.strip_prefix(prefix).is_some_and(|name| name.ends_with(suffix)));
+    names.sort_by_cached_key(|name| {
+        let numbers = name.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok());
+        (numbers.collect::<Vec<u64>>(), name.clone())
+    });
+    names.iter().rev().map(|name| parent.join(name).join(rest).components().collect()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::inputs::create;
+    use crate::system::tests::parse;
+
+    #[test]
+    fn the_highest_version_is_found_first() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["db-9.6/bin/db", "db-15/bin/db", "db-16/share/db", "other-20/bin/db"] {
+            create(&dir.path().join(name), 0o755, b"").unwrap();
+        }
+        let (root, places) = (dir.path().display(), Places::default());
+        let text = format!("path = [\"/no/such\", \"{root}/db-*/bin\"]\n[requires]\ndb = \"\"");
+        let system = parse(&text).unwrap();
+        assert_eq!(system.find_program("db", &places), Some(dir.path().join("db-15/bin/db")));
+        system.check_requirements(&places).unwrap();
+        let mut env = BTreeMap::from([("PATH".to_owned(), "/own".to_owned())]);
+        system.extend_path(&mut env, &places);
+        assert_eq!(env["PATH"], format!("{root}/db-15/bin:{root}/db-9.6/bin:/own"));
+    }
+
+    #[test]
+    fn every_missing_program_is_reported_with_its_advice() {
+        let text = "[requires]\nsh = \"a\"\nno-such-db = \"apt it\"\n\"/no/such\" = \"get it\"";
+        let error = parse(text).unwrap().check_requirements(&Places::default()).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "system x requires `/no/such`, which does not exist: get it\n\
+             system x requires `no-such-db`, which is not in PATH: apt it"
+        );
+        for text in ["path = [\"/a/*/*\"]", "path = [\"/a:/b\"]", "[requires]\n\"bin/db\" = \"\""] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! What each node runs: the keys `init`, `[processes.NAME]` and `[roles.NAME]`.
+
+use std::collections::BTreeMap;
+
+use protocol::NodeId;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use toml::Spanned;
+
+use super::System;
+use super::templates::FileTemplate;
+
+/// The name of the process that runs `command`.
+pub const MAIN_PROCESS: &str = "main";
+
+/// Commands that run in order. A single one needs no outer list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "OneOrMany")]
+pub struct Commands(pub Vec<Vec<String>>);
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a command (a list of strings), or a list of commands")]
+enum OneOrMany {
+    Many(Vec<Vec<String>>),
+    One(Vec<String>),
+}
+
+impl From<OneOrMany> for Commands {
+    fn from(parsed: OneOrMany) -> Commands {
+        match parsed {
+            OneOrMany::Many(commands) => Commands(commands),
+            OneOrMany::One(command) => Commands(vec![command]),
+        }
+    }
+}
+
+impl Commands {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// A supervised process beside the main one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Process {
+    pub command: Vec<String>,
+    /// Overrides the node's environment.
+    #[serde(default)]
+    pub env: BTreeMap<String, String>,
+}
+
+/// How some nodes differ from the top-level keys. Commands replace them; tables are merged by key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Role {
+    /// `None` takes the remaining nodes.
+    pub count: Option<u32>,
+    pub command: Option<Vec<String>>,
+    /// Appended to the command.
+    pub args: Vec<String>,
+    pub init: Option<Commands>,
+    pub env: BTreeMap<String, String>,
+    pub files: BTreeMap<String, FileTemplate>,
+    pub processes: BTreeMap<String, Process>,
+    /// Whether its nodes serve client requests; by default they do.
+    pub clients: Option<bool>,
+}
+
+/// Roles by name, in file order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Roles(pub Vec<(String, Role)>);
+
+impl<'de> Deserialize<'de> for Roles {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Roles, D::Error> {
+        let mut roles =
+            Vec::from_iter(BTreeMap::<Spanned<String>, Role>::deserialize(deserializer)?);
+        roles.sort_by_key(|(name, _)| name.span().start);
+        Ok(Roles(roles.into_iter().map(|(name, role)| (name.into_inner(), role)).collect()))
+    }
+}
+
+impl Serialize for Roles {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, role)| (name, role)))
+    }
+}
+
+impl Roles {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn counted(&self) -> u32 {
+        self.0.iter().filter_map(|(_, role)| role.count).fold(0, u32::saturating_add)
+    }
+
+    /// The number of nodes, if every role has a count.
+    pub(super) fn fixed_count(&self) -> Option<u32> {
+        let is_fixed = !self.is_empty() && self.0.iter().all(|(_, role)| role.count.is_some());
+        is_fixed.then(|| self.counted())
+    }
+
+    /// The name and settings of a node's role.
+    pub(super) fn of(&self, node: &NodeId, nodes: &[NodeId]) -> Option<&(String, Role)> {
+        let remaining = (nodes.len() as u32).saturating_sub(self.counted());
+        let assigned = self.0.iter().flat_map(|named| {
+            std::iter::repeat_n(named, named.1.count.unwrap_or(remaining) as usize)
+        });
+        nodes.iter().zip(assigned).find(|(id, _)| *id == node).map(|(_, named)| named)
+    }
+}
+
+/// The launch settings of a node, with its role applied. Placeholders are not filled yet.
+#[derive(Clone, Debug)]
+pub struct NodeSpec {
+    pub command: Vec<String>,
+    pub init: Vec<Vec<String>>,
+    pub env: BTreeMap<String, String>,
+    pub files: BTreeMap<String, FileTemplate>,
+    pub processes: BTreeMap<String, Process>,
+}
+
+impl NodeSpec {
+    /// The main command, then those of the other processes and of `init`.
+    pub fn commands(&self) -> impl Iterator<Item = &Vec<String>> {
+        let processes = self.processes.values().map(|process| &process.command);
+        [&self.command].into_iter().chain(processes).chain(&self.init)
+    }
+}
+
+fn merged<T: Clone>(base: &BTreeMap<String, T>, own: &BTreeMap<String, T>) -> BTreeMap<String, T> {
+    base.clone().into_iter().chain(own.clone()).collect()
+}
+
+impl System {
+    fn spec(&self, role: &Role) -> NodeSpec {
+        NodeSpec {
+            command: [&role.command.as_ref().unwrap_or(&self.command)[..], &role.args].concat(),
+            init: role.init.as_ref().unwrap_or(&self.init).0.clone(),
+            env: merged(&self.env, &role.env),
+            files: merged(&self.files, &role.files),
+            processes: merged(&self.processes, &role.processes),
+        }
+    }
+
+    /// The launch settings of one of these nodes.
+    pub fn node_spec(&self, node: &NodeId, nodes: &[NodeId]) -> NodeSpec {
+        self.spec(self.roles.of(node, nodes).map_or(&Role::default(), |(_, role)| role))
+    }
+
+    /// The launch settings of each role, or the only ones.
+    pub fn node_specs(&self) -> Vec<NodeSpec> {
+        match self.roles.is_empty() {
+            true => vec![self.spec(&Role::default())],
+            false => self.roles.0.iter().map(|(_, role)| self.spec(role)).collect(),
+        }
+    }
+
+    /// Every command that a node may run. The first is a main command.
+    pub fn node_commands(&self) -> Vec<Vec<String>> {
+        self.node_specs().iter().flat_map(NodeSpec::commands).cloned().collect()
+    }
+
+    /// Whether any node has several processes.
+    pub fn has_processes(&self) -> bool {
+        self.node_specs().iter().any(|spec| !spec.processes.is_empty())
+    }
+
+    /// The nodes that serve client requests.
+    pub fn client_nodes(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+        let serves = |node: &&NodeId| {
+            self.roles.of(node, nodes).is_none_or(|(_, role)| role.clients != Some(false))
+        };
+        nodes.iter().filter(serves).cloned().collect()
+    }
+
+    /// Checks that the roles fit a cluster of this size.
+    ///
+    /// # Errors
+    /// A sentence with the size that would fit.
+    pub fn check_node_count(&self, count: u32) -> Result<(), String> {
+        let (name, counted) = (&self.name, self.roles.counted());
+        if self.roles.fixed_count().is_some_and(|fixed| fixed != count) {
+            return Err(format!(
+                "the roles of system {name} have {counted} nodes, not {count}: pass --nodes \
+                 {counted}, or omit the `count` of one role"
+            ));
+        }
+        if count < counted {
+            return Err(format!(
+                "the roles of system {name} need at least {counted} nodes (--nodes)"
+            ));
+        }
+        if !self.roles.is_empty() && self.client_nodes(&self.nodes(count)).is_empty() {
+            return Err(format!(
+                "all {count} nodes of system {name} have a role with `clients = false` (--nodes)"
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn validate_roles(&self) -> Result<(), String> {
+        let roles = &self.roles.0;
+        let uncounted: Vec<_> = roles.iter().filter(|(_, role)| role.count.is_none()).collect();
+        if let [(one, _), (other, _), ..] = uncounted[..] {
+            return Err(format!("roles `{one}` and `{other}` both lack a `count`: only one may"));
+        }
+        for (name, role) in roles {
+            if role.count == Some(0) {
+                return Err(format!("`roles.{name}.count` must be at least 1"));
+            }
+            if role.command.as_ref().unwrap_or(&self.command).is_empty() {
+                return Err(format!("role `{name}` needs a `command`, its own or a top-level one"));
+            }
+        }
+        for (name, join) in &self.join {
+            if let Some(role) = &join.role
+                && roles.iter().all(|(known, _)| known != role)
+            {
+                return Err(format!("`join.{name}.role` needs a table `[roles.{role}]`"));
+            }
+        }
+        for spec in self.node_specs() {
+            if spec.init.iter().any(Vec::is_empty) {
+                return Err("`init` has an empty command".to_owned());
+            }
+            for (name, process) in &spec.processes {
+                if name == MAIN_PROCESS {
+                    return Err(format!("`processes.{name}`: the name is reserved for `command`"));
+                }
+                if process.command.is_empty() {
+                    return Err(format!("`processes.{name}.command` is empty"));
+                }
+            }
+        }
+        if self.has_processes() && self.modes != ["tcp"] {
+            return Err("`processes` needs `modes = [\"tcp\"]`".to_owned());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::system::Places;
+    use crate::system::tests::parse;
+
+    const ROLES: &str = "init = [\"format\"]\nenv = { A = \"1\", B = \"1\" }\n\
+        [roles.zeta]\ncount = 1\nargs = [\"--first\"]\nenv = { B = \"2\" }\nclients = false\n\
+        [roles.rest]\ninit = []\n\
+        [roles.alpha]\ncount = 2\ncommand = [\"y\"]\ninit = [[\"a\"], [\"b\"]]\n\
+        [join.rest]\neach = \"{peer}\"\nrole = \"rest\"";
+
+    #[test]
+    fn nodes_take_roles_in_file_order() {
+        let system = parse(ROLES).unwrap();
+        let nodes = system.nodes(5);
+        let described = nodes.iter().map(|node| {
+            let (spec, mut places) = (system.node_spec(node, &nodes), Places::default());
+            system.set_node_places(&mut places, node, &nodes).unwrap();
+            let role = crate::system::fill("{role} {join.rest}", &places).unwrap();
+            let env: String = spec.env.values().cloned().collect();
+            format!("{role} {} [{}] {env}", spec.command.concat(), spec.init.concat().concat())
+        });
+        let (rest, alpha) = ("rest n2,n3 x [] 11", "alpha n2,n3 y [ab] 11");
+        let first = "zeta n2,n3 x--first [format] 12";
+        assert_eq!(Vec::from_iter(described), [first, rest, rest, alpha, alpha]);
+        assert_eq!(system.client_nodes(&nodes), nodes[1..]);
+    }
+
+    #[test]
+    fn the_number_of_nodes_must_fit_the_roles() {
+        let check = |text: &str, count| parse(text).unwrap().check_node_count(count);
+        assert_eq!(check(ROLES, 3), Ok(()));
+        assert!(check(ROLES, 2).unwrap_err().contains("at least 3"));
+        assert!(check("[roles.a]\ncount = 2", 3).unwrap_err().contains("--nodes 2"));
+        let idle = "[roles.a]\ncount = 2\nclients = false\n[roles.b]";
+        assert!(check(idle, 2).unwrap_err().contains("clients = false"));
+        let fixed = parse("[roles.a]\ncount = 2").unwrap();
+        assert_eq!(fixed.scenario("x").unwrap().nodes, Some(2));
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        for (text, says) in [
+            ("[roles.a]\n[roles.b]", "`a` and `b` both lack"),
+            ("[roles.a]\ncount = 0", "at least 1"),
+            ("[roles.a]\ncommand = []\nargs = [\"x\"]", "needs a `command`"),
+            ("[roles.a]\nuser = \"x\"", "unknown field `user`"),
+            ("[join.a]\neach = \"\"\nrole = \"b\"", "[roles.b]"),
+            ("init = \"initdb\"", "x.toml:3:8: expected a command"),
+            ("init = [[]]", "empty command"),
+            ("[processes.main]\ncommand = [\"x\"]", "reserved"),
+            ("[processes.a]\ncommand = []", "is empty"),
+            ("modes = [\"stdio\"]\n[processes.a]\ncommand = [\"x\"]", "needs `modes"),
+        ] {
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.contains(says), "{text}: {error}");
+        }
+    }
+}
