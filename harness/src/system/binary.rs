@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn every_built_in_system_takes_a_binary_and_only_cometbft_still_builds() {
         for name in super::super::built_in_names() {
-            let path = if name == "zookeeper" { "/bin" } else { "/bin/sh" };
+            let path = if matches!(name, "zookeeper" | "kafka") { "/bin" } else { "/bin/sh" };
             let system = with_binary(System::load(name).unwrap(), path).unwrap();
             assert!(system.command.concat().contains(OWN_BINARY), "{name}");
             assert_eq!(system.build.is_empty(), name != "cometbft", "{name}");

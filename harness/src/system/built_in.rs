@@ -70,6 +70,11 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = &[
         "generator.py",
         "checker.py"
     ),
+    included!("rabbitmq", "client.py", "clients.py", "connections.py"),
+    included!("kafka", "client.py", "clients.py", "connections.py", "fetch.sh"),
+    included!("mongodb", "client.py", "clients.py", "connections.py"),
+    included!("dqlite", "client.py", "clients.py", "connections.py"),
+    included!("postgres", "client.py", "clients.py", "connections.py"),
     // Go libraries.
     included!(
         "etcd-raft",
