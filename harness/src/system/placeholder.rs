@@ -66,8 +66,9 @@ impl Places {
         }
         if let Some(version) = &system.version {
             self.set("version", version.as_str());
-            self.set("cache_dir", cache::folder(&system.name, version).display().to_string());
         }
+        let version = system.version.as_deref().unwrap_or("unversioned");
+        self.set("cache_dir", cache::folder(&system.name, version).display().to_string());
         Ok(self)
     }
 
