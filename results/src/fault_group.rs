@@ -43,6 +43,8 @@ pub enum Group {
     Restart,
     /// Nodes restart with another version.
     Upgrade,
+    /// One process of a node is killed or stopped.
+    Process,
 }
 
 impl Group {
@@ -65,6 +67,7 @@ impl Group {
         Group::Tcp,
         Group::Restart,
         Group::Upgrade,
+        Group::Process,
     ];
 
     /// The name that `--faults` takes and that the names of its faults begin with.
@@ -87,6 +90,7 @@ impl Group {
             Group::Tcp => "tcp",
             Group::Restart => "restart",
             Group::Upgrade => "upgrade",
+            Group::Process => "process",
         }
     }
 
@@ -118,7 +122,8 @@ impl Group {
             | Group::Membership
             | Group::Disk
             | Group::Restart
-            | Group::Upgrade => false,
+            | Group::Upgrade
+            | Group::Process => false,
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Nodes that offer `status` are asked a few times a second, on a connection that no fault touches.
 //! Where there is no trace, this is what can be judged of the inside of a node.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use checker::invariants::{Sample, Samples};
@@ -10,6 +11,7 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
+use crate::fault_log::{FaultEvent, FaultOp};
 use crate::json_log::{JsonLogWriter, read_json_log};
 
 /// Version of the `status.jsonl` format; field `v` of every line.
@@ -56,8 +58,28 @@ pub fn read_status_log(path: &Path) -> Result<Vec<StatusRecord>, Error> {
 /// # Errors
 /// [`Error::Io`]; [`Error::Line`] for a line that is no sample (a cut last line is left out).
 pub fn read_samples(path: &Path) -> Result<Samples, Error> {
-    let mut samples = Samples::default();
+    read_samples_under(path, &[])
+}
+
+/// Like [`read_samples`], but compares no samples across a `process-kill` in this fault log.
+///
+/// # Errors
+/// As for [`read_samples`].
+pub fn read_samples_under(path: &Path, faults: &[FaultEvent]) -> Result<Samples, Error> {
+    // The process restarts after both the heal and the evidence of its death.
+    let mut kills =
+        faults.iter().filter(|it| it.fault == "process-kill" && it.op != FaultOp::Skip).peekable();
+    let (mut samples, mut resets) = (Samples::default(), BTreeMap::new());
     for record in read_status_log(path)? {
+        while let Some(kill) = kills.next_if(|it| it.time <= record.time) {
+            let killed = kill.evidence["node"].as_str().map(NodeId::new);
+            // The next sample may be a late answer of the old process.
+            resets.extend(kill.targets.iter().cloned().chain(killed).map(|node| (node, 2)));
+        }
+        if let Some(left @ 1..) = resets.get_mut(&record.node) {
+            *left -= 1;
+            samples.restart(&record.node);
+        }
         samples.push(&Sample {
             leads: record.role == "leader",
             node: record.node,
@@ -73,6 +95,26 @@ pub fn read_samples(path: &Path) -> Result<Samples, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_restart_of_its_own_process_lets_a_node_go_back() {
+        let temp = tempfile::tempdir().unwrap();
+        let path = temp.path().join("status.jsonl");
+        let mut writer = StatusLogWriter::create(&path).unwrap();
+        for (time, commit) in (0..).zip([7, 7, 7, 7, 7, 0, 0]) {
+            let (node, role) = ("n1".into(), String::new());
+            let (v, incarnation, term, applied) = (STATUS_FORMAT, 0, 1, 0);
+            let record = StatusRecord { v, time, node, incarnation, role, term, commit, applied };
+            writer.write(&record).unwrap();
+        }
+        writer.flush().unwrap();
+        let findings = |(time, node): (u64, &str)| {
+            let heal = FaultEvent::new(0, time, FaultOp::Heal, "process-kill");
+            let faults = [FaultEvent { targets: vec![node.into()], ..heal }];
+            read_samples_under(&path, &faults).unwrap().findings().len()
+        };
+        assert_eq!([(5, "n1"), (4, "n1"), (3, "n1"), (5, "n2")].map(findings), [0, 0, 1, 1]);
+    }
 
     #[test]
     fn a_golden_line_and_a_file_that_is_missing() {

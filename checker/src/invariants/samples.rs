@@ -104,6 +104,13 @@ impl Samples {
         }
     }
 
+    /// A process of the node restarted within an incarnation, so its indexes may go back.
+    pub fn restart(&mut self, node: &NodeId) {
+        if let Some(node) = self.nodes.get_mut(node) {
+            node.measures = Default::default();
+        }
+    }
+
     /// Whether a term may have several leaders, as in openraft by default.
     pub fn with_several_leaders_a_term(mut self, several: bool) -> Samples {
         self.has_several_leaders = several;

@@ -11,6 +11,7 @@ use results::script::Point;
 use serde_json::Value as Json;
 
 use crate::host::guardian::{ExitStatus, NodeSignal};
+use crate::host::supervisor::Request;
 pub use crate::host::time::{Nanos, nanos};
 pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
 use crate::net::{FaultCounters, FaultId, LinkTable};
@@ -65,6 +66,10 @@ pub enum Event {
         /// Its pid, as people see it.
         pid: Option<i32>,
     },
+    /// A node that was started runs its `init`, or has completed it.
+    Init { node: NodeId, incarnation: u32, is_done: bool },
+    /// A request to a node's supervisor took effect.
+    Supervised { node: NodeId, request: Request },
     /// A node could not be started.
     StartFailed { node: NodeId, incarnation: u32, why: String },
     /// A node's process was seen stopped.
@@ -212,6 +217,8 @@ pub enum Action {
         /// What to do.
         signal: NodeSignal,
     },
+    /// Act on one process of a node; a request with an id is answered by `Supervised`.
+    Supervise { node: NodeId, request: Request },
     /// The node is killed at this point of what it does next. Its end is reported as `Exited`, by us. A
     /// node that does not come to that point soon is killed as it is.
     Halt {

@@ -425,6 +425,11 @@ impl Faults {
                     nodes.pause(node, id, out);
                 }
             }
+            FaultAction::Process(targets, process, hit) => {
+                for node in &targets {
+                    nodes.hit_process(node, &process, (id, hit), out);
+                }
+            }
             FaultAction::Clock(targets, setting) => {
                 clocks = targets.into_iter().map(|node| (node, setting)).collect();
                 for (node, clock) in clocks.iter().cloned() {

@@ -64,6 +64,8 @@ pub use totals::Totals;
 /// What fixes a run.
 pub struct Plan {
     pub nodes: Vec<NodeId>,
+    /// The process names of the nodes that have several.
+    pub processes: BTreeMap<NodeId, Vec<String>>,
     /// The nodes that serve client requests.
     pub client_nodes: Vec<NodeId>,
     /// Seed of every random choice.
@@ -207,7 +209,7 @@ impl Coordinator {
             recovery_limit: nanos(plan.recovery_limit),
             durable: plan.durable,
             timing: plan.timing,
-            nodes: Nodes::new(&plan.nodes),
+            nodes: Nodes::new(&plan.nodes).with_processes(plan.processes),
             faults: Faults::new(Setup {
                 seed: plan.seed,
                 kinds: plan.faults,
@@ -350,6 +352,12 @@ impl Coordinator {
             Event::Started { node, incarnation, .. } => {
                 self.nodes.started(&node, incarnation);
             }
+            Event::Init { node, incarnation, is_done } => {
+                self.nodes.initializing(&node, incarnation, is_done);
+            }
+            Event::Supervised { node, request } => {
+                self.faults.supervised(&node, &request, now, out)
+            }
             Event::StartFailed { node, incarnation, why } => {
                 self.start_failed(now, node, incarnation, why, out);
             }
@@ -358,7 +366,7 @@ impl Coordinator {
                 self.faults.stopped(&node, &by, state, now, out);
             }
             Event::Continued { node, incarnation } => {
-                self.nodes.continued(&node, incarnation);
+                self.nodes.continued(&node, incarnation, out);
             }
             Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail } => {
                 self.exited(now, node, incarnation, status, by_us, excuse, culprit, log_tail, out);

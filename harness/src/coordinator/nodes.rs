@@ -1,5 +1,6 @@
 //! The nodes: which incarnation runs, what holds it down or stopped, and how it sees itself.
 
+mod processes;
 mod storage;
 
 use std::collections::BTreeSet;
@@ -63,6 +64,7 @@ pub struct Node {
     /// It belongs to the minority that may lose durable data.
     pub is_corrupt: bool,
     exposure: storage::Exposure,
+    supervised: processes::Supervised,
 }
 
 /// What a node's process does.
@@ -101,6 +103,7 @@ impl Nodes {
                 damaged_by: None,
                 is_corrupt: false,
                 exposure: storage::Exposure::default(),
+                supervised: processes::Supervised::default(),
             })
             .collect();
         Nodes { nodes, led: (None, None), starts: 0 }
@@ -135,6 +138,7 @@ impl Nodes {
                 id: node.id.clone(),
                 up: node.process == Process::Running && !node.told_to_end,
                 paused: node.paused || !node.paused_by.is_empty(),
+                processes: node.supervised.view(),
                 applied: match &node.report {
                     Report::Status(status) => status.applied,
                     _ => 0,
@@ -170,6 +174,7 @@ impl Nodes {
         let is_free = |node: &&Node| {
             node.killed_by.is_empty()
                 && node.paused_by.is_empty()
+                && node.supervised.is_unaffected()
                 && !node.is_retired
                 && !node.is_damaged()
         };
@@ -269,11 +274,12 @@ impl Nodes {
     }
 
     /// A process was seen running again. A stop overtaken by this never shows.
-    pub fn continued(&mut self, id: &NodeId, incarnation: u32) {
+    pub fn continued(&mut self, id: &NodeId, incarnation: u32, out: &mut Vec<Action>) {
         if let Some(node) = self.present(id, incarnation) {
             node.paused = false;
             node.continuing = false;
             node.stops_asked.clear();
+            node.renew_pauses(out);
         }
     }
 
@@ -291,6 +297,7 @@ impl Nodes {
         node.report = Report::Silent;
         node.told_to_end = false;
         node.halting = false;
+        node.supervised.reset();
         node.stops_asked.clear();
         node.continuing = false;
         Some(std::mem::take(&mut node.struck_by))
@@ -366,6 +373,7 @@ impl Nodes {
         let mut started = Vec::new();
         for node in &mut self.nodes {
             node.heal_disk(fault, out);
+            node.release_process(fault, out);
             if node.paused_by.remove(&fault) && node.paused_by.is_empty() && node.go_on(out) {
                 continued.push(node.id.clone());
             }
@@ -405,6 +413,9 @@ impl Nodes {
             Process::Starting => Some(format!("{} has not started", node.id)),
             Process::Running if node.paused || node.continuing => {
                 Some(format!("{} does not go on after SIGCONT", node.id))
+            }
+            Process::Running if node.supervised.is_initializing => {
+                Some(format!("{} has not completed `init`", node.id))
             }
             Process::Running => None,
         };

@@ -417,7 +417,13 @@ mod tests {
             "params": { "links": ["n1->n2", "n2->n1"], "effect": "block" },
         }));
         let mut fault = PendingFault::scripted(script.unwrap(), kind, 0);
-        let node = |id: &str| NodeView { id: id.into(), up: true, paused: false, applied: 0 };
+        let node = |id: &str| NodeView {
+            id: id.into(),
+            up: true,
+            paused: false,
+            applied: 0,
+            processes: Vec::new(),
+        };
         let nodes = ["n1", "n2", "n3"].map(node);
         fault.recast(&nodes, Some(&"n3".into()));
         assert_eq!(fault.targets, [NodeId::new("n3")]);

@@ -287,7 +287,7 @@ impl Coordinator {
     /// one has served a read.
     fn serves(&self) -> bool {
         let reports = || self.nodes.iter().map(|node| &node.report);
-        if reports().any(|report| *report == Report::Silent) {
+        if reports().any(|report| *report == Report::Silent) || self.nodes.in_init().is_some() {
             return false;
         }
         let offers_status = reports().any(|report| matches!(report, Report::Status(_)));
@@ -327,6 +327,9 @@ impl Coordinator {
 
     /// What keeps the cluster from serving, in a sentence.
     pub(super) fn why_not_serving(&self) -> String {
+        if let Some(node) = self.nodes.in_init() {
+            return format!("{node} has not completed `init` (nodes/{node}/supervisor/init.log)");
+        }
         let problem = |node: &Node| match node.problem.as_str() {
             "" => format!("{} has not answered yet", node.id),
             problem => format!("{} {problem}", node.id),

@@ -36,7 +36,8 @@ pub(super) fn wait_until_stopped(node: &Stopped) -> anyhow::Result<()> {
 pub fn main_process(node: &Stopped) -> Option<i32> {
     node.processes.iter().copied().max_by_key(|pid| {
         let threads = threads(*pid);
-        (node.hit.as_ref().is_some_and(|hit| threads.contains(&hit.tid)), threads.len())
+        let is_hit = node.hit.as_ref().is_some_and(|hit| threads.contains(&hit.tid));
+        (is_hit, node.main.contains(pid), threads.len())
     })
 }
 

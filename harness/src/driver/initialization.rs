@@ -13,9 +13,13 @@ use crate::host::supervisor::{DIRECTORY, INITIALIZED};
 /// Contents by path; `None` for a missing file.
 type Snapshot = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
-/// The counterparts of the copies in [`super::data_dir`], for one node.
+/// The initialisation state of one node.
 #[derive(Default)]
-pub struct Saved {
+pub struct InitState {
+    /// The latest incarnation that was seen at all, and the latest that was seen initialised.
+    pub(super) begun: Option<u32>,
+    pub(super) completed: Option<u32>,
+    /// The counterparts of the copies in [`super::data_dir`].
     backup: Snapshot,
     original: Option<Snapshot>,
 }
@@ -28,7 +32,7 @@ pub fn is_initialized(node_dir: &Path) -> bool {
     marker(node_dir).metadata().is_ok_and(|file| file.len() > 0)
 }
 
-impl Saved {
+impl InitState {
     /// Follows a change of the data directory. `files` are written once, outside that directory.
     pub fn apply(
         &mut self,
@@ -74,7 +78,7 @@ mod tests {
     #[test]
     fn the_marker_and_the_files_follow_the_data_directory() {
         let temp = tempfile::tempdir().unwrap();
-        let (dir, mut saved) = (temp.path(), Saved::default());
+        let (dir, mut saved) = (temp.path(), InitState::default());
         let mut after = |change| {
             saved.apply(change, dir, &["conf".into()]).unwrap();
             (is_initialized(dir), fs::read_to_string(dir.join("conf")).unwrap())

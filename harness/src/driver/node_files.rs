@@ -11,7 +11,7 @@ use results::RunDir;
 
 use super::client_program::CLIENT_PROGRAM;
 use super::health_check::HealthCheck;
-use super::initialization::{self, Saved};
+use super::initialization::{self, InitState};
 use super::supervised::{self, write_file};
 use super::{data_dir, limits};
 use crate::coordinator::event::{Change, DataChange};
@@ -37,8 +37,8 @@ pub struct Launcher {
     pub restarts: BTreeMap<NodeId, Restart>,
     /// The nodes that run the version of `upgrade_to`.
     pub upgraded: BTreeSet<NodeId>,
-    /// The initialisation state that belongs to the copies of each data directory.
-    pub saved: BTreeMap<NodeId, Saved>,
+    /// How far each node is initialised.
+    pub init_states: BTreeMap<NodeId, InitState>,
     /// All nodes.
     pub nodes: Vec<NodeId>,
     /// Placeholders that hold for all nodes.
@@ -187,7 +187,7 @@ impl Launcher {
         let files = self.system.node_spec(node, &self.nodes).files;
         let once = files.iter().filter(|(_, file)| file.is_once()).map(|(key, _)| file_path(key));
         let once: Vec<PathBuf> = once.filter(|path| !path.starts_with("data")).collect();
-        let saved = self.saved.entry(node.clone()).or_default();
+        let saved = self.init_states.entry(node.clone()).or_default();
         for step in &steps {
             let verb = if *step == DataChange::Backup { "back up" } else { "replace" };
             data_dir::apply(*step, data)

@@ -6,7 +6,7 @@ use serde_json::{Map, Value as Json};
 
 use super::effects::{self, LinkEffects};
 use super::membership::{self, Members};
-use super::{Damage, FaultKind, clock, damage, disk, kill};
+use super::{Damage, FaultKind, clock, damage, disk, kill, process};
 pub use crate::host::time::ClockSetting;
 
 /// What a fault does until it is healed.
@@ -22,6 +22,8 @@ pub enum FaultAction {
     Disk(Vec<NodeId>, tracer::DiskFault),
     /// Stop these nodes; healing lets them go on.
     Pause(Vec<NodeId>),
+    /// Kill or stop the process of this name on these nodes; healing restarts or continues it.
+    Process(Vec<NodeId>, String, process::Hit),
     /// Stop and start these nodes in several steps.
     Restart(Vec<NodeId>, super::Restart),
     /// Falsify the clocks of these nodes; healing lets them run right again.
@@ -55,6 +57,9 @@ impl FaultAction {
             | FaultAction::Transfer(_)
             | FaultAction::Act(_) => {}
             FaultAction::Halt(_, point) => kill::write(*point, params),
+            FaultAction::Process(_, name, _) => {
+                params.insert(process::KEY.to_owned(), name.as_str().into());
+            }
             FaultAction::Damage(_, damage) => damage::write(*damage, params),
             FaultAction::Disk(_, fault) => disk::write(*fault, params),
             FaultAction::Clock(_, setting) => clock::write(*setting, params),
@@ -82,6 +87,9 @@ impl FaultAction {
             Group::Disk => disk::read(kind.name, params)?
                 .filter(|_| !targets.is_empty())
                 .map(|fault| FaultAction::Disk(nodes(), fault)),
+            Group::Process => process::read(kind.name, params)?
+                .filter(|_| !targets.is_empty())
+                .map(|(name, hit)| FaultAction::Process(nodes(), name, hit)),
             _ if targets.is_empty() && !names_messages => None,
             Group::Kill => Some(match kill::read(params)? {
                 None => FaultAction::Kill(nodes()),

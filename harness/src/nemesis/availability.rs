@@ -82,7 +82,10 @@ impl Terms {
 
 /// The impact of one draw of this kind on a healthy cluster; `None` if it does not apply.
 pub fn typical_impact(kind: &FaultKind, ids: &[NodeId]) -> Option<Impact> {
-    let node = |id: &NodeId| NodeView { id: id.clone(), up: true, paused: false, applied: 0 };
+    let node = |id: &NodeId| {
+        let processes = vec![super::process::ProcessView { name: String::new(), hit: None }];
+        NodeView { id: id.clone(), up: true, paused: false, applied: 0, processes }
+    };
     let view = View {
         nodes: &ids.iter().map(node).collect::<Vec<_>>(),
         clients: &["c0".into()],

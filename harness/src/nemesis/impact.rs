@@ -61,7 +61,7 @@ impl Impact {
             }
         }
         (impact.down, impact.excuse) = match Group::of_fault(fault) {
-            Some(Group::Kill | Group::Pause) => (set(targets), Excuse::None),
+            Some(Group::Kill | Group::Pause | Group::Process) => (set(targets), Excuse::None),
             Some(Group::Partition) if is_stable => (0, Excuse::None),
             Some(
                 Group::Partition

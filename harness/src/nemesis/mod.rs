@@ -24,6 +24,7 @@ pub mod moments;
 pub mod operators;
 mod partition;
 mod pause;
+pub mod process;
 pub mod relay;
 mod restart;
 mod ring;
@@ -112,6 +113,10 @@ pub enum Need {
     Restarts,
     /// The scenario names a second version.
     Upgrade,
+    /// Nodes have several processes.
+    Processes,
+    /// The same, and the run's traces stay valid if a process restarts within an incarnation.
+    ProcessRestarts,
     /// The system file lists it.
     Action,
 }
@@ -131,6 +136,10 @@ impl Need {
             Need::OwnClients => "built-in clients, not a `client` program",
             Need::Restarts => "real time or traced lockstep",
             Need::Upgrade => "a second version (`--upgrade-to`)",
+            Need::Processes => "`[processes]` in the system file",
+            Need::ProcessRestarts => {
+                "`[processes]`, and no traces other than log patterns for `leader` (`--no-trace`)"
+            }
             Need::Action => "a matching `[action]` in the system file",
         }
     }
@@ -178,6 +187,8 @@ pub struct NodeView {
     pub paused: bool,
     /// Index of the last entry that it is known to have applied.
     pub applied: u64,
+    /// Its processes, if it has several.
+    pub processes: Vec<process::ProcessView>,
 }
 
 /// What a fault is about to do.
@@ -262,6 +273,7 @@ pub fn all() -> Vec<&'static FaultKind> {
         membership::KINDS,
         restart::KINDS,
         upgrade::KINDS,
+        process::KINDS,
         &operators::kinds(),
     ]
     .concat()
@@ -317,6 +329,7 @@ mod tests {
                 up: true,
                 paused: false,
                 applied: i as u64,
+                processes: vec![process::ProcessView { name: "main".into(), hit: None }],
             })
             .collect()
     }
@@ -373,6 +386,7 @@ mod tests {
                         FaultAction::Kill(nodes)
                         | FaultAction::Pause(nodes)
                         | FaultAction::Restart(nodes, _)
+                        | FaultAction::Process(nodes, ..)
                         | FaultAction::Halt(nodes, _)
                         | FaultAction::Damage(nodes, _)
                         | FaultAction::Disk(nodes, _)

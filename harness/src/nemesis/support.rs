@@ -16,8 +16,10 @@ impl FaultKind {
             (Some(Need::DiskErrors), _) => can.disk_errors,
             (Some(Need::Halt), _) => can.crash_points,
             (Some(Need::Restarts | Need::Upgrade), _) => can.restarts,
-            // Actions run in a client program, which needs sockets.
-            (Some(Need::Action), _) => !can.routes_messages,
+            // Actions run in a client program, which needs sockets. A supervisor needs stdio.
+            (Some(Need::Action | Need::Processes | Need::ProcessRestarts), _) => {
+                !can.routes_messages
+            }
             (_, Some(Assumption::LossyPeers | Assumption::RepeatedPeers)) => can.message_faults,
             _ => !self.needs_client_links() || can.client_links,
         }

@@ -157,7 +157,7 @@ impl Prepared {
             system: self.system.clone(),
             restarts: BTreeMap::new(),
             upgraded: Default::default(),
-            saved: BTreeMap::new(),
+            init_states: BTreeMap::new(),
             nodes: self.system.nodes(scenario.nodes),
             places: self.places.clone(),
             timing: scenario.timing,
@@ -215,6 +215,10 @@ impl Prepared {
         let rollout = crate::nemesis::upgrade::rollout(scenario, seed, &nodes);
         let has_hook = self.system.client.as_ref().is_some_and(|it| it.offers("upgrade"));
         Plan {
+            processes: nodes
+                .iter()
+                .map(|it| (it.clone(), self.system.process_names(it, &nodes)))
+                .collect(),
             client_nodes: self.system.client_nodes(&nodes),
             nodes,
             seed,

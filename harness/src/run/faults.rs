@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use protocol::describe::Describe;
 use protocol::framing::Framing;
 use results::Resolved;
+use results::fault_group::Group;
 use results::manifest::PeerDelivery;
 use results::scenario::Mode;
 use results::script::{FaultScript, OpScript};
@@ -176,6 +177,7 @@ fn script(
         if let Some(unknown) = script.targets.iter().find(|id| !known(id)) {
             return Err(wrong(format!("there is no node `{unknown}` of {}", scenario.nodes)));
         }
+        check_process(script, kind, system, &nodes).map_err(wrong)?;
         let bound =
             system.model.clock_bound.filter(|_| kind.assumes == Some(Assumption::ClockBound));
         let bounded = bound.and_then(|bound| {
@@ -189,6 +191,35 @@ fn script(
         list.push((FaultScript { params, ..script.clone() }, kind));
     }
     Ok(list)
+}
+
+/// Checks that a scripted fault names a process only if it acts on one, and that its nodes have it.
+fn check_process(
+    script: &FaultScript,
+    kind: &FaultKind,
+    system: &System,
+    nodes: &[protocol::NodeId],
+) -> Result<(), String> {
+    let name = script.params.get(nemesis::process::KEY);
+    if kind.group != Some(Group::Process) {
+        let is_misplaced = name.is_some() && system.has_processes();
+        let why = "`process` needs the fault process-kill or process-pause";
+        return if is_misplaced { Err(why.to_owned()) } else { Ok(()) };
+    }
+    let check = |among: &[protocol::NodeId], whose: &str| {
+        let known = among.iter().flat_map(|node| system.process_names(node, nodes));
+        let known = Vec::from_iter(std::collections::BTreeSet::from_iter(known));
+        match name {
+            _ if known.is_empty() => Err(format!("{whose} has only one process")),
+            Some(name) if !known.iter().any(|it| name == it) => {
+                Err(format!("{whose} has no process {name}, only {}", known.join(", ")))
+            }
+            _ => Ok(()),
+        }
+    };
+    check(nodes, "the system")?;
+    let mut named = script.targets.iter().filter(|node| nodes.contains(node));
+    named.try_for_each(|node| check(std::slice::from_ref(node), node.as_str()))
 }
 
 /// Checks that the backend and the system support a fault.
@@ -299,6 +330,18 @@ pub fn offers(
         Need::OwnClients => system.client.is_none(),
         Need::Restarts => can.restarts,
         Need::Upgrade => system.upgrade.is_some(),
+        Need::Processes => {
+            let nodes = system.nodes(scenario.nodes);
+            nodes.iter().any(|node| !system.process_names(node, &nodes).is_empty())
+        }
+        Need::ProcessRestarts => {
+            let observers = &system.observer;
+            let has_only_leaders = system.is_observed()
+                && observers.decoder.is_none()
+                && observers.log.iter().all(|pattern| pattern.event == "leader");
+            offers(Need::Processes, scenario, system, describe)
+                && (!scenario.trace || !system.writes_traces(describe) || has_only_leaders)
+        }
         Need::Action => !system.action.is_empty(),
     }
 }

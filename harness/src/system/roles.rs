@@ -166,6 +166,13 @@ impl System {
         self.node_specs().iter().any(|spec| !spec.processes.is_empty())
     }
 
+    /// The names of all processes of a node that has several; empty for other nodes.
+    pub fn process_names(&self, node: &NodeId, nodes: &[NodeId]) -> Vec<String> {
+        let others = self.node_spec(node, nodes).processes;
+        let main = (!others.is_empty()).then(|| MAIN_PROCESS.to_owned());
+        main.into_iter().chain(others.into_keys()).collect()
+    }
+
     /// The nodes that serve client requests.
     pub fn client_nodes(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let serves = |node: &&NodeId| {
@@ -242,7 +249,6 @@ impl System {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::system::Places;
     use crate::system::tests::parse;
 

@@ -50,6 +50,7 @@ mod shrinking;
 mod soak;
 mod stdio;
 mod stores;
+mod system_files;
 #[cfg(target_arch = "x86_64")]
 mod traced_go;
 mod transactions;

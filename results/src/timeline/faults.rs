@@ -84,6 +84,10 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
         Some(Group::Damage) => format!("{targets} {are} killed, and a bit on disk flips"),
         Some(Group::Restart | Group::Upgrade) => format!("{targets} {are} {}", restart(event)),
         Some(Group::Pause) => format!("{targets} {are} stopped"),
+        Some(Group::Process) => {
+            let hit = if event.fault == "process-kill" { "killed" } else { "stopped" };
+            format!("process {} of {targets} is {hit}", text_param(event, "process"))
+        }
         Some(Group::Clock) => format!("the clock of {targets} {}", clock(event)),
         Some(Group::Transfer) => format!("the leader is asked to hand over to {targets}"),
         Some(Group::Membership) => {
@@ -219,6 +223,10 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
         Some(Group::Upgrade) => format!("the version change of {targets} is over"),
         Some(Group::Disk) => format!("the disk of {targets} works again"),
         Some(Group::Pause) => format!("{targets} may resume (SIGCONT)"),
+        Some(Group::Process) if event.fault == "process-kill" => {
+            format!("the killed process of {targets} may restart")
+        }
+        Some(Group::Process) => format!("the stopped process of {targets} may resume (SIGCONT)"),
         Some(Group::Clock) => format!("the clock of {targets} is restored"),
         Some(Group::Membership) => "the original membership is requested".to_owned(),
         // Nothing is undone.

@@ -9,6 +9,7 @@ use serde_json::{Value as Json, json};
 use super::super::event::{Action, ClockSetting, Nanos};
 use super::super::operator::Evidence;
 use super::{Faults, Shown, record};
+use crate::host::supervisor::{Operation, Request};
 use crate::net::{FaultCounters, FaultId};
 
 impl Faults {
@@ -44,6 +45,14 @@ impl Faults {
             let evidence = json!({ "effective": true, "node": node, "state": state.to_string() });
             self.evidence(*id, now, evidence, out);
         }
+    }
+
+    /// A supervisor saw one of its processes die or stop for a fault.
+    pub fn supervised(&mut self, node: &NodeId, done: &Request, now: Nanos, out: &mut Vec<Action>) {
+        let Request { process, operation, id: Some(id) } = done else { return };
+        let signal = if *operation == Operation::Kill { "SIGKILL" } else { "SIGSTOP" };
+        let seen = json!({ "effective": true, "node": node, "process": process, "signal": signal });
+        self.evidence(FaultId(*id), now, seen, out);
     }
 
     /// A node's clock was set: the evidence of the faults that asked for it.

@@ -5,7 +5,7 @@ use protocol::NodeId;
 use super::Faults;
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::pending_fault::PendingFault;
-use crate::nemesis::{self, FaultAction, NodeView, Plan, Restart, Skip, View, flap};
+use crate::nemesis::{self, FaultAction, NodeView, Plan, Restart, Skip, View, flap, process};
 
 impl Faults {
     /// What the fault does to this cluster: what its script says, and what that leaves open as it
@@ -23,6 +23,12 @@ impl Faults {
         if let Some(plan) = nemesis::plan_from_params(kind, targets, params).map_err(Skip)? {
             return able(plan, nodes);
         }
+        // A script that names only the process needs a node that has it.
+        let mut nodes = nodes.to_vec();
+        if let Some(name) = params.get(process::KEY) {
+            nodes.iter_mut().for_each(|node| node.processes.retain(|it| *name == it.name));
+        }
+        let nodes = &nodes[..];
         let wanted = targets.first().or(pending.actor.as_ref());
         let trigger_node = wanted.and_then(|id| nodes.iter().position(|node| node.id == *id));
         let (clients, can_halt) = (&self.clients, self.can_halt);
@@ -71,6 +77,13 @@ pub(super) fn able(plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip> {
         FaultAction::Pause(_) => {
             targets.retain(awake);
             FaultAction::Pause(targets.clone())
+        }
+        FaultAction::Process(_, name, hit) => {
+            targets.retain(|id| of(id).is_some_and(|node| node.targets_of(hit).contains(&&name)));
+            if targets.is_empty() {
+                return Err(Skip(format!("none of its nodes runs the process `{name}`")));
+            }
+            FaultAction::Process(targets.clone(), name, hit)
         }
         FaultAction::Restart(_, how) => {
             targets.retain(up);

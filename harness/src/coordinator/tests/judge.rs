@@ -116,7 +116,7 @@ impl Judge {
                 assert_eq!(processes[node].incarnation, *incarnation);
                 self.signalled(node, NodeSignal::Kill);
             }
-            Action::FailDisk { .. } | Action::Excuse { .. } => {}
+            Action::FailDisk { .. } | Action::Excuse { .. } | Action::Supervise { .. } => {}
             Action::HealDisks(_) => self.acting = None,
             Action::Damage { node, .. } => {
                 assert!(processes.get(node).is_none_or(|process| process.dead), "{node} is up");

@@ -99,18 +99,18 @@ fn a_pause_is_confirmed_once_and_only_for_those_who_asked() {
     assert_eq!(nodes.stopped(&n1(), 0), ids(&[]), "somebody else stopped it");
     assert_eq!(done(|out| nodes.continue_all(out)).0, [Continue]);
     assert!(nodes.unsettled()[0].contains("SIGCONT"));
-    nodes.continued(&n1(), 0);
+    nodes.continued(&n1(), 0, &mut Vec::new());
     nodes.pause(&n1(), A, &mut Vec::new());
     assert_eq!(nodes.stopped(&n1(), 0), ids(&[A]));
     assert_eq!(nodes.stopped(&n1(), 0), ids(&[]));
     assert_eq!(done(|out| drop(nodes.release(A, out))).0, [Continue]);
     assert!(!nodes.unsettled().is_empty(), "nobody has seen it go on");
-    nodes.continued(&n1(), 0);
+    nodes.continued(&n1(), 0, &mut Vec::new());
     assert!(nodes.unsettled().is_empty());
     // A stop that a continue overtook shows nothing.
     nodes.pause(&n1(), B, &mut Vec::new());
     nodes.release(B, &mut Vec::new());
-    nodes.continued(&n1(), 0);
+    nodes.continued(&n1(), 0, &mut Vec::new());
     assert_eq!(nodes.stopped(&n1(), 0), ids(&[]));
 }
 

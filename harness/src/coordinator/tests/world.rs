@@ -145,6 +145,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
     let seconds = std::time::Duration::from_secs;
     Plan {
         nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
+        processes: BTreeMap::new(),
         client_nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
         seed,
         clients: CLIENTS,
@@ -152,7 +153,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         op_timeout: std::time::Duration::from_millis(300),
         faults: nemesis::all()
             .into_iter()
-            .filter(|kind| !matches!(kind.group_name(), "restart" | "upgrade"))
+            .filter(|kind| !matches!(kind.group_name(), "restart" | "upgrade" | "process"))
             .collect(),
         moments: nemesis::moments::of_family("raft"),
         is_focused: false,
@@ -325,7 +326,7 @@ impl World {
                     };
                     self.later(0, Due::Coordinator(Event::DiskHits(vec![hit])));
                 }
-                Action::HealDisks(_) | Action::Excuse { .. } => {}
+                Action::HealDisks(_) | Action::Excuse { .. } | Action::Supervise { .. } => {}
                 Action::Damage { node, fault, .. } => {
                     let what = self.draw().chance(0.8).then(|| "a bit".into());
                     if what.is_some() {

@@ -9,6 +9,7 @@ mod piped_node;
 mod poller;
 mod probe;
 mod processor_supply;
+mod supervisors;
 mod switchboard;
 mod transport;
 mod trigger_watch;
@@ -27,6 +28,7 @@ use self::guarded::is_helper;
 use super::drive_error::DriveError;
 use super::node_files::{Launcher, PrepareError, log_tail};
 use super::record::records::Records;
+use super::supervised::Control;
 use super::{Recorder, Watcher, limits};
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Action, Ending, Event, Nanos};
@@ -90,6 +92,8 @@ pub struct RealTime {
     threads: Handle,
     /// Which nodes were started and have not been seen to end, and their incarnation.
     running: BTreeMap<NodeId, u32>,
+    /// The supervisors of the nodes with several processes.
+    controls: BTreeMap<NodeId, Control>,
     began: Instant,
     ending: Option<Ending>,
     /// Results of actions, queued until the current batch has been executed.
@@ -153,6 +157,8 @@ impl RealTime {
                 biased;
                 _ = flush.tick() => {
                     self.records.write(Recorder::flush);
+                    self.poll_init();
+                    self.follow_up().await;
                     self.records.panic()
                 }
                 _ = mark.tick() => {
@@ -290,6 +296,7 @@ impl RealTime {
             events,
             threads: Handle::current(),
             running: BTreeMap::new(),
+            controls: BTreeMap::new(),
             began,
             ending: None,
             follow_ups: VecDeque::new(),
@@ -352,7 +359,16 @@ impl RealTime {
     async fn execute(&mut self, now: Nanos, actions: Vec<Action>) {
         for action in actions {
             match action {
-                Action::Start { node, incarnation } => self.start(node, incarnation),
+                Action::Start { node, incarnation } => {
+                    self.start(node, incarnation);
+                    self.poll_init();
+                }
+                Action::Supervise { node, request } => {
+                    if let Some(Err(why)) = self.controls.get_mut(&node).map(|it| it.send(&request))
+                    {
+                        self.fail(why);
+                    }
+                }
                 Action::Signal { node, incarnation, signal } => {
                     self.command(GuardianCommand::Signal { node, incarnation, signal });
                 }
@@ -437,13 +453,17 @@ impl RealTime {
                     Transport::Tcp(connections) => connections.network.world(&node),
                     Transport::Stdio(_) => None,
                 };
-                let started = match world.map(|world| world.namespace()) {
-                    None => self.guardian.send(GuardianCommand::Start(start)),
-                    Some(Ok(namespace)) => {
-                        let world = Some(NodeWorld { hosts: self.launcher.run_dir.hosts() });
-                        self.guardian.start_with(StartNode { world, ..start }, vec![namespace])
+                let namespace = world.map(|world| world.namespace()).transpose();
+                let started = match (self.connect_supervisor(&node), namespace) {
+                    (Ok(mut descriptors), Ok(namespace)) => {
+                        let hosts = self.launcher.run_dir.hosts();
+                        let world = namespace.is_some().then_some(NodeWorld { hosts });
+                        let is_piped = !descriptors.is_empty();
+                        descriptors.extend(namespace);
+                        self.guardian
+                            .start_with(StartNode { world, is_piped, ..start }, descriptors)
                     }
-                    Some(Err(error)) => Err(GuardianError::Prepare(error)),
+                    (Err(error), _) | (_, Err(error)) => Err(GuardianError::Prepare(error)),
                 };
                 if let Err(error) = started {
                     self.fail(error.to_string());

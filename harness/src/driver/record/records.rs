@@ -87,11 +87,11 @@ impl Records {
         has_sent: bool,
         dirs: &[&Path],
     ) -> Event {
+        let (status, culprit) = supervised::explain_exit(&self.recorder.node_dir(&node), status);
         self.recorder.incarnation(&node, incarnation, has_sent, by_us);
         let log_tail = if by_us { Vec::new() } else { self.recorder.log_tail(&node) };
         let excuse = || self.failure.clone().or_else(|| storage::excuse(dirs, status, &log_tail));
         let excuse = (!by_us).then(excuse).flatten();
-        let culprit = supervised::take_culprit(&self.recorder.node_dir(&node)).filter(|_| !by_us);
         Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail }
     }
 

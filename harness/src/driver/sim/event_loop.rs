@@ -16,6 +16,7 @@ use crate::coordinator::event::{
 };
 use crate::driver::Watcher;
 use crate::host::guardian::NodeSignal;
+use crate::host::supervisor;
 use crate::net::{FaultCounters, FaultId, LinkTable, TableError};
 
 /// Executes nodes in virtual time. Undocumented methods implement the [`Action`] of their name.
@@ -48,6 +49,10 @@ pub(super) trait Driver {
 
     fn fail_disk(&mut self, node: &NodeId, _: FaultId, _: tracer::DiskFault) {
         self.sim().records.fail(format!("this backend cannot make the disk of {node} fail"));
+    }
+
+    fn request(&mut self, node: &NodeId, _: &supervisor::Request) {
+        self.sim().records.fail(format!("this backend cannot act on single processes of {node}"));
     }
 
     fn heal_disks(&mut self, _: FaultId) {}
@@ -201,6 +206,7 @@ pub(super) trait Driver {
                     .unwrap_or_else(|why| Some(Event::StartFailed { node, incarnation, why }));
             }
             Action::Signal { node, incarnation, signal } => self.signal(&node, incarnation, signal),
+            Action::Supervise { node, request } => self.request(&node, &request),
             Action::Halt { node, incarnation, point } => self.halt(&node, incarnation, point),
             Action::SetClock { node, clock } => {
                 let at = sim.index(&node)?;

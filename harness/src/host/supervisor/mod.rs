@@ -4,6 +4,8 @@
 //! lockstep it is traced like the product. It switches the user, runs `init`, and execs the main
 //! command. Only a node with several processes keeps it as their parent.
 
+mod processes;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
@@ -17,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::guardian::ExitStatus;
 use super::shell::quoted;
+pub use processes::{Operation, Report, Request};
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "__supervise";
@@ -61,8 +64,10 @@ pub enum ExitCause {
     Launch(String),
     /// A command of `init` failed.
     Init { command: String, status: ExitStatus },
-    /// This process exited unprompted. The supervisor exits with the same status.
-    Process(String),
+    /// A process exited unprompted.
+    Process { name: String, status: ExitStatus },
+    /// All processes exited after SIGTERM, the main one with this status.
+    Terminated(ExitStatus),
 }
 
 /// Runs the supervisor if `argv[1]` selects it. Call this before starting any thread.
@@ -87,7 +92,7 @@ fn record(directory: &Path, cause: &ExitCause) {
     }
 }
 
-fn cannot(what: &str) -> impl FnOnce(io::Error) -> ExitCause {
+fn cannot<E: std::fmt::Display>(what: &str) -> impl FnOnce(E) -> ExitCause {
     move |error| ExitCause::Launch(format!("cannot {what}: {error}"))
 }
 
@@ -100,7 +105,7 @@ fn run(directory: &Path) -> Result<std::convert::Infallible, ExitCause> {
     if !spec.init.is_empty() {
         initialize(&spec, directory)?;
     }
-    let main = &spec.processes[0];
+    let [main] = &spec.processes[..] else { return processes::supervise(&spec) };
     let error = command(&main.command).envs(&main.env).exec();
     Err(cannot(&format!("execute {}", main.command[0]))(error))
 }

@@ -113,7 +113,9 @@ fn add_samples(run: &RunDir, manifest: &Manifest, losses: &Losses, checks: &mut 
         }
     }
     // A record of ours that cannot be read only takes evidence away.
-    let Ok(samples) = status_log::read_samples(&run.statuses()) else { return };
+    let faults = results::fault_log::read_fault_log(&run.faults());
+    let faults = faults.map(|log| log.records).unwrap_or_default();
+    let Ok(samples) = status_log::read_samples_under(&run.statuses(), &faults) else { return };
     let samples = samples.with_several_leaders_a_term(manifest.allows_several_leaders_a_term());
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
         if samples.count() > 0 && Samples::JUDGED.iter().any(|it| it.name() == check.name) {

@@ -72,7 +72,11 @@ impl Lockstep {
                 .signal(Signal::STOP)
                 .map_err(|error| format!("cannot stop the node: {error}"))?;
         }
-        Ok(Some(Stopped { processes: processes.iter().map(|it| it.pid).collect(), hit }))
+        Ok(Some(Stopped {
+            processes: processes.iter().map(|it| it.pid).collect(),
+            main: Vec::new(),
+            hit,
+        }))
     }
 
     /// The node's processes, parents first.

@@ -18,6 +18,7 @@ use crate::driver::reply::Expected;
 use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::freeze::Stopped;
 use crate::driver::sim::state::Sim;
+use crate::driver::supervised::Control;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::host::supervisor;
 use crate::net::{Effect, FaultCounters, FaultId, Link, LinkTable, TableError};
@@ -71,6 +72,7 @@ impl Driver for Traced {
     }
 
     fn inspect(&mut self, at: usize, request: tracer::inspect::Request) {
+        self.inspected = Some(at);
         self.machine.inspect(at, request);
     }
 
@@ -79,7 +81,8 @@ impl Driver for Traced {
             return Ok(None);
         }
         let (processes, hit) = self.machine.release().map_err(|error| error.to_string())?;
-        Ok(Some(Stopped { processes, hit }))
+        let main = self.main_family(&processes);
+        Ok(Some(Stopped { processes, main, hit }))
     }
 
     fn set_clock(&mut self, at: usize, clock: ClockSetting) {
@@ -89,6 +92,13 @@ impl Driver for Traced {
 
     fn fail_disk(&mut self, node: &NodeId, id: FaultId, fault: tracer::DiskFault) {
         self.add_disk_fault(node, id, fault);
+    }
+
+    fn request(&mut self, node: &NodeId, request: &supervisor::Request) {
+        let control = self.sim.index(node).and_then(|at| self.nodes[at].control.as_mut());
+        if let Some(Err(why)) = control.map(|it| it.send(request)) {
+            self.sim.records.fail(why);
+        }
     }
 
     fn heal_disks(&mut self, id: FaultId) {
@@ -131,8 +141,14 @@ impl Driver for Traced {
         let start = self.sim.launcher.prepare_on_host(id, incarnation, FOLDER.as_ref(), &data);
         let start = start.map_err(|error| error.to_string())?;
         let run_dir = &self.sim.launcher.run_dir;
-        let open = || {
+        let (mut control, mut printed) = (None, None);
+        let mut open = || {
             let log = open_log(&start.log_path)?;
+            if self.sim.launcher.has_processes(id) {
+                let (requests, reports, [input, output]) = Control::open()?;
+                (control, printed) = (Some(requests), Some(reports));
+                return Ok([input, output, log.into()]);
+            }
             let input = std::fs::File::open("/dev/null")?;
             Ok([input.into(), log.try_clone()?.into(), log.into()])
         };
@@ -166,7 +182,7 @@ impl Driver for Traced {
             descriptors,
             forgets: self.sim.disk == Disk::ForgetUnsynced,
             datagrams: uses_udp(&self.sim.launcher),
-            printed: None,
+            printed,
         };
         let program = self
             .machine
@@ -175,6 +191,7 @@ impl Driver for Traced {
         let node = &mut self.nodes[at];
         node.incarnation = incarnation;
         node.program = Some(program);
+        node.control = control;
         node.has_crash_point = false;
         node.is_terminating = false;
         node.health.pending = None;
@@ -182,6 +199,9 @@ impl Driver for Traced {
             self.sim.now + limits::HEALTH_INTERVAL,
             Timer::HealthPoll { node: at, incarnation },
         );
+        if let Some(event) = self.sim.launcher.poll_init(id, incarnation) {
+            self.sim.post(self.sim.now, event);
+        }
         Ok(Some(Event::Started { node: id.clone(), incarnation, pid: None }))
     }
 

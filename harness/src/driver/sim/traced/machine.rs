@@ -30,6 +30,7 @@ use crate::driver::sim::health::{HealthPoller, Poll};
 use crate::driver::sim::limits::LATENCY;
 use crate::driver::sim::processor::CpuPin;
 use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
+use crate::driver::supervised::Control;
 use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
 use crate::host::guardian::ExitStatus;
@@ -47,6 +48,10 @@ pub(super) struct Node {
     pub(super) incarnation: u32,
     /// Its program, while it runs.
     pub(super) program: Option<usize>,
+    /// Its supervisor, if it has several processes.
+    pub(super) control: Option<Control>,
+    /// The pid of its main process in its namespace, as the supervisor reported it.
+    pub(super) main_pid: Option<i32>,
     /// A kill is pending at a file operation.
     pub(super) has_crash_point: bool,
     /// It was sent SIGTERM.
@@ -103,6 +108,8 @@ pub struct Traced {
     pub(super) machine: Machine,
     pub(super) client: ClientProgram,
     pub(super) nodes: Vec<Node>,
+    /// The node that a debugger asked for.
+    pub(super) inspected: Option<usize>,
     pub(super) router: Router<Segment>,
     /// The same links, for datagrams.
     pub(super) datagrams: Router<Datagram>,
@@ -186,6 +193,8 @@ impl Traced {
             id: id.clone(),
             incarnation: 0,
             program: None,
+            control: None,
+            main_pid: None,
             has_crash_point: false,
             is_terminating: false,
             senders: BTreeSet::new(),
@@ -193,6 +202,7 @@ impl Traced {
         };
         Ok(Traced {
             nodes: launcher.nodes.iter().map(node).collect(),
+            inspected: None,
             machine,
             client,
             router: Router::new(links),
@@ -236,7 +246,8 @@ impl Traced {
             match output {
                 Output::Packet(packet) => self.route(packet, decoded),
                 Output::Datagram(datagram) => self.route_datagram(datagram),
-                Output::Printed(_, bytes) => self.take_answers(&bytes),
+                Output::Printed(id, bytes) if id == self.client.id => self.take_answers(&bytes),
+                Output::Printed(program, bytes) => self.take_reports(program, &bytes),
                 Output::Exited(program, exit) => self.program_ended(program, exit),
             }
         }
@@ -299,6 +310,9 @@ impl Traced {
             || node.health.pending.is_some()
         {
             return;
+        }
+        if let Some(event) = self.sim.launcher.poll_init(&node.id, incarnation) {
+            self.sim.post(self.sim.now, event);
         }
         match node.health.poll(incarnation, &mut self.sim.last_msg_id) {
             Poll::Ready(event) => self.polled(at, vec![event]),

@@ -15,6 +15,7 @@ mod limits;
 mod machine;
 mod observe;
 mod power_loss;
+mod supervisors;
 mod tap;
 mod wire;
 

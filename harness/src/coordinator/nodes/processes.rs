@@ -1,0 +1,127 @@
+//! Nodes under a supervisor: their `init`, and faults on single processes.
+
+use std::collections::BTreeMap;
+
+use protocol::NodeId;
+
+use super::super::event::Action;
+use super::{Node, Nodes};
+use crate::host::supervisor::{Operation, Request};
+use crate::nemesis::process::{Hit, ProcessView};
+use crate::net::FaultId;
+
+/// The supervised state of an incarnation.
+#[derive(Default)]
+pub(super) struct Supervised {
+    /// Empty unless the node has several processes.
+    names: Vec<String>,
+    /// The fault in force on each process.
+    hits: BTreeMap<String, (FaultId, Hit)>,
+    pub(super) is_initializing: bool,
+}
+
+impl Supervised {
+    /// The next incarnation starts all processes.
+    pub(super) fn reset(&mut self) {
+        self.hits.clear();
+        self.is_initializing = false;
+    }
+
+    pub(super) fn view(&self) -> Vec<ProcessView> {
+        let hit = |name| self.hits.get(name).map(|(_, hit)| *hit);
+        self.names.iter().map(|name| ProcessView { name: name.clone(), hit: hit(name) }).collect()
+    }
+
+    pub(super) fn is_unaffected(&self) -> bool {
+        self.hits.is_empty()
+    }
+}
+
+impl Nodes {
+    /// The same nodes, with these names of their processes.
+    pub fn with_processes(mut self, mut names: BTreeMap<NodeId, Vec<String>>) -> Nodes {
+        for node in &mut self.nodes {
+            node.supervised.names = names.remove(&node.id).unwrap_or_default();
+        }
+        self
+    }
+
+    /// An incarnation begins or completes its `init`.
+    pub fn initializing(&mut self, id: &NodeId, incarnation: u32, is_done: bool) {
+        if let Some(node) = self.present(id, incarnation) {
+            node.supervised.is_initializing = !is_done;
+        }
+    }
+
+    /// A node that runs its `init`.
+    pub fn in_init(&self) -> Option<&NodeId> {
+        self.iter().find(|node| node.supervised.is_initializing).map(|node| &node.id)
+    }
+
+    /// Kills or pauses a process until the fault is released.
+    pub fn hit_process(
+        &mut self,
+        id: &NodeId,
+        process: &str,
+        (fault, hit): (FaultId, Hit),
+        out: &mut Vec<Action>,
+    ) {
+        let Some(node) = self.get_mut(id) else { return };
+        node.supervised.hits.insert(process.to_owned(), (fault, hit));
+        let operation = if hit == Hit::Kill { Operation::Kill } else { Operation::Stop };
+        out.push(node.request(process, operation, Some(fault)));
+    }
+}
+
+impl Node {
+    fn request(&self, process: &str, operation: Operation, fault: Option<FaultId>) -> Action {
+        let request = Request { process: process.to_owned(), operation, id: fault.map(|it| it.0) };
+        Action::Supervise { node: self.id.clone(), request }
+    }
+
+    /// Restarts or continues the process that a fault holds.
+    pub(super) fn release_process(&mut self, fault: FaultId, out: &mut Vec<Action>) {
+        let held = self.supervised.hits.iter().find(|(_, (by, _))| *by == fault);
+        let Some((process, hit)) = held.map(|(name, (_, hit))| (name.clone(), *hit)) else {
+            return;
+        };
+        self.supervised.hits.remove(&process);
+        let operation = if hit == Hit::Kill { Operation::Start } else { Operation::Continue };
+        out.push(self.request(&process, operation, None));
+    }
+
+    /// The SIGCONT that ends a pause of the node also reaches processes that were paused alone.
+    pub(super) fn renew_pauses(&self, out: &mut Vec<Action>) {
+        let paused = self.supervised.hits.iter().filter(|(_, (_, hit))| *hit == Hit::Pause);
+        out.extend(paused.map(|(process, _)| self.request(process, Operation::Stop, None)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_fault_outlasts_a_pause_of_its_node_but_not_a_kill() {
+        let (id, out) = (NodeId::new("n1"), &mut Vec::new());
+        let names = BTreeMap::from([(id.clone(), vec!["main".to_owned()])]);
+        let mut nodes = Nodes::new(std::slice::from_ref(&id)).with_processes(names);
+        nodes.start_missing(out);
+        nodes.started(&id, 0);
+        nodes.hit_process(&id, "main", (FaultId(1), Hit::Pause), out);
+        nodes.continued(&id, 0, out);
+        nodes.hit_process(&id, "main", (FaultId(2), Hit::Kill), out);
+        assert!(nodes.view()[0].targets_of(Hit::Kill).is_empty());
+        nodes.release(FaultId(1), out);
+        nodes.release(FaultId(2), out);
+        nodes.hit_process(&id, "main", (FaultId(3), Hit::Kill), out);
+        nodes.exited(&id, 0);
+        nodes.release(FaultId(3), out);
+        let operations = out.iter().filter_map(|action| match action {
+            Action::Supervise { request, .. } => Some(request.operation),
+            _ => None,
+        });
+        use Operation::{Kill, Start, Stop};
+        assert_eq!(Vec::from_iter(operations), [Stop, Stop, Kill, Start, Kill]);
+    }
+}

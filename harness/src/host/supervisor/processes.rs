@@ -1,0 +1,250 @@
+//! Supervises the processes of a node: takes [`Request`]s on stdin, and prints [`Report`]s.
+//!
+//! The first unprompted exit ends the supervisor, and with it the node.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::process::Stdio;
+
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{SigSet, Signal, kill, killpg};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::{Pid, getpid};
+use protocol::framing::{FrameDecoder, Framing};
+use rustix::process::{WaitOptions, wait};
+use serde::{Deserialize, Serialize};
+
+use super::{ExitCause, Process, Spec, cannot, command, exit_status, spawn};
+use crate::host::guardian::{ExitStatus, descendants_of};
+
+/// An operation on one process and its descendants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    Kill,
+    /// Starts a killed process again, once all its descendants are gone.
+    Start,
+    Stop,
+    Continue,
+}
+
+/// A line of the supervisor's input.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Request {
+    pub process: String,
+    pub operation: Operation,
+    /// If set, a kill or stop is confirmed under this id.
+    pub id: Option<u32>,
+}
+
+/// A line of the supervisor's output.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Report {
+    /// The main process has this pid in the node's namespace.
+    MainStarted(i32),
+    /// A request took effect.
+    Done(Request),
+}
+
+/// The state of one configured process.
+struct Slot<'a> {
+    process: &'a Process,
+    /// Until it is reaped. It leads its own process group.
+    pid: Option<Pid>,
+    /// Whether it is to run.
+    is_wanted: bool,
+    /// The targets of the latest SIGKILL that still exist. A negative one is a process group.
+    victims: BTreeSet<Pid>,
+    /// Requests whose effect has not been seen yet.
+    unconfirmed: Vec<Request>,
+}
+
+struct Supervisor<'a> {
+    slots: Vec<Slot<'a>>,
+    is_traced: bool,
+    is_terminating: bool,
+    /// The latest exit status of the main process.
+    main_status: ExitStatus,
+}
+
+/// Runs until a process exits unprompted, or all have exited after SIGTERM. The error says which.
+pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCause> {
+    let mask = SigSet::from_iter([Signal::SIGCHLD, Signal::SIGTERM]);
+    let signals = mask
+        .thread_block()
+        .and_then(|()| nix::sys::prctl::set_child_subreaper(true))
+        .and_then(|()| SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC));
+    let signals = signals.map_err(cannot("watch child processes"))?;
+    let slots = spec.processes.iter().map(|process| Slot {
+        process,
+        pid: None,
+        is_wanted: true,
+        victims: BTreeSet::new(),
+        unconfirmed: Vec::new(),
+    });
+    let mut this = Supervisor {
+        slots: slots.collect(),
+        is_traced: spec.is_traced,
+        is_terminating: false,
+        main_status: ExitStatus::Code { code: 0 },
+    };
+    let (stdin, mut lines) = (io::stdin(), FrameDecoder::new(Framing::Lines));
+    loop {
+        this.start_wanted()?;
+        let mut fds = [stdin.as_fd(), signals.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        match poll(&mut fds, PollTimeout::NONE) {
+            Ok(_) | Err(Errno::EINTR) => {}
+            Err(errno) => return Err(cannot("poll")(errno)),
+        }
+        while let Ok(Some(signal)) = signals.read_signal() {
+            if signal.ssi_signo == Signal::SIGTERM as u32 {
+                this.terminate();
+            }
+        }
+        // An earlier crash must not be credited to the next request.
+        this.reap()?;
+        if fds[0].any() == Some(true) {
+            let mut buffer = [0; 4096];
+            match nix::unistd::read(&stdin, &mut buffer).map_err(cannot("read a request"))? {
+                0 => return Err(ExitCause::Launch("the harness has gone".to_owned())),
+                length => lines.push(&buffer[..length]),
+            }
+            while let Ok(Some(line)) = lines.next_frame() {
+                this.execute(serde_json::from_slice(line).map_err(cannot("parse a request"))?);
+            }
+        }
+    }
+}
+
+impl Supervisor<'_> {
+    fn start_wanted(&mut self) -> Result<(), ExitCause> {
+        if self.is_terminating {
+            let is_over = self.slots.iter().all(|slot| slot.pid.is_none());
+            return if is_over { Err(ExitCause::Terminated(self.main_status)) } else { Ok(()) };
+        }
+        for (at, slot) in self.slots.iter_mut().enumerate() {
+            if slot.is_wanted && slot.pid.is_none() && slot.victims.is_empty() {
+                let pid = start(slot.process)?;
+                slot.pid = Some(pid);
+                if at == 0 {
+                    report(&Report::MainStarted(pid.as_raw()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn terminate(&mut self) {
+        self.is_terminating = true;
+        // The tracer signals every process itself, the guardian only our process group.
+        for pid in self.slots.iter().filter_map(|slot| slot.pid).filter(|_| !self.is_traced) {
+            let _ = killpg(pid, Signal::SIGTERM);
+        }
+    }
+
+    fn reap(&mut self) -> Result<(), ExitCause> {
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+            let pid = Some(Pid::from_raw(pid.as_raw_nonzero().get()));
+            let Some(at) = self.slots.iter().position(|slot| slot.pid == pid) else { continue };
+            let slot = &mut self.slots[at];
+            if status.stopped() {
+                slot.confirm(Operation::Stop);
+                continue;
+            }
+            slot.pid = None;
+            let status = exit_status(std::process::ExitStatus::from_raw(status.as_raw()));
+            let sigkill = ExitStatus::Signal { signal: Signal::SIGKILL as i32, core: false };
+            if status == sigkill && !slot.victims.is_empty() {
+                slot.confirm(Operation::Kill);
+            } else if !self.is_terminating {
+                return Err(ExitCause::Process { name: slot.process.name.clone(), status });
+            }
+            slot.unconfirmed.clear();
+            if at == 0 {
+                self.main_status = status;
+            }
+        }
+        for slot in &mut self.slots {
+            slot.victims.retain(|victim| kill(*victim, None).is_ok());
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, request: Request) {
+        let named = |slot: &&mut Slot<'_>| slot.process.name == request.process;
+        let Some(slot) = self.slots.iter_mut().find(named) else { return };
+        let operation = request.operation;
+        if matches!(operation, Operation::Kill | Operation::Start) {
+            slot.is_wanted = operation == Operation::Start;
+        }
+        let Some(pid) = slot.pid.filter(|_| slot.victims.is_empty()) else { return };
+        slot.unconfirmed.extend(request.id.map(|_| request));
+        match operation {
+            Operation::Start => {}
+            Operation::Kill => {
+                // Stopped processes cannot fork, nor react to each other's death.
+                slot.victims = signal_family(pid, Signal::SIGSTOP);
+                for victim in &slot.victims {
+                    let _ = kill(*victim, Signal::SIGKILL);
+                }
+            }
+            Operation::Stop => {
+                signal_family(pid, Signal::SIGSTOP);
+                // The tracer deschedules the process at once, and wait(2) does not see that.
+                if self.is_traced {
+                    slot.confirm(Operation::Stop);
+                }
+            }
+            Operation::Continue => {
+                signal_family(pid, Signal::SIGCONT);
+                slot.unconfirmed.clear();
+            }
+        }
+    }
+}
+
+impl Slot<'_> {
+    fn confirm(&mut self, operation: Operation) {
+        for request in self.unconfirmed.extract_if(.., |it| it.operation == operation) {
+            report(&Report::Done(request));
+        }
+    }
+}
+
+fn start(process: &Process) -> Result<Pid, ExitCause> {
+    let mut command = command(&process.command);
+    command.envs(&process.env).stdin(Stdio::null()).stdout(io::stderr()).process_group(0);
+    // SAFETY: the closure makes one system call, in the child of a single-threaded process.
+    unsafe { command.pre_exec(|| Ok(SigSet::empty().thread_set_mask()?)) };
+    Ok(Pid::from_raw(spawn(&mut command)?.id().cast_signed()))
+}
+
+/// Signals the process group of a child, and the descendants that have left it. Returns the
+/// arguments of kill(2).
+fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
+    // In some containers /proc shows the pids of an outer namespace.
+    let is_own_proc = std::fs::read_link("/proc/self")
+        .is_ok_and(|link| link.as_os_str() == &*getpid().to_string());
+    let mut signalled = BTreeSet::new();
+    let mut targets = vec![Pid::from_raw(-child.as_raw()), child];
+    while !targets.is_empty() {
+        for target in targets.drain(..) {
+            let _ = kill(target, signal);
+            signalled.insert(target);
+        }
+        // Continued processes may fork forever, so one listing has to do for them.
+        if is_own_proc && (signal == Signal::SIGSTOP || signalled.len() == 2) {
+            let found = descendants_of(child.as_raw()).into_iter().map(|it| Pid::from_raw(it.pid));
+            targets.extend(found.filter(|pid| !signalled.contains(pid)));
+        }
+    }
+    signalled
+}
+
+fn report(report: &Report) {
+    let line = serde_json::to_string(report).expect("a report is JSON") + "\n";
+    // If the harness has gone, the next read says so.
+    let _ = io::stdout().write_all(line.as_bytes());
+}

@@ -1,0 +1,75 @@
+//! `process`: kills or pauses one process of a node that has several.
+
+use results::fault_group::Group;
+use serde_json::{Map, Value as Json};
+use workloads::random::Draw;
+
+use super::targets::{choose, is_awake, names};
+use super::{Assumption, FaultAction, FaultKind, Need, NodeView, Plan, Skip, View};
+
+pub const KINDS: &[&FaultKind] = &[&KILL, &PAUSE];
+
+const KILL: FaultKind = FaultKind {
+    name: "process-kill",
+    group: Some(Group::Process),
+    summary: "SIGKILL one process of a node, restart it later",
+    assumes: Some(Assumption::Durable),
+    needs: Some(Need::ProcessRestarts),
+    plan: |view, draw| plan(view, draw, Hit::Kill),
+};
+const PAUSE: FaultKind = FaultKind {
+    name: "process-pause",
+    group: Some(Group::Process),
+    summary: "SIGSTOP one process of a node, SIGCONT it later",
+    assumes: None,
+    needs: Some(Need::Processes),
+    plan: |view, draw| plan(view, draw, Hit::Pause),
+};
+
+/// The parameter that names the process.
+pub const KEY: &str = "process";
+
+/// What a fault does to a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hit {
+    Kill,
+    Pause,
+}
+
+/// A supervised process as a fault sees it.
+#[derive(Clone, Debug)]
+pub struct ProcessView {
+    pub name: String,
+    /// The fault in force on it.
+    pub hit: Option<Hit>,
+}
+
+impl NodeView {
+    /// The names of the processes that can be hit now. A paused one can still be killed.
+    pub fn targets_of(&self, hit: Hit) -> Vec<&String> {
+        let is_open = |it: &&ProcessView| it.hit.is_none_or(|now| now == Hit::Pause && now != hit);
+        self.processes.iter().filter(|_| self.up).filter(is_open).map(|it| &it.name).collect()
+    }
+}
+
+fn plan(view: &View<'_>, draw: &mut Draw, hit: Hit) -> Result<Plan, Skip> {
+    let is_open = |at: &usize| is_awake(view, *at) && !view.nodes[*at].targets_of(hit).is_empty();
+    let chosen = choose(view, draw, (0..view.nodes.len()).filter(is_open).collect(), 1);
+    let open = chosen.first().map(|at| view.nodes[*at].targets_of(hit)).unwrap_or_default();
+    let process = draw.pick(&open).ok_or_else(|| Skip("no such process runs".into()))?;
+    let targets = names(view, &chosen);
+    Ok(Plan::new(targets.clone(), FaultAction::Process(targets, (*process).clone(), hit)))
+}
+
+/// The process that parameters name, and what the fault of this name does to it.
+///
+/// # Errors
+/// The parameter is no string.
+pub fn read(fault: &str, params: &Map<String, Json>) -> Result<Option<(String, Hit)>, String> {
+    let hit = if fault == KILL.name { Hit::Kill } else { Hit::Pause };
+    match params.get(KEY) {
+        None => Ok(None),
+        Some(Json::String(name)) => Ok(Some((name.clone(), hit))),
+        Some(_) => Err(format!("`{KEY}` must be the name of a process")),
+    }
+}

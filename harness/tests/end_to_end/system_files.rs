@@ -1,0 +1,175 @@
+//! `user`, `init`, files that are written once, roles and processes, in real time and traced.
+
+use std::path::Path;
+
+use results::exit_code::{USAGE, VALID, VIOLATION};
+use serde_json::Value as Json;
+
+use crate::own_networks::{allows_with, raft};
+use crate::scene::{Scene, check, read_json};
+
+const SHORT: &str = "--nodes 3 --rate 30 --min-ok 5 --seed 1 --no-trace";
+
+/// The modes that this machine can run.
+fn modes(scene: &Scene) -> Vec<&'static str> {
+    let all = [("tcp", "network-namespace"), ("lockstep", "traced-programs")];
+    all.into_iter().filter(|(_, needs)| allows_with(scene, needs, None)).map(|it| it.0).collect()
+}
+
+/// A scenario with only these faults, each an inline table.
+fn script(scene: &Scene, faults: &[&str]) -> String {
+    scene.file("scenario.toml", format!("faults = []\nfault = [{}]", faults.join(",\n")))
+}
+
+fn read(run: &Path, name: &str) -> String {
+    std::fs::read_to_string(run.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+}
+
+#[test]
+fn roles_run_init_once_as_their_user_and_keep_rewritten_files() {
+    let scene = Scene::new("system-files-init");
+    let system = raft(
+        &scene,
+        r#"user = 4321
+        init = [["sh", "-c", "echo $(id -u) $WHO >> data/conf"], ["sh", "-c", "echo 2 >> conf"]]
+        [files]
+        "{data_dir}/conf" = { text = "{join.rest}\n", once = true }
+        conf = { text = "1\n", once = true }
+        [join.rest]
+        each = "{peer}"
+        role = "rest"
+        [roles.witness]
+        count = 1
+        clients = false
+        env = { WHO = "{role} {id} {literal}" }
+        [roles.rest]"#,
+    );
+    let scenario = script(&scene, &[r#"{ kind = "kill-all", at = "500ms", for = "100ms" }"#]);
+    for mode in modes(&scene) {
+        let args = format!("--system {system} {SHORT} --mode {mode} --time-limit 1s --out {mode}");
+        scene.decided(&format!("run {scenario} {args}")).expect(VALID);
+        let run = scene.only_run(mode);
+        assert_eq!(read_json(&run.join("nodes/n1/node.json"))["incarnation"], 1);
+        assert_eq!(read(&run, "nodes/n1/data/conf"), "n2,n3\n4321 witness n1 {literal}\n");
+        assert_eq!(read(&run, "nodes/n2/data/conf"), "n2,n3\n4321\n");
+        assert_eq!(read(&run, "nodes/n2/conf"), "1\n2\n");
+        let history = read(&run, "history.jsonl");
+        let is_asked = |node| history.contains(&format!("\"node\":\"{node}\""));
+        assert_eq!(["n1", "n2"].map(is_asked), [false, true]);
+    }
+}
+
+#[test]
+fn an_interrupted_init_starts_again_and_a_complete_one_survives_power_loss() {
+    let scene = Scene::new("system-files-interrupted");
+    // The second `init` of a node never ends. `mkdir` would fail on its remains.
+    let init = "mkdir data/store && echo >> runs && sync runs && echo whole > data/store/a && \
+                { [ $(wc -l < runs) != 2 ] || sleep 1000; } && echo panic";
+    let system = raft(&scene, &format!("alarms = [\"panic\"]\ninit = [\"sh\", \"-c\", {init:?}]"));
+    let scenario = script(
+        &scene,
+        &[
+            r#"{ kind = "kill-one", targets = ["n2"], at = "0s", for = "10ms" }"#,
+            r#"{ kind = "restart-empty", targets = ["n1"], at = "0s", for = "10ms" }"#,
+            r#"{ kind = "kill-one", targets = ["n1"], at = "2s", for = "10ms" }"#,
+        ],
+    );
+    // Only virtual time can place a kill inside `init`.
+    if modes(&scene).contains(&"lockstep") {
+        let args = "--mode lockstep --disk-model posix --time-limit 2500ms --out out --format json";
+        let done = scene.whitewater(&format!("run {scenario} --system {system} {SHORT} {args}"));
+        for name in ["unexpected-exit", "log-alarms"] {
+            assert_eq!(check(&done.json(), name)["verdict"], "valid", "{done}");
+        }
+        let run = scene.only_run("out");
+        assert_eq!([read(&run, "nodes/n1/runs"), read(&run, "nodes/n2/runs")], ["\n\n\n", "\n"]);
+        assert_eq!(read(&run, "nodes/n2/data/store/a"), "whole\n");
+        assert!(!read(&run, "faults.jsonl").contains("supervisor"));
+    }
+}
+
+#[test]
+fn mistakes_are_configuration_errors() {
+    let scene = Scene::new("system-files-wrong");
+    let refuses = |keys: &str, args: &str, says: &str| {
+        let system = raft(&scene, keys);
+        let done = scene.whitewater(&format!("run {args} --system {system} {SHORT} --out out"));
+        assert!(done.words().contains(says), "{done}");
+        done.expect(USAGE);
+    };
+    refuses("requires.no-such-db = \"ask for it\"", "", "is not in PATH: ask for it");
+    refuses("user = \"no such user\"", "", "no user called");
+    refuses("init = [\"x\", \"{datadir}\"]", "", "unknown placeholder `{datadir}`");
+    refuses("client = { command = [\"x\"], env.A = \"{ip}\" }", "", "unknown placeholder `{ip}`");
+    refuses("roles.a.count = 2", "", "pass --nodes 2");
+    refuses("", "--faults process-pause", "needs `[processes]`");
+    let side = "processes.side.command = [\"sleep\", \"1000\"]";
+    for (kind, says) in [("process-kill", "only main, side"), ("kill-one", "needs the fault")] {
+        let fault = format!("{{ kind = {kind:?}, params.process = \"sied\" }}");
+        refuses(side, &script(&scene, &[&fault]), says);
+    }
+    for mode in modes(&scene).iter().map(|mode| format!("--mode {mode}")) {
+        refuses("init = [\"sh\", \"-c\", \"echo no $((6*7)); exit 3\"]", &mode, "log: no 42");
+        refuses("processes.a.command = [\"no-such-db\"]", &mode, "cannot execute no-such-db");
+    }
+}
+
+#[test]
+fn the_exit_of_any_process_is_a_finding_that_names_it() {
+    let scene = Scene::new("system-files-exit");
+    // It crashes at its second start.
+    let side = "[ -e started ] && kill -ABRT $$; touch started; exec sleep 1000";
+    let system = raft(&scene, &format!("processes.side.command = [\"sh\", \"-c\", {side:?}]"));
+    let fault = r#"{ kind = "kill-one", targets = ["n2"], at = "500ms", for = "10ms" }"#;
+    let scenario = script(&scene, &[fault]);
+    for mode in modes(&scene) {
+        let args = format!("--mode {mode} --time-limit 1s --out {mode} --format json");
+        let done = scene.whitewater(&format!("run {scenario} --system {system} {SHORT} {args}"));
+        let exits = check(&done.expect(VIOLATION).json(), "unexpected-exit").to_string();
+        assert!(exits.contains("SIGABRT") && exits.contains("in process `side`"), "{exits}");
+    }
+}
+
+#[test]
+fn processes_are_killed_and_paused_alone() {
+    let scene = Scene::new("system-files-faults");
+    // The lock is held by a grandchild in another session, which must die with its process.
+    let side = "echo $NAME >> starts; trap 'echo cont >> starts' CONT; \
+                setsid flock -n lock sleep 1000 & while kill -0 $!; do wait; done";
+    let keys =
+        format!("[processes.side]\ncommand = [\"sh\", \"-c\", {side:?}]\nenv.NAME = \"{{id}}\"");
+    let system = raft(&scene, &keys);
+    let hit = |kind: &str, node: &str, process: &str| {
+        format!(
+            "{{ kind = {kind:?}, targets = [{node:?}], params.process = {process:?}, \
+             at = \"100ms\", for = \"1s\" }}"
+        )
+    };
+    let faults = [
+        hit("process-kill", "n1", "side"),
+        hit("process-kill", "n2", "main"),
+        hit("process-pause", "n3", "side"),
+    ];
+    let scenario = script(&scene, &faults.each_ref().map(String::as_str));
+    for mode in modes(&scene) {
+        let args = format!("--system {system} {SHORT} --mode {mode} --time-limit 2s --out {mode}");
+        scene.decided(&format!("run {scenario} {args}")).expect(VALID);
+        let run = scene.only_run(mode);
+        let starts = ["n1", "n2", "n3"].map(|node| read(&run, &format!("nodes/{node}/starts")));
+        assert_eq!(starts, ["n1\nn1\n", "n2\n", "n3\ncont\n"]);
+        let faults = read(&run, "faults.jsonl");
+        let events = faults.lines().map(|line| serde_json::from_str::<Json>(line).unwrap());
+        let evidence = events.map(|event| event["evidence"].clone());
+        let words =
+            |it: Json| ["node", "process", "signal"].map(|key| it[key].to_string()).join(" ");
+        let mut seen = Vec::from_iter(evidence.filter(|it| it["effective"] == true).map(words));
+        seen.sort();
+        let seen = seen.join(", ").replace('"', "");
+        assert_eq!(seen, "n1 side SIGKILL, n2 main SIGKILL, n3 side SIGSTOP");
+        if mode == "lockstep" {
+            let replayed = scene.whitewater(&format!("replay {}", run.display())).expect(VALID);
+            assert!(replayed.words().contains("identical"), "{replayed}");
+        }
+    }
+    scene.wait_nothing_left();
+}
