@@ -8,7 +8,7 @@ use results::FaultEvent;
 use super::digest::Digest;
 use super::recorder::Recorder;
 use crate::coordinator::event::{Complete, Ending, Event, Invoke, Nanos, Report};
-use crate::driver::storage;
+use crate::driver::{storage, supervised};
 use crate::host::guardian::ExitStatus;
 use crate::host::panics;
 
@@ -87,11 +87,12 @@ impl Records {
         has_sent: bool,
         dirs: &[&Path],
     ) -> Event {
+        let (status, culprit) = supervised::explain_exit(&self.recorder.node_dir(&node), status);
         self.recorder.incarnation(&node, incarnation, has_sent, by_us);
         let log_tail = if by_us { Vec::new() } else { self.recorder.log_tail(&node) };
         let excuse = || self.failure.clone().or_else(|| storage::excuse(dirs, status, &log_tail));
         let excuse = (!by_us).then(excuse).flatten();
-        Event::Exited { node, incarnation, status, by_us, excuse, log_tail }
+        Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail }
     }
 
     /// The first panic of the harness during this run.

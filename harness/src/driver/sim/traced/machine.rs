@@ -23,7 +23,6 @@ use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Event, Nanos, client_name};
 use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::driver::drive_error::DriveError;
-use crate::driver::health_check::HealthCheck;
 use crate::driver::node_files::log_tail;
 use crate::driver::record::digest::Part;
 use crate::driver::sim::event_loop::Driver;
@@ -31,6 +30,7 @@ use crate::driver::sim::health::{HealthPoller, Poll};
 use crate::driver::sim::limits::LATENCY;
 use crate::driver::sim::processor::CpuPin;
 use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
+use crate::driver::supervised::Control;
 use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
 use crate::host::guardian::ExitStatus;
@@ -48,6 +48,10 @@ pub(super) struct Node {
     pub(super) incarnation: u32,
     /// Its program, while it runs.
     pub(super) program: Option<usize>,
+    /// Its supervisor, if it has several processes.
+    pub(super) control: Option<Control>,
+    /// The pid of its main process in its namespace, as the supervisor reported it.
+    pub(super) main_pid: Option<i32>,
     /// A kill is pending at a file operation.
     pub(super) has_crash_point: bool,
     /// It was sent SIGTERM.
@@ -104,6 +108,8 @@ pub struct Traced {
     pub(super) machine: Machine,
     pub(super) client: ClientProgram,
     pub(super) nodes: Vec<Node>,
+    /// The node that a debugger asked for.
+    pub(super) inspected: Option<usize>,
     pub(super) router: Router<Segment>,
     /// The same links, for datagrams.
     pub(super) datagrams: Router<Datagram>,
@@ -182,21 +188,21 @@ impl Traced {
             draws,
         };
         let datagrams = Router::new(RouterConfig { peers: Delivery::Lossy, ..links.clone() });
-        let extensions = launcher.system.extensions();
         let harness = client_name(launcher.nodes.len() + limits::CLIENTS_MAX);
         let node = |id: &NodeId| Node {
             id: id.clone(),
             incarnation: 0,
             program: None,
+            control: None,
+            main_pid: None,
             has_crash_point: false,
             is_terminating: false,
             senders: BTreeSet::new(),
-            health: HealthPoller::new(
-                HealthCheck::new(id.clone(), extensions, read.clone()).with_status(),
-            ),
+            health: HealthPoller::new(launcher.health_check(id, &read).with_status()),
         };
         Ok(Traced {
             nodes: launcher.nodes.iter().map(node).collect(),
+            inspected: None,
             machine,
             client,
             router: Router::new(links),
@@ -240,7 +246,8 @@ impl Traced {
             match output {
                 Output::Packet(packet) => self.route(packet, decoded),
                 Output::Datagram(datagram) => self.route_datagram(datagram),
-                Output::Printed(_, bytes) => self.take_answers(&bytes),
+                Output::Printed(id, bytes) if id == self.client.id => self.take_answers(&bytes),
+                Output::Printed(program, bytes) => self.take_reports(program, &bytes),
                 Output::Exited(program, exit) => self.program_ended(program, exit),
             }
         }
@@ -303,6 +310,9 @@ impl Traced {
             || node.health.pending.is_some()
         {
             return;
+        }
+        if let Some(event) = self.sim.launcher.poll_init(&node.id, incarnation) {
+            self.sim.post(self.sim.now, event);
         }
         match node.health.poll(incarnation, &mut self.sim.last_msg_id) {
             Poll::Ready(event) => self.polled(at, vec![event]),
@@ -513,7 +523,7 @@ fn start_client(
     let log = open_log(&launcher.run_dir.client_log()).map_err(|error| failed(&error))?;
     let program = Program {
         command,
-        environment: environment(&launcher.system.env),
+        environment: environment(&launcher.client_env().map_err(|error| failed(&error))?),
         directory: "/".into(),
         folders: Vec::new(),
         descriptors: [input.into(), output.into(), log.into()],
