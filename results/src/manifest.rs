@@ -365,6 +365,8 @@ pub const TRACE_EVENTS: Field<Vec<String>> = Field::new("trace_events");
 pub const REPLICAS: Field<Json> = Field::new("replicas");
 /// Optional operation types that the system does not support.
 pub const UNTESTED: Field<Vec<String>> = Field::new("untested");
+/// Unsupported syscalls that traced programs made, and reasons why the run may not repeat.
+pub const CAVEATS: Field<Vec<String>> = Field::new("caveats");
 const STOPPED_AT: Field<String> = Field::new("stopped_at_wall_limit");
 const ELECTION_TIMEOUT: Field<u64> = Field::new("real_election_timeout_ms_max");
 const SEVERAL_LEADERS: Field<bool> = Field::new("several_leaders_a_term");

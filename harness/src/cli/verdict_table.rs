@@ -81,7 +81,10 @@ fn reason(row: &Row<'_>) -> String {
     let wanted = match verdict.verdict {
         Overall::Violation => CheckVerdict::Violation,
         Overall::Unknown => CheckVerdict::Unknown,
-        Overall::Valid => return super::verdict_text::not_covered(verdict).collect(),
+        Overall::Valid => {
+            use super::verdict_text::{caveats, not_covered};
+            return not_covered(verdict).chain(caveats(verdict)).collect::<Vec<_>>().join("; ");
+        }
         Overall::HarnessFailure => {
             let first = verdict.harness_failures.first();
             return first.map_or(String::new(), |failure| {

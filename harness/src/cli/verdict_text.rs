@@ -53,6 +53,9 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     {
         exercised(page, &coverage.report(), verbose);
     }
+    for caveat in caveats(verdict) {
+        page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(&caveat));
+    }
     let fact = |name: &str| verdict.stats.get(name).map(text_of);
     for name in ["model", "seed", "digest"] {
         if let Some(value) = fact(name).filter(|_| name != "model" || run.is_none()) {
@@ -153,6 +156,11 @@ fn valid(page: &mut Page, verdict: &RunVerdict) {
     }
     page.item(0, (GREEN, "valid"), TEXT_AT, &text);
     not_covered(verdict).for_each(|limits| page.paragraph(TEXT_AT, &limits));
+}
+
+/// The tracer's unsupported syscalls, and reasons why the run may not repeat.
+pub fn caveats(verdict: &RunVerdict) -> impl Iterator<Item = String> {
+    verdict.stats.get("caveats").and_then(Json::as_array).into_iter().flatten().map(text_of)
 }
 
 /// The observations that a verdict does not cover.

@@ -132,6 +132,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     mark_outside_model(&manifest, &mut checks);
     let mut verdict = RunVerdict::new(run.id(), checks, failures);
     verdict.stats = stats;
+    if let Some(caveats) = manifest.get(results::manifest::CAVEATS) {
+        verdict.stats.insert("caveats".to_owned(), caveats.into());
+    }
     power_loss::explain(run, &faults, &mut verdict);
     verdict.stats.insert(coverage::STAT.to_owned(), serde_json::json!(scanned.coverage.report()));
     if !timing.is_null() {

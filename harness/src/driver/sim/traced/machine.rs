@@ -6,6 +6,7 @@ use std::path::Path;
 
 use protocol::NodeId;
 use protocol::launch::Disk;
+use results::manifest::CAVEATS;
 use results::power_loss::DiskModel;
 use results::script::Point;
 use tokio::sync::mpsc;
@@ -495,6 +496,10 @@ impl Traced {
             (&mut self.sim.transcript, self.machine.take_journal())
         {
             transcript.take_journal(journal);
+        }
+        let caveats = super::caveats::sentences(self.machine.caveats());
+        if !caveats.is_empty() {
+            self.sim.records.write(|recorder| recorder.update(|it| it.set(CAVEATS, caveats)));
         }
         // Packets may be drained after their sender's exit.
         self.sim.records.recorder.add_senders(|id, incarnation| {

@@ -9,6 +9,7 @@
 //! every run.
 
 mod actions;
+mod caveats;
 mod client;
 mod disk_faults;
 mod limits;
