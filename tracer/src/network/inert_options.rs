@@ -42,9 +42,10 @@ fn kind(option: (i32, i32)) -> Result<Kind, Errno> {
         (SOL_TCP, libc::TCP_LINGER2) => Kind::Integer(60),
         (IPPROTO_IP, libc::IP_TTL) | (IPPROTO_IPV6, libc::IPV6_UNICAST_HOPS) => Kind::Integer(64),
         // The numbers that Linux 6 assigns.
-        (SOL_SOCKET, 1..=82) | (SOL_TCP, 1..=43) | (IPPROTO_IP, 1..=52) | (IPPROTO_IPV6, 1..=78) => {
-            Kind::Integer(0)
-        }
+        (SOL_SOCKET, 1..=82)
+        | (SOL_TCP, 1..=43)
+        | (IPPROTO_IP, 1..=52)
+        | (IPPROTO_IPV6, 1..=78) => Kind::Integer(0),
         _ => return Err(Errno::ENOPROTOOPT),
     })
 }

@@ -47,7 +47,11 @@ impl Socket {
 
     /// The wildcard address of its family, with port 0.
     pub(crate) fn unspecified(&self) -> SocketAddr {
-        if self.is_v6 { (Ipv6Addr::UNSPECIFIED, 0).into() } else { (Ipv4Addr::UNSPECIFIED, 0).into() }
+        if self.is_v6 {
+            (Ipv6Addr::UNSPECIFIED, 0).into()
+        } else {
+            (Ipv4Addr::UNSPECIFIED, 0).into()
+        }
     }
 }
 
@@ -88,7 +92,9 @@ pub(crate) fn read_address_for(
     }
     let named = i32::from(u16::from_le_bytes(tracee::read(thread, at).ok_or(Errno::EFAULT)?));
     // For compatibility, `bind` takes a zeroed `sockaddr_in` for `INADDR_ANY`.
-    if !socket.is_v6 && let Some([0, 0, high, low, 0, 0, 0, 0]) = tracee::read(thread, at) {
+    if !socket.is_v6
+        && let Some([0, 0, high, low, 0, 0, 0, 0]) = tracee::read(thread, at)
+    {
         return Ok((Ipv4Addr::UNSPECIFIED, u16::from_be_bytes([high, low])).into());
     }
     if named != family {

@@ -46,8 +46,6 @@ struct End {
     holder: Option<Holder>,
     /// Bytes sent but not yet written to the peer's socket.
     in_flight: usize,
-    /// Data drained to unblock a write.
-    read_ahead: Vec<u8>,
     timer: Timer,
     /// Its entry in `Network::deadlines`.
     deadline: Option<Nanos>,
@@ -87,7 +85,7 @@ pub(crate) struct Network {
     /// Watches the tracer's side of every socket.
     readable: Epoll,
     events: Vec<EpollEvent>,
-    /// Endpoints that may have a backlog or read-ahead data.
+    /// Endpoints that may have a backlog.
     busy: BTreeSet<(ConnectionId, Side)>,
     buffer: Box<[u8]>,
 }
@@ -222,10 +220,10 @@ impl Network {
                 return false;
             };
             let is_writable = !end.backlog.is_empty() && is_ready(stream, PollFlags::POLLOUT);
-            if is_writable || !end.read_ahead.is_empty() {
-                ready.push((*id, *side, is_writable));
+            if is_writable {
+                ready.push((*id, *side, true));
             }
-            !end.backlog.is_empty() || !end.read_ahead.is_empty()
+            !end.backlog.is_empty()
         });
         ready.retain(|(id, side, is_writable)| {
             let reads = |connection: &Connection| {
@@ -240,18 +238,6 @@ impl Network {
         ready
     }
 
-    /// Drains a socket whose writer is blocked in the kernel. The data is sent after the time
-    /// slice, so the chunking here is not observable.
-    pub(crate) fn drain_blocked_write(&mut self, id: ConnectionId, side: Side) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        let end = &mut connection.ends[side as usize];
-        let Some(stream) = end.stream.as_mut().filter(|_| connection.is_open) else { return };
-        while let Ok(read @ 1..) = stream.read(&mut self.buffer) {
-            end.read_ahead.extend(&self.buffer[..read]);
-            self.busy.insert((id, side));
-        }
-    }
-
     /// Converts the tracee's pending writes to packets.
     fn read(&mut self, id: ConnectionId, side: Side) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
@@ -261,7 +247,7 @@ impl Network {
         }
         let aborts = end.timer.options.linger_s == Some(0) && !end.is_shut_down;
         let Some(stream) = &mut end.stream else { return };
-        let mut bytes = std::mem::take(&mut end.read_ahead);
+        let mut bytes = Vec::new();
         let last = loop {
             match stream.read(&mut self.buffer) {
                 Ok(0) if aborts => break Some(PacketKind::Reset),
@@ -391,7 +377,6 @@ impl End {
             is_shut_down: false,
             holder: None,
             in_flight: 0,
-            read_ahead: Vec::new(),
             timer: Timer::default(),
             deadline: None,
         }
@@ -421,4 +406,3 @@ fn is_ready(socket: &UnixStream, events: PollFlags) -> bool {
     let mut asked = [PollFd::new(socket.as_fd(), events)];
     poll(&mut asked, PollTimeout::ZERO).is_ok_and(|ready| ready > 0)
 }
-

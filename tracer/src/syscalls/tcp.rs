@@ -17,19 +17,20 @@ use rustix::net::sockopt::{Timeout, socket_error, socket_timeout};
 pub(super) use self::connect::sys_connect;
 pub(super) use self::messages::without_address;
 pub(super) use self::options::{sys_getsockopt, sys_outq, sys_setsockopt};
-use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::arch::registers::{Registers, SYSCALL_BYTES, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
 use crate::network::packet::Side;
 use crate::network::socket::{
-    Cookie, Holder, Socket, is_nonblocking, read_address_for, sockaddr_un, socket_cookie, write_address,
+    Cookie, Holder, Socket, is_nonblocking, read_address_for, sockaddr_un, socket_cookie,
+    write_address,
 };
 use crate::network::tcp::TcpState;
 use crate::scheduler::thread::{Condition, Descriptors};
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
-use crate::syscalls::io::sys_read;
 use crate::syscalls::poll::ERR_OR_HUP;
+use crate::syscalls::read::sys_read;
 use crate::syscalls::time::relative_deadline;
 use crate::syscalls::udp::choose_port;
 use crate::time::Nanos;
@@ -142,7 +143,9 @@ pub(super) fn sys_bind(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     let errno = match read_address_for(&socket, kernel.scheduler[at].id, r.arg(1), r.arg(2)) {
         Err(errno) => errno,
         Ok(address) if socket.options.v6_only != 0 && address.is_ipv4() => Errno::EINVAL,
-        Ok(address) if kernel.network.host_of(address.ip(), host) != Some(host) => Errno::EADDRNOTAVAIL,
+        Ok(address) if kernel.network.host_of(address.ip(), host) != Some(host) => {
+            Errno::EADDRNOTAVAIL
+        }
         Ok(_) if socket.local.is_some() => Errno::EINVAL,
         Ok(address) => return bind(kernel, at, &r, (cookie, socket), address),
     };
@@ -171,12 +174,17 @@ fn bind(
             let socket = Socket { local: Some(address), binding: Some(binding), ..socket };
             kernel.network.set_socket(cookie, socket);
             if r.number() == libc::SYS_listen {
-                kernel.restart_syscall(at, r)?;
+                restart(kernel, at, r)?;
             }
         }
         Some(_) => {}
     }
     Ok(Action::Done)
+}
+
+/// At syscall exit, rewinds to the `syscall` instruction.
+fn restart(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<(), TraceError> {
+    kernel.scheduler[at].set_registers(r.calling(r.ip() - SYSCALL_BYTES, r.number()))
 }
 
 /// Executes `bind` or `connect` with a `sockaddr_un`.
@@ -193,13 +201,21 @@ fn execute_with_path(
     kernel.execute(at, r, r.with_number(number).with_arg(1, address).with_arg(2, name.len() as u64))
 }
 
-pub(super) fn sys_listen(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceError> {
+pub(super) fn sys_listen(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
     let Some((cookie, socket)) = socket_of(kernel, at, r.arg(0)) else {
         return Ok(Action::Passthrough);
     };
     Ok(match socket.binding {
-        _ if socket.connection.is_some() || socket.renewal.is_some() => Action::error(Errno::EINVAL),
-        Some(binding) => kernel.network.listen(binding).map_or_else(Action::error, |()| Action::Passthrough),
+        _ if socket.connection.is_some() || socket.renewal.is_some() => {
+            Action::error(Errno::EINVAL)
+        }
+        Some(binding) => {
+            kernel.network.listen(binding).map_or_else(Action::error, |()| Action::Passthrough)
+        }
         None => {
             let address = socket.unspecified();
             return bind(kernel, at, r, (cookie, socket), address);
@@ -208,12 +224,16 @@ pub(super) fn sys_listen(kernel: &mut Kernel, at: usize, r: &Registers) -> Resul
 }
 
 pub(super) fn sys_shutdown(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    let Some((cookie, socket)) = socket_of(kernel, at, r.arg(0)) else { return Action::Passthrough };
+    let Some((cookie, socket)) = socket_of(kernel, at, r.arg(0)) else {
+        return Action::Passthrough;
+    };
     match (kernel.network.state(&socket), r.arg(1) as i32) {
         (_, ..libc::SHUT_RD | 3..) => return Action::error(Errno::EINVAL),
         (TcpState::Close, _) => return Action::error(Errno::ENOTCONN),
         (TcpState::Listen, libc::SHUT_WR) => return Action::Return(0),
-        (TcpState::Listen, _) => socket.binding.into_iter().for_each(|it| kernel.network.stop_listening(it)),
+        (TcpState::Listen, _) => {
+            socket.binding.into_iter().for_each(|it| kernel.network.stop_listening(it))
+        }
         (TcpState::SynSent, _) => connect::dissolve(kernel, cookie, socket),
         (_, libc::SHUT_RD) => {}
         _ => socket.connection.into_iter().for_each(|it| kernel.network.shut_down(it)),

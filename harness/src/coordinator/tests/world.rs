@@ -145,13 +145,15 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
     let seconds = std::time::Duration::from_secs;
     Plan {
         nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
+        processes: BTreeMap::new(),
+        client_nodes: (1..=NODES).map(|n| NodeId::new(format!("n{n}"))).collect(),
         seed,
         clients: CLIENTS,
         rate,
         op_timeout: std::time::Duration::from_millis(300),
         faults: nemesis::all()
             .into_iter()
-            .filter(|kind| !matches!(kind.group_name(), "restart" | "upgrade"))
+            .filter(|kind| !matches!(kind.group_name(), "restart" | "upgrade" | "process"))
             .collect(),
         moments: nemesis::moments::of_family("raft"),
         is_focused: false,
@@ -324,7 +326,7 @@ impl World {
                     };
                     self.later(0, Due::Coordinator(Event::DiskHits(vec![hit])));
                 }
-                Action::HealDisks(_) | Action::Excuse { .. } => {}
+                Action::HealDisks(_) | Action::Excuse { .. } | Action::Supervise { .. } => {}
                 Action::Damage { node, fault, .. } => {
                     let what = self.draw().chance(0.8).then(|| "a bit".into());
                     if what.is_some() {
@@ -452,7 +454,8 @@ impl World {
         let draw = &mut self.draw();
         let after = if draw.chance(0.05) { 2_500 * MS } else { draw.range(41..60) * MS };
         let (excuse, log_tail) = (None, Vec::new());
-        let exited = Event::Exited { node, incarnation, status, by_us, excuse, log_tail };
+        let exited =
+            Event::Exited { node, incarnation, status, by_us, excuse, culprit: None, log_tail };
         self.later(after, Due::Coordinator(exited));
     }
 

@@ -90,7 +90,8 @@ impl Network {
         options: Options,
         own: Option<BindingId>,
     ) -> Result<(), Errno> {
-        let mut others = self.bound_to(host, address.port()).into_iter().filter(|id| Some(*id) != own);
+        let mut others =
+            self.bound_to(host, address.port()).into_iter().filter(|id| Some(*id) != own);
         match others.any(|id| self.bindings[&id].excludes(address.ip(), options)) {
             true => Err(Errno::EADDRINUSE),
             false => Ok(()),
@@ -122,7 +123,8 @@ impl Network {
     }
 
     pub(crate) fn listen(&mut self, id: BindingId) -> Result<(), Errno> {
-        let Binding { host, address, options, .. } = *self.bindings.get(&id).ok_or(Errno::EINVAL)?;
+        let Binding { host, address, options, .. } =
+            *self.bindings.get(&id).ok_or(Errno::EINVAL)?;
         self.check_conflicts(host, address, options, Some(id))?;
         self.bindings.get_mut(&id).ok_or(Errno::EINVAL)?.is_listening = true;
         Ok(())
@@ -150,7 +152,9 @@ impl Network {
     fn listener_for(&mut self, host: usize, from: SocketAddr, to: SocketAddr) -> Option<BindingId> {
         let mut ids = self.bound_to(host, to.port());
         let bound = |id: &BindingId| self.bindings[id].address.ip();
-        ids.retain(|id| self.is_listening(*id) && covers(bound(id), self.bindings[id].options, to.ip()));
+        ids.retain(|id| {
+            self.is_listening(*id) && covers(bound(id), self.bindings[id].options, to.ip())
+        });
         let best = ids.iter().map(bound).min_by_key(|it| (it.is_unspecified(), it.is_ipv6()))?;
         ids.retain(|id| bound(id) == best);
         Some(ids[usize::from(from.port()) % ids.len()])

@@ -48,7 +48,7 @@ impl Network {
         let Some(end) = self.end((id, side)).filter(|_| !is_connecting) else { return (0, 0) };
         let Some(stream) = &end.stream else { return (0, 0) };
         let buffered = rustix::io::ioctl_fionread(stream).unwrap_or(0) as usize;
-        (buffered + end.read_ahead.len(), end.in_flight)
+        (buffered, end.in_flight)
     }
 
     fn end(&self, (id, side): (ConnectionId, Side)) -> Option<&End> {

@@ -11,7 +11,7 @@ use nix::libc;
 use nix::poll::PollFlags;
 use rustix::net::sockopt::Timeout;
 
-use super::{block_until_timeout, cookie_of, execute_with_path, socket_of, take_error};
+use super::{block_until_timeout, cookie_of, execute_with_path, restart, socket_of, take_error};
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
@@ -78,7 +78,7 @@ fn begin(
     kernel.network.set_socket(cookie, socket);
     match is_nonblocking(descriptor) {
         true => kernel.override_result(at, -(Errno::EINPROGRESS as i64))?,
-        false => kernel.restart_syscall(at, r)?,
+        false => restart(kernel, at, r)?,
     }
     Ok(Action::Done)
 }
@@ -191,7 +191,7 @@ fn renew(
         Renewal::Close(_) => None,
     };
     kernel.network.set_socket(cookie, Socket { renewal: next, ..socket });
-    kernel.restart_syscall(at, r)?;
+    restart(kernel, at, r)?;
     Ok(Action::Done)
 }
 
@@ -200,5 +200,6 @@ fn close_on_exec(kernel: &Kernel, at: usize, descriptor: u64) -> u64 {
     let path = format!("/proc/{}/fdinfo/{}", kernel.scheduler[at].id, descriptor as i32);
     let info = std::fs::read_to_string(path).unwrap_or_default();
     let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
-    flags.and_then(|it| u64::from_str_radix(it.trim(), 8).ok()).unwrap_or(0) & libc::O_CLOEXEC as u64
+    flags.and_then(|it| u64::from_str_radix(it.trim(), 8).ok()).unwrap_or(0)
+        & libc::O_CLOEXEC as u64
 }

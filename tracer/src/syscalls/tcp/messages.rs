@@ -43,16 +43,24 @@ pub(in crate::syscalls) fn without_address(
     let nameless = if has_header { r } else { r.with_arg(4, 0).with_arg(5, 0) };
     set_name(0);
     let next = match handler(kernel, at, nameless)? {
-        Action::Passthrough => kernel.execute(at, &r, nameless)?.map_or(Action::Exited, |_| Action::Done),
+        Action::Passthrough => {
+            kernel.execute(at, &r, nameless)?.map_or(Action::Exited, |_| Action::Done)
+        }
         next => next,
     };
     set_name(name);
-    if let Action::Done = next {
-        let after = kernel.scheduler[at].registers()?;
-        kernel.scheduler[at].set_registers(after.with_arg(4, r.arg(4)).with_arg(5, r.arg(5)))?;
-        if receives && after.result() >= 0 {
-            tracee::write(id, if has_header { r.arg(1) + NAME_LENGTH } else { r.arg(5) }, &[0; 4]);
-        }
+    if matches!(next, Action::Exited) {
+        return Ok(next);
+    }
+    let after = kernel.scheduler[at].registers()?;
+    kernel.scheduler[at].set_registers(after.with_arg(4, r.arg(4)).with_arg(5, r.arg(5)))?;
+    let has_succeeded = match next {
+        Action::Done => after.result() >= 0,
+        Action::Return(result) => result >= 0,
+        _ => false,
+    };
+    if receives && has_succeeded {
+        tracee::write(id, if has_header { r.arg(1) + NAME_LENGTH } else { r.arg(5) }, &[0; 4]);
     }
     Ok(next)
 }

@@ -70,7 +70,9 @@ fn timeout(value: &[u8]) -> Result<Option<Duration>, Errno> {
         (_, 1_000_000..) => Err(Errno::EDOM),
         (..0, _) => Ok(Some(Duration::ZERO)),
         (0, 0) => Ok(None),
-        (seconds, micros) => Ok(Some(Duration::new(seconds.cast_unsigned(), micros as u32 * 1_000))),
+        (seconds, micros) => {
+            Ok(Some(Duration::new(seconds.cast_unsigned(), micros as u32 * 1_000)))
+        }
     }
 }
 

@@ -9,12 +9,14 @@
 //! every run.
 
 mod actions;
+mod caveats;
 mod client;
 mod disk_faults;
 mod limits;
 mod machine;
 mod observe;
 mod power_loss;
+mod supervisors;
 mod tap;
 mod wire;
 
