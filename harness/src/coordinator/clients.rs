@@ -118,11 +118,6 @@ impl Clients {
         self
     }
 
-    /// Whether this node receives client requests.
-    pub fn use_node(&self, node: &NodeId) -> bool {
-        self.nodes.contains(node)
-    }
-
     /// Outcomes so far.
     pub fn totals(&self) -> Totals {
         self.totals

@@ -209,7 +209,9 @@ impl Coordinator {
             recovery_limit: nanos(plan.recovery_limit),
             durable: plan.durable,
             timing: plan.timing,
-            nodes: Nodes::new(&plan.nodes).with_processes(plan.processes),
+            nodes: Nodes::new(&plan.nodes)
+                .with_clients_at(&plan.client_nodes)
+                .with_processes(plan.processes),
             faults: Faults::new(Setup {
                 seed: plan.seed,
                 kinds: plan.faults,

@@ -27,6 +27,8 @@ pub struct Nodes {
 
 pub struct Node {
     pub id: NodeId,
+    /// Whether it serves client requests.
+    pub has_clients: bool,
     /// The incarnation that runs, or ran last.
     pub incarnation: u32,
     /// What its process does.
@@ -85,6 +87,7 @@ impl Nodes {
             .iter()
             .map(|id| Node {
                 id: id.clone(),
+                has_clients: true,
                 incarnation: 0,
                 process: Process::None,
                 starts_before: 0,
@@ -107,6 +110,12 @@ impl Nodes {
             })
             .collect();
         Nodes { nodes, led: (None, None), starts: 0 }
+    }
+
+    /// The same nodes, of which only these serve client requests.
+    pub fn with_clients_at(mut self, serving: &[NodeId]) -> Self {
+        self.nodes.iter_mut().for_each(|node| node.has_clients = serving.contains(&node.id));
+        self
     }
 
     /// All nodes, in order.

@@ -292,7 +292,7 @@ impl Coordinator {
         }
         let offers_status = reports().any(|report| matches!(report, Report::Status(_)));
         let Some(at) = self.nodes.leader() else {
-            let mut asked = self.nodes.iter().filter(|node| self.clients.use_node(&node.id));
+            let mut asked = self.nodes.iter().filter(|node| node.has_clients);
             return !offers_status && asked.any(|it| it.report == Report::Plain { serves: true });
         };
         let leader = self.nodes.iter().nth(at).map(|node| &node.id);

@@ -208,7 +208,8 @@ impl Wait {
             }
             return unmet;
         }
-        if nodes.iter().any(|node| matches!(node.report, Report::Plain { .. })) {
+        if nodes.iter().any(|node| node.has_clients && matches!(node.report, Report::Plain { .. }))
+        {
             return unmet;
         }
         if nodes.leader().is_none() {
@@ -219,6 +220,7 @@ impl Wait {
         {
             match &node.report {
                 Report::Status(status) if status.applied >= self.commit => {}
+                Report::Plain { .. } => {}
                 Report::Status(_) if self.catches_up(now, &node.id) => unmet.catching_up = true,
                 Report::Status(status) => unmet.stuck.push(format!(
                     "{} has applied up to {}, but {} was committed before the last heal",

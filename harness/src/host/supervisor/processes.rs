@@ -91,9 +91,11 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
         main_status: ExitStatus::Code { code: 0 },
     };
     let (stdin, mut lines) = (io::stdin(), FrameDecoder::new(Framing::Lines));
+    let mut has_input = true;
     loop {
         this.start_wanted()?;
-        let mut fds = [stdin.as_fd(), signals.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        let watched = [signals.as_fd()].into_iter().chain(has_input.then(|| stdin.as_fd()));
+        let mut fds: Vec<_> = watched.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         match poll(&mut fds, PollTimeout::NONE) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(errno) => return Err(cannot("poll")(errno)),
@@ -105,10 +107,10 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
         }
         // An earlier crash must not be credited to the next request.
         this.reap()?;
-        if fds[0].any() == Some(true) {
+        if fds.get(1).and_then(PollFd::any) == Some(true) {
             let mut buffer = [0; 4096];
             match nix::unistd::read(&stdin, &mut buffer).map_err(cannot("read a request"))? {
-                0 => return Err(ExitCause::Launch("the harness has gone".to_owned())),
+                0 => has_input = false,
                 length => lines.push(&buffer[..length]),
             }
             while let Ok(Some(line)) = lines.next_frame() {
@@ -227,17 +229,19 @@ fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
     // In some containers /proc shows the pids of an outer namespace.
     let is_own_proc = std::fs::read_link("/proc/self")
         .is_ok_and(|link| link.as_os_str() == &*getpid().to_string());
-    let mut signalled = BTreeSet::new();
-    let mut targets = vec![Pid::from_raw(-child.as_raw()), child];
-    while !targets.is_empty() {
-        for target in targets.drain(..) {
-            let _ = kill(target, signal);
-            signalled.insert(target);
-        }
-        // Continued processes may fork forever, so one listing has to do for them.
-        if is_own_proc && (signal == Signal::SIGSTOP || signalled.len() == 2) {
-            let found = descendants_of(child.as_raw()).into_iter().map(|it| Pid::from_raw(it.pid));
-            targets.extend(found.filter(|pid| !signalled.contains(pid)));
+    let group = Pid::from_raw(-child.as_raw());
+    let mut signalled = BTreeSet::from([group]);
+    let _ = kill(group, signal);
+    let mut may_have_more = is_own_proc;
+    while may_have_more {
+        may_have_more = false;
+        for process in descendants_of(child.as_raw()) {
+            let pid = Pid::from_raw(process.pid);
+            if process.group != child.as_raw() && signalled.insert(pid) {
+                let _ = kill(pid, signal);
+                // It may have forked before it stopped.
+                may_have_more = signal == Signal::SIGSTOP;
+            }
         }
     }
     signalled
@@ -245,6 +249,6 @@ fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
 
 fn report(report: &Report) {
     let line = serde_json::to_string(report).expect("a report is JSON") + "\n";
-    // If the harness has gone, the next read says so.
+    // If the harness has gone, the node is about to be killed.
     let _ = io::stdout().write_all(line.as_bytes());
 }
