@@ -138,7 +138,7 @@ impl Need {
             Need::Upgrade => "a second version (`--upgrade-to`)",
             Need::Processes => "`[processes]` in the system file",
             Need::ProcessRestarts => {
-                "`[processes]`, and no traces other than log patterns for `leader` (`--no-trace`)"
+                "`[processes]`, no `antithesis`, and no traces but `leader` log patterns (`--no-trace`)"
             }
             Need::Action => "a matching `[action]` in the system file",
         }

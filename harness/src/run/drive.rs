@@ -152,6 +152,9 @@ impl Prepared {
         epoch_ns: u64,
     ) -> Result<Launcher, system::SystemError> {
         let (scenario, backend) = (&self.scenario, self.backend());
+        // A process that restarts alone would find its incarnation's trace in use.
+        let may_trace =
+            !self.system.has_processes() || self.system.writes_traces(self.describe.as_ref());
         Ok(Launcher {
             run_dir: run_dir.clone(),
             system: self.system.clone(),
@@ -167,7 +170,7 @@ impl Prepared {
             begins_ns: u64::from(scenario.date.days()) * DAY_NS + tracer::EPOCH_NS % DAY_NS,
             bugs: scenario.bug.clone(),
             options: self.options(seed),
-            trace: scenario.trace && !self.system.is_observed(),
+            trace: scenario.trace && !self.system.is_observed() && may_trace,
             observe: self.observe(seed)?,
             sets_clocks: self.sets_clocks(),
             rewrite: self.hooks.rewrite.clone(),

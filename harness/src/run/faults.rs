@@ -340,6 +340,7 @@ pub fn offers(
                 && observers.decoder.is_none()
                 && observers.log.iter().all(|pattern| pattern.event == "leader");
             offers(Need::Processes, scenario, system, describe)
+                && !system.antithesis
                 && (!scenario.trace || !system.writes_traces(describe) || has_only_leaders)
         }
         Need::Action => !system.action.is_empty(),

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use crate::own_networks::{allows_with, raft};
 use crate::scene::{Scene, check, read_json};
 
-const SHORT: &str = "--nodes 3 --rate 30 --min-ok 5 --seed 1 --no-trace";
+const SHORT: &str = "--nodes 3 --rate 30 --min-ok 5 --seed 1";
 
 /// The modes that this machine can run.
 fn modes(scene: &Scene) -> Vec<&'static str> {
@@ -104,9 +104,10 @@ fn mistakes_are_configuration_errors() {
     refuses("roles.a.count = 2", "", "pass --nodes 2");
     refuses("", "--faults process-pause", "needs `[processes]`");
     let side = "processes.side.command = [\"sleep\", \"1000\"]";
+    refuses(side, "--faults process-kill", "`--no-trace`");
     for (kind, says) in [("process-kill", "only main, side"), ("kill-one", "needs the fault")] {
         let fault = format!("{{ kind = {kind:?}, params.process = \"sied\" }}");
-        refuses(side, &script(&scene, &[&fault]), says);
+        refuses(side, &format!("{} --no-trace", script(&scene, &[&fault])), says);
     }
     for mode in modes(&scene).iter().map(|mode| format!("--mode {mode}")) {
         refuses("init = [\"sh\", \"-c\", \"echo no $((6*7)); exit 3\"]", &mode, "log: no 42");
@@ -136,8 +137,9 @@ fn processes_are_killed_and_paused_alone() {
     // The lock is held by a grandchild in another session, which must die with its process.
     let side = "echo $NAME >> starts; trap 'echo cont >> starts' CONT; \
                 setsid flock -n lock sleep 1000 & while kill -0 $!; do wait; done";
-    let keys =
-        format!("[processes.side]\ncommand = [\"sh\", \"-c\", {side:?}]\nenv.NAME = \"{{id}}\"");
+    let keys = format!(
+        "features = [\"status\"]\n[processes.side]\ncommand = [\"sh\", \"-c\", {side:?}]\nenv.NAME = \"{{id}}\""
+    );
     let system = raft(&scene, &keys);
     let hit = |kind: &str, node: &str, process: &str| {
         format!(
@@ -172,4 +174,24 @@ fn processes_are_killed_and_paused_alone() {
         }
     }
     scene.wait_nothing_left();
+}
+
+#[test]
+fn the_example_draws_faults_on_its_processes() {
+    let scene = Scene::new("system-files-example");
+    let example = "../docs/examples/valkey-sentinel/valkey-sentinel.toml";
+    let system = Path::new(env!("CARGO_MANIFEST_DIR")).join(example);
+    if !allows_with(&scene, "network-namespace", Some("python3")) {
+        return;
+    }
+    let args = "--faults process --time-limit 2s --fault-interval 400ms --fault-duration 100ms";
+    let done = scene
+        .whitewater(&format!("run --system {} {SHORT} {args} --format json", system.display()));
+    if done.words().contains("requires `valkey-server`") {
+        return eprintln!("SKIPPED: there is no valkey-server");
+    }
+    // A failover may lose writes, so the history can be invalid.
+    let verdict = done.json();
+    assert_eq!(check(&verdict, "unexpected-exit")["verdict"], "valid");
+    assert!(verdict["faults"].as_array().unwrap().iter().any(|it| it["effective"] != 0), "{done}");
 }

@@ -6,7 +6,8 @@ use tracer::Caveat;
 pub(super) fn sentences(caveats: &[Caveat]) -> Vec<String> {
     let mut sorted: Vec<&Caveat> = caveats.iter().collect();
     sorted.sort_by_key(|it| (!it.may_diverge, &it.program, &it.what, &it.host));
-    let groups = sorted.chunk_by(|one, other| (&one.program, &one.what) == (&other.program, &other.what));
+    let groups =
+        sorted.chunk_by(|one, other| (&one.program, &one.what) == (&other.program, &other.what));
     let sentence = |group: &[&Caveat]| {
         let hosts: Vec<&str> = group.iter().map(|it| it.host.as_str()).collect();
         let Caveat { program, what, may_diverge, .. } = group[0];
