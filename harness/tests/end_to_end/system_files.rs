@@ -63,7 +63,8 @@ fn roles_run_init_once_as_their_user_and_keep_rewritten_files() {
 fn an_interrupted_init_starts_again_and_a_complete_one_survives_power_loss() {
     let scene = Scene::new("system-files-interrupted");
     // The second `init` of a node never ends. `mkdir` would fail on its remains.
-    let init = "mkdir data/store && echo >> runs && sync runs && echo whole > data/store/a && \
+    let init = "mkdir data/store && echo >> runs && sync runs && \
+                seq 16 | split -l 1 - data/store/ && \
                 { [ $(wc -l < runs) != 2 ] || sleep 1000; } && echo panic";
     let system = raft(&scene, &format!("alarms = [\"panic\"]\ninit = [\"sh\", \"-c\", {init:?}]"));
     let scenario = script(
@@ -83,7 +84,8 @@ fn an_interrupted_init_starts_again_and_a_complete_one_survives_power_loss() {
         }
         let run = scene.only_run("out");
         assert_eq!([read(&run, "nodes/n1/runs"), read(&run, "nodes/n2/runs")], ["\n\n\n", "\n"]);
-        assert_eq!(read(&run, "nodes/n2/data/store/a"), "whole\n");
+        let stored = ('a'..='p').map(|name| read(&run, &format!("nodes/n2/data/store/a{name}")));
+        assert!(stored.eq((1..=16).map(|number| format!("{number}\n"))));
         assert!(!read(&run, "faults.jsonl").contains("supervisor"));
     }
 }
