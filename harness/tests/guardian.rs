@@ -247,6 +247,20 @@ async fn every_signal_has_its_evidence() {
 }
 
 #[tokio::test]
+async fn a_kill_reaches_a_child_with_its_own_session_and_environment() {
+    for mode in MODES {
+        let Some(mut scene) = Scene::new("detached", mode).await else { continue };
+        let script = "setsid env -i sh -c 'echo detached; exec sleep 1000' & wait";
+        scene.start(scene.place.start("n1", 0, Path::new("/bin/sh"), &["-c", script])).await;
+        wait_until("the child runs", || scene.place.log().contains("detached"));
+        scene.signal(0, NodeSignal::Kill);
+        let exited = scene.exited().await;
+        assert_eq!((exited.descendants_killed, exited.descendants_lingering), (1, 0), "{mode}");
+        scene.finish().await;
+    }
+}
+
+#[tokio::test]
 async fn an_exit_that_nobody_asked_for_is_not_ours() {
     for mode in MODES {
         let Some(mut scene) = Scene::new("unprompted", mode).await else { continue };

@@ -286,8 +286,12 @@ impl Supervisor {
         match signal {
             NodeSignal::Kill => {
                 running.killed = true;
-                signal_group(running.pid, Signal::KILL).map_err(failed)?;
+                // The main process dies last. A child with its own session and an overwritten
+                // environment, such as a PostgreSQL backend, is found only through its parent.
+                let pid = running.pid;
+                signal_group(pid, Signal::STOP).map_err(failed)?;
                 self.kill_descendants(node);
+                signal_group(pid, Signal::KILL).map_err(failed)?;
             }
             NodeSignal::Terminate => {
                 running.terminated = true;
