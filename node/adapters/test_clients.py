@@ -120,7 +120,7 @@ class DefiniteErrors(unittest.TestCase):
         def message(kind: int, body: bytes) -> bytes:
             return struct.pack("<IB3x", len(body) // 8, kind) + body
 
-        dqlite = load("dqlite", "3")
+        dqlite = load("dqlite", "n1")
         opened = message(1, bytes(8) + b"n1:9000\0") + message(4, bytes(8))
         leadership_lost = 10 | 41 << 8
         for error, code in [(5, 30), (leadership_lost, 0)]:
