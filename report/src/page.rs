@@ -440,6 +440,17 @@ impl Parts<'_> {
         }
     }
 
+    fn caveats(&self) -> Markup {
+        html! {
+            @if self.verdict.caveats().next().is_some() {
+                section {
+                    h2 { "Caveats of the tracer" }
+                    ul { @for caveat in self.verdict.caveats() { li { (Shown(caveat)) } } }
+                }
+            }
+        }
+    }
+
     /// The writes that power loss discarded before the first violation.
     fn lost_writes(&self) -> Markup {
         let Some(summary) = self.verdict.stats.get(results::power_loss::KEY) else {
@@ -464,7 +475,7 @@ impl Parts<'_> {
         };
         html! {
             (self.finding(first))
-            (self.lost_writes())
+            (self.lost_writes()) (self.caveats())
             @if !others.is_empty() {
                 section {
                     h2 { "Later violations" }

@@ -367,6 +367,8 @@ pub const REPLICAS: Field<Json> = Field::new("replicas");
 pub const UNTESTED: Field<Vec<String>> = Field::new("untested");
 /// Unsupported syscalls that traced programs made, and reasons why the run may not repeat.
 pub const CAVEATS: Field<Vec<String>> = Field::new("caveats");
+/// The CPU time of traced programs, which time(1) does not attribute to the harness.
+pub const TRACED_CPU_MS: Field<u64> = Field::new("traced_cpu_ms");
 const STOPPED_AT: Field<String> = Field::new("stopped_at_wall_limit");
 const ELECTION_TIMEOUT: Field<u64> = Field::new("real_election_timeout_ms_max");
 const SEVERAL_LEADERS: Field<bool> = Field::new("several_leaders_a_term");

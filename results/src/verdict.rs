@@ -260,6 +260,15 @@ pub struct RunVerdict {
 }
 
 impl RunVerdict {
+    /// The key of [`RunVerdict::caveats`] in `stats`.
+    pub const CAVEATS: &str = "caveats";
+
+    /// Unsupported syscalls that traced programs made, and reasons why the run may not repeat.
+    pub fn caveats(&self) -> impl Iterator<Item = &str> {
+        let listed = self.stats.get(RunVerdict::CAVEATS).and_then(|it| it.as_array());
+        listed.into_iter().flatten().filter_map(|it| it.as_str())
+    }
+
     /// Puts checks and failures together; [`RunVerdict::verdict`] follows from them.
     pub fn new(subject: &str, checks: Vec<Check>, harness_failures: Vec<HarnessFailure>) -> Self {
         let verdicts = checks.iter().map(|check| check.verdict);

@@ -269,6 +269,7 @@ fn line(page: &mut Page, seed: u64, verdict: &RunVerdict) {
     };
     let label = (style_of(verdict.verdict), verdict.verdict.as_str());
     page.item(0, label, TEXT_AT, &format!("seed {seed}: {about}"));
+    verdict_text::write_caveats(page, verdict);
 }
 
 /// The checks, or the failure of the harness, that a verdict rests on.

@@ -82,8 +82,9 @@ fn reason(row: &Row<'_>) -> String {
         Overall::Violation => CheckVerdict::Violation,
         Overall::Unknown => CheckVerdict::Unknown,
         Overall::Valid => {
-            use super::verdict_text::{caveats, not_covered};
-            return not_covered(verdict).chain(caveats(verdict)).collect::<Vec<_>>().join("; ");
+            let caveats = verdict.caveats().map(str::to_owned);
+            let limits = super::verdict_text::not_covered(verdict).chain(caveats);
+            return limits.collect::<Vec<_>>().join("; ");
         }
         Overall::HarnessFailure => {
             let first = verdict.harness_failures.first();

@@ -53,9 +53,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     {
         exercised(page, &coverage.report(), verbose);
     }
-    for caveat in caveats(verdict) {
-        page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(&caveat));
-    }
+    write_caveats(page, verdict);
     let fact = |name: &str| verdict.stats.get(name).map(text_of);
     for name in ["model", "seed", "digest"] {
         if let Some(value) = fact(name).filter(|_| name != "model" || run.is_none()) {
@@ -158,9 +156,11 @@ fn valid(page: &mut Page, verdict: &RunVerdict) {
     not_covered(verdict).for_each(|limits| page.paragraph(TEXT_AT, &limits));
 }
 
-/// The tracer's unsupported syscalls, and reasons why the run may not repeat.
-pub fn caveats(verdict: &RunVerdict) -> impl Iterator<Item = String> {
-    verdict.stats.get("caveats").and_then(Json::as_array).into_iter().flatten().map(text_of)
+/// Writes the tracer's unsupported syscalls, and the reasons why the run may not repeat.
+pub fn write_caveats(page: &mut Page, verdict: &RunVerdict) {
+    for caveat in verdict.caveats() {
+        page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(caveat));
+    }
 }
 
 /// The observations that a verdict does not cover.

@@ -200,6 +200,7 @@ impl Kernel {
 
     /// Hashes and logs a signal that is about to be delivered.
     pub(crate) fn note_signal(&mut self, at: usize, signal: i32) {
+        self.processes[self.scheduler[at].process].measure_cpu_time();
         self.digest.mix_signal(self.scheduler[at].number, signal);
         self.log(at, |log, id, now| log.on_signal(id, now, signal));
     }

@@ -18,7 +18,7 @@ use nix::sched::CloneFlags;
 use nix::sys::personality::{self, Persona};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::ptrace::{self, Options};
-use nix::sys::signal::{Signal, kill, raise};
+use nix::sys::signal::{SigHandler, Signal, kill, raise, signal};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{ForkResult, Pid, chdir, execvp, fork, getppid, sethostname};
 
@@ -262,12 +262,18 @@ fn exec_in_namespaces(
     }
     let routes_udp = args.datagrams.as_bytes() == DATAGRAMS.as_bytes();
     let _peer_namespace = set_up_namespaces(args, command, routes_udp)?;
+    // The kernel then reaps orphans at once. PID 1 would do so in real time.
+    let on_child_exit = |action| {
+        // SAFETY: neither action is a handler.
+        unsafe { signal(Signal::SIGCHLD, action) }.map_err(failed("set the action of SIGCHLD"))
+    };
+    on_child_exit(SigHandler::SigIgn)?;
     // SAFETY: as above.
     if let ForkResult::Parent { .. } = unsafe { fork() }.map_err(failed("fork"))? {
-        // PID 1 reaps orphans.
         while waitpid(None, None) != Err(Errno::ECHILD) {}
         std::process::exit(0);
     }
+    on_child_exit(SigHandler::SigDfl)?;
     // SAFETY: the call only makes rdtsc raise SIGSEGV in this thread.
     let done = unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };
     Errno::result(done).map_err(failed("trap rdtsc"))?;

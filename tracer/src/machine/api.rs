@@ -238,6 +238,11 @@ impl Machine {
         self.kernel.scheduler.calls()
     }
 
+    /// The real CPU time of all programs so far. getrusage(2) of the caller does not include it.
+    pub fn cpu_time(&mut self) -> std::time::Duration {
+        self.kernel.processes.cpu_time()
+    }
+
     /// A hash of the schedule and of all delivered data.
     pub fn digest(&self) -> u64 {
         self.kernel.digest.value()

@@ -7,7 +7,7 @@ use crate::arch::{rdrand, trampoline};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
 use crate::limits;
-use crate::scheduler::spin::{Loop, LoopFinder, first_instruction};
+use crate::scheduler::spin::{Loop, LoopFinder, control_flow, first_instruction};
 use crate::strace::log::SyscallLog;
 use crate::syscalls::dispatch::{handle_syscall, is_preemption_point};
 use crate::syscalls::sync;
@@ -116,7 +116,7 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     let interrupts = kernel.scheduler[at].spin_state().interrupt();
     // Single-stepping is slow, so back off exponentially.
     if interrupts.is_power_of_two() {
-        match find_loop(kernel, at)? {
+        match find_loop(kernel, at, |state| state)? {
             StepOutcome::Loop(found) => {
                 deschedule_spinner(kernel, at, found);
                 return Ok(false);
@@ -130,6 +130,11 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     }
     if kernel.scheduler[at].spin_state().preempt() > limits::PREEMPTED_MAX {
         return Err(kernel.stuck(at, "computing".to_owned()));
+    }
+    // A wait loop that counts its iterations has no cycle of states, but one of addresses. At its
+    // head only the counts differ between runs, which is often harmless.
+    if let StepOutcome::Stopped(stop) = find_loop(kernel, at, control_flow)? {
+        return handle_stop(kernel, at, stop);
     }
     // Leave the trampoline first: it is not reentrant for signal handlers.
     while trampoline::contains(kernel.scheduler[at].registers()?.ip()) {
@@ -171,12 +176,16 @@ fn leaves_loop(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     Ok(true)
 }
 
-/// Single-steps until a cycle is detected, and then to its head.
-fn find_loop(kernel: &mut Kernel, at: usize) -> Result<StepOutcome, TraceError> {
+/// Single-steps until the `view` of the registers has a cycle, and then to its head.
+fn find_loop(
+    kernel: &mut Kernel,
+    at: usize,
+    view: fn(Snapshot) -> Snapshot,
+) -> Result<StepOutcome, TraceError> {
     let mut finder = LoopFinder::default();
     for _ in 0..limits::STEPS_MAX {
         let state = match single_step(kernel, at)? {
-            Ok(state) => state,
+            Ok(state) => view(state),
             Err(stop) => return Ok(StepOutcome::Stopped(stop)),
         };
         let Some(iteration) = finder.add(state) else { continue };
@@ -184,7 +193,7 @@ fn find_loop(kernel: &mut Kernel, at: usize) -> Result<StepOutcome, TraceError> 
         let instructions = iteration.len();
         for _ in 0..instructions {
             match single_step(kernel, at)? {
-                Ok(state) if state == first => {
+                Ok(state) if view(state) == first => {
                     return Ok(StepOutcome::Loop(Loop { first, instructions }));
                 }
                 Ok(_) => {}

@@ -2,7 +2,9 @@
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::time::Duration;
 
+use nix::time::ClockId;
 use nix::unistd::Pid;
 use rustc_hash::FxHashMap;
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
@@ -23,6 +25,8 @@ pub(crate) struct Process {
     pub(crate) parent: Option<ProcessIndex>,
     /// Its POSIX timers so far.
     pub(crate) timers_created: i32,
+    /// Its real CPU time, as last measured.
+    cpu_time: Duration,
     pidfd: Option<OwnedFd>,
     /// Cached duplicates of its epoll descriptors.
     epoll_fds: FxHashMap<u64, Arc<OwnedFd>>,
@@ -41,12 +45,20 @@ impl Process {
             id,
             name: executable_name(id),
             timers_created: 0,
+            cpu_time: Duration::ZERO,
             host,
             program,
             parent,
             pidfd,
             epoll_fds: FxHashMap::default(),
             has_exited: false,
+        }
+    }
+
+    /// Must be called before the process may exit: the clock is gone once it is reaped.
+    pub(crate) fn measure_cpu_time(&mut self) {
+        if let Ok(time) = ClockId::pid_cpu_clock_id(self.id).and_then(ClockId::now) {
+            self.cpu_time = time.into();
         }
     }
 
@@ -97,6 +109,11 @@ impl ProcessTable {
         self.0.iter().filter(move |process| process.host == host)
     }
 
+    pub(crate) fn cpu_time(&mut self) -> Duration {
+        self.0.iter_mut().filter(|it| !it.has_exited).for_each(Process::measure_cpu_time);
+        self.0.iter().map(|process| process.cpu_time).sum()
+    }
+
     pub(crate) fn live(&self, program: ProcessId) -> Vec<ProcessIndex> {
         (0..self.0.len())
             .filter(|at| self[*at].program == program && !self[*at].has_exited)
@@ -106,7 +123,9 @@ impl ProcessTable {
     /// Returns whether the process was still alive.
     pub(crate) fn mark_exited(&mut self, process: ProcessIndex) -> bool {
         self[process].forget(None);
-        self[process].pidfd = None;
+        if self[process].pidfd.take().is_some() {
+            self[process].measure_cpu_time();
+        }
         !std::mem::replace(&mut self[process].has_exited, true)
     }
 }

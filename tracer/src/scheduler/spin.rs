@@ -68,6 +68,12 @@ pub(crate) fn first_instruction(iteration: &[Snapshot]) -> Option<&Snapshot> {
     iteration.iter().max_by_key(|state| (state[1], Reverse(**state)))
 }
 
+/// Keeps only the instruction and stack pointer.
+pub(crate) fn control_flow(mut state: Snapshot) -> Snapshot {
+    state[2..].fill(0);
+    state
+}
+
 /// Cycle detection over register snapshots.
 #[derive(Default)]
 pub(crate) struct LoopFinder {

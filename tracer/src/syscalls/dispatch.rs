@@ -197,6 +197,10 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         libc::SYS_rt_sigtimedwait => return sys_sigtimedwait(kernel, at, r),
         libc::SYS_rt_sigsuspend | libc::SYS_pause => sys_sigsuspend(kernel, at, &r),
         libc::SYS_exit => return sys_exit(kernel, at),
+        libc::SYS_exit_group => {
+            kernel.processes[kernel.scheduler[at].process].measure_cpu_time();
+            Action::Passthrough
+        }
         libc::SYS_close
         | libc::SYS_close_range
         | libc::SYS_dup2

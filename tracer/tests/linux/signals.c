@@ -92,6 +92,18 @@ CASE(an_orphan_gets_its_parent_death_signal) {
     SHOW(status_of(child)), SHOW(read(ends[0], &byte, 1));
 }
 
+CASE(orphans_are_reaped) {
+    OK(pipe(ends));
+    // Natively the reaper is whichever process has asked to be.
+    if (getppid() != 1) prctl(PR_SET_CHILD_SUBREAPER, 1), signal(SIGCHLD, SIG_IGN);
+    for (pid_t orphan, round = 0; round < 3; round++) {
+        LATER(orphan = LATER(), OK(write(ends[1], &orphan, sizeof orphan)));
+        OK(read(ends[0], &orphan, sizeof orphan));
+        while (!kill(orphan, 0)) usleep(5000);
+        SHOW(round);
+    }
+}
+
 static sem_t turns[2];
 static void *ping(void *own) {
     while (!caught) sem_post(&turns[!own]), sem_wait(&turns[!!own]);

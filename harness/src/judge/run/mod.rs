@@ -133,7 +133,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let mut verdict = RunVerdict::new(run.id(), checks, failures);
     verdict.stats = stats;
     if let Some(caveats) = manifest.get(results::manifest::CAVEATS) {
-        verdict.stats.insert("caveats".to_owned(), caveats.into());
+        verdict.stats.insert(RunVerdict::CAVEATS.to_owned(), caveats.into());
     }
     power_loss::explain(run, &faults, &mut verdict);
     verdict.stats.insert(coverage::STAT.to_owned(), serde_json::json!(scanned.coverage.report()));

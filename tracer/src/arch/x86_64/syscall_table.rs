@@ -120,6 +120,7 @@ const GROUPS: &[Group] = &[
         "virtual inode numbers and file times. Files from before the run keep their times. Stores \
          through a mapping, reads and changes of mode update no time",
     ),
+    (Class::Filtered, "exit_group", "records the process's CPU time, then runs natively"),
     (Class::Filtered, "pread64 preadv preadv2", "as `read`"),
     (
         Class::Filtered,
@@ -135,7 +136,7 @@ const GROUPS: &[Group] = &[
     ),
     (
         Class::Native,
-        "clone clone3 fork vfork execve execveat exit_group",
+        "clone clone3 fork vfork execve execveat",
         "ptrace reports their events",
     ),
     (

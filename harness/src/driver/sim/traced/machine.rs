@@ -6,7 +6,7 @@ use std::path::Path;
 
 use protocol::NodeId;
 use protocol::launch::Disk;
-use results::manifest::CAVEATS;
+use results::manifest::{CAVEATS, TRACED_CPU_MS};
 use results::power_loss::DiskModel;
 use results::script::Point;
 use tokio::sync::mpsc;
@@ -505,9 +505,15 @@ impl Traced {
             transcript.take_journal(journal);
         }
         let caveats = super::caveats::sentences(self.machine.caveats());
-        if !caveats.is_empty() {
-            self.sim.records.write(|recorder| recorder.update(|it| it.set(CAVEATS, caveats)));
-        }
+        let cpu_ms = self.machine.cpu_time().as_millis() as u64;
+        self.sim.records.write(|recorder| {
+            recorder.update(|manifest| {
+                manifest.set(TRACED_CPU_MS, cpu_ms);
+                if !caveats.is_empty() {
+                    manifest.set(CAVEATS, caveats);
+                }
+            })
+        });
         // Packets may be drained after their sender's exit.
         self.sim.records.recorder.add_senders(|id, incarnation| {
             self.nodes.iter().any(|node| node.id == *id && node.senders.contains(&incarnation))
