@@ -60,7 +60,7 @@ counters! {
     connections_cut,
     /// Connections that were refused at once.
     connections_refused,
-    /// Dials that had to wait.
+    /// Dials that had to wait; where SYNs are dropped, each retransmission counts.
     dials_held,
     /// Connections of which only one end was reset.
     connections_half_open,

@@ -11,6 +11,7 @@ use nix::libc;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use super::counters::LiveCounters;
 use super::limits;
 use super::netns::World;
 use super::proxy::Proxy;
@@ -55,23 +56,28 @@ impl Door {
 }
 
 impl Proxy {
-    /// Silences the listener whenever one of the links is blocked.
+    /// Silences the listener whenever one of the links is blocked, and counts the SYNs that it drops.
     async fn fall_silent(&self, listener: &TcpListener) {
         let mut table = self.shared.table.subscribe();
-        let mut was_silent = false;
+        let (mut silenced_by, mut counted) = (None, 0);
         loop {
-            let is_silent = {
-                let now = table.borrow_and_update();
-                [&self.forth, &self.back]
-                    .iter()
-                    .any(|link| now.rules(link.index).blocked_by().is_some())
-            };
-            if is_silent != was_silent {
-                silence(listener, is_silent);
-                was_silent = is_silent;
+            let dropped = drops(listener).unwrap_or(counted);
+            if let Some(fault) = silenced_by {
+                let new = dropped.wrapping_sub(counted).into();
+                LiveCounters::add(&self.shared.counters.of(fault).dials_held, new);
             }
-            if table.changed().await.is_err() {
-                return;
+            counted = dropped;
+            let blocked_by = {
+                let now = table.borrow_and_update();
+                [&self.forth, &self.back].iter().find_map(|link| now.rules(link.index).blocked_by())
+            };
+            if blocked_by.is_some() != silenced_by.is_some() {
+                silence(listener, blocked_by.is_some());
+            }
+            silenced_by = blocked_by;
+            tokio::select! {
+                changed = table.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(limits::DROPPED_SYN_POLL), if silenced_by.is_some() => {}
             }
         }
     }
@@ -99,4 +105,16 @@ pub(super) fn silence(socket: &impl AsRawFd, is_silent: bool) -> bool {
         tracing::warn!(error = %std::io::Error::last_os_error(), "cannot silence a socket");
     }
     set == 0
+}
+
+/// The number of segments that the socket has dropped.
+pub(super) fn drops(socket: &impl AsRawFd) -> Option<u32> {
+    const DROPS: usize = libc::SK_MEMINFO_DROPS as usize;
+    let mut info = [0_u32; DROPS + 1];
+    let mut length = size_of_val(&info) as libc::socklen_t;
+    let (fd, value) = (socket.as_raw_fd(), info.as_mut_ptr().cast());
+    // SAFETY: the kernel writes at most `length` bytes to `info`.
+    let result =
+        unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_MEMINFO, value, &raw mut length) };
+    (result == 0 && length as usize == size_of_val(&info)).then_some(info[DROPS])
 }

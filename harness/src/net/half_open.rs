@@ -12,7 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::door::silence;
+use super::door::{drops, silence};
 use super::effect::FaultId;
 use super::limits;
 use super::shared::{CutReason, LinkState, Registration, Shared};
@@ -62,16 +62,4 @@ fn has_unacked_data(socket: &TcpStream) -> bool {
     // SAFETY: TIOCOUTQ writes one int.
     unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
     bytes > 0
-}
-
-/// The number of segments that the socket has dropped.
-fn drops(socket: &TcpStream) -> Option<u32> {
-    const DROPS: usize = libc::SK_MEMINFO_DROPS as usize;
-    let mut info = [0_u32; DROPS + 1];
-    let mut length = size_of_val(&info) as libc::socklen_t;
-    let (fd, value) = (socket.as_raw_fd(), info.as_mut_ptr().cast());
-    // SAFETY: the kernel writes at most `length` bytes to `info`.
-    let result =
-        unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_MEMINFO, value, &raw mut length) };
-    (result == 0 && length as usize == size_of_val(&info)).then_some(info[DROPS])
 }
