@@ -143,3 +143,24 @@ fn a_system_file_that_cannot_work_is_refused() {
         assert!(done.words().contains(expected), "{done}");
     }
 }
+
+#[test]
+fn a_dropped_syn_is_evidence_of_a_partition() {
+    let scene = Scene::new("own-networks-syn");
+    if !allows(&scene, None) {
+        return;
+    }
+    // The restarted node has no connections, so it can only dial.
+    let scenario = scene.file(
+        "scenario.toml",
+        r#"faults = []
+        fault = [
+            { kind = "kill-one", targets = ["n1"], at = "0s", for = "200ms" },
+            { kind = "partition-one", at = "100ms", params = { effect = "block", links = ["n1->n2"] } },
+        ]"#,
+    );
+    let args = "--nodes 3 --time-limit 3s --rate 30 --min-ok 5 --seed 1 --out out";
+    scene.decided(&format!("run {scenario} --system {} {args}", raft(&scene, ""))).expect(VALID);
+    let events = faults(&scene.only_run("out"));
+    assert!(events.iter().any(|it| it["evidence"]["dials_held"].as_u64() > Some(0)), "{events:?}");
+}
