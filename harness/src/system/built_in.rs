@@ -58,7 +58,7 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = &[
         "decoder/stream.go",
         "decoder/wire.go"
     ),
-    included!("zookeeper", "client.py", "clients.py", "fetch.sh"),
+    included!("zookeeper", "client.py", "clients.py", "maven.sh"),
     included!("consul", "client.py", "clients.py", "build.sh"),
     included!("cometbft", "client.py", "clients.py", "build.sh"),
     included!(
@@ -71,7 +71,7 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = &[
         "checker.py"
     ),
     included!("rabbitmq", "client.py", "clients.py", "connections.py"),
-    included!("kafka", "client.py", "clients.py", "connections.py", "fetch.sh"),
+    included!("kafka", "client.py", "clients.py", "connections.py", "fetch.sh", "maven.sh"),
     included!("mongodb", "client.py", "clients.py", "connections.py"),
     included!("dqlite", "client.py", "clients.py", "connections.py"),
     included!("postgres", "client.py", "clients.py", "connections.py"),

@@ -1,20 +1,7 @@
 #!/bin/sh
 # Downloads Kafka from Maven Central into ./jars: fetch.sh VERSION
 set -eu
-command -v mvn >/dev/null || { echo "Maven is needed to get Kafka: https://maven.apache.org" >&2; exit 1; }
-cat >pom.xml <<POM
-<project xmlns="http://maven.apache.org/POM/4.0.0">
-  <modelVersion>4.0.0</modelVersion>
-  <groupId>whitewater</groupId><artifactId>kafka</artifactId><version>1</version>
-  <dependencies>
-    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>$1</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
-  </dependencies>
-</project>
-POM
-rm -rf new
-mvn -q -B dependency:copy-dependencies -DoutputDirectory=new -DexcludeGroupIds=ch.qos.logback
-mv new jars
+sh "$(dirname "$0")/maven.sh" "org.apache.kafka:kafka_2.13:$1" org.slf4j:slf4j-simple:1.7.36
 
 # A class data sharing archive halves the CPU time of a start. The JVM also runs without it.
 python3 - >classes <<'PYTHON'
