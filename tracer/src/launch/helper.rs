@@ -181,33 +181,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
     let command_at =
         arguments.iter().position(|argument| argument.as_bytes() == COMMAND.as_bytes());
     let (args, command) = arguments.split_at(command_at.unwrap_or(arguments.len()));
-    let [
-        tracer,
-        open_files,
-        forgets,
-        datagrams,
-        address,
-        host,
-        machine,
-        root,
-        directory,
-        folders @ ..,
-    ] = args
-    else {
-        return Some(ExitCode::from(2));
-    };
-    let args = HelperArgs {
-        tracer,
-        open_files,
-        forgets,
-        datagrams,
-        address,
-        host,
-        machine,
-        root,
-        directory,
-        folders,
-    };
+    let Some(args) = HelperArgs::parse(args) else { return Some(ExitCode::from(2)) };
     let Err(why) = exec_in_namespaces(&args, command.get(1..).unwrap_or_default());
     eprintln!("whitewater: {why}");
     Some(ExitCode::from(126))
@@ -230,6 +204,24 @@ struct HelperArgs<'a> {
     directory: &'a CString,
     /// Bind mounts: alternating sources and targets.
     folders: &'a [CString],
+}
+
+impl<'a> HelperArgs<'a> {
+    fn parse(args: &'a [CString]) -> Option<Self> {
+        let mut args = args.iter();
+        Some(HelperArgs {
+            tracer: args.next()?,
+            open_files: args.next()?,
+            forgets: args.next()?,
+            datagrams: args.next()?,
+            address: args.next()?,
+            host: args.next()?,
+            machine: args.next()?,
+            root: args.next()?,
+            directory: args.next()?,
+            folders: args.as_slice(),
+        })
+    }
 }
 
 fn exec_in_namespaces(
