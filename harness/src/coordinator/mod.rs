@@ -30,6 +30,7 @@ mod support;
 #[cfg(test)]
 mod tests;
 mod totals;
+mod transient;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,6 +61,7 @@ use replicas::Replicas;
 pub use support::REJECTIONS;
 use support::Support;
 pub use totals::Totals;
+use transient::Transient;
 
 /// What fixes a run.
 pub struct Plan {
@@ -105,6 +107,8 @@ pub struct Plan {
     /// Whether a node that ended by itself may be started again: its system promises that state
     /// survives. Where it does not, the harness would make it forget what it never vowed to keep.
     pub durable: bool,
+    /// A node that exits with one of these in its log is started again.
+    pub transient_errors: Vec<String>,
     /// How membership changes affect processes.
     pub membership: Option<Membership>,
     /// The initial and the target version, if the client program takes `prepare_upgrade`.
@@ -146,6 +150,7 @@ pub struct Coordinator {
     start_limit: Duration,
     recovery_limit: Nanos,
     durable: bool,
+    transient: Transient,
     timing: Timing,
     workload: Behaviours,
     nodes: Nodes,
@@ -208,6 +213,7 @@ impl Coordinator {
             start_limit: plan.start_limit,
             recovery_limit: nanos(plan.recovery_limit),
             durable: plan.durable,
+            transient: Transient::new(plan.transient_errors),
             timing: plan.timing,
             nodes: Nodes::new(&plan.nodes)
                 .with_clients_at(&plan.client_nodes)
@@ -522,7 +528,13 @@ impl Coordinator {
             return;
         }
         let described = match culprit {
-            Some(Culprit::Launch(why)) => return self.stop_unstarted(now, &node, &why, out),
+            Some(Culprit::Launch(why)) => {
+                let Some(excuse) = excuse else {
+                    return self.stop_unstarted(now, &node, &why, out);
+                };
+                let why = format!("node {node} could not be started: {excuse}; {why}");
+                return self.stop(now, Ending::HarnessFailed(why), out);
+            }
             Some(Culprit::Process(name)) => format!("{status} in process `{name}`"),
             None => status.to_string(),
         };
@@ -532,7 +544,10 @@ impl Coordinator {
             return self.nodes.retire(&node, out);
         }
         let lost_data = &mut self.faults.restarts.lost_data;
-        if excuse.is_none() && lost_data.refuses(&node, incarnation, &described, now, out) {
+        if excuse.is_none()
+            && (self.transient.excuses(&node, incarnation, status, &log_tail)
+                || lost_data.refuses(&node, incarnation, &described, now, out))
+        {
             if !self.is_stopping() {
                 self.nodes.start_if_free(&node, out);
             }

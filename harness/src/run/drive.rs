@@ -247,6 +247,7 @@ impl Prepared {
             start_limit: scenario.start_limit.0,
             recovery_limit: self.recovery_limit(),
             durable: self.system.model.durable,
+            transient_errors: self.system.transient_errors.clone(),
             membership: self.system.membership.clone(),
             retry_safe: self.system.model.retry_safe,
             timing: self.timing(),

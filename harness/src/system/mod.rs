@@ -161,6 +161,9 @@ pub struct System {
     /// Texts that no line of a node's log may contain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,
+    /// A node that exits with one of these texts at the end of its log is started again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transient_errors: Vec<String>,
     /// Files in a node's folder, by their paths.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, FileTemplate>,
@@ -350,6 +353,7 @@ impl System {
             client: None,
             action: BTreeMap::new(),
             alarms: Vec::new(),
+            transient_errors: Vec::new(),
             defaults: None,
             version: None,
             builds: String::new(),

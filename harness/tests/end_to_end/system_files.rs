@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{HARNESS_FAILURE, USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
 
 use crate::own_networks::{allows_with, raft};
@@ -130,6 +130,32 @@ fn the_exit_of_any_process_is_a_finding_that_names_it() {
         let done = scene.whitewater(&format!("run {scenario} --system {system} {SHORT} {args}"));
         let exits = check(&done.expect(VIOLATION).json(), "unexpected-exit").to_string();
         assert!(exits.contains("SIGABRT") && exits.contains("in process `side`"), "{exits}");
+    }
+}
+
+#[test]
+fn a_node_is_started_again_after_a_transient_error() {
+    let scene = Scene::new("system-files-transient");
+    let side = "echo >> starts; [ $(wc -l < starts) = 2 ] && echo no leader && exit 1; sleep 1000";
+    let keys = format!("processes.side.command = [\"sh\", \"-c\", {side:?}]");
+    let system = raft(&scene, &format!("transient_errors = [\"no leader\"]\n{keys}"));
+    let fault = r#"{ kind = "kill-one", targets = ["n2"], at = "500ms", for = "10ms" }"#;
+    let scenario = script(&scene, &[fault]);
+    for mode in modes(&scene) {
+        let args = format!("--system {system} {SHORT} --mode {mode} --time-limit 1s --out {mode}");
+        scene.decided(&format!("run {scenario} {args}")).expect(VALID);
+        assert_eq!(read(&scene.only_run(mode), "nodes/n2/starts"), "\n\n\n");
+    }
+}
+
+#[test]
+fn an_init_that_the_host_stops_is_no_configuration_error() {
+    let scene = Scene::new("system-files-limit");
+    let system = raft(&scene, r#"init = ["sh", "-c", "ulimit -f 1; exec seq 9999 > data/x"]"#);
+    for mode in modes(&scene) {
+        let done = scene.whitewater(&format!("run --system {system} {SHORT} --mode {mode}"));
+        assert!(done.words().contains("ulimit -f)"), "{done}");
+        done.expect(HARNESS_FAILURE);
     }
 }
 
