@@ -48,7 +48,7 @@ impl System {
             let digest = file_digest(Path::new(path)).map_err(|error| error.to_string())?;
             let folder = cache::folder(&self.name, &format!("own-{digest:.16}"));
             places.set("cache_dir", folder.display().to_string());
-        } else {
+        } else if !(generates && self.launch_texts().iter().any(|it| it.contains(&self.builds))) {
             self.build.clear();
         }
         Ok(())
@@ -182,6 +182,18 @@ mod tests {
             assert!(commands.eq(["{binary} a", "{binary} b", "{binary} format", "setup -U x"]));
             assert!(system.requires.keys().eq(["setup"]));
         }
+    }
+
+    #[test]
+    fn a_build_still_runs_if_nodes_need_its_output() {
+        let builds = |keys: &str| {
+            let text = format!("build = [\"make\"]\nbuilds = \"{{cache_dir}}/out\"\n{keys}");
+            let system = crate::system::tests::parse(&text).unwrap();
+            !with_binary(system, "/bin/sh").unwrap().build.is_empty()
+        };
+        assert!(builds("binary = \"x\"\nenv.CERT = \"{cache_dir}/out\""));
+        assert!(!builds("binary = \"x\""));
+        assert!(!builds("binary = \"{cache_dir}/out/db\"\ninit = [\"{cache_dir}/out/db\"]"));
     }
 
     #[test]

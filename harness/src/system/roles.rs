@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::Spanned;
 
 use super::System;
-use super::templates::FileTemplate;
+use super::templates::{FileTemplate, file_path};
 
 /// The name of the process that runs `command`.
 pub const MAIN_PROCESS: &str = "main";
@@ -134,11 +134,14 @@ fn merged<T: Clone>(base: &BTreeMap<String, T>, own: &BTreeMap<String, T>) -> BT
 
 impl System {
     fn spec(&self, role: &Role) -> NodeSpec {
+        // A path has several spellings.
+        let mut shared = self.files.clone();
+        shared.retain(|key, _| role.files.keys().all(|own| file_path(own) != file_path(key)));
         NodeSpec {
             command: [&role.command.as_ref().unwrap_or(&self.command)[..], &role.args].concat(),
             init: role.init.as_ref().unwrap_or(&self.init).0.clone(),
             env: merged(&self.env, &role.env),
-            files: merged(&self.files, &role.files),
+            files: merged(&shared, &role.files),
             processes: merged(&self.processes, &role.processes),
         }
     }
@@ -159,6 +162,18 @@ impl System {
     /// Every command that a node may run. The first is a main command.
     pub fn node_commands(&self) -> Vec<Vec<String>> {
         self.node_specs().iter().flat_map(NodeSpec::commands).cloned().collect()
+    }
+
+    /// The words, variables, files and directories with which nodes start, unfilled.
+    pub(super) fn launch_texts(&self) -> Vec<String> {
+        let mut texts = self.path.clone();
+        for spec in self.node_specs() {
+            let of_processes = spec.processes.values().flat_map(|process| process.env.values());
+            let env = spec.env.values().chain(of_processes);
+            texts.extend(spec.commands().flatten().chain(env).cloned());
+            texts.extend(spec.files.values().map(|file| file.text().to_owned()));
+        }
+        texts
     }
 
     /// Whether any node has several processes.
@@ -228,6 +243,12 @@ impl System {
             }
         }
         for spec in self.node_specs() {
+            let mut paths = BTreeMap::new();
+            for key in spec.files.keys() {
+                if let Some(other) = paths.insert(file_path(key), key) {
+                    return Err(format!("`files`: `{other}` and `{key}` are the same file"));
+                }
+            }
             if spec.init.iter().any(Vec::is_empty) {
                 return Err("`init` has an empty command".to_owned());
             }
@@ -239,6 +260,12 @@ impl System {
                     return Err(format!("`processes.{name}.command` is empty"));
                 }
             }
+        }
+        if self.transient_errors.iter().any(|error| error.trim().is_empty()) {
+            return Err("`transient_errors` has a blank string, which every log has".to_owned());
+        }
+        if !self.transient_errors.is_empty() && !self.model.durable {
+            return Err("`transient_errors` restarts nodes, so it needs `model.durable`".to_owned());
         }
         if self.has_processes() && self.modes != ["tcp"] {
             return Err("`processes` needs `modes = [\"tcp\"]`".to_owned());
@@ -288,6 +315,19 @@ mod tests {
     }
 
     #[test]
+    fn a_file_of_a_role_replaces_the_shared_one_however_it_is_spelt() {
+        let text = "files.\"{data_dir}/a\" = \"shared\"\nroles.r.files.\"data/a\" = \"own\"";
+        let files = parse(text).unwrap().node_specs().remove(0).files;
+        assert!(files.values().map(|file| file.text()).eq(["own"]));
+    }
+
+    #[test]
+    fn independent_databases_are_no_cluster() {
+        let postgres = crate::system::System::load("postgres").unwrap();
+        assert_eq!([1, 2].map(|count| postgres.check_node_count(count).is_ok()), [true, false]);
+    }
+
+    #[test]
     fn mistakes_are_named() {
         for (text, says) in [
             ("[roles.a]\n[roles.b]", "`a` and `b` both lack"),
@@ -296,6 +336,8 @@ mod tests {
             ("[roles.a]\nuser = \"x\"", "unknown field `user`"),
             ("[join.a]\neach = \"\"\nrole = \"b\"", "[roles.b]"),
             ("init = \"initdb\"", "x.toml:3:8: expected a command"),
+            ("[files]\n\"data/a\" = \"\"\n\"{data_dir}/a\" = \"\"", "are the same file"),
+            ("transient_errors = [\"\"]", "blank string"),
             ("init = [[]]", "empty command"),
             ("[processes.main]\ncommand = [\"x\"]", "reserved"),
             ("[processes.a]\ncommand = []", "is empty"),

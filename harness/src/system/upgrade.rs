@@ -3,7 +3,7 @@
 use results::Resolved;
 use results::scenario::Overrides;
 
-use super::{FileTemplate, Places, System, build, split_version};
+use super::{Places, System, build, split_version};
 use crate::host::command::Watch;
 
 /// How an upgraded node starts. All other settings are those of the initial version.
@@ -68,11 +68,6 @@ impl Upgrade {
 impl System {
     /// Whether the nodes' launch settings depend on the version.
     fn names_version(&self) -> bool {
-        self.node_specs().iter().any(|spec| {
-            let words = spec.commands().flatten().chain(spec.env.values()).chain(&self.path);
-            let files = spec.files.values().map(FileTemplate::text);
-            let mut texts = words.map(String::as_str).chain(files);
-            texts.any(|it| it.contains("{version}") || it.contains("{cache_dir}"))
-        })
+        self.launch_texts().iter().any(|it| it.contains("{version}") || it.contains("{cache_dir}"))
     }
 }
