@@ -8,6 +8,7 @@ use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::launch::{LAUNCH_FORMAT, Lockstep, NodeConfig, Timing};
 use results::RunDir;
+use tracer::mounts::NamedPaths;
 
 use super::client_program::CLIENT_PROGRAM;
 use super::health_check::HealthCheck;
@@ -294,7 +295,7 @@ impl Launcher {
             spec.init.clear();
         }
         let data = traced_data.unwrap_or(&config.data_dir);
-        self.write_files(&spec, &places, [&node_dir, data], is_initialized)?;
+        let mut texts = self.write_files(&spec, &places, [&node_dir, data], is_initialized)?;
         let (mut argv, mut env) = (places.fill_all(&spec.command)?, places.fill_env(&spec.env));
         if let Some(restart) = self.restarts.get(node) {
             argv.extend(places.fill_all(&restart.args)?);
@@ -312,10 +313,20 @@ impl Launcher {
         if user.is_some() || !spec.init.is_empty() || !spec.processes.is_empty() {
             let user = user.map(|user| (user.uid, user.gid));
             let supervision = self.supervision(&spec, argv, &places)?;
+            let commands =
+                supervision.processes.iter().map(|it| &it.command).chain(&supervision.init);
+            let values = supervision.processes.iter().flat_map(|it| it.env.values());
+            texts.extend(commands.flatten().chain(values).cloned());
             let is_traced = traced_data.is_some();
             supervised::prepare(&node_dir, &supervisor::Spec { user, is_traced, ..supervision })?;
             let directory = folder.join(supervisor::DIRECTORY).display().to_string();
             argv = vec![fill("{whitewater}", &places)?, supervisor::SUBCOMMAND.into(), directory];
+        }
+        // A private `/dev/shm` keeps only the entries that the command or environment names.
+        let kept = NamedPaths::new(texts).in_shm();
+        if !kept.is_empty() {
+            let kept: Vec<_> = kept.iter().map(|path| path.to_string_lossy()).collect();
+            env.insert("WHITEWATER_KEPT_PATHS".to_owned(), kept.join(":"));
         }
         let mut start = StartNode {
             node: node.clone(),
@@ -335,14 +346,14 @@ impl Launcher {
         Ok(start)
     }
 
-    /// Writes `[files]`, after clearing the remains of an interrupted `init`.
+    /// Writes `[files]`, after clearing the remains of an interrupted `init`. Returns their texts.
     fn write_files(
         &self,
         spec: &NodeSpec,
         places: &Places,
         [node_dir, data]: [&Path; 2],
         is_initialized: bool,
-    ) -> Result<(), PrepareError> {
+    ) -> Result<Vec<String>, PrepareError> {
         if !spec.init.is_empty() {
             let failed = |source| results::Error::Io { doing: "empty", path: data.into(), source };
             data_dir::remove(data).and_then(|()| std::fs::create_dir(data)).map_err(failed)?;
@@ -360,7 +371,7 @@ impl Launcher {
         if !is_initialized && spec.init.is_empty() && files.iter().any(|file| file.is_once) {
             write_file(&initialization::marker(node_dir), b"\n")?;
         }
-        Ok(())
+        Ok(files.into_iter().map(|file| file.text).collect())
     }
 
     /// The commands for the supervisor; `main` is filled already.

@@ -197,3 +197,20 @@ fn the_example_draws_faults_on_its_processes() {
     assert_eq!(check(&verdict, "unexpected-exit")["verdict"], "valid");
     assert!(verdict["faults"].as_array().unwrap().iter().any(|it| it["effective"] != 0), "{done}");
 }
+
+#[test]
+fn a_private_shm_keeps_what_init_and_files_name() {
+    let scene = Scene::new("system-files-shm");
+    let [by_init, by_file] = [(); 2].map(|()| tempfile::tempdir_in("/dev/shm").unwrap());
+    let [init, file] = [&by_init, &by_file].map(|it| it.path().display());
+    let script = format!("touch {init}/$(uname -n) $(cat where)/$(uname -n)");
+    let keys = format!("init = [\"sh\", \"-c\", {script:?}]\n[files]\nwhere = \"{file}\"");
+    let system = raft(&scene, &keys);
+    for mode in modes(&scene) {
+        let args = format!("--system {system} {SHORT} --mode {mode} --time-limit 1s --out {mode}");
+        scene.decided(&format!("run --faults none {args}")).expect(VALID);
+        for kept in [&by_init, &by_file] {
+            std::fs::remove_file(kept.path().join("n2")).unwrap();
+        }
+    }
+}

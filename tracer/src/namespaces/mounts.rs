@@ -31,6 +31,13 @@ impl NamedPaths {
         NamedPaths(texts)
     }
 
+    /// The entries of `/dev/shm` that they lead into.
+    pub fn in_shm(&self) -> Vec<PathBuf> {
+        let Ok(shm) = fs::canonicalize(SHM) else { return Vec::new() };
+        let paths = entries(&shm).into_iter().map(|name| shm.join(name));
+        paths.filter(|path| self.reach(path)).collect()
+    }
+
     /// Whether one of them is `path` or lies below it.
     pub(crate) fn reach(&self, path: &Path) -> bool {
         let path = path.to_string_lossy();
@@ -57,13 +64,12 @@ pub fn make_private() -> io::Result<()> {
 /// # Errors
 /// As for mount(2).
 pub fn mount_private_shm(named: &NamedPaths) -> io::Result<()> {
-    let Ok(shm) = fs::canonicalize(SHM) else { return Ok(()) };
-    let paths = entries(&shm).into_iter().map(|name| shm.join(name));
-    let kept: Vec<_> = paths
-        .filter(|path| named.reach(path))
-        .filter_map(|path| Some((Source::open(&path).ok()?, path)))
-        .collect();
-    mount(Some("shm"), &shm, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, NONE)?;
+    if !Path::new(SHM).is_dir() {
+        return Ok(());
+    }
+    let open = |path: PathBuf| Some((Source::open(&path).ok()?, path));
+    let kept: Vec<_> = named.in_shm().into_iter().filter_map(open).collect();
+    mount(Some("shm"), SHM, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, NONE)?;
     kept.iter().try_for_each(|(source, path)| source.bind_creating(path))
 }
 
