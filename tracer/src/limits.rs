@@ -25,10 +25,12 @@ pub const LOOKS_MAX: u64 = 1_000;
 pub const SLEEP_NS_MIN: u64 = 1_000_000;
 /// Syscalls per time slice after which a thread is preempted.
 pub const TURN_CALLS_MAX: u32 = 10_000;
-/// The same limit for syscalls that are no preemption points.
+/// The same limit for `close`. Some programs close every descriptor up to `RLIMIT_NOFILE`, which
+/// differs between machines.
 pub const TURN_CHANGES_MAX: u32 = 1_000_000;
-/// Delay of a thread that has exhausted its time slice.
-pub const TURN_NS: u64 = 1_000_000;
+/// Delay of a thread that has exhausted its time slice: about the real cost of its syscalls, so that
+/// a busy loop of some virtual seconds ends in reasonable time.
+pub const TURN_NS: u64 = 10_000_000;
 /// Virtual cost of `sched_yield`.
 pub const YIELD_NS: u64 = 1_000;
 /// Send window: maximum bytes in flight per connection and direction.

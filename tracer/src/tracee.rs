@@ -90,6 +90,30 @@ pub(crate) fn path_of_fd(thread: Pid, descriptor: u64) -> PathBuf {
     std::fs::read_link(format!("/proc/{thread}/fd/{}", descriptor as i32)).unwrap_or_default()
 }
 
+/// Whether the queue of a stopped thread, or of its process, has a `siginfo_t` that matches.
+pub(crate) fn has_queued_signal(
+    thread: Pid,
+    is_shared: bool,
+    matches: impl Fn(&[i32]) -> bool,
+) -> bool {
+    let flags = if is_shared { libc::PTRACE_PEEKSIGINFO_SHARED } else { 0 };
+    let peek = |off| {
+        let mut info = [0_i32; size_of::<libc::siginfo_t>() / 4];
+        let request = libc::ptrace_peeksiginfo_args { off, flags, nr: 1 };
+        // SAFETY: the kernel reads the request, and writes at most one `siginfo_t`.
+        let found = unsafe {
+            libc::ptrace(
+                libc::PTRACE_PEEKSIGINFO,
+                thread.as_raw(),
+                &raw const request,
+                info.as_mut_ptr(),
+            )
+        };
+        (found == 1).then_some(info)
+    };
+    (0..).map_while(peek).any(|info| matches(&info))
+}
+
 /// Sends a signal to a process or to one of its threads. `fields` begin its `siginfo_t`.
 pub(crate) fn queue_signal(process: Pid, thread: Option<Pid>, fields: &[i32]) {
     let mut info = [0_i32; size_of::<libc::siginfo_t>() / 4];

@@ -42,8 +42,6 @@ pub(crate) struct Timer {
     /// The earliest next notification of a periodic timer.
     not_before: Nanos,
     pub(crate) overrun: u64,
-    /// It has sent a signal since it was set.
-    pub(crate) has_notified: bool,
 }
 
 impl Timer {
@@ -54,19 +52,7 @@ impl Timer {
         notify: Notify,
     ) -> Timer {
         let (expiry, interval, not_before, overrun) = (None, 0, 0, 0);
-        let has_notified = false;
-        Timer {
-            id,
-            process,
-            host,
-            notify,
-            clock,
-            expiry,
-            interval,
-            not_before,
-            overrun,
-            has_notified,
-        }
+        Timer { id, process, host, notify, clock, expiry, interval, not_before, overrun }
     }
 
     pub(crate) fn counts_cpu_time(&self) -> bool {
@@ -88,7 +74,7 @@ impl Timer {
             }
         };
         self.expiry = (value != 0).then_some(expiry);
-        (self.interval, self.not_before, self.overrun, self.has_notified) = (interval, 0, 0, false);
+        (self.interval, self.not_before, self.overrun) = (interval, 0, 0);
     }
 
     /// The interval, and the time until the next expiration.

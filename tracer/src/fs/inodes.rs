@@ -39,11 +39,17 @@ struct Entry {
     times: Option<Times>,
 }
 
+struct Device {
+    number: u64,
+    inodes_numbered: u64,
+}
+
 pub(crate) struct Inodes {
     /// Real time at the start of the run, by the clock that stamps files.
     began: Timestamp,
-    /// Real device numbers in the order of first sight, and the inodes numbered on each.
-    devices: Vec<(u64, u64)>,
+    /// By real device number.
+    devices: FxHashMap<u64, Device>,
+    anonymous_devices: u32,
     entries: FxHashMap<Inode, Entry>,
 }
 
@@ -51,22 +57,38 @@ impl Inodes {
     pub(crate) fn new() -> std::io::Result<Inodes> {
         let now = clock_gettime(ClockId::CLOCK_REALTIME_COARSE)?;
         let began = (now.tv_sec(), now.tv_nsec() as u32);
-        Ok(Inodes { began, devices: Vec::new(), entries: FxHashMap::default() })
+        let (devices, entries) = Default::default();
+        Ok(Inodes { began, devices, anonymous_devices: 0, entries })
+    }
+
+    /// The virtual number of a device. Anonymous ones are allocated system-wide, at mount time.
+    pub(crate) fn device(&mut self, real: u64) -> u64 {
+        let device = self.devices.entry(real).or_insert_with(|| {
+            let is_anonymous = libc::major(real) == 0;
+            self.anonymous_devices += u32::from(is_anonymous);
+            let number = if is_anonymous { libc::makedev(0, self.anonymous_devices) } else { real };
+            Device { number, inodes_numbered: 0 }
+        });
+        device.number
+    }
+
+    /// Records a new file system, which may reuse the device number of an unmounted one.
+    pub(crate) fn mount(&mut self, real: u64) {
+        if self.devices.remove(&real).is_some() {
+            self.entries.retain(|(device, _), _| *device != real);
+        }
     }
 
     /// The virtual device and inode number.
     pub(crate) fn identify(&mut self, inode: Inode) -> Inode {
-        let at = self.devices.iter().position(|(real, _)| *real == inode.0).unwrap_or_else(|| {
-            self.devices.push((inode.0, 0));
-            self.devices.len() - 1
+        let device = self.device(inode.0);
+        let numbered =
+            &mut self.devices.get_mut(&inode.0).expect("it was just added").inodes_numbered;
+        let number = self.entries.entry(inode).or_default().number.get_or_insert_with(|| {
+            *numbered += 1;
+            *numbered + 1
         });
-        let number = *self.entries.entry(inode).or_default().number.get_or_insert_with(|| {
-            self.devices[at].1 += 1;
-            self.devices[at].1 + 1
-        });
-        // Anonymous devices are allocated at mount time.
-        let is_anonymous = libc::major(inode.0) == 0;
-        (if is_anonymous { libc::makedev(0, at as u32 + 1) } else { inode.0 }, number)
+        (device, *number)
     }
 
     /// The virtual number of a directory entry. It consumes no sequence number, because other
@@ -120,6 +142,19 @@ mod tests {
         let (seen, fresh) = run(40, [700, 9, 700]);
         assert_eq!((seen, fresh), run(52, [3, 4, 5]));
         assert!(seen[0] == seen[2] && seen[0] != seen[1] && !seen.contains(&fresh));
+    }
+
+    #[test]
+    fn a_new_mount_is_the_same_whether_or_not_it_reuses_a_device() {
+        let run = |second: u32| {
+            let mut inodes = Inodes::new().unwrap();
+            let [first, second] = [40, second].map(|minor| libc::makedev(0, minor));
+            inodes.identify((first, 2));
+            inodes.modify((first, 2), (1, 0));
+            inodes.mount(second);
+            (inodes.identify((second, 2)), *inodes.times((second, 2), None, (2, 0)))
+        };
+        assert_eq!(run(40), run(41));
     }
 
     #[test]

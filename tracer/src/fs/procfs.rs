@@ -2,6 +2,9 @@
 
 use std::fmt::Write as _;
 
+use nix::libc;
+
+use crate::fs::inodes::Inodes;
 use crate::random::Random;
 use crate::time::Nanos;
 
@@ -118,7 +121,6 @@ pub(crate) fn normalize(
             };
             Some(format!("\t{value}"))
         })),
-        "mountinfo" => mounts(&read()?),
         _ => None,
     }
 }
@@ -139,28 +141,30 @@ fn state(reading: &str) -> &str {
     if reading.starts_with(TRACED) { "S" } else { reading }
 }
 
+fn parse_device(text: &str) -> Option<u64> {
+    let (major, minor) = text.split_once(':')?;
+    Some(libc::makedev(major.parse().ok()?, minor.parse().ok()?))
+}
+
+/// The devices in `/proc/PROCESS/mountinfo`.
+pub(crate) fn mounted_devices(process: &str) -> Vec<u64> {
+    let text = std::fs::read(format!("/proc/{process}/mountinfo")).unwrap_or_default();
+    let device = |line: &str| parse_device(line.split(' ').nth(2)?);
+    String::from_utf8_lossy(&text).lines().filter_map(device).collect()
+}
+
 /// Renumbers mount IDs and anonymous devices, which are allocated system-wide, and hides the
 /// sources of bind mounts.
-fn mounts(text: &str) -> Option<String> {
+pub(crate) fn mounts(text: &str, inodes: &mut Inodes) -> Option<String> {
     let ids: Vec<&str> = text.lines().filter_map(|line| line.split(' ').next()).collect();
     // The root's parent is outside the namespace.
     let number = |id: &str| ids.iter().position(|known| *known == id).map_or(0, |at| at + 1);
-    let mut devices: Vec<&str> = Vec::new();
     let mut normalize = String::new();
     for line in text.lines() {
         let [id, parent, device, root, rest] =
             line.splitn(5, ' ').collect::<Vec<_>>().try_into().ok()?;
-        let device = match device.strip_prefix("0:") {
-            None => device.to_owned(),
-            Some(minor) => {
-                let known = devices.iter().position(|known| *known == minor);
-                let at = known.unwrap_or_else(|| {
-                    devices.push(minor);
-                    devices.len() - 1
-                });
-                format!("0:{}", at + 1)
-            }
-        };
+        let device = inodes.device(parse_device(device)?);
+        let device = format!("{}:{}", libc::major(device), libc::minor(device));
         let root = if rest.contains(" - cgroup") { root } else { "/" };
         let _ = writeln!(normalize, "{} {} {device} {root} {rest}", number(id), number(parent));
     }
@@ -216,7 +220,7 @@ mod tests {
                  {mnt} {root} 254:0 {folder} /mnt rw - ext4 /dev/vda rw\n"
             )
         };
-        let read = |text: &str| normalize("/proc/7/mountinfo", text, 0).unwrap();
+        let read = |text: &str| super::mounts(text, &mut super::Inodes::new().unwrap()).unwrap();
         assert_eq!(read(&text(98, "/tmp/x1")), read(&text(1_234, "/tmp/y")));
         assert_eq!(
             read(&text(98, "/tmp/x1")),

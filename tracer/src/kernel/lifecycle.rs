@@ -179,10 +179,10 @@ impl Kernel {
         let exit = self.reap_process(process).unwrap_or(Exit::of(status));
         let Process { program, parent, .. } = self.processes[process];
         match parent {
-            Some(parent) => {
+            Some(_) => {
                 self.end_vfork(process)?;
                 self.scheduler.wake_after_exit(process, host);
-                self.scheduler.wake_parent(parent);
+                self.scheduler.wake_parents(host);
                 self.notice_signals(program)?;
             }
             None if self.programs[program].mark_exited() => {

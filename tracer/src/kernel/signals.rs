@@ -77,7 +77,10 @@ impl Kernel {
         let masked = signals.pending() & signals.blocked;
         thread.has_masked_signal |= masked != 0;
         let deliverable = signals.deliverable(signals.blocked);
-        if matches!(thread.condition(), None | Some(Condition::Disk | Condition::Descheduled)) {
+        if matches!(
+            thread.condition(),
+            None | Some(Condition::Disk | Condition::Descheduled | Condition::Writer(_))
+        ) {
             thread.is_signalled |= deliverable != 0;
             if deliverable != 0 {
                 thread.end_delay();
@@ -124,7 +127,7 @@ impl Kernel {
     fn interrupted_result(&mut self, at: usize, r: &Registers, deadline: Option<Nanos>) -> i64 {
         let (clock, now) = (self.host(at).clock, self.scheduler.now());
         let thread = &mut self.scheduler[at];
-        let transferred = std::mem::take(&mut thread.received) + std::mem::take(&mut thread.sent);
+        let transferred = thread.end_syscall();
         let [from, to] = [now, deadline.unwrap_or(now)].map(|it| it.min(Nanos::MAX / 4));
         let [from, to] = [from, to].map(|it| clock.read(ClockKind::Monotonic, it));
         let left = to.saturating_sub(from);
@@ -166,8 +169,9 @@ impl Kernel {
     }
 
     /// Brings a thread from either end of a syscall to a new entry of it. Returns false if a signal
-    /// handler must run first; the thread is then runnable.
+    /// handler must run first; the thread is then runnable, and an attempted syscall is interrupted.
     pub(crate) fn reenter(&mut self, at: usize, r: &Registers) -> Result<bool, TraceError> {
+        let was_attempted = !self.scheduler[at].at_syscall_entry;
         let again = r.calling(r.ip() - SYSCALL_BYTES, r.number()).with_number(-1);
         self.scheduler[at].set_registers(again)?;
         let stop = self.run_to_signal(at)?;
@@ -175,9 +179,15 @@ impl Kernel {
             self.scheduler[at].at_syscall_entry = true;
             return Ok(true);
         }
-        self.scheduler[at].unblock();
+        let deadline = self.scheduler[at].unblock();
         match stop {
-            Stop::Signal(signal) => self.scheduler[at].signal = signal,
+            Stop::Signal(signal) => {
+                self.scheduler[at].signal = signal;
+                if was_attempted {
+                    let result = self.interrupted_result(at, r, deadline);
+                    self.scheduler[at].set_registers(r.with_result(result))?;
+                }
+            }
             stop => self.defer_stop(at, stop)?,
         }
         Ok(false)

@@ -55,6 +55,8 @@ pub(crate) struct Kernel {
     /// In the order of their creation.
     pub(crate) timers: Vec<Timer>,
     pub(crate) inodes: Inodes,
+    /// The number of the thread that read from `/proc` last, the path, and the normalized text.
+    pub(crate) proc_text: Option<(u32, PathBuf, String)>,
     /// A tracee has made a FIFO, so an `open` may block.
     pub(crate) has_fifos: bool,
     pub(crate) caveats: Vec<Caveat>,
@@ -89,6 +91,7 @@ impl Kernel {
             in_flight: InFlight::default(),
             timers: Vec::new(),
             inodes: Inodes::new()?,
+            proc_text: None,
             has_fifos: false,
             caveats: Vec::new(),
             is_page_ahead: false,

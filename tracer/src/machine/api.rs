@@ -15,6 +15,7 @@ use crate::fs::directory::{open_dir_in, root_of};
 use crate::fs::disk::Disk;
 use crate::fs::faults::DiskFaultHit;
 use crate::fs::loss::PowerLoss;
+use crate::fs::procfs::mounted_devices;
 use crate::fs::watch::{FileEvent, FileFilter, Watch};
 use crate::inspect::{Hit, Request};
 use crate::kernel::caveat::Caveat;
@@ -123,6 +124,12 @@ impl Machine {
         let traces_paths = forgets || self.kernel.watch.is_some();
         let root = self.roots.join(host.to_string());
         let launched = launch(hostname, *address, &self.folder, &root, program, traces_paths)?;
+        let inherited = mounted_devices("self");
+        for device in mounted_devices(&launched.program.to_string()) {
+            if !inherited.contains(&device) {
+                self.kernel.inodes.mount(device);
+            }
+        }
         let disk = forgets.then(|| open_folders(launched.program, &folders)).transpose()?;
         let disk = disk.map(|folders| Disk::new(&folders, self.exempt.clone(), self.is_posix));
         let id = self.kernel.programs.len();

@@ -66,7 +66,8 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             if kernel.is_frozen() {
                 return Ok(false);
             }
-            let is_exempt = !is_preemption_point(&r) && kernel.scheduler.exempts_call();
+            let is_exempt = !is_preemption_point(&r)
+                && kernel.scheduler.exempts_call(r.number() == libc::SYS_close);
             Ok((is_exempt || !kernel.scheduler.preempts(at)) && handle_syscall(kernel, at)?)
         }
         Stop::Clone(child, kind) => {

@@ -165,8 +165,9 @@ impl Scheduler {
     }
 
     /// Exempts a syscall that is no preemption point, up to a limit per slice.
-    pub(crate) fn exempts_call(&mut self) -> bool {
-        self.slice_other_calls += 1;
+    pub(crate) fn exempts_call(&mut self, is_close: bool) -> bool {
+        let share = if is_close { 1 } else { limits::TURN_CHANGES_MAX / limits::TURN_CALLS_MAX };
+        self.slice_other_calls += share;
         self.slice_other_calls <= limits::TURN_CHANGES_MAX
     }
 
@@ -176,7 +177,7 @@ impl Scheduler {
         self.slice_traps += 1;
         let yields = self.slice_traps > limits::LOOKS_MAX;
         if yields {
-            self.deschedule(at, limits::TURN_NS);
+            self.deschedule(at, limits::SPIN_NS);
         }
         yields
     }

@@ -29,10 +29,10 @@ pub(crate) struct Thread {
     pub(crate) deadline: Option<Nanos>,
     /// Set while the pending syscall has an absolute timeout.
     pub(crate) absolute_timeout: Option<(ClockKind, u64)>,
-    /// Bytes received so far by a `MSG_WAITALL` call.
-    pub(crate) received: u64,
-    /// Bytes written so far by a blocking write.
-    pub(crate) sent: u64,
+    /// Bytes that a blocking write, or a receive with `MSG_WAITALL`, has transferred so far.
+    pub(crate) transferred: u64,
+    /// The file of the pending read or write, which another thread may close.
+    pub(crate) file: Option<Inode>,
     /// A signal that it can take arrived while it was not blocked.
     pub(crate) is_signalled: bool,
     /// A signal that it blocks may be pending.
@@ -88,6 +88,8 @@ pub(crate) enum Condition {
     Descriptors(Descriptors),
     /// A lock, a semaphore, a message queue or a FIFO may have become available.
     Release,
+    /// A writer opens this FIFO. The reader's `open` has been executed.
+    Writer(Inode),
     /// A child exits.
     Child,
     /// A signal arrives.
@@ -123,8 +125,8 @@ impl Thread {
             result: None,
             deadline: None,
             absolute_timeout: None,
-            received: 0,
-            sent: 0,
+            transferred: 0,
+            file: None,
             is_signalled: false,
             has_masked_signal: false,
             has_interrupt: false,
@@ -164,11 +166,17 @@ impl Thread {
         }
     }
 
-    /// Ends a delay that the scheduler has imposed.
+    /// Ends a wait after which the thread continues where it is.
     pub(crate) fn end_delay(&mut self) {
-        if let Some(Condition::Descheduled) = self.condition() {
+        if let Some(Condition::Descheduled | Condition::Writer(_)) = self.condition() {
             self.state = State::Runnable;
         }
+    }
+
+    /// Forgets the state of a syscall that is over. Returns the bytes that it transferred.
+    pub(crate) fn end_syscall(&mut self) -> u64 {
+        (self.deadline, self.file) = (None, None);
+        std::mem::take(&mut self.transferred)
     }
 
     /// Abandons the wait, and returns its deadline.

@@ -10,6 +10,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::arch::registers::SyscallAbi as _;
 use crate::clock::host::HostClock;
+use crate::fs::directory::Inode;
 use crate::process::table::ProcessIndex;
 use crate::scheduler::run_queue::Scheduler;
 use crate::scheduler::thread::{Condition, FutexKey, State, Thread};
@@ -97,11 +98,18 @@ impl Scheduler {
         }
     }
 
-    /// After a child's exit, wakes the threads of the parent that are in `wait`.
-    pub(crate) fn wake_parent(&mut self, parent: ProcessIndex) {
-        let waiting =
-            self.threads_of(parent).filter(|it| matches!(it.condition(), Some(Condition::Child)));
-        waiting.for_each(Thread::retry);
+    /// After an exit, wakes the host's threads that are in `wait`. Any of them may have adopted the
+    /// process.
+    pub(crate) fn wake_parents(&mut self, host: usize) {
+        let waits =
+            |it: &&mut Thread| it.host == host && matches!(it.condition(), Some(Condition::Child));
+        self.threads.iter_mut().filter(waits).for_each(Thread::retry);
+    }
+
+    pub(crate) fn wake_fifo_readers(&mut self, fifo: Inode) {
+        let waits =
+            |it: &&mut Thread| matches!(it.condition(), Some(Condition::Writer(of)) if *of == fifo);
+        self.threads.iter_mut().filter(waits).for_each(Thread::end_delay);
     }
 
     /// Lets all threads that wait for a [`Condition::Release`] try again.

@@ -1,12 +1,47 @@
-//! The data buffers of read and write syscalls.
+//! The descriptors and buffers of read and write syscalls.
 
+use std::os::fd::OwnedFd;
+
+use nix::errno::Errno;
 use nix::libc;
+use nix::sys::stat::{FileStat, fstat};
 use nix::unistd::Pid;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::kernel::state::Kernel;
+use crate::syscalls::action::Action;
 use crate::tracee;
 
 const UIO_MAXIOV: u64 = 1_024;
+
+/// The descriptor of a read or write, or else the end of the call. A blocked call ends if another
+/// thread has closed its descriptor, whose number may belong to another file by now.
+pub(super) fn descriptor(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<(OwnedFd, FileStat), Action> {
+    let found = kernel.process(at).dup_fd(r.arg(0)).and_then(|it| Some((fstat(&it).ok()?, it)));
+    let inode = found.as_ref().map(|(status, _)| (status.st_dev, status.st_ino));
+    let thread = &mut kernel.scheduler[at];
+    if std::mem::replace(&mut thread.file, inode).is_some_and(|before| Some(before) != inode) {
+        return Err(match thread.transferred {
+            0 => Action::error(Errno::EBADF),
+            bytes => Action::Return(bytes.cast_signed()),
+        });
+    }
+    found.map(|(status, it)| (it, status)).ok_or(Action::Passthrough)
+}
+
+/// The rest of the buffer that holds the byte after the first `done`.
+pub(super) fn rest(thread: Pid, r: &Registers, mut done: u64) -> [u64; 2] {
+    let rest = buffers(thread, r).into_iter().flatten().find_map(|[address, length]| {
+        let skipped = done.min(length);
+        done -= skipped;
+        (skipped < length).then_some([address + skipped, length - skipped])
+    });
+    rest.unwrap_or_default()
+}
 
 /// Addresses and lengths. `None` if the syscall has none, or will fail.
 pub(super) fn buffers(thread: Pid, r: &Registers) -> Option<Vec<[u64; 2]>> {
@@ -15,6 +50,7 @@ pub(super) fn buffers(thread: Pid, r: &Registers) -> Option<Vec<[u64; 2]>> {
         | libc::SYS_pread64
         | libc::SYS_write
         | libc::SYS_pwrite64
+        | libc::SYS_recvfrom
         | libc::SYS_sendto => return Some(vec![[r.arg(1), r.arg(2)]]),
         libc::SYS_readv
         | libc::SYS_preadv
@@ -22,7 +58,9 @@ pub(super) fn buffers(thread: Pid, r: &Registers) -> Option<Vec<[u64; 2]>> {
         | libc::SYS_writev
         | libc::SYS_pwritev
         | libc::SYS_pwritev2 => [r.arg(1), r.arg(2) & 0xffff_ffff],
-        libc::SYS_sendmsg => tracee::read_pair(thread, r.arg(1).wrapping_add(16))?,
+        libc::SYS_recvmsg | libc::SYS_sendmsg => {
+            tracee::read_pair(thread, r.arg(1).wrapping_add(16))?
+        }
         _ => return None,
     };
     let parts = (0..count).map(|part| tracee::read_pair(thread, vector.wrapping_add(16 * part)));

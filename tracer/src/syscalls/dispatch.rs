@@ -69,7 +69,7 @@ pub(crate) fn handle_syscall(kernel: &mut Kernel, at: usize) -> Result<bool, Tra
         Action::Exited => return Ok(false),
     }
     let thread = &mut kernel.scheduler[at];
-    thread.deadline = None;
+    thread.end_syscall();
     // It may have stopped or killed its own process.
     Ok(!thread.is_stopped && !thread.has_exited())
 }
@@ -208,6 +208,11 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         | libc::SYS_unshare
         | libc::SYS_fcntl
         | libc::SYS_ioctl => {
+            let sets_flags = r.number() == libc::SYS_fcntl && r.arg(1) as i32 == libc::F_SETFL;
+            if sets_flags && r.arg(2) as i32 & libc::O_ASYNC != 0 {
+                let what = "set O_ASYNC, whose signals wake no blocked thread".to_owned();
+                kernel.caveat(at, what, false);
+            }
             // Closing a file releases its locks.
             kernel.scheduler.wake_contenders();
             invalidate_fds(kernel, at, &r);

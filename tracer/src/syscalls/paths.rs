@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::fcntl::{FcntlArg, OFlag, SpliceFFlags, fcntl, tee};
 use nix::libc;
 use nix::sys::stat::fstat;
 use nix::unistd::ftruncate;
@@ -68,7 +68,7 @@ pub(super) fn sys_open(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     Ok(Action::Done)
 }
 
-/// Opens without blocking. A writer is tried again whenever a reader has opened a FIFO.
+/// Opens without blocking. A writer is tried again whenever a FIFO is opened.
 fn open_fifo(
     kernel: &mut Kernel,
     at: usize,
@@ -81,12 +81,28 @@ fn open_fifo(
     if opened == -i64::from(libc::ENXIO) && flags & libc::O_NONBLOCK == 0 {
         return Ok(Action::Retry(None, Condition::Release));
     }
-    if let Some(fifo) = kernel.process(at).dup_fd(opened.cast_unsigned()) {
-        // It fails only with O_PATH, which ignores the flag.
-        let _ = fcntl(fifo, FcntlArg::F_SETFL(OFlag::from_bits_retain(flags)));
-        kernel.scheduler.wake_contenders();
-    }
-    Ok(Action::Done)
+    let Some(fifo) = kernel.process(at).dup_fd(opened.cast_unsigned()) else {
+        return Ok(Action::Done);
+    };
+    let inode = inode_of(&fifo).map_err(|error| TraceError::own("identify a FIFO", &error))?;
+    // It fails only with O_PATH, which ignores the flag.
+    let _ = fcntl(&fifo, FcntlArg::F_SETFL(OFlag::from_bits_retain(flags)));
+    kernel.scheduler.wake_contenders();
+    Ok(match flags & (libc::O_ACCMODE | libc::O_NONBLOCK | libc::O_PATH) {
+        libc::O_RDONLY if !has_writer(&fifo) => Action::Block(None, Condition::Writer(inode)),
+        _ => {
+            if flags & libc::O_ACCMODE != libc::O_RDONLY {
+                kernel.scheduler.wake_fifo_readers(inode);
+            }
+            Action::Done
+        }
+    })
+}
+
+/// tee(2) consumes nothing, and returns 0 only at end-of-file.
+fn has_writer(fifo: &OwnedFd) -> bool {
+    let Ok((_reader, writer)) = io::pipe() else { return true };
+    tee(fifo, writer, 1, SpliceFFlags::SPLICE_F_NONBLOCK) != Ok(0)
 }
 
 /// Handles a directory operation, which is a crash point.
@@ -163,6 +179,8 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
         && !matches!(r.number(), libc::SYS_link | libc::SYS_linkat)
     {
         change.targets().for_each(|file| kernel.inodes.create(file, now));
+    } else {
+        change.targets().for_each(|file| kernel.inodes.times(file, None, now).change = now);
     }
     kernel.has_fifos |= matches!(r.number(), libc::SYS_mknod | libc::SYS_mknodat);
     if let Some(disk) = kernel.disk_of(at).filter(|_| is_undoable == Some(true)) {

@@ -57,10 +57,11 @@ pub(super) fn sys_poll(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
         is_ready = any_ready(&descriptors) || has_ready_signalfd(kernel, at, &descriptors);
         if !is_ready && may_wait {
             // A pending signal that the temporary mask unblocks gives EINTR at once.
-            return Ok(match unblocks_signal(kernel.scheduler[at].id, &r) {
-                true => Action::Passthrough,
-                false => Action::Block(deadline, Condition::Descriptors(descriptors)),
-            });
+            return match unblocks_signal(kernel.scheduler[at].id, &r) {
+                true if is_epoll(r.number()) => Ok(Action::Passthrough),
+                true => poll_now(kernel, at, r, deadline),
+                false => Ok(Action::Block(deadline, Condition::Descriptors(descriptors))),
+            };
         }
     }
     match r.number() {
@@ -149,11 +150,12 @@ fn poll_timeout(kernel: &Kernel, at: usize, r: &Registers) -> WaitLimit {
         libc::SYS_epoll_pwait2 => timespec(r.arg(3)),
         libc::SYS_ppoll => timespec(r.arg(2)),
         libc::SYS_pselect6 => timespec(r.arg(4)),
-        // select takes a `timeval`.
-        _ => match (r.arg(4), tracee::read_u64(id, r.arg(4)), tracee::read_u64(id, r.arg(4) + 8)) {
-            (0, ..) => WaitLimit::Forever,
-            (_, Some(seconds), Some(micros)) if seconds > 0 || micros > 0 => {
-                WaitLimit::For(seconds.saturating_mul(SECOND).saturating_add(micros * 1_000))
+        // select takes a `timeval`, whose microseconds may exceed a second.
+        _ => match (r.arg(4), tracee::read_pair(id, r.arg(4)).map(|it| it.map(u64::cast_signed))) {
+            (0, _) => WaitLimit::Forever,
+            (_, Some([seconds @ (0..), micros @ (0..)])) if seconds > 0 || micros > 0 => {
+                let nanos = i128::from(seconds) * i128::from(SECOND) + i128::from(micros) * 1_000;
+                WaitLimit::For(nanos.min(i64::MAX.into()) as u64)
             }
             _ => WaitLimit::None,
         },

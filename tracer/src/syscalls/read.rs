@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use nix::errno::Errno;
 use nix::libc;
 use nix::poll::PollFlags;
-use nix::sys::stat::{SFlag, fstat};
+use nix::sys::stat::SFlag;
 use nix::unistd::{Whence, lseek};
 use rustix::net::SocketType;
 use rustix::net::sockopt::{Timeout, socket_type};
@@ -17,9 +17,10 @@ use crate::fs::procfs;
 use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::network::socket::is_nonblocking;
+use crate::scheduler::thread::Thread;
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
-use crate::syscalls::buffers::{gather, length, scatter};
+use crate::syscalls::buffers::{self, gather, length, scatter};
 use crate::syscalls::poll::{ERR_OR_HUP, has_ready_signalfd};
 use crate::syscalls::tcp::{block_until_timeout, pending_error};
 use crate::tracee;
@@ -32,12 +33,25 @@ const RANDOM_BYTES_MAX: u64 = 32 << 20;
 
 const READABLE: PollFlags = PollFlags::POLLIN.union(ERR_OR_HUP);
 
+/// The position of the `MSG_*` flags among the arguments.
+fn flags_argument(r: &Registers) -> Option<usize> {
+    match r.number() {
+        libc::SYS_recvfrom | libc::SYS_recvmmsg => Some(3),
+        libc::SYS_recvmsg => Some(2),
+        _ => None,
+    }
+}
+
+fn flags(r: &Registers) -> i32 {
+    flags_argument(r).map_or(0, |at| r.arg(at) as i32)
+}
+
 /// Whether a receive blocks until its buffer is full.
 fn wants_all(r: &Registers, socket: &OwnedFd) -> bool {
-    let wants = |flag| r.arg(3) as i32 & (flag | libc::MSG_DONTWAIT | libc::MSG_PEEK) == flag;
+    let wants = |flag| flags(r) & (flag | libc::MSG_DONTWAIT | libc::MSG_PEEK) == flag;
     match r.number() {
         // MSG_WAITALL has no effect on datagram sockets.
-        libc::SYS_recvfrom => {
+        libc::SYS_recvfrom | libc::SYS_recvmsg => {
             wants(libc::MSG_WAITALL) && socket_type(socket) == Ok(SocketType::STREAM)
         }
         libc::SYS_recvmmsg => r.arg(3) as i32 & libc::MSG_WAITFORONE == 0 && wants(0),
@@ -46,9 +60,10 @@ fn wants_all(r: &Registers, socket: &OwnedFd) -> bool {
 }
 
 pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
-    let process = kernel.process(at);
-    let Some(descriptor) = process.dup_fd(r.arg(0)) else { return Ok(Action::Passthrough) };
-    let Ok(file) = fstat(&descriptor) else { return Ok(Action::Passthrough) };
+    let (descriptor, file) = match buffers::descriptor(kernel, at, &r) {
+        Ok(found) => found,
+        Err(end) => return Ok(end),
+    };
     let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
     match kind {
         SFlag::S_IFREG => {
@@ -111,34 +126,37 @@ fn read_file(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Tr
 /// Emulates a read from [`procfs`]. `None` if the file needs no normalization.
 fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> Option<Action> {
     let (id, path) = (kernel.scheduler[at].id, std::fs::read_link(proc_path(file)).ok()?);
-    let (now, host) = (kernel.scheduler.now(), kernel.scheduler[at].host);
-    let text = match path.to_str()? {
-        "/proc/sys/kernel/random/uuid" => procfs::uuid(kernel.random_of(at)),
-        "/proc/sys/kernel/random/boot_id" => procfs::boot_id(host),
-        // Read from the start: offsets refer to the normalized text.
-        path => procfs::normalize(path, now, || std::fs::read_to_string(proc_path(file)).ok())?,
-    };
+    if !path.starts_with("/proc") && !path.starts_with("/sys") {
+        return None;
+    }
+    let Thread { number, host, .. } = kernel.scheduler[at];
     let from = offset(r).or_else(|| Some(lseek(file, 0, Whence::SeekCur).ok()?.cast_unsigned()))?;
+    // Offsets refer to the normalized text, which must not change between its parts.
+    let begun = kernel.proc_text.take_if(|it| from > 0 && (it.0, &it.1) == (number, &path));
+    let read = || std::fs::read_to_string(proc_path(file)).ok();
+    let text = match (begun, path.to_str()?) {
+        (Some((.., text)), _) => text,
+        (_, "/proc/sys/kernel/random/uuid") => procfs::uuid(kernel.random_of(at)),
+        (_, "/proc/sys/kernel/random/boot_id") => procfs::boot_id(host),
+        (_, path) if path.ends_with("/mountinfo") => procfs::mounts(&read()?, &mut kernel.inodes)?,
+        (_, path) => procfs::normalize(path, kernel.scheduler.now(), read)?,
+    };
     let rest = text.as_bytes().get(from as usize..).unwrap_or_default();
     let count = scatter(id, r, rest);
     if offset(r).is_none() {
         lseek(file, (from + count.unwrap_or(0) as u64).cast_signed(), Whence::SeekSet).ok()?;
     }
-    kernel.note_input(at, rest, || ("content", path));
+    kernel.note_input(at, &rest[..count.unwrap_or(0)], || ("content", path.clone()));
+    kernel.proc_text = Some((number, path, text));
     Some(copied(count))
 }
 
 /// Blocks in the scheduler instead of the kernel.
 fn wait_to_read(kernel: &mut Kernel, at: usize, r: &Registers, descriptor: OwnedFd) -> Action {
-    let flags = match r.number() {
-        libc::SYS_recvfrom | libc::SYS_recvmmsg => r.arg(3),
-        libc::SYS_recvmsg => r.arg(2),
-        _ => 0,
-    };
     let never_blocks = libc::MSG_DONTWAIT | libc::MSG_ERRQUEUE | libc::MSG_OOB;
     if r.number() == libc::SYS_read && r.arg(2) == 0
         || is_nonblocking(&descriptor)
-        || flags as i32 & never_blocks != 0
+        || flags(r) & never_blocks != 0
     {
         return Action::Passthrough;
     }
@@ -151,19 +169,24 @@ fn wait_to_read(kernel: &mut Kernel, at: usize, r: &Registers, descriptor: Owned
 
 /// Emulates `MSG_WAITALL` with repeated non-blocking receives.
 fn receive_all(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
-    let [buffer, wanted, flags] = [1, 2, 3].map(|index| r.arg(index));
+    let (id, flags) = (kernel.scheduler[at].id, flags(&r) as u64);
     if r.number() == libc::SYS_recvmmsg {
         let some = r.with_arg(3, flags | libc::MSG_WAITFORONE as u64);
         let received = kernel.execute(at, &r, some)?;
         return Ok(received.map_or(Action::Exited, |_| Action::Done));
     }
-    let before = std::mem::take(&mut kernel.scheduler[at].received);
+    let before = kernel.scheduler[at].transferred;
     let flags = flags & !(libc::MSG_WAITALL as u64) | libc::MSG_DONTWAIT as u64;
-    let rest = r.with_arg(1, buffer + before).with_arg(2, wanted - before).with_arg(3, flags);
+    let [address, room] = buffers::rest(id, &r, before);
+    // Ancillary data comes with the first byte.
+    let rest = match flags_argument(&r).filter(|_| before == 0) {
+        Some(argument) => r.with_arg(argument, flags),
+        None => r.with_number(libc::SYS_recvfrom).with_args([r.arg(0), address, room, flags, 0, 0]),
+    };
     let Some(now) = kernel.execute(at, &r, rest)? else { return Ok(Action::Exited) };
     let received = before + now.max(0).cast_unsigned();
-    if now > 0 && received < wanted {
-        kernel.scheduler[at].received = received;
+    if now > 0 && length(id, &r).is_some_and(|wanted| received < wanted) {
+        kernel.scheduler[at].transferred = received;
         let polled = kernel.process(at).dup_fd(r.arg(0)).map(|it| (it.into(), READABLE));
         return Ok(match block_until_timeout(kernel, at, Vec::from_iter(polled), Timeout::Recv) {
             Action::Block(deadline, on) => Action::Retry(deadline, on),

@@ -3,7 +3,7 @@
 use nix::errno::Errno;
 use nix::libc;
 
-use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::arch::registers::{Registers, SYSCALL_BYTES, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
 use crate::network::socket::is_nonblocking;
@@ -103,8 +103,20 @@ pub(super) fn sys_exit(kernel: &mut Kernel, at: usize) -> Result<Action, TraceEr
         kernel.scheduler[at].is_exiting = true;
         return Ok(Action::Passthrough);
     }
-    // A leader stays a zombie until the other threads exit, so do not wait for it.
-    tracee::resume(id, tracee::Until::Seccomp, 0)?;
-    kernel.scheduler[at].mark_exited();
+    // The descriptors of a process with a zombie leader are out of the tracer's reach. The leader
+    // therefore stays in its stop until the process ends, and only appears to exit.
+    let r = kernel.scheduler[at].registers()?;
+    let result = kernel.scratch(at, &r, 8);
+    let query = [libc::PR_GET_TID_ADDRESS as u64, result, 0, 0, 0, 0];
+    let Some(failed) = kernel.execute(at, &r, r.with_number(libc::SYS_prctl).with_args(query))?
+    else {
+        return Ok(Action::Exited);
+    };
+    if let Some(address) = tracee::read_u64(id, result).filter(|_| failed == 0) {
+        tracee::write(id, address, &[0; 4]);
+    }
+    kernel.scheduler[at].set_registers(r.calling(r.ip() - SYSCALL_BYTES, libc::SYS_exit))?;
+    kernel.scheduler[at].is_exiting = true;
+    kernel.on_thread_exit(at, 0)?;
     Ok(Action::Exited)
 }

@@ -90,7 +90,7 @@ pub(super) fn pending_error(
     // The Unix socket may have an ECONNRESET of its own.
     let _ = socket_error(descriptor);
     // An incomplete MSG_WAITALL returns its data first.
-    if direction == Timeout::Recv && kernel.scheduler[at].received > 0 {
+    if direction == Timeout::Recv && kernel.scheduler[at].transferred > 0 {
         return None;
     }
     if direction == Timeout::Recv && rustix::io::ioctl_fionread(descriptor).is_ok_and(|it| it > 0) {
@@ -115,7 +115,7 @@ pub(super) fn block_until_timeout(
     };
     match kernel.scheduler[at].deadline {
         Some(deadline) if deadline <= kernel.scheduler.now() => {
-            let received = &mut kernel.scheduler[at].received;
+            let received = &mut kernel.scheduler[at].transferred;
             match direction {
                 Timeout::Recv if *received > 0 => {
                     Action::Return(std::mem::take(received).cast_signed())

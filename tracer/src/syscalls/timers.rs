@@ -15,7 +15,6 @@ use crate::clock::host::ClockKind;
 use crate::clock::timers::{Notify, Timer, TimerId};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
-use crate::process::signals::{Signals, bit};
 use crate::process::table::ProcessIndex;
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
@@ -258,23 +257,19 @@ fn send_signal(
         let _ = nix::sys::signal::kill(process, nix::sys::signal::Signal::SIGALRM);
         return;
     };
-    let mut threads = kernel.scheduler.threads_of(timer.process).map(|it| it.id);
-    let target = match thread {
-        None => None,
-        Some(wanted) => match threads.find(|it| tracee::inner_tid(*it) == Some(wanted)) {
-            None => return,
-            found => found,
-        },
-    };
+    let is_target = |id: &Pid| thread.is_none() || tracee::inner_tid(*id) == thread;
+    let mut threads = kernel.scheduler.threads_of(timer.process).filter(|it| !it.is_in_vfork());
+    let Some(target) = threads.find_map(|it| Some(it.id).filter(is_target)) else { return };
     // A timer has at most one signal queued.
-    if timer.has_notified && Signals::of(target.unwrap_or(process)).pending() & bit(signal) != 0 {
+    let is_own = |info: &[i32]| (info[2], info[4]) == (libc::SI_TIMER, number);
+    if tracee::has_queued_signal(target, thread.is_none(), is_own) {
         timer.overrun += count;
         return;
     }
-    (timer.overrun, timer.has_notified) = (count - 1, true);
+    timer.overrun = count - 1;
     let overrun = timer.overrun.min(i32::MAX as u64) as i32;
     // si_signo, si_errno, si_code, padding, si_timerid, si_overrun, si_value.
     let fields =
         [signal, 0, libc::SI_TIMER, 0, number, overrun, value as i32, (value >> 32) as i32];
-    tracee::queue_signal(process, target, &fields);
+    tracee::queue_signal(process, thread.map(|_| target), &fields);
 }

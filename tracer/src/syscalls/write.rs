@@ -10,7 +10,8 @@ use nix::libc;
 use nix::poll::PollFlags;
 use nix::sys::stat::{SFlag, fstat};
 use nix::unistd::Pid;
-use rustix::net::sockopt::Timeout;
+use rustix::net::SocketType;
+use rustix::net::sockopt::{Timeout, socket_type};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
@@ -19,10 +20,10 @@ use crate::kernel::journal::Step;
 use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::network::socket::is_nonblocking;
-use crate::scheduler::thread::Descriptors;
+use crate::scheduler::thread::{Condition, Descriptors};
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
-use crate::syscalls::buffers::{buffers, gather};
+use crate::syscalls::buffers::{self, gather, length};
 use crate::syscalls::files;
 use crate::syscalls::poll::ERR_OR_HUP;
 use crate::syscalls::tcp::{block_until_timeout, pending_error};
@@ -38,9 +39,10 @@ pub(super) fn sys_write(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
-    let process = kernel.process(at);
-    let Some(descriptor) = process.dup_fd(r.arg(0)) else { return Ok(Action::Passthrough) };
-    let Ok(file) = fstat(&descriptor) else { return Ok(Action::Passthrough) };
+    let (descriptor, file) = match buffers::descriptor(kernel, at, r) {
+        Ok(found) => found,
+        Err(end) => return Ok(end),
+    };
     let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
     // stdout and stderr are logs, not data files.
     if kind == SFlag::S_IFREG && r.arg(0) <= 2 {
@@ -59,7 +61,7 @@ pub(super) fn sys_write(
         _ => return Ok(Action::Passthrough),
     }
     // A write that has made progress returns its count, and leaves the error to the next.
-    if kernel.scheduler[at].sent == 0
+    if kernel.scheduler[at].transferred == 0
         && let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Send)
     {
         return Ok(next);
@@ -67,7 +69,7 @@ pub(super) fn sys_write(
     if let Some(next) = send_datagrams(kernel, at, r, &descriptor) {
         return Ok(next);
     }
-    if is_nonblocking(&descriptor) && kernel.scheduler[at].sent == 0 {
+    if is_nonblocking(&descriptor) && kernel.scheduler[at].transferred == 0 {
         kernel.patcher.mark_nonblocking(&kernel.scheduler[at], r, &descriptor, kind);
         return Ok(Action::Passthrough);
     }
@@ -92,13 +94,15 @@ fn write_all(
     descriptor: OwnedFd,
     kind: SFlag,
 ) -> Result<Action, TraceError> {
-    let (id, sent) = (kernel.scheduler[at].id, kernel.scheduler[at].sent);
+    let (id, sent) = (kernel.scheduler[at].id, kernel.scheduler[at].transferred);
     let total = match r.number() {
         libc::SYS_sendfile => Some(r.arg(3).min(files::MAX_RW_COUNT)),
-        _ => buffers(id, r).map(|it| it.iter().fold(0, |sum: u64, it| sum.saturating_add(it[1]))),
+        _ => length(id, r),
     };
     let polled: Descriptors = vec![(descriptor.into(), PollFlags::POLLOUT | ERR_OR_HUP)];
-    if sent == 0 && total.is_some_and(|it| it <= PIPE_BUF) && any_ready(&polled) {
+    // A datagram socket without a peer is writable even if the recipient's queue is full.
+    let is_stream = kind != SFlag::S_IFSOCK || socket_type(&polled[0].0) == Ok(SocketType::STREAM);
+    if sent == 0 && is_stream && total.is_some_and(|it| it <= PIPE_BUF) && any_ready(&polled) {
         return Ok(Action::Passthrough);
     }
     let attempt = if sent == 0 { *r } else { rest_of(id, r, sent, kind) };
@@ -106,11 +110,14 @@ fn write_all(
         return Ok(Action::Exited);
     };
     let sent = sent + result.max(0).cast_unsigned();
-    kernel.scheduler[at].sent = 0;
+    if result == EAGAIN && !is_stream && any_ready(&polled) {
+        let later = kernel.scheduler.now() + limits::SLEEP_NS_MIN;
+        return Ok(Action::Retry(Some(later), Condition::Descheduled));
+    }
     if result == EAGAIN || result > 0 && total.is_some_and(|total| sent < total) {
         match block_until_timeout(kernel, at, polled, Timeout::Send) {
             Action::Block(deadline, on) => {
-                kernel.scheduler[at].sent = sent;
+                kernel.scheduler[at].transferred = sent;
                 return Ok(Action::Retry(deadline, on));
             }
             timed_out if sent == 0 => return Ok(timed_out),
@@ -121,17 +128,12 @@ fn write_all(
 }
 
 /// A call that continues a write after `sent` bytes. Ancillary data went with the first byte.
-fn rest_of(thread: Pid, r: &Registers, mut sent: u64, kind: SFlag) -> Registers {
+fn rest_of(thread: Pid, r: &Registers, sent: u64, kind: SFlag) -> Registers {
     if r.number() == libc::SYS_sendfile {
         // The kernel has advanced the offset.
         return r.with_arg(3, r.arg(3) - sent);
     }
-    let rest = buffers(thread, r).into_iter().flatten().find_map(|[address, length]| {
-        let skipped = sent.min(length);
-        sent -= skipped;
-        (skipped < length).then_some([address + skipped, length - skipped])
-    });
-    let [address, length] = rest.unwrap_or_default();
+    let [address, length] = buffers::rest(thread, r, sent);
     let call = if kind == SFlag::S_IFSOCK { libc::SYS_sendto } else { libc::SYS_write };
     // Linux raises no SIGPIPE for a socket after progress.
     let flags = send_flags(r) | libc::MSG_NOSIGNAL as u64;

@@ -131,6 +131,61 @@ CASE(an_interrupted_write_returns_its_count) {
     SHOW(write(ends[1], big, BIG) == fcntl(ends[1], F_GETPIPE_SZ)), SHOW(write(ends[1], big, BIG));
 }
 
+static int wakeups[2];
+static void wake_up(int signal) { if (write(wakeups[1], &signal, 1) != 1) _exit(1); }
+static void *write_all(void *unused) {
+    for (long done = 0; done < BIG;) done += OK(write(ends[1], big + done, BIG - done));
+    return caught = 1, unused;
+}
+
+CASE(a_handler_may_write_during_a_write) {
+    pthread_t thread;
+    OK(pipe(wakeups)), OK(pipe(ends)), signal(SIGUSR1, wake_up);
+    pid_t child = drain();
+    pthread_create(&thread, NULL, write_all, NULL);
+    pid_t sender = LATER(close(ends[1]); for (;;) kill(getppid(), SIGUSR1), usleep(1000));
+    while (!caught) poll(NULL, 0, 1);
+    kill(sender, SIGKILL), pthread_join(thread, NULL), close(ends[1]), SHOW(status_of(child));
+}
+
+static void *shut_down(void *unused) {
+    // Data shows that the write has begun.
+    return poll(&(struct pollfd){ends[0], POLLIN, 0}, 1, -1), shutdown(ends[1], SHUT_RDWR), close(ends[1]), unused;
+}
+
+CASE(closing_ends_a_write) {
+    pthread_t thread;
+    OK(pipe(wakeups)), OK(socketpair(AF_UNIX, SOCK_STREAM, 0, ends)), pthread_create(&thread, NULL, shut_down, NULL);
+    SHOW(OK(write(ends[1], big, BIG)) < BIG), SHOW(write(wakeups[1], "abc", 3));
+}
+
+CASE(recvmsg_waits_for_all) {
+    struct iovec parts[] = {{big, 3}, {big + 3, 3}};
+    OK(socketpair(AF_UNIX, SOCK_STREAM, 0, ends));
+    LATER(OK(write(ends[1], "ab", 2)), usleep(5000), OK(write(ends[1], "cdefg", 5)));
+    SHOW(recvmsg(ends[0], &(struct msghdr){.msg_iov = parts, .msg_iovlen = 2}, MSG_WAITALL)), SHOW(strcmp(big, "abcdef"));
+}
+
+CASE(a_datagram_waits_for_room) {
+    struct sockaddr address = {AF_UNIX, "socket"};
+    int to = OK(socket(AF_UNIX, SOCK_DGRAM, 0)), from = OK(socket(AF_UNIX, SOCK_DGRAM, 0));
+    OK(bind(to, &address, sizeof address));
+    pid_t child = LATER(for (int left = 600; left--;) OK(read(to, big, 1)));
+    for (int left = 600; left--;) OK(sendto(from, "x", 1, 0, &address, sizeof address));
+    SHOW(status_of(child));
+}
+
+static void *outlive(void *main) {
+    SHOW(pthread_join((pthread_t)main, NULL)), OK(pipe(ends));
+    LATER(OK(write(ends[1], "x", 1))), SHOW(read(ends[0], big, 1));
+    return NULL;
+}
+
+CASE(the_main_thread_may_exit_first) {
+    pthread_t thread;
+    pthread_create(&thread, NULL, outlive, (void *)pthread_self()), pthread_exit(NULL);
+}
+
 CASE(splice_waits_for_both_ends) {
     int source[2];
     OK(pipe(source));
@@ -147,5 +202,7 @@ CASE(a_fifo_opens_in_either_order) {
     int fifo = OK(open("fifo", O_RDONLY));
     SHOW(read(fifo, big, 9)), SHOW(read(fifo, big, 9)), close(fifo), status_of(child);
     child = LATER(_exit(read(OK(open("fifo", O_RDONLY)), big, 9)));
-    SHOW(write(OK(open("fifo", O_WRONLY)), "ab", 2)), SHOW(status_of(child) >> 8);
+    SHOW(write(fifo = OK(open("fifo", O_WRONLY)), "ab", 2)), SHOW(status_of(child) >> 8), close(fifo);
+    child = LATER(usleep(20000), OK(open("fifo", O_WRONLY)));
+    SHOW(close(open("fifo", O_RDONLY))), SHOW(status_of(child));
 }

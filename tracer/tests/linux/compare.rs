@@ -111,7 +111,10 @@ struct Traced {
 impl Case {
     fn native(&self) -> String {
         let dir = tempfile::tempdir().unwrap();
-        stdout_of(Command::new(&self.program).arg(&self.name).current_dir(&dir))
+        // `spawn` stops the child briefly, which would interrupt a syscall of the case.
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"read _; exec "$0" "$1""#]).arg(&self.program).arg(&self.name);
+        stdout_of(shell.stdin(Stdio::piped()).current_dir(&dir))
     }
 
     /// Runs it behind a shell. The file `input` gets this content, unless that is empty.

@@ -92,6 +92,11 @@ CASE(an_orphan_gets_its_parent_death_signal) {
     SHOW(status_of(child)), SHOW(read(ends[0], &byte, 1));
 }
 
+CASE(a_subreaper_waits_for_orphans) {
+    OK(prctl(PR_SET_CHILD_SUBREAPER, 1)), status_of(LATER(LATER(_exit(3))));
+    SHOW(status_of(-1) >> 8);
+}
+
 CASE(orphans_are_reaped) {
     OK(pipe(ends));
     // Natively the reaper is whichever process has asked to be.

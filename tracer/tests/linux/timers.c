@@ -55,6 +55,19 @@ CASE(posix_timer_starts_a_thread) {
     OK(eventfd_read(event.sigev_value.sival_int, &value)), SHOW(value);
 }
 
+CASE(posix_timers_share_a_signal) {
+    sigset_t set = block(SIGRTMIN);
+    struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGRTMIN};
+    int counts[2] = {0};
+    siginfo_t info;
+    timer_t timer;
+    struct itimerspec period = {{0, 5 * MS}, after(CLOCK_MONOTONIC, 5 * MS)};
+    for (; event.sigev_value.sival_int < 2; event.sigev_value.sival_int++)
+        OK(timer_create(CLOCK_MONOTONIC, &event, &timer)), OK(timer_settime(timer, TIMER_ABSTIME, &period, NULL));
+    while (counts[0] < 5 || counts[1] < 5) OK(sigwaitinfo(&set, &info)), counts[info.si_value.sival_int]++;
+    SHOW(info.si_code);
+}
+
 CASE(timerfd_wakes_epoll_and_counts) {
     int timer = OK(timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK)), set = OK(epoll_create1(0));
     struct epoll_event event = {.events = EPOLLIN};
@@ -87,5 +100,6 @@ CASE(sleeps_reject_invalid_times) {
     struct timex clock = {0};
     SHOW(nanosleep(&(struct timespec){0, 1000 * MS}, NULL));
     SHOW(nanosleep(&(struct timespec){-1, 0}, NULL));
+    SHOW(syscall(SYS_select, 0, NULL, NULL, NULL, &(struct timeval){0, -1}));
     OK(adjtimex(&clock)), SHOW(labs(clock.time.tv_sec - time(NULL)) < 60);
 }

@@ -98,7 +98,8 @@ const GROUPS: &[Group] = &[
         Class::Emulated,
         "kill tkill tgkill rt_sigqueueinfo rt_tgsigqueueinfo pidfd_send_signal rt_sigtimedwait
          rt_sigsuspend pause wait4 waitid exit",
-        "block and wake in the scheduler; `SA_RESTART` and signalfd(2) work. `SIGSTOP` deschedules a \
+        "block and wake in the scheduler; `SA_RESTART` works, and signalfd(2) except in an epoll \
+         set that is itself polled. `SIGSTOP` deschedules a \
          process, but `WUNTRACED` does not report it, and `SIGTSTP` stops nothing",
     ),
     (Class::Emulated, "getrandom", "seeded PRNG, as for `AT_RANDOM`"),
@@ -111,14 +112,14 @@ const GROUPS: &[Group] = &[
     (
         Class::Filtered,
         "open openat",
-        "a FIFO blocks in the scheduler, but a reader does not wait for a writer before its first \
-         read. With `O_CREAT` or `O_TRUNC`, as `creat`",
+        "a FIFO blocks in the scheduler, once a program of the run has made one. With `O_CREAT` or \
+         `O_TRUNC`, as `creat`",
     ),
     (
         Class::Filtered,
         "stat lstat fstat newfstatat statx getdents getdents64 utime utimes futimesat utimensat",
-        "virtual inode numbers and file times. Files from before the run keep their times. Stores \
-         through a mapping, reads and changes of mode update no time",
+        "virtual inode numbers and file times. Non-empty regular files from before the run keep \
+         their times, which may lie in the virtual future. Stores through a mapping, reads and changes of mode update no time",
     ),
     (Class::Filtered, "exit_group", "records the process's CPU time, then runs natively"),
     (Class::Filtered, "pread64 preadv preadv2", "as `read`"),
