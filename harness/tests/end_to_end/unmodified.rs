@@ -74,6 +74,26 @@ fn nodes_that_offer_only_connections_run_in_lockstep_with_all_invariants() {
 }
 
 #[test]
+fn an_unsupported_syscall_is_named_whenever_the_run_is_judged() {
+    let scene = Scene::new("unmodified-caveat");
+    if !allows_with(&scene, "traced-programs", Some("python3")) {
+        return;
+    }
+    let system = raft(
+        &scene,
+        r#"init = ["python3", "-c", "import ctypes; ctypes.CDLL(None).syscall(425)"]"#,
+    );
+    let run = format!("run --system {system} {SHORT} --faults none --time-limit 3s --out out");
+    let ran = scene.whitewater(&run).expect(VALID);
+    let saved = scene.only_run("out");
+    let checked = scene.whitewater(&format!("check {}", saved.display())).expect(VALID);
+    let caveat = "on n1, n2, n3 called io_uring_setup, which is unsupported (ENOSYS)";
+    assert!(ran.words().contains(caveat) && checked.words().contains(caveat), "{ran}{checked}");
+    assert!(std::fs::read_to_string(saved.join("report.html")).unwrap().contains(caveat));
+    assert!(read_json(&saved.join("run.json"))["traced_cpu_ms"].as_u64() > Some(0));
+}
+
+#[test]
 fn nothing_outlives_a_harness_that_is_killed() {
     let scene = Scene::new("unmodified-killed");
     let Some(system) = system(&scene) else { return };

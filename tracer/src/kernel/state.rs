@@ -55,6 +55,8 @@ pub(crate) struct Kernel {
     /// In the order of their creation.
     pub(crate) timers: Vec<Timer>,
     pub(crate) inodes: Inodes,
+    /// Directories, and prefixes of the names that their listings omit.
+    pub(crate) hidden: Vec<(PathBuf, String)>,
     /// The number of the thread that read from `/proc` last, the path, and the normalized text.
     pub(crate) proc_text: Option<(u32, PathBuf, String)>,
     /// A tracee has made a FIFO, so an `open` may block.
@@ -91,6 +93,7 @@ impl Kernel {
             in_flight: InFlight::default(),
             timers: Vec::new(),
             inodes: Inodes::new()?,
+            hidden: Vec::new(),
             proc_text: None,
             has_fifos: false,
             caveats: Vec::new(),

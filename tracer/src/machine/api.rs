@@ -104,6 +104,12 @@ impl Machine {
         }
     }
 
+    /// Omits the names with this prefix from listings of `dir`, as programs see it. That is for
+    /// files which the caller creates there in real time.
+    pub fn hide_entries(&mut self, dir: PathBuf, prefix: &str) {
+        self.kernel.hidden.push((dir, prefix.to_owned()));
+    }
+
     /// Starts a program on a host.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! Syscalls that read or set inode numbers and file times.
 
 use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 
 use nix::libc;
 
@@ -110,29 +111,49 @@ pub(super) fn sys_getdents(
     at: usize,
     r: &Registers,
 ) -> Result<Action, TraceError> {
-    let Some(result) = kernel.execute(at, r, *r)? else { return Ok(Action::Exited) };
-    let id = kernel.scheduler[at].id;
+    loop {
+        let Some(result) = kernel.execute(at, r, *r)? else { return Ok(Action::Exited) };
+        let id = kernel.scheduler[at].id;
+        let mut records = vec![0; result.max(0) as usize];
+        if result <= 0 || !tracee::read_into(id, r.arg(1), &mut records) {
+            return Ok(Action::Done);
+        }
+        let visible = virtualize_entries(kernel, at, r, &records);
+        // Returning nothing would end the listing.
+        if !visible.is_empty() {
+            tracee::write(id, r.arg(1), &visible);
+            return Ok(Action::Return(visible.len() as i64));
+        }
+        if !kernel.reenter(at, r)? {
+            return Ok(Action::Done);
+        }
+    }
+}
+
+/// Renumbers directory entries, and drops the hidden ones.
+fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &[u8]) -> Vec<u8> {
+    let path = tracee::path_of_fd(kernel.scheduler[at].id, r.arg(0));
     let dir = kernel.process(at).dup_fd(r.arg(0)).and_then(|it| inode_of(&it).ok());
-    let mut bytes = vec![0; result.max(0) as usize];
-    let Some(dir) = dir.filter(|_| tracee::read_into(id, r.arg(1), &mut bytes)) else {
-        return Ok(Action::Done);
-    };
     // A record has `d_ino`, `d_off` and `d_reclen`, then `d_type` in the newer call.
     let name_at = if r.number() == libc::SYS_getdents64 { 19 } else { 18 };
-    let (mut rest, mut names) = (&mut bytes[..], Vec::new());
+    let (mut visible, mut names) = (Vec::new(), Vec::new());
     while let Some(&[low, high]) = rest.get(16..18)
         && let length = usize::from(u16::from_le_bytes([low, high]))
         && length > name_at
-        && let Some(record) = rest.split_off_mut(..length)
+        && let Some(record) = rest.split_off(..length)
     {
         let name = record[name_at..].split(|byte| *byte == 0).next().unwrap_or_default();
-        let number = kernel.inodes.identify_entry(dir, name, word(record, 0));
-        names.extend(name);
-        put(record, 0, number);
+        let hides =
+            |(dir, prefix): &(PathBuf, String)| *dir == path && name.starts_with(prefix.as_bytes());
+        if !kernel.hidden.iter().any(hides) {
+            let number =
+                kernel.inodes.identify_entry(dir.unwrap_or_default(), name, word(record, 0));
+            visible.extend(number.to_le_bytes().iter().chain(&record[8..]));
+            names.extend(name);
+        }
     }
-    tracee::write(id, r.arg(1), &bytes);
-    kernel.note_input(at, &names, || ("listing", tracee::path_of_fd(id, r.arg(0))));
-    Ok(Action::Done)
+    kernel.note_input(at, &names, || ("listing", path));
+    visible
 }
 
 /// Handles `utime`, `utimes`, `futimesat` and `utimensat`.

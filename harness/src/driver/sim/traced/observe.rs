@@ -12,8 +12,12 @@ use super::machine::Traced;
 use crate::coordinator::event::Event;
 use crate::observe::{Base64, CLIENT, Decoded, Direction, Record, Settings};
 
-/// Watches the decoder's files in programs that start from now on.
+/// Watches the decoder's files in programs that start from now on, and hides the observers' traces,
+/// which appear in a node's directory whenever they are flushed.
 pub(super) fn watch_files(machine: &mut Machine, settings: &Settings) {
+    for prefix in ["trace.", "groups"] {
+        machine.hide_entries(limits::FOLDER.into(), prefix);
+    }
     let Some(files) = settings.observers.decoder.as_ref().and_then(|it| it.files.clone()) else {
         return;
     };
