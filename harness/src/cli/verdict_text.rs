@@ -130,6 +130,8 @@ pub fn summary(verdict: &RunVerdict) -> String {
         text += &format!(", {}", plural(effective, "fault"));
     } else if !verdict.faults.is_empty() {
         text += ", no fault took effect";
+    } else if verdict.stats.contains_key("seed") {
+        text += ", no fault injected";
     }
     text
 }

@@ -43,6 +43,8 @@ pub struct Node {
     pub paused_by: BTreeSet<FaultId>,
     /// What it last said of itself, in this incarnation.
     pub report: Report,
+    /// Some incarnation has served a read. The replicas of some systems never do.
+    has_served: bool,
     /// What keeps it from serving, as far as a health check shows it: a clause such as `does not
     /// answer`; empty: nothing is known.
     pub problem: String,
@@ -95,6 +97,7 @@ impl Nodes {
                 killed_by: BTreeSet::new(),
                 paused_by: BTreeSet::new(),
                 report: Report::Silent,
+                has_served: false,
                 problem: String::new(),
                 told_to_end: false,
                 halting: false,
@@ -188,7 +191,8 @@ impl Nodes {
                 && !node.is_damaged()
         };
         let is_back = |node: &Node| match node.report {
-            Report::Silent | Report::Plain { serves: false } => false,
+            Report::Silent => false,
+            Report::Plain { serves: false } if node.has_served => false,
             _ => node.process == Process::Running,
         };
         let mut free = self.nodes.iter().filter(is_free);
@@ -318,6 +322,7 @@ impl Nodes {
         let is_present = node.is_some();
         if let Some(node) = node {
             node.report = report.clone();
+            node.has_served |= *report == Report::Plain { serves: true };
             if *report != Report::Silent {
                 // It goes on with what it found.
                 node.damaged_by = None;
@@ -486,6 +491,23 @@ mod tests {
     use workloads::random::Stream;
 
     use super::*;
+
+    #[test]
+    fn only_a_node_that_served_before_must_serve_again() {
+        let ids = ["n1", "n2"].map(NodeId::new);
+        let mut nodes = Nodes::new(&ids);
+        nodes.start_missing(&mut Vec::new());
+        for (id, serves) in ids.iter().zip([true, false]) {
+            nodes.started(id, 0);
+            nodes.polled(id, 0, &Report::Plain { serves });
+        }
+        assert!(nodes.serve());
+        nodes.exited(&ids[0], 0);
+        nodes.start_missing(&mut Vec::new());
+        nodes.started(&ids[0], 1);
+        nodes.polled(&ids[0], 1, &Report::Plain { serves: false });
+        assert!(!nodes.serve());
+    }
 
     #[test]
     fn nodes_crash_in_turn_and_the_one_that_returned_last_may_lead() {
