@@ -129,6 +129,9 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
     if !path.starts_with("/proc") && !path.starts_with("/sys") {
         return None;
     }
+    if path.ends_with("net/tcp") || path.ends_with("net/tcp6") {
+        kernel.caveat(at, "read /proc/net/tcp, which lists no sockets".to_owned(), false);
+    }
     let Thread { number, host, .. } = kernel.scheduler[at];
     let from = offset(r).or_else(|| Some(lseek(file, 0, Whence::SeekCur).ok()?.cast_unsigned()))?;
     // Offsets refer to the normalized text, which must not change between its parts.

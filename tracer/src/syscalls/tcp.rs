@@ -42,6 +42,9 @@ pub(super) fn sys_socket(
     at: usize,
     r: Registers,
 ) -> Result<Action, TraceError> {
+    if (r.arg(0) as i32, r.arg(2) as i32) == (libc::AF_NETLINK, libc::NETLINK_SOCK_DIAG) {
+        kernel.caveat(at, "used sock_diag(7), which lists no TCP sockets".to_owned(), false);
+    }
     let is_v6 = r.arg(0) as i32 == libc::AF_INET6;
     let is_stream = r.arg(1) as i32 & 0xf == libc::SOCK_STREAM;
     if !is_stream || !(is_v6 || r.arg(0) as i32 == libc::AF_INET) {
