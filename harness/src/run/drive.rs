@@ -35,6 +35,9 @@ use crate::observe;
 use crate::programs::OwnWorkload;
 use crate::system::{self, Backend};
 
+/// Multiples of `time_limit` that a traced run adds to the default `wall_limit`.
+const TRACED_SLOWDOWN: u32 = 15;
+
 /// Size and time of files; `None` for one that cannot be read.
 pub type FileStamps = Vec<Option<(u64, SystemTime)>>;
 
@@ -84,7 +87,11 @@ impl Prepared {
             Backend::RealTimeStdio => Some(RealTransport::Stdio(self.peers())),
             Backend::ProtocolLockstep | Backend::TracedLockstep => None,
         };
-        let longer = self.recovery_limit().saturating_sub(scenario.recovery_limit.0);
+        let mut longer = self.recovery_limit().saturating_sub(scenario.recovery_limit.0);
+        if backend == Backend::TracedLockstep {
+            // A cluster of JVMs runs slower than real time even on an idle machine.
+            longer = longer.saturating_add(scenario.time_limit.0.saturating_mul(TRACED_SLOWDOWN));
+        }
         let longer = if scenario.wall_limit.is_none() { longer } else { Duration::ZERO };
         let limit = scenario.wall_limit().saturating_add(longer);
         let (wall_limit, interrupts) = WallLimit::start(limit, interrupts);
