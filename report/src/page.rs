@@ -213,6 +213,7 @@ impl Parts<'_> {
                     main {
                         (self.top())
                         (self.findings())
+                        (self.caveats())
                         @if let (Some((run, manifest)), Some(found)) = (self.run, self.found) {
                             (merged::section(run, manifest, found, &self.findings[0].name))
                         }
@@ -475,7 +476,7 @@ impl Parts<'_> {
         };
         html! {
             (self.finding(first))
-            (self.lost_writes()) (self.caveats())
+            (self.lost_writes())
             @if !others.is_empty() {
                 section {
                     h2 { "Later violations" }

@@ -80,6 +80,10 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
     let mut cases = vec![case(vec![], None, true)];
     for kind in faults.as_array().unwrap() {
         let name = kind["name"].as_str().unwrap();
+        // These need `[processes]`; `system_files` observes them on both backends that have them.
+        if name.starts_with("process-") {
+            continue;
+        }
         let (_, symptom) = SYMPTOMS.iter().find(|(it, _)| name.starts_with(it)).expect(name);
         // The traced backend's client program does not retry.
         let is_reset = backend.is_traced() && name == "client-links-lose-reply";
