@@ -1,6 +1,6 @@
 //! Delivers signals to threads that are blocked in the scheduler.
 //!
-//! The kernel queues a signal for a thread in a ptrace stop, but wakes nobody. After each event
+//! The kernel queues a signal for a thread in a ptrace stop, but does not wake it. After each event
 //! that can raise one, [`Kernel::notice_signals`] therefore does the work of the kernel's
 //! `complete_signal`: it chooses a recipient, and interrupts its syscall.
 
