@@ -40,6 +40,7 @@ pub mod run_id;
 pub mod scenario;
 pub mod scenario_text;
 pub mod script;
+pub mod sightings;
 pub mod status_log;
 pub mod timeline;
 mod trace_ends;

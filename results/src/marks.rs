@@ -157,8 +157,18 @@ impl RunTimes {
         (!is_outside).then(|| window::scan(&path, times, time)).into_iter().flatten()
     }
 
+    /// Streams the lines of a node's log in an interval, with their run times.
+    pub fn log<'a>(
+        &'a self,
+        run: &RunDir,
+        node: &'a NodeId,
+        times: RangeInclusive<u64>,
+    ) -> impl Iterator<Item = (u64, Vec<u8>)> + use<'a> {
+        window::scan(&run.node_log(node), times, move |offset, _| Some(self.of_log(node, offset)))
+    }
+
     /// The run time of the log line at an offset, or [`UNKNOWN`].
-    pub(crate) fn of_log(&self, node: &NodeId, offset: u64) -> u64 {
+    fn of_log(&self, node: &NodeId, offset: u64) -> u64 {
         let log = self.nodes.get(node).map_or(&[][..], |it| &it.log);
         log.get(log.partition_point(|(length, _)| *length <= offset)).map_or(UNKNOWN, |it| it.1)
     }

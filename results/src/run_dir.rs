@@ -242,6 +242,11 @@ impl RunDir {
         RunDir { group: Some(group), ..self.clone() }
     }
 
+    /// `sightings.jsonl`, of a traced run with the heuristic `feedback`.
+    pub fn sightings(&self) -> PathBuf {
+        self.path.join("sightings.jsonl")
+    }
+
     /// `marks.jsonl`.
     pub fn marks(&self) -> PathBuf {
         self.path.join("marks.jsonl")

@@ -100,6 +100,7 @@ macro_rules! scenario_keys {
             rollback: bool,
             branch: Vec<Branch>,
             variants: Option<u32>,
+            heuristics: Option<Vec<String>>,
             env: BTreeMap<String, String>,
         }
 
@@ -120,6 +121,7 @@ macro_rules! scenario_keys {
                     expect: file.expect,
                     mark: file.mark,
                 }
+                .with_heuristics(file.heuristics)
             }
         }
 

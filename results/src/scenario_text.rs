@@ -77,6 +77,8 @@ fn with_keys(scenario: &Resolved, comments: &[String], keys: &[&str]) -> String 
     line(&mut out, "upgrade_to", &upgrade_to.into());
     line(&mut out, "rollback", &rollback.then_some(true).into());
     line(&mut out, "variants", &scenario.variants().into());
+    let heuristics = Some(scenario.heuristics()).filter(|it| !it.is_empty());
+    line(&mut out, "heuristics", &heuristics.into());
     if let Some(mark) = all.get("mark") {
         line(&mut out, "mark", mark);
     }

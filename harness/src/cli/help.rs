@@ -77,6 +77,32 @@ pub fn soak() -> String {
     )
 }
 
+/// Of `score`.
+pub fn score() -> String {
+    help(
+        &[
+            (
+                "whitewater score --tries 1",
+                "the seeded bugs of the reference node, guided and random",
+            ),
+            (
+                "whitewater score results/bugs/published.toml --cpu 10m",
+                "published bugs of products",
+            ),
+            (
+                "whitewater score --bug old-answers-count --ablate aim,strikes",
+                "what two heuristics add",
+            ),
+        ],
+        &[
+            ("0", "the trials are done, whether or not they found the bugs"),
+            ("2", "usage or configuration error, or the nodes never became ready"),
+            ("3", "interrupted: the same command resumes"),
+            ("4", "harness failure: whitewater itself failed, or the disk is full"),
+        ],
+    )
+}
+
 /// Of `debug`.
 pub fn debug() -> String {
     help(

@@ -25,6 +25,7 @@ mod reproduce;
 mod run;
 mod runs;
 mod scenario_flags;
+mod score;
 mod serve;
 mod shrink;
 mod soak;
@@ -59,6 +60,8 @@ enum Command {
     Run(Box<run::Arguments>),
     /// Run many seeds in parallel and summarise the results.
     Soak(Box<soak::Arguments>),
+    /// Measure how fast searches find known bugs.
+    Score(Box<score::Arguments>),
     /// Replay a recorded run, or reproduce the anomaly of a history.
     Replay(Box<replay::Arguments>),
     /// Minimise a failing run or scenario and print its timeline.
@@ -132,6 +135,7 @@ pub fn main() -> ExitCode {
     let done = std::panic::catch_unwind(move || match arguments.command {
         Command::Run(arguments) => run::main(&arguments).unwrap_or_else(failed),
         Command::Soak(arguments) => soak::main(&arguments).unwrap_or_else(failed),
+        Command::Score(arguments) => score::main(&arguments).unwrap_or_else(failed),
         Command::Replay(arguments) => replay::main(&arguments).unwrap_or_else(failed),
         Command::Shrink(arguments) => shrink::main(&arguments).unwrap_or_else(failed),
         Command::Debug(arguments) => debug::main(&arguments).unwrap_or_else(failed),

@@ -138,6 +138,11 @@ pub struct ScenarioFlags {
     /// `model.tolerates`, at least 1].
     #[arg(long, value_name = "N", help_heading = "Faults")]
     byzantine: Option<ByzantineNodes>,
+    /// Comma-separated heuristics to switch on (`NAME`, `all`) or off (`no-NAME`); see
+    /// docs/SEARCH.md.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Faults")]
+    #[arg(hide_short_help = true)]
+    heuristics: Option<Vec<String>>,
     /// Mean interval between fault injections [default: 1500ms, in lockstep 300ms].
     #[arg(long, help_heading = "Faults", hide_short_help = true)]
     fault_interval: Option<Span>,
@@ -211,6 +216,7 @@ impl ScenarioFlags {
             },
             ..Scenario::default()
         }
+        .with_heuristics(self.heuristics.clone())
     }
 }
 

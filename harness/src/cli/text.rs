@@ -81,6 +81,20 @@ impl Page {
         self.text += &format!("{line}\n");
     }
 
+    /// Lines of left-aligned cells, which are never wrapped. Returns the width of the first column.
+    pub fn table(&mut self, lines: &[Vec<String>]) -> usize {
+        let column = |at: usize| lines.iter().filter_map(|it| it.get(at)).map(|it| width(it)).max();
+        let widths: Vec<usize> = (0..).map_while(column).collect();
+        for line in lines {
+            let padded = line
+                .iter()
+                .zip(&widths)
+                .map(|(cell, most)| format!("{cell}{}  ", " ".repeat(most - width(cell))));
+            self.line(padded.collect::<String>().trim_end());
+        }
+        widths.first().copied().unwrap_or(0)
+    }
+
     /// An empty line.
     pub fn gap(&mut self) {
         self.text.push('\n');

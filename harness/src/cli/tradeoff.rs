@@ -8,7 +8,7 @@ use results::scenario::NODES_MAX;
 use results::{CheckVerdict, DEFAULT_OUT, Overall, RunVerdict, Span, exit_code};
 
 use super::terminal::Terminal;
-use super::text::{Page, plain, width};
+use super::text::{Page, plain};
 use super::{Format, help, output, progress, runtime};
 use crate::search::frontend::usage;
 use crate::search::interrupts::Interrupts;
@@ -99,16 +99,10 @@ fn print(partition: &Partition, rows: &[Row]) {
     page.gap();
     let headings = HEADINGS.map(str::to_owned).to_vec();
     let lines: Vec<_> = [headings].into_iter().chain(rows.iter().flat_map(cells)).collect();
-    let column = |at: usize| lines.iter().filter_map(|it| it.get(at)).map(|it| width(it)).max();
-    for line in &lines {
-        let padded = line.iter().enumerate().map(|(at, cell)| {
-            format!("{cell}{}  ", " ".repeat(column(at).unwrap_or(0) - width(cell)))
-        });
-        page.line(padded.collect::<String>().trim_end());
-    }
+    let first_column = page.table(&lines);
     page.gap();
     for row in rows {
-        details(&mut page, row, column(0).unwrap_or(0) + 2);
+        details(&mut page, row, first_column + 2);
     }
     output::print(page);
 }

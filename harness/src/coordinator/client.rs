@@ -24,6 +24,8 @@ pub struct Client {
     pub due: Nanos,
     /// It does one more at once.
     pub rushes: bool,
+    /// The node for that operation, and its kind.
+    pub target: Option<(usize, Shot)>,
     /// Final operations given to this client, last one first.
     pub queued: Vec<Operation>,
     /// In the end: whether the workload has nothing left for it.
@@ -32,6 +34,14 @@ pub struct Client {
     pub last_look: Option<(Operation, Outcome)>,
     /// The operation under way.
     pub current: Option<Current>,
+}
+
+/// The kind of an aimed operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shot {
+    Read,
+    /// The workload's next one, which may be a write.
+    Any,
 }
 
 /// The operation under way.
@@ -98,6 +108,7 @@ impl Client {
             next_msg_id: 1,
             due: 0,
             rushes: false,
+            target: None,
             queued: Vec::new(),
             is_through: false,
             last_look: None,

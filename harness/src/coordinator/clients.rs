@@ -20,9 +20,10 @@ use workloads::{Meaning, Operation, Outcome};
 
 use super::agenda::{Agenda, Next};
 use super::answers::{Answers, Refusal};
-use super::client::{Client, Current, Stage};
+use super::client::{Client, Current, Shot, Stage};
 use super::event::{Action, ClientIndex, Complete, Invoke, Nanos, nanos};
 use super::limits;
+use super::lulls::Lulls;
 use super::nodes::ms;
 use super::totals::Totals;
 
@@ -40,11 +41,18 @@ const STAY: f64 = 0.5;
 /// How often a client repeats a request that got no answer, if that is safe.
 const ASK_AGAIN: f64 = 0.5;
 
+/// One of so many clients keeps its request in flight across a pause; the others must go on.
+const HOLDING: usize = 3;
+
 pub struct Clients {
     clients: Vec<Client>,
     nodes: Vec<NodeId>,
     /// Nodes to which no operation is bound.
     excluded: Vec<usize>,
+    /// Paused nodes at which some requests do not time out.
+    held_at: Vec<usize>,
+    /// Until the last heal.
+    lulls: Option<Lulls>,
     timeout: Nanos,
     /// Whether a request may be sent again that was not answered.
     retry_safe: bool,
@@ -93,6 +101,8 @@ impl Clients {
             clients,
             nodes,
             excluded: Vec::new(),
+            held_at: Vec::new(),
+            lulls: None,
             timeout: nanos(timeout),
             retry_safe: false,
             interval,
@@ -118,6 +128,13 @@ impl Clients {
         self
     }
 
+    /// The same clients, with lulls if their rate is limited and no script sets their times.
+    #[must_use]
+    pub fn with_lulls(mut self, lulls: Option<Lulls>) -> Self {
+        self.lulls = lulls.filter(|_| self.interval.is_some() && !self.agenda.is_scripted());
+        self
+    }
+
     /// Outcomes so far.
     pub fn totals(&self) -> Totals {
         self.totals
@@ -125,6 +142,7 @@ impl Clients {
 
     /// Draws all further routing from this seed.
     pub fn reseed(&mut self, seed: u64) {
+        self.lulls.iter_mut().for_each(|it| it.reseed(seed));
         for (number, client) in self.clients.iter_mut().enumerate() {
             client.reseed(seed, number);
         }
@@ -184,10 +202,32 @@ impl Clients {
         }
     }
 
+    /// Lets an idle client send its next operation to this node, now. Reads prefer the clients that
+    /// outwait a pause.
+    pub fn aim(&mut self, node: &NodeId, shot: Shot) {
+        if self.mode != Mode::Working || self.agenda.is_scripted() || self.agenda.is_reading() {
+            return;
+        }
+        let is_idle = |(_, it): &(usize, &mut Client)| it.current.is_none() && it.target.is_none();
+        let idle = self.clients.iter_mut().enumerate().filter(is_idle);
+        let best = idle
+            .min_by_key(|(at, it)| (at.is_multiple_of(HOLDING) != (shot == Shot::Read), it.due));
+        if let Some(((_, client), node)) = best.zip(self.nodes.iter().position(|it| it == node)) {
+            (client.rushes, client.target) = (true, Some((node, shot)));
+        }
+    }
+
+    /// Sets whether some requests to this node wait beyond their timeout.
+    pub fn hold_requests(&mut self, node: &NodeId, are_held: bool) {
+        self.held_at.retain(|&at| self.nodes[at] != *node);
+        self.held_at.extend(self.nodes.iter().position(|it| it == node && are_held));
+    }
+
     /// Everything is healed: from now on operations begin at least as often as it takes to see whether
     /// the cluster serves, whatever the rate.
     pub fn hasten(&mut self, now: Nanos) {
         self.answers.begin(now);
+        self.lulls = None;
         // To be slow is no fault: a node that is asked whether it serves gets its time.
         self.timeout = self.timeout.max(nanos(limits::HEALED_OP_TIMEOUT));
         let most = nanos(limits::RECOVERY_INTERVAL).saturating_mul(self.clients.len() as u64);
@@ -294,6 +334,10 @@ impl Clients {
         };
         match &mut current.stage {
             Stage::Trying { abandoned } => {
+                let is_held = at.is_multiple_of(HOLDING) && self.held_at.contains(&current.node);
+                if now >= current.deadline && is_held && self.mode == Mode::Working {
+                    current.deadline = now.saturating_add(self.timeout);
+                }
                 if now >= current.deadline && abandoned.is_none() {
                     *abandoned = Some(now);
                     let msg_id = *current.msg_ids.last().expect("a try has an id");
@@ -335,7 +379,17 @@ impl Clients {
             return None;
         }
         let is_quiet = self.is_quiet();
-        let next = self.agenda.next(at, now, is_quiet, workload);
+        let is_lull = self.lulls.as_ref().is_some_and(|it| it.skips(now, self.totals.ok));
+        let target = self.clients[at].target.take();
+        let node = target.map(|(node, _)| node);
+        let next = match target {
+            Some((_, Shot::Read)) => {
+                Some(Next { operation: workload.quiet(at), at: self.agenda.since_begin(now), node })
+            }
+            _ if is_lull && !self.clients[at].rushes => None,
+            _ => self.agenda.next(at, now, is_quiet, workload),
+        };
+        let next = next.map(|next| Next { node: node.or(next.node), ..next });
         match self.agenda.due(at, self.clients.len(), now) {
             Some(due) => self.clients[at].due = due,
             None => self.clients[at].take_turn(now, self.interval),

@@ -13,6 +13,7 @@ use checker::families::Confirmation;
 use protocol::NodeId;
 use results::fault_group::Group;
 use results::fault_log::{FaultEvent, FaultOp};
+use results::scenario::Branch;
 use results::script::FaultScript;
 use serde_json::{Value as Json, json};
 use workloads::random::Stream;
@@ -26,7 +27,7 @@ use super::restarts::Restarts;
 use crate::nemesis::adversary::Aim;
 use crate::nemesis::availability::Terms;
 use crate::nemesis::flap::Flap;
-use crate::nemesis::focus::{Focus, focus};
+use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::impact::Impact;
 use crate::nemesis::moments::{Condition, Moment, Seen};
 use crate::nemesis::operators::request;
@@ -57,6 +58,7 @@ pub struct Setup {
     /// Whether a short run keeps to a few kinds and moments.
     pub is_focused: bool,
     pub has_relays: bool,
+    pub heuristics: Heuristics,
     /// Limits and lengthens the faults.
     pub availability: Option<Terms>,
     /// Spaces the faults, and limits their extension.
@@ -145,26 +147,19 @@ enum Shown {
 impl Faults {
     /// The faults that seed and script fix.
     pub fn new(setup: Setup) -> Self {
-        let Setup { seed, pace, moments, script, clients, operator, .. } = setup;
-        let (can_halt, is_exact) = (setup.can_halt, setup.is_exact);
-        let Focus { kinds, moments: awaited } = match setup.is_focused {
-            true => focus(seed, setup.kinds, &moments, pace),
-            false => Focus { kinds: setup.kinds, moments: moments.clone() },
-        };
-        // Nodes need others to catch up from, and short runs have no time for that.
-        let has_relays = setup.nodes > 2 && setup.has_relays;
-        let (availability, confirmation) = (setup.availability, setup.confirmation);
-        let source =
-            Source { kinds, awaited, moments, pace, has_relays, availability, confirmation };
+        let source = Source::new(&setup);
+        let Setup { seed, script, clients, operator, can_halt, is_exact, .. } = setup;
         let scripted =
             (0..).zip(script).map(|(at, (script, kind))| PendingFault::scripted(script, kind, at));
+        let mut agenda = Agenda::new(scripted, source.draw(seed));
+        agenda.follow_up(0, source.follow_ups(seed));
         Faults {
             operator,
             restarts: Restarts::default(),
             choices: Stream::new(seed, CHOICES),
             rushes: Stream::new(seed, RUSHES),
             sets_off_rush: false,
-            agenda: Agenda::new(scripted, source.draw(seed)),
+            agenda,
             source,
             availability: setup.availability,
             clients: (0..clients).map(client_name).collect(),
@@ -193,6 +188,14 @@ impl Faults {
     pub fn reseed(&mut self, now: Nanos, seed: u64) {
         (self.choices, self.rushes) = (Stream::new(seed, CHOICES), Stream::new(seed, RUSHES));
         self.agenda.redraw(now, self.source.draw(seed));
+        self.agenda.follow_up(now, self.source.follow_ups(seed));
+    }
+
+    /// Makes the faults due with which a branch hits this node.
+    pub fn strike(&mut self, now: Nanos, branch: Branch, node: &NodeId) {
+        for (after, fault) in self.source.strikes(branch, node) {
+            self.agenda.add(now.saturating_add(after), fault);
+        }
     }
 
     /// The workload begins now.
@@ -426,7 +429,8 @@ impl Faults {
         let mut clocks = Vec::new();
         let mut damage = None;
         self.agenda.came(now, id, hit(&plan.action, &plan.targets, &view, nodes.leader()));
-        self.sets_off_rush |= self.rushes.at(u64::from(id.0)).chance(RUSH_SHARE);
+        self.sets_off_rush |= self.source.heuristics.has(Heuristic::Rush)
+            && self.rushes.at(u64::from(id.0)).chance(RUSH_SHARE);
         let is_asked_for = matches!(
             plan.action,
             FaultAction::Transfer(_)

@@ -9,6 +9,7 @@
 //! operations under way end and every live key is read once more; nodes are stopped.
 
 mod agenda;
+mod aim;
 mod answers;
 mod client;
 mod clients;
@@ -18,6 +19,7 @@ mod host_load;
 mod liars;
 mod limits;
 mod lost_data;
+mod lulls;
 mod nodes;
 mod op_script;
 mod operator;
@@ -47,15 +49,18 @@ use workloads::behaviour::Behaviours;
 
 use crate::host::guardian::ExitStatus;
 use crate::nemesis::availability::Terms;
+use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::moments::{Moment, Seen};
 use crate::nemesis::schedule::Pace;
 use crate::nemesis::{FaultKind, stage};
 use crate::system::{Byzantine, Membership, model};
+use aim::Aim;
 use clients::Clients;
 use event::{Action, Armed, Culprit, Ending, Event, Invoke, Nanos, Note, nanos};
 use faults::{Faults, Setup};
 use host_load::HostLoad;
 pub use limits::ORDERLY_STOP;
+use lulls::Lulls;
 use nodes::Nodes;
 use operator::Operator;
 use phases::Phase;
@@ -94,6 +99,9 @@ pub struct Plan {
     pub is_focused: bool,
     /// Whether runs are long enough for crashes in a row ([`crate::nemesis::relay`]).
     pub has_relays: bool,
+    pub heuristics: Heuristics,
+    /// A run with fewer successful operations is vacuous.
+    pub min_ok: u64,
     /// The terms of a run with `availability`.
     pub availability: Option<Terms>,
     /// Whether nodes can be killed between two effects of a step.
@@ -170,6 +178,7 @@ pub struct Coordinator {
     workload: Behaviours,
     nodes: Nodes,
     clients: Clients,
+    aim: Option<Aim>,
     faults: Faults,
     phase: Phase,
     /// With `availability` in real time, until the last heal.
@@ -219,10 +228,17 @@ impl Coordinator {
         });
         let probes_faults = plan.availability.is_some() && !plan.is_exact;
         let members = plan.byzantine.members(&plan.nodes).to_vec();
+        // Checks of progress during faults need a steady load.
+        let has_lulls = plan.heuristics.has(Heuristic::Lulls)
+            && plan.availability.is_none()
+            && plan.confirmation.is_none();
+        let period = nanos(plan.pace.interval.saturating_add(plan.pace.duration));
+        let lulls = has_lulls.then(|| Lulls::new(plan.seed, period, plan.min_ok));
         Coordinator {
             host_load: probes_faults.then(|| HostLoad::new(&plan.timing)),
             probes_from: if probes_faults { Note::WorkloadBegan } else { Note::Healed },
             replicas,
+            aim: plan.heuristics.has(Heuristic::Aim).then(|| Aim::new(&plan.moments)),
             support: Some(Support::new(&plan.workload, plan.clients, plan.client_nodes.len())),
             heal_at: Nanos::MAX,
             time_limit: nanos(plan.pace.length),
@@ -245,6 +261,7 @@ impl Coordinator {
                 moments: plan.moments,
                 is_focused: plan.is_focused,
                 has_relays: plan.has_relays,
+                heuristics: plan.heuristics,
                 availability: plan.availability,
                 confirmation: plan.confirmation,
                 script: plan.script,
@@ -266,6 +283,7 @@ impl Coordinator {
                 plan.rate,
             )
             .with_script(plan.operations)
+            .with_lulls(lulls)
             .with_retries(plan.retry_safe),
             workload: plan.workload,
             phase: Phase::Finished,
@@ -300,6 +318,11 @@ impl Coordinator {
         if !branch.keep_faults {
             self.faults.reseed(now, branch.seed);
         }
+        let struck =
+            branch.strike.and_then(|it| self.nodes.iter().nth(it.checked_sub(1)? as usize));
+        if let Some(node) = struck {
+            self.faults.strike(now, branch, &node.id);
+        }
     }
 
     /// Whether [`Action::Finish`] has been given.
@@ -309,10 +332,17 @@ impl Coordinator {
 
     /// Which events triggers wait for. It changes only with events and wake-ups.
     pub fn armed(&self) -> Armed {
-        match self.phase {
-            Phase::Running { .. } => self.faults.armed(),
-            _ => Armed::default(),
+        let mut armed = Armed::default();
+        if self.is_under_faults() {
+            armed = self.faults.armed();
+            armed.traces |= self.aim.as_ref().is_some_and(Aim::needs_traces);
         }
+        armed
+    }
+
+    /// Whether the workload runs, and faults may be injected.
+    pub fn is_under_faults(&self) -> bool {
+        matches!(self.phase, Phase::Running { .. })
     }
 
     /// Whether all faults are over, and the system is to show what it holds.
@@ -366,6 +396,9 @@ impl Coordinator {
             self.stop(now, Ending::ContractBroken, &mut out);
         }
         self.advance(now, &mut out);
+        if let Some(aim) = &mut self.aim {
+            aim.follow(&out, &mut self.clients);
+        }
         if let Some(replicas) = &mut self.replicas {
             for action in &out {
                 if let Action::Invoke(Invoke { key: Some(key), .. }) = action {
@@ -446,6 +479,12 @@ impl Coordinator {
                     wait.polled(now, &node, &report);
                 }
                 self.faults.restarts.lost_data.polled(now, &self.nodes, out);
+                if let Some(aim) = &mut self.aim
+                    && let Some(leader) =
+                        self.nodes.leader().and_then(|at| self.nodes.iter().nth(at))
+                {
+                    aim.polled(&leader.id, &mut self.clients);
+                }
             }
             Event::ProbeRejected { node, request } => {
                 if let (Phase::Starting { .. }, Some(support)) = (&self.phase, &mut self.support)
@@ -491,8 +530,9 @@ impl Coordinator {
 
     /// Something that triggers may wait for.
     fn seen(&mut self, now: Nanos, seen: &Seen<'_>, late: Nanos) {
-        if matches!(self.phase, Phase::Running { .. }) {
+        if self.is_under_faults() {
             self.faults.seen(now, seen, late);
+            self.aim.iter_mut().for_each(|aim| aim.seen(seen, &mut self.clients));
         }
     }
 

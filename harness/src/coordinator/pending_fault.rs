@@ -1,6 +1,7 @@
 //! Faults to come: due at a time, or waiting for something that the cluster does.
 
 use std::collections::BTreeMap;
+use std::iter::Peekable;
 use std::time::Duration;
 
 use protocol::NodeId;
@@ -14,6 +15,9 @@ use crate::nemesis::roles::RoleMap;
 use crate::nemesis::schedule::{Due, Turn};
 use crate::nemesis::{FaultKind, NodeView, stage};
 use crate::net::FaultId;
+
+/// The first id of follow-ups and strikes, above those of any schedule or script.
+const FOLLOW_UP_IDS: u32 = 1_000_000_000;
 
 /// A fault to come.
 #[derive(Clone, Debug)]
@@ -47,6 +51,8 @@ pub struct PendingFault {
     joins_after: Option<Nanos>,
     /// Whether a scenario spells it out.
     pub is_scripted: bool,
+    /// Whether it is outside the schedule, and lapses without its event.
+    is_follow_up: bool,
     /// Since the workload began.
     at: Nanos,
     /// What it waits for from then on, and how long at most (a drawn fault then comes all the
@@ -77,6 +83,7 @@ impl PendingFault {
             stage_end: None,
             joins_after: due.joins_after.map(nanos),
             is_scripted: false,
+            is_follow_up: false,
             at: nanos(due.at),
             waits,
         }
@@ -114,6 +121,7 @@ impl PendingFault {
             stage_end: stage.map(|lasts| nanos(script.at.0).saturating_add(nanos(lasts.0))),
             joins_after: None,
             is_scripted: true,
+            is_follow_up: false,
             at: nanos(script.at.0),
             waits,
         }
@@ -164,6 +172,12 @@ pub struct Agenda {
     drawn: Box<dyn Iterator<Item = PendingFault> + Send>,
     /// The lowest id above those of all faults drawn so far.
     next_id: u32,
+    /// The follow-ups that do not wait yet, in the order of time.
+    follow_ups: Peekable<Box<dyn Iterator<Item = PendingFault> + Send>>,
+    /// The time of the next of them, since the workload began.
+    next_follow_up: Option<Nanos>,
+    /// The id of the next follow-up that is triggered.
+    follow_up_id: u32,
 }
 
 impl Agenda {
@@ -174,8 +188,17 @@ impl Agenda {
         drawn: impl Iterator<Item = PendingFault> + Send + 'static,
     ) -> Agenda {
         let timed = scripted.into_iter().map(|fault| ((fault.at, fault.id), fault)).collect();
-        let mut agenda =
-            Agenda { began: 0, timed, waiting: Vec::new(), drawn: Box::new(drawn), next_id: 0 };
+        let none: Box<dyn Iterator<Item = PendingFault> + Send> = Box::new(std::iter::empty());
+        let mut agenda = Agenda {
+            began: 0,
+            timed,
+            waiting: Vec::new(),
+            drawn: Box::new(drawn),
+            next_id: 0,
+            follow_ups: none.peekable(),
+            next_follow_up: None,
+            follow_up_id: FOLLOW_UP_IDS,
+        };
         agenda.draw();
         agenda
     }
@@ -200,6 +223,40 @@ impl Agenda {
         let rest = drawn.skip_while(move |fault| fault.at < elapsed).zip(self.next_id..);
         self.drawn = Box::new(rest.map(|(fault, id)| PendingFault { id: FaultId(id), ..fault }));
         self.draw();
+    }
+
+    /// Replaces the follow-ups that do not wait yet. Those whose slots are over are skipped.
+    pub fn follow_up(
+        &mut self,
+        now: Nanos,
+        all: impl Iterator<Item = PendingFault> + Send + 'static,
+    ) {
+        let elapsed = now.saturating_sub(self.began);
+        let rest = all.filter_map(move |mut fault| {
+            let patience = fault.waits.as_mut()?.1.as_mut()?;
+            *patience = patience.checked_sub(elapsed.saturating_sub(fault.at))?;
+            Some(PendingFault { at: fault.at.max(elapsed), is_follow_up: true, ..fault })
+        });
+        self.follow_ups = Iterator::peekable(Box::new(rest));
+        self.next_follow_up = self.follow_ups.peek().map(|fault| fault.at);
+    }
+
+    /// Adds a fault outside the schedule.
+    pub fn add(&mut self, due: Nanos, fault: PendingFault) {
+        let id = FaultId(self.follow_up_id);
+        self.follow_up_id += 1;
+        self.timed.insert((due, id), PendingFault { id, is_follow_up: true, ..fault });
+    }
+
+    /// Lets the follow-ups of the present slot wait, and drops those of earlier ones.
+    fn renew_follow_ups(&mut self, now: Nanos) {
+        let elapsed = now.saturating_sub(self.began);
+        while let Some(fault) = self.follow_ups.next_if(|fault| fault.at <= elapsed) {
+            let patience = fault.waits.as_ref().and_then(|(_, patience)| *patience);
+            self.waiting.push((patience.map(|it| now.saturating_add(it)), fault));
+        }
+        self.next_follow_up = self.follow_ups.peek().map(|fault| fault.at);
+        self.waiting.retain(|(until, fault)| !fault.is_follow_up || *until > Some(now));
     }
 
     /// The workload begins now.
@@ -234,7 +291,8 @@ impl Agenda {
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let timed = self.timed.keys().next().map(|(at, _)| *at);
         let expires = self.waiting.iter().filter_map(|(until, _)| *until).min();
-        [timed, expires].into_iter().flatten().min()
+        let follow_up = self.next_follow_up.map(|at| self.began.saturating_add(at));
+        [timed, expires, follow_up].into_iter().flatten().min()
     }
 
     /// Which events are waited for.
@@ -252,6 +310,7 @@ impl Agenda {
     /// Takes the next fault whose time has come, if there is one. Those that are to wait for an
     /// event begin to wait.
     pub fn pop_due(&mut self, now: Nanos) -> Option<PendingFault> {
+        self.renew_follow_ups(now);
         if let Some(at) =
             self.waiting.iter().position(|(until, _)| until.is_some_and(|until| now >= until))
         {
@@ -265,7 +324,7 @@ impl Agenda {
         }
         while self.timed.first_key_value().is_some_and(|((at, _), _)| now >= *at) {
             let (_, fault) = self.timed.pop_first()?;
-            if !fault.is_scripted {
+            if !fault.is_scripted && !fault.is_follow_up {
                 self.draw();
             }
             match &fault.waits {
@@ -288,7 +347,7 @@ impl Agenda {
         let hit = |(_, fault): &mut (Option<Nanos>, PendingFault)| {
             fault.waits.as_mut().is_some_and(|(condition, _)| condition.sees(seen))
         };
-        for (_, mut fault) in self.waiting.extract_if(.., hit) {
+        for (_, mut fault) in Vec::from_iter(self.waiting.extract_if(.., hit)) {
             let Some((condition, _)) = fault.waits.take() else { continue };
             fault.cause = json!({
                 "when": condition.trigger,
@@ -302,7 +361,10 @@ impl Agenda {
             };
             fault.settle_targets(seen);
             let due = now.saturating_sub(late).saturating_add(nanos(condition.after)).max(now);
-            self.timed.insert((due, fault.id), fault);
+            match fault.is_follow_up {
+                true => self.add(due, fault),
+                false => drop(self.timed.insert((due, fault.id), fault)),
+            }
         }
     }
 
@@ -338,6 +400,7 @@ impl Agenda {
     /// Nothing more comes. Gives back those that a script spelt out and that never came.
     pub fn clear(&mut self) -> Vec<PendingFault> {
         self.drawn = Box::new(std::iter::empty());
+        self.follow_up(0, std::iter::empty());
         let timed = std::mem::take(&mut self.timed).into_values();
         let waiting = std::mem::take(&mut self.waiting).into_iter().map(|(_, fault)| fault);
         timed.chain(waiting).filter(|fault| fault.is_scripted).collect()
@@ -475,6 +538,26 @@ mod tests {
             std::iter::from_fn(|| agenda.pop_due(at)).map(|fault| fault.id.0).collect()
         };
         assert_eq!((due(2 * MS), due(3 * MS)), (vec![1, 3, 4, 9], vec![5]));
+    }
+
+    #[test]
+    fn a_follow_up_hits_the_node_of_its_event_or_lapses() {
+        let waiting = |at_ms| {
+            let mut fault = scripted(0, at_ms, Some(json!({ "trace": "leader" })));
+            fault.waits.as_mut().unwrap().1 = Some(10 * MS);
+            PendingFault { is_scripted: false, ..fault }
+        };
+        let mut agenda = Agenda::new([], std::iter::empty());
+        // A branch at 15 ms enters the second slot.
+        agenda.follow_up(15 * MS, [waiting(0), waiting(10), waiting(20)].into_iter());
+        for now in [15, 20] {
+            assert_eq!(agenda.next_wakeup(), Some(now * MS));
+            assert!(agenda.pop_due(now * MS).is_none());
+        }
+        leader(&mut agenda, 22 * MS, 0);
+        let fault = agenda.pop_due(22 * MS).unwrap();
+        assert_eq!((fault.id, fault.actor), (FaultId(FOLLOW_UP_IDS), Some("n2".into())));
+        assert!(agenda.pop_due(Nanos::MAX).is_none() && agenda.next_wakeup().is_none());
     }
 
     #[test]

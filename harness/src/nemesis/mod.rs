@@ -18,6 +18,8 @@ mod effects;
 pub mod episodes;
 pub mod flap;
 pub mod focus;
+pub mod follow_up;
+pub mod heuristics;
 pub mod impact;
 mod kill;
 pub mod lie;

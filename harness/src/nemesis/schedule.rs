@@ -14,6 +14,7 @@ use workloads::random::{Draw, Stream};
 
 use super::FaultKind;
 pub use super::due::{Due, DueMoment, Pace, Turn};
+use super::heuristics::{Heuristic, Heuristics};
 use super::moments::{Moment, ended_by, joined_at, led_to_by};
 use super::relay::Relay;
 
@@ -140,6 +141,7 @@ pub fn follow(
     seed: u64,
     kinds: Vec<&'static FaultKind>,
     moments: Vec<&'static Moment>,
+    heuristics: Heuristics,
 ) -> impl Iterator<Item = Due> {
     let draws = Stream::new(seed, "nemesis-follow");
     let ends = Stream::new(seed, "nemesis-ends");
@@ -151,7 +153,9 @@ pub fn follow(
             before = None;
             return due;
         }
-        due.ends_with = end(kinds[due.kind], &moments, &mut ends.at(due.id));
+        if heuristics.has(Heuristic::EarlyHeal) {
+            due.ends_with = end(kinds[due.kind], &moments, &mut ends.at(due.id));
+        }
         let Some(before) = before.replace(due) else { return due };
         let mut draw = draws.at(due.id);
         let healed_after = (before.at + before.lasts).saturating_sub(due.at);
@@ -160,6 +164,7 @@ pub fn follow(
         let named = names.iter().filter_map(|name| moments.iter().find(|it| it.name == *name));
         let led_to: Vec<&'static Moment> = named.copied().collect();
         if let Some(wait) = &mut due.moment
+            && heuristics.has(Heuristic::Consequences)
             && draw.chance(FOLLOW_SHARE)
             && let Some(moment) = draw.pick(&led_to)
         {
@@ -168,6 +173,7 @@ pub fn follow(
         }
         let (joins, after) = (draw.chance(JOINED_SHARE), after(&mut draw));
         if kinds[before.kind].group.is_none()
+            && heuristics.has(Heuristic::ActionCrash)
             && draw.chance(CRASH_SHARE)
             && let Some(crash) = crash(&kinds, &mut draw)
         {
@@ -175,7 +181,7 @@ pub fn follow(
             (due.kind, due.moment, due.joins_after) = (crash.0, None, Some(crash.1));
             return due;
         }
-        if joins {
+        if joins && heuristics.has(Heuristic::Joins) {
             let at = joined_at(kinds[before.kind].group);
             let moment =
                 at.and_then(|name| moments.iter().copied().find(|moment| moment.name == name));
@@ -305,7 +311,8 @@ mod tests {
         let kinds = super::super::select(&["membership".into()]).unwrap();
         let drawn = schedule(1, kinds.len(), pace(600), &moments);
         let schedule = super::schedule(1, kinds.len(), pace(600), &moments);
-        let due: Vec<Due> = follow(schedule, 1, kinds, moments.clone()).collect();
+        let due: Vec<Due> =
+            follow(schedule, 1, kinds, moments.clone(), Heuristics::default()).collect();
         let share = |due: &[Due]| {
             let waits: Vec<&str> =
                 due.iter().filter_map(|it| Some(it.moment?.moment.name)).collect();

@@ -248,6 +248,8 @@ impl Prepared {
             confirmation: self.system.promises.confirmation(),
             is_focused: can.virtual_time,
             has_relays: can.draws_rolling_crashes,
+            heuristics: self.heuristics,
+            min_ok: scenario.min_ok,
             is_exact: can.virtual_time,
             can_halt: self.can_halt(),
             script: [self.script.clone(), rollout].concat(),

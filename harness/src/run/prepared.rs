@@ -23,6 +23,7 @@ use super::workloads::Workloads;
 use crate::host::command::Watch;
 use crate::host::machine;
 use crate::judge::ELECTIONS_MIN;
+use crate::nemesis::heuristics::Heuristics;
 use crate::nemesis::moments::{self, Moment};
 use crate::nemesis::{self, Assumption, FaultKind, Need, mitm};
 use crate::net::Delivery;
@@ -58,6 +59,7 @@ pub struct Prepared {
     /// The inputs by workload, shared by all scenarios of this system.
     pub(super) snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
     pub(super) hooks: super::Hooks,
+    pub(crate) heuristics: Heuristics,
     /// Which runs `latest` links to while they go on.
     links: Links,
     /// After which turns a run in lockstep is to end early.
@@ -118,6 +120,7 @@ impl Prepared {
         let Faults { chosen: faults, script, outside: outside_model, left_out, quota } =
             faults::choose(&scenario, &system, describe.as_ref())?;
         Ok(Prepared {
+            heuristics: Heuristics::parse(&scenario.heuristics()).map_err(UsageError)?,
             scenario,
             system,
             workloads,
@@ -165,6 +168,7 @@ impl Prepared {
         let Faults { chosen, script, outside, left_out, quota } =
             faults::choose(&scenario, &self.system, self.describe.as_ref())?;
         Ok(Prepared {
+            heuristics: Heuristics::parse(&scenario.heuristics()).map_err(UsageError)?,
             scenario,
             system: self.system.clone(),
             workloads,
@@ -185,6 +189,30 @@ impl Prepared {
             links: Links::default(),
             stops: self.stops.clone(),
         })
+    }
+
+    /// The same system for one run of a search, which `latest` does not link to.
+    pub(crate) fn for_search(&self, scenario: Resolved) -> Result<Prepared, UsageError> {
+        let links = Links { first_only: true, linked: Mutex::new(Some(String::new())) };
+        Ok(Prepared { links, ..self.for_scenario(scenario)? })
+    }
+
+    pub(crate) fn scenario(&self) -> &Resolved {
+        &self.scenario
+    }
+
+    pub(crate) fn draws_faults(&self) -> bool {
+        !self.faults.is_empty()
+    }
+
+    /// Whether checks rely on the spacing of faults.
+    pub(crate) fn promises_quiet_times(&self) -> bool {
+        self.overrides().availability == Some(true) || self.system.promises.confirmation().is_some()
+    }
+
+    /// The names of the system's seeded bugs.
+    pub(crate) fn seeded_bugs(&self) -> impl Iterator<Item = &str> {
+        self.describe.iter().flat_map(|it| &it.bugs).map(|bug| bug.name.as_str())
     }
 
     /// The system as the scenario names it.

@@ -49,6 +49,7 @@ mod reports;
 mod reproducing;
 mod run_evidence;
 mod runs;
+mod search;
 mod shrinking;
 mod soak;
 mod stdio;

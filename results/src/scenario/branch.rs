@@ -1,4 +1,4 @@
-//! The scenario keys `[[branch]]` and `variants`. Like [`Overrides`](super::Overrides), they are
+//! The scenario keys `[[branch]]`, `heuristics` and `variants`. Like [`Overrides`](super::Overrides), they are
 //! stored in `options` under reserved names.
 
 use std::collections::BTreeMap;
@@ -7,10 +7,11 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::{Mode, Resolved};
+use super::{Mode, Resolved, Scenario};
 use crate::{Error, Span};
 
 pub(super) const BRANCH: &str = "@branch";
+pub(super) const HEURISTICS: &str = "@heuristics";
 pub(super) const VARIANTS: &str = "@variants";
 /// The maximum number of branches in a scenario.
 const BRANCHES_MAX: usize = 1_000;
@@ -30,12 +31,19 @@ pub struct Branch {
     /// When the workload under faults ends, if that is before `time_limit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heal_at: Option<Span>,
+    /// The number of a node, from 1, that a drawn fault hits at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub strike: Option<u32>,
+    /// Makes that fault a kill after so many effects or file operations. To reach that point, the
+    /// nodes and the network keep their seed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub halt_after: Option<u32>,
 }
 
 impl Branch {
     /// A branch that redraws everything.
     pub fn new(at: Span, seed: u64) -> Branch {
-        Branch { at, seed, keep_faults: false, heal_at: None }
+        Branch { at, seed, keep_faults: false, heal_at: None, strike: None, halt_after: None }
     }
 }
 
@@ -58,6 +66,15 @@ pub(super) fn stored(
     options.extend((!branches.is_empty()).then(|| (BRANCH.to_owned(), json!(branches))));
     options.extend(variants.map(|count| (VARIANTS.to_owned(), count.into())));
     options
+}
+
+impl Scenario {
+    /// The same with the key `heuristics`, unless that is `None`.
+    #[must_use]
+    pub fn with_heuristics(mut self, names: Option<Vec<String>>) -> Scenario {
+        self.options.extend(names.map(|names| (HEURISTICS.to_owned(), names.into())));
+        self
+    }
 }
 
 impl Resolved {
@@ -83,6 +100,25 @@ impl Resolved {
         self
     }
 
+    /// Its changes to the default heuristics, in order: `NAME` or `no-NAME`.
+    pub fn heuristics(&self) -> Vec<String> {
+        self.options.get(HEURISTICS).and_then(|it| Vec::deserialize(it).ok()).unwrap_or_default()
+    }
+
+    /// The same with other `heuristics`.
+    #[must_use]
+    pub fn with_heuristics(mut self, names: Vec<String>) -> Resolved {
+        self.options.insert(HEURISTICS.to_owned(), names.into());
+        self
+    }
+
+    /// The same with these branches, which are in order of time.
+    #[must_use]
+    pub fn with_branches(self, branches: &[Branch]) -> Resolved {
+        let this = self.unbranched();
+        Resolved { options: stored(this.options, branches, None), ..this }
+    }
+
     /// The number of variations that it runs as a regression test.
     pub fn variants(&self) -> Option<u32> {
         u32::deserialize(self.options.get(VARIANTS)?).ok()
@@ -98,6 +134,10 @@ impl Resolved {
             format!("a list of 1 to {BRANCHES_MAX} tables with `at` and `seed`")
         } else if branches.iter().any(|it| it.heal_at.is_some_and(|heal_at| heal_at < it.at)) {
             "possible with `heal_at` before `at`".to_owned()
+        } else if branches.iter().any(|it| it.strike.is_none() && it.halt_after.is_some()) {
+            "possible with `halt_after` and no `strike`".to_owned()
+        } else if branches.iter().any(|it| it.strike == Some(0)) {
+            "possible with `strike = 0`: nodes count from 1".to_owned()
         } else {
             return Ok(());
         };

@@ -10,7 +10,7 @@ use serde::Deserialize as _;
 use serde_json::{Value as Json, json};
 
 use super::ByzantineNodes;
-use super::branch::{BRANCH, VARIANTS};
+use super::branch::{BRANCH, HEURISTICS, VARIANTS};
 use crate::power_loss::DiskModel;
 use crate::{Error, Span};
 
@@ -138,7 +138,7 @@ impl Overrides {
     pub fn is_reserved(name: &str) -> bool {
         [AVAILABILITY, BINARY, DISK_MODEL, UPGRADE_TO, ROLLBACK, BRANCH, VARIANTS].contains(&name)
             || name == GST
-            || [BYZANTINE, TWINS].contains(&name)
+            || [BYZANTINE, TWINS, HEURISTICS].contains(&name)
             || name.starts_with(ENV)
     }
 

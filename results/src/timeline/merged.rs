@@ -144,9 +144,7 @@ fn of_process<'a>(clock: &'a RunTimes, node: &'a NodeId, exits: bool) -> Source<
 }
 
 fn of_log<'a>(run: &RunDir, clock: &'a RunTimes, node: &'a NodeId, filter: &Filter) -> Source<'a> {
-    let time = move |offset, _: &[u8]| Some(clock.of_log(node, offset));
-    let lines = window::scan(&run.node_log(node), filter.times.clone(), time);
-    Box::new(lines.map(move |(time, line)| {
+    Box::new(clock.log(run, node, filter.times.clone()).map(move |(time, line)| {
         let text = String::from_utf8_lossy(line.trim_ascii_end()).into_owned();
         Entry { approximate: clock.is_estimated(), ..Entry::new(time, Kind::Log, Some(node), text) }
     }))

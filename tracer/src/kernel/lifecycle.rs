@@ -2,6 +2,8 @@
 
 use std::fs::File;
 use std::ops::Range;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 
 use nix::libc;
 use nix::sys::signal::{Signal, kill};
@@ -12,6 +14,7 @@ use crate::clock::timers::TimerId;
 use crate::error::TraceError;
 use crate::fs::file::proc_path;
 use crate::fs::mappings::Mapping;
+use crate::fs::watch::CrashPoint;
 use crate::kernel::state::Kernel;
 use crate::patching::rdrand;
 use crate::process::program::{Exit, Output, ProcessId};
@@ -156,9 +159,22 @@ impl Kernel {
         lost.map_err(|error| TraceError::own("roll back unsynced writes", &error))
     }
 
+    /// The path of a file for a [`CrashPoint`], if those are recorded.
+    pub(crate) fn crash_path(&self, file: &OwnedFd) -> Option<PathBuf> {
+        self.crash_points.as_ref().and_then(|_| std::fs::read_link(proc_path(file)).ok())
+    }
+
     /// The crash point before a file operation. Returns whether the program was killed.
-    pub(crate) fn crash_if_due(&mut self, at: usize) -> Result<bool, TraceError> {
-        let program = self.process(at).program;
+    pub(crate) fn crash_if_due(
+        &mut self,
+        at: usize,
+        op: &'static str,
+        path: Option<PathBuf>,
+    ) -> Result<bool, TraceError> {
+        let Process { host, program, .. } = *self.process(at);
+        if let Some(points) = &mut self.crash_points {
+            points.push(CrashPoint { host, op, path: path.unwrap_or_default() });
+        }
         let crashes = self.programs[program].reaches_crash_point();
         if crashes {
             self.kill_program(program)?;

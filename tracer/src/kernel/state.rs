@@ -16,7 +16,7 @@ use crate::fs::disk::Disk;
 use crate::fs::faults::DiskFaults;
 use crate::fs::in_flight::InFlight;
 use crate::fs::inodes::{Inodes, Timestamp, timestamp};
-use crate::fs::watch::{FileEvent, FileOp, Watch};
+use crate::fs::watch::{CrashPoint, FileEvent, FileOp, Watch};
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::{Digest, hash};
 use crate::network::tcp::Network;
@@ -51,6 +51,8 @@ pub(crate) struct Kernel {
     pub(crate) watchdog: Watchdog,
     pub(crate) outputs: Vec<Output>,
     pub(crate) watch: Option<Watch>,
+    /// Recorded on request.
+    pub(crate) crash_points: Option<Vec<CrashPoint>>,
     pub(crate) in_flight: InFlight,
     /// In the order of their creation.
     pub(crate) timers: Vec<Timer>,
@@ -90,6 +92,7 @@ impl Kernel {
             watchdog: Watchdog::new()?,
             outputs: Vec::new(),
             watch: None,
+            crash_points: None,
             in_flight: InFlight::default(),
             timers: Vec::new(),
             inodes: Inodes::new()?,

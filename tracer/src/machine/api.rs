@@ -16,7 +16,7 @@ use crate::fs::disk::Disk;
 use crate::fs::faults::DiskFaultHit;
 use crate::fs::loss::PowerLoss;
 use crate::fs::procfs::mounted_devices;
-use crate::fs::watch::{FileEvent, FileFilter, Watch};
+use crate::fs::watch::{CrashPoint, FileEvent, FileFilter, Watch};
 use crate::inspect::{Hit, Request};
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::hash;
@@ -291,6 +291,11 @@ impl Machine {
     /// Lets a program complete `changes` more file operations, and kills it before the next.
     pub fn kill_after(&mut self, program: ProcessId, changes: u64) {
         self.kernel.programs[program].crash_after(changes);
+    }
+
+    /// The crash points passed since the previous call. The first call starts to record them.
+    pub fn take_crash_points(&mut self) -> Vec<CrashPoint> {
+        self.kernel.crash_points.replace(Vec::new()).unwrap_or_default()
     }
 
     /// Sends SIGTERM to all processes of a program. Its exit loses no unsynced writes.

@@ -34,6 +34,9 @@ impl NamedPaths {
     /// The entries of `/dev/shm` that they lead into.
     pub fn in_shm(&self) -> Vec<PathBuf> {
         let Ok(shm) = fs::canonicalize(SHM) else { return Vec::new() };
+        if !self.reach(&shm) {
+            return Vec::new();
+        }
         let paths = entries(&shm).into_iter().map(|name| shm.join(name));
         paths.filter(|path| self.reach(path)).collect()
     }

@@ -189,7 +189,7 @@ pub(super) fn sys_submit(
             Err(errno) if index == 0 => return Ok(Action::error(errno)),
             Err(_) => return Ok(Action::Return(index.cast_signed())),
         };
-        if !iocb.is_read() && kernel.crash_if_due(at)? {
+        if !iocb.is_read() && kernel.crash_if_due(at, "write", kernel.crash_path(&iocb.file.fd))? {
             return Ok(Action::Exited);
         }
         let (result, flush) = perform(kernel, at, &iocb)?;

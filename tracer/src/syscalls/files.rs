@@ -112,7 +112,9 @@ fn apply(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceE
         let flush = sync::begin(kernel, at, &file.fd, WHOLE, r.number() == libc::SYS_fdatasync)?;
         return sync::wait(kernel, at, flush);
     }
-    if kernel.crash_if_due(at)? {
+    let is_resize = matches!(r.number(), libc::SYS_ftruncate | libc::SYS_fallocate);
+    let op = if is_resize { "resize" } else { "write" };
+    if kernel.crash_if_due(at, op, kernel.crash_path(&file.fd))? {
         return Ok(Action::Exited);
     }
     let (offset, flags) = match r.number() {
@@ -149,7 +151,7 @@ pub(super) fn sys_copy(
         None if r.number() == libc::SYS_sendfile => return sys_write(kernel, at, r),
         _ => return Ok(Action::Passthrough),
     };
-    if kernel.crash_if_due(at)? {
+    if kernel.crash_if_due(at, "write", kernel.crash_path(&file.fd))? {
         return Ok(Action::Exited);
     }
     let id = kernel.scheduler[at].id;

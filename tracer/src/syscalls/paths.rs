@@ -124,7 +124,9 @@ pub(super) fn sys_truncate(
 ) -> Result<Action, TraceError> {
     match open_at(kernel, at, AT_FDCWD, r.arg(0), true).ok().filter(is_file) {
         None => Ok(Action::Passthrough),
-        Some(_) if kernel.crash_if_due(at)? => Ok(Action::Exited),
+        Some(file) if kernel.crash_if_due(at, "resize", kernel.crash_path(&file))? => {
+            Ok(Action::Exited)
+        }
         Some(file) => files::truncate(kernel, at, r, file),
     }
 }
@@ -159,8 +161,18 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
         planned => planned.is_some(),
     });
     let is_removal = REMOVALS.contains(&r.number());
-    if is_undoable.unwrap_or(is_removal || kernel.watch.is_some()) && kernel.crash_if_due(at)? {
-        return Ok(Action::Exited);
+    if is_undoable.unwrap_or(is_removal || kernel.watch.is_some()) {
+        let (op, change) = match &planned {
+            Some(Planned::Entry(change @ Change::Created(_))) => ("create", Some(change)),
+            Some(Planned::Entry(change @ Change::Removed(..))) => ("unlink", Some(change)),
+            Some(Planned::Entry(change)) => ("rename", Some(change)),
+            Some(Planned::Truncation) => ("resize", None),
+            None => ("change", None),
+        };
+        let path = kernel.crash_points.as_ref().and(change).and_then(|it| it.paths().last());
+        if kernel.crash_if_due(at, op, path)? {
+            return Ok(Action::Exited);
+        }
     }
     let change = match planned {
         None => return Ok(Action::Passthrough),

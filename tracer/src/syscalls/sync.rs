@@ -33,7 +33,8 @@ pub(super) fn begin(
     let ranges = Some(vec![(inode_of(file).map_err(untrackable)?, bytes)]);
     let barrier = kernel.disk_of(at).map(|disk| disk.begin_sync(ranges, is_data_only));
     let event = watched_path(kernel, file).map(|path| (path, FileOp::Sync));
-    Ok(Flush { barrier: barrier.transpose().map_err(untrackable)?, event })
+    let path = kernel.crash_path(file);
+    Ok(Flush { barrier: barrier.transpose().map_err(untrackable)?, event, path })
 }
 
 /// Handles `sync` and `syncfs`.
@@ -47,7 +48,8 @@ pub(super) fn sys_sync(
     }
     let barrier = kernel.disk_of(at).map(|disk| disk.begin_sync(None, false));
     let event = kernel.watch.is_some().then(|| (PathBuf::new(), FileOp::SyncAll));
-    wait(kernel, at, Flush { barrier: barrier.transpose().map_err(untrackable)?, event })
+    let barrier = barrier.transpose().map_err(untrackable)?;
+    wait(kernel, at, Flush { barrier, event, path: None })
 }
 
 pub(super) fn sys_msync(
@@ -58,7 +60,8 @@ pub(super) fn sys_msync(
     let Some(result) = kernel.execute(at, r, *r)? else { return Ok(Action::Exited) };
     // MS_ASYNC is a no-op on Linux. ENOMEM is reported after syncing the mapped parts.
     if r.arg(2) as i32 & libc::MS_SYNC == 0 || ![0, -i64::from(libc::ENOMEM)].contains(&result) {
-        return Ok(if kernel.crash_if_due(at)? { Action::Exited } else { Action::Done });
+        let has_crashed = kernel.crash_if_due(at, "sync", None)?;
+        return Ok(if has_crashed { Action::Exited } else { Action::Done });
     }
     let id = kernel.scheduler[at].id;
     let end = r.arg(0).saturating_add(r.arg(1)).div_ceil(PAGE).saturating_mul(PAGE);
@@ -66,7 +69,8 @@ pub(super) fn sys_msync(
         let ranges = disk.resolve(&Mapping::shared_of(id), &(r.arg(0)..end));
         disk.begin_sync(Some(ranges), true)
     });
-    wait(kernel, at, Flush { barrier: barrier.transpose().map_err(untrackable)?, event: None })
+    let barrier = barrier.transpose().map_err(untrackable)?;
+    wait(kernel, at, Flush { barrier, ..Flush::default() })
 }
 
 /// The syncs that the thread's program has begun and not completed.
@@ -107,9 +111,9 @@ pub(super) fn wait(kernel: &mut Kernel, at: usize, flush: Flush) -> Result<Actio
 /// Completes the thread's sync, if any, after a crash point. Returns whether the thread lives.
 pub(crate) fn resume(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     let thread = &mut kernel.scheduler[at];
-    let Some(flush) = kernel.in_flight.syncs.remove(&thread.number) else { return Ok(true) };
+    let Some(mut flush) = kernel.in_flight.syncs.remove(&thread.number) else { return Ok(true) };
     thread.deadline = None;
-    if kernel.crash_if_due(at)? {
+    if kernel.crash_if_due(at, "sync", flush.path.take())? {
         return Ok(false);
     }
     finish(kernel, kernel.scheduler[at].process, flush)?;
@@ -119,7 +123,7 @@ pub(crate) fn resume(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError>
 pub(super) fn finish(
     kernel: &mut Kernel,
     process: ProcessIndex,
-    Flush { barrier, event }: Flush,
+    Flush { barrier, event, .. }: Flush,
 ) -> Result<(), TraceError> {
     let Process { host, program, .. } = kernel.processes[process];
     if let (Some(disk), Some(mut barrier)) = (kernel.programs[program].disk(), barrier) {

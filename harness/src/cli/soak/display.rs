@@ -129,7 +129,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         page.paragraph(TEXT_AT, &format!("Incomplete result: {problem}"));
     }
     if let Some(failure) = &summary.harness_failure {
-        let text = format!("with seed {}: {}", failure.seed, failure.reason);
+        let text = format!("with seed {}: {}", failure.seed_text(), failure.reason);
         page.item(0, (RED, "harness"), TEXT_AT, &text);
     }
     let counting: Vec<&GroupSummary> =
@@ -201,13 +201,10 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
             false => "Reproduce it:",
         };
         page.item(0, (BOLD, "next"), TEXT_AT, advice);
-        let scenario = shown(folder.join(&cell.scenario));
-        page.line(format!(
-            "{:TEXT_AT$}  whitewater run {} --seed {}",
-            "",
-            quoted(&scenario),
-            first.seed
-        ));
+        let scenario = shown(folder.join(first.scenario.as_ref().unwrap_or(&cell.scenario)));
+        let seed =
+            first.scenario.as_ref().map_or(format!(" --seed {}", first.seed), |_| String::new());
+        page.line(format!("{:TEXT_AT$}  whitewater run {}{seed}", "", quoted(&scenario)));
     }
 }
 
@@ -237,7 +234,7 @@ fn command(level: &str, title: &str, message: &str) -> String {
 }
 
 fn annotation(group: &GroupSummary) -> String {
-    let Example { reason, seed, cell, .. } = &group.first;
+    let (Example { reason, cell, .. }, seed) = (&group.first, group.first.seed_text());
     let message = format!("{reason}\nFirst seen with seed {seed} ({cell})");
     command("error", &group.checks.join(", "), &message)
 }

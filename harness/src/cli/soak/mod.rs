@@ -1,4 +1,4 @@
-//! `whitewater soak`: runs with fresh seeds for as long as there is time, and one answer at the end.
+//! `whitewater soak`: runs for as long as there is time, and one answer at the end.
 
 mod display;
 mod merge;
@@ -14,7 +14,9 @@ use super::terminal::Terminal;
 use super::{Format, help, output, runtime};
 use crate::driver::storage;
 use crate::host::machine;
+use crate::run::Prepared;
 use crate::search::frontend::usage;
+use crate::search::guide::{self, Search};
 use crate::search::soak::criteria::Criteria;
 use crate::search::soak::known::Known;
 use crate::search::soak::lifecycle::{Soak, own_checks, systems};
@@ -56,6 +58,12 @@ pub struct Arguments {
     /// Run one shard of the plan, such as `2/5`. All shards need the same --seed.
     #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Soak")]
     shard: Option<Shard>,
+    /// How runs are chosen [default: guided in lockstep, unless a threshold or script prevents it].
+    #[arg(long, value_enum, help_heading = "Soak")]
+    search: Option<Search>,
+    /// Also continue from the corpora of the soaks below this directory, such as other shards'.
+    #[arg(long, value_name = "DIR", help_heading = "Soak")]
+    corpus: Vec<PathBuf>,
     /// Parallel runs [default: the number of CPUs; in real time, based on measured load].
     #[arg(long, help_heading = "Soak", value_parser = clap::value_parser!(u32).range(1..=1000))]
     jobs: Option<u32>,
@@ -178,6 +186,14 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     }
     // Building takes none of the soak's time.
     let prepared = systems(&cells, &Terminal)?;
+    let limits = Thresholds {
+        outage_max: arguments.max_outage,
+        p99_max: arguments.max_latency,
+        throughput_min: arguments.min_throughput,
+    };
+    for dir in arguments.corpus.iter().filter(|it| !it.is_dir()) {
+        output::print_note(&format!("--corpus {}: no such directory", results::shown(dir)));
+    }
     let asked = Plan {
         format: PLAN_FORMAT,
         // Small enough to be typed again without a slip.
@@ -186,11 +202,9 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         runs: arguments.runs,
         length: arguments.length,
         shard: arguments.shard.unwrap_or(Shard::WHOLE),
-        limits: Thresholds {
-            outage_max: arguments.max_outage,
-            p99_max: arguments.max_latency,
-            throughput_min: arguments.min_throughput,
-        },
+        limits,
+        guided: guided_cells(arguments.search, &prepared, limits)?,
+        is_search_given: arguments.search.is_some(),
         began_unix_ms: machine::unix_ns() / 1_000_000,
         cells,
     };
@@ -200,9 +214,26 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         known,
         criteria: arguments.criteria.criteria(),
         out: arguments.out.clone(),
+        corpus: arguments.corpus.clone(),
         fresh: arguments.fresh,
         keep: arguments.keep,
         jobs: arguments.jobs,
         shrink: arguments.shrink,
     })
+}
+
+/// The cells that use the guided search.
+fn guided_cells(
+    search: Option<Search>,
+    prepared: &[Prepared],
+    limits: Thresholds,
+) -> Result<Vec<usize>, String> {
+    // Follow-ups lengthen outages, so thresholds would mean something else.
+    let thresholds = limits.names().next().map(|_| "a soak without performance thresholds");
+    let obstacles: Vec<_> = prepared.iter().map(|it| guide::obstacle(it).or(thresholds)).collect();
+    match (search, obstacles.iter().flatten().next()) {
+        (Some(Search::Random), _) => Ok(Vec::new()),
+        (Some(Search::Guided), Some(need)) => Err(format!("--search guided needs {need}")),
+        _ => Ok((0..prepared.len()).filter(|cell| obstacles[*cell].is_none()).collect()),
+    }
 }

@@ -6,6 +6,7 @@ use super::Faults;
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::pending_fault::PendingFault;
 use crate::nemesis::adversary::Aim;
+use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::{
     self, FaultAction, NodeView, Plan, Restart, Skip, View, flap, process, twins,
 };
@@ -33,8 +34,15 @@ impl Faults {
         }
         let nodes = &nodes[..];
         let wanted = targets.first().or(pending.actor.as_ref());
-        let trigger_node = wanted.and_then(|id| known.member(id));
-        let (clients, can_halt) = (&self.clients, self.can_halt);
+        let mut trigger_node = wanted.and_then(|id| known.member(id));
+        let heuristics = self.source.heuristics;
+        if !heuristics.has(Heuristic::LeaderBias) && !pending.is_scripted {
+            let members = known.byzantine.members(nodes).len() as u64;
+            let any = self.choices.at(!u64::from(pending.id.0)).below(members);
+            trigger_node.get_or_insert(any as usize);
+        }
+        let (clients, can_halt) =
+            (&self.clients, self.can_halt && heuristics.has(Heuristic::Halts));
         let (leader, led_before) = (known.leader(), known.led_before());
         // Numbers that a script gives are meant as they are.
         let limit = self.clock_errors_max.get(kind.name).filter(|_| params.is_empty());

@@ -1,13 +1,20 @@
 //! The random faults of a run, as a function of the seed.
 
 use checker::families::Confirmation;
+use protocol::NodeId;
+use results::scenario::Branch;
 
+use super::Setup;
+use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::pending_fault::PendingFault;
 use crate::nemesis::availability::Terms;
+use crate::nemesis::focus::{Focus, focus};
+use crate::nemesis::follow_up::{self, Arsenal};
+use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::moments::Moment;
 use crate::nemesis::relay::Relay;
 use crate::nemesis::schedule::{Due, Pace, follow, schedule};
-use crate::nemesis::{FaultKind, episodes};
+use crate::nemesis::{FaultKind, HALT_KEYS, episodes};
 
 /// The parameters of a fault schedule. They stay the same when a run branches.
 pub(super) struct Source {
@@ -20,9 +27,37 @@ pub(super) struct Source {
     pub has_relays: bool,
     pub availability: Option<Terms>,
     pub confirmation: Option<Confirmation>,
+    pub heuristics: Heuristics,
+    pub arsenal: Arsenal,
 }
 
 impl Source {
+    pub fn new(setup: &Setup) -> Source {
+        let Setup { seed, pace, availability, confirmation, heuristics, .. } = *setup;
+        let (kinds, moments) = (setup.kinds.clone(), setup.moments.clone());
+        let Focus { kinds, moments: mut awaited } =
+            match setup.is_focused && heuristics.has(Heuristic::Focus) {
+                true => focus(seed, kinds, &moments, pace),
+                false => Focus { kinds, moments: moments.clone() },
+            };
+        awaited.retain(|_| heuristics.has(Heuristic::Moments));
+        // Nodes need others to catch up from, and short runs have no time for that.
+        let has_relays =
+            setup.nodes > 2 && setup.has_relays && heuristics.has(Heuristic::RollingCrashes);
+        let arsenal = Arsenal::new(&setup.kinds, &kinds);
+        Source {
+            kinds,
+            awaited,
+            moments,
+            pace,
+            has_relays,
+            availability,
+            confirmation,
+            heuristics,
+            arsenal,
+        }
+    }
+
     /// The faults of a seed, in order of time.
     pub fn draw(&self, seed: u64) -> impl Iterator<Item = PendingFault> + Send + use<> {
         let kinds = self.kinds.clone();
@@ -34,9 +69,42 @@ impl Source {
             None => {
                 let relay = Relay::new(seed, &kinds).filter(|_| self.has_relays);
                 let drawn = schedule(seed, kinds.len(), self.pace, &self.awaited).with_relay(relay);
-                Box::new(follow(drawn, seed, kinds.clone(), self.moments.clone()))
+                Box::new(follow(drawn, seed, kinds.clone(), self.moments.clone(), self.heuristics))
             }
         };
         drawn.map(move |due| PendingFault::drawn(due, &kinds))
+    }
+
+    /// The follow-ups of a seed, in order of time. Schedules with promised quiet times have none.
+    pub fn follow_ups(&self, seed: u64) -> impl Iterator<Item = PendingFault> + Send + use<> {
+        let is_free = self.availability.is_none() && self.confirmation.is_none();
+        let are_wanted = is_free && self.heuristics.has(Heuristic::FollowUps);
+        let moments = if are_wanted { &self.moments[..] } else { &[] };
+        let kinds = self.arsenal.kinds.clone();
+        follow_up::draw(seed, self.arsenal.clone(), moments, self.pace)
+            .map(move |due| PendingFault::drawn(due, &kinds))
+    }
+
+    /// The faults with which a branch hits a node, each with its delay.
+    pub fn strikes(&self, branch: Branch, node: &NodeId) -> Vec<(Nanos, PendingFault)> {
+        let kinds = &self.arsenal.kinds;
+        let mut volley = follow_up::volley(branch.seed, &self.arsenal, self.pace);
+        let kill = kinds.iter().position(|kind| kind.name == "kill-one");
+        if branch.halt_after.is_some() {
+            // Another fault could keep the node from its crash point.
+            let lasts = self.pace.duration;
+            volley = Vec::from_iter(volley.first().zip(kill).map(|(due, kind)| Due {
+                kind,
+                lasts,
+                ..*due
+            }));
+        }
+        let strike = |due: Due| {
+            let mut fault = PendingFault::drawn(due, kinds);
+            fault.params.extend(branch.halt_after.map(|it| (HALT_KEYS[0].to_owned(), it.into())));
+            fault.actor = Some(node.clone());
+            (nanos(due.at), fault)
+        };
+        volley.into_iter().map(strike).collect()
     }
 }

@@ -97,6 +97,7 @@ mod tests {
                 clients: 1,
                 is_focused: false,
                 has_relays: false,
+                heuristics: Default::default(),
                 availability: Some(Terms {
                     tolerates,
                     partial_partitions: false,

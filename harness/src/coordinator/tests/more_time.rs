@@ -43,6 +43,7 @@ fn in_force(script: Json) -> (Faults, Nodes) {
         clients: 1,
         is_focused: false,
         has_relays: true,
+        heuristics: Default::default(),
         availability: None,
         confirmation: None,
         clock_errors_max: BTreeMap::new(),

@@ -265,3 +265,31 @@ fn a_client_that_does_not_say_that_it_gave_up_is_noticed_in_time() {
     assert_eq!(bench.now - given_up, limits::ABANDON.as_nanos() as Nanos);
     assert_eq!(bench.clients.stuck(bench.now - 1), None);
 }
+
+#[test]
+fn an_aimed_read_goes_to_the_deposed_leader_and_outwaits_its_pause() {
+    use crate::coordinator::aim::Aim;
+    use crate::host::guardian::NodeSignal;
+
+    let mut bench = Bench::new(Some(0.001));
+    let (old, new) = (NodeId::new("n2"), NodeId::new("n3"));
+    let mut aim = Aim::new(&[]);
+    // The only client is busy, so these elections aim nothing.
+    aim.polled(&old, &mut bench.clients);
+    aim.polled(&new, &mut bench.clients);
+    bench.end(true);
+    let Some(Action::Complete(mut served)) = bench.out.pop() else { panic!("{:?}", bench.out) };
+    (served.outcome, served.node) = (Outcome::Ok(1.into()), Some(new));
+    let signal = |signal| Action::Signal { node: old.clone(), incarnation: 0, signal };
+    aim.follow(&[signal(NodeSignal::Stop), Action::Complete(served)], &mut bench.clients);
+    bench.out.clear();
+    bench.wake();
+    assert!(matches!(&bench.out[0], Action::Invoke(it) if it.f == "read" && it.node == old));
+    let gives_up = |bench: &mut Bench| {
+        bench.wake();
+        matches!(bench.out.last(), Some(Action::Abandon { .. }))
+    };
+    assert!(!gives_up(&mut bench) && !gives_up(&mut bench));
+    aim.follow(&[signal(NodeSignal::Continue)], &mut bench.clients);
+    assert!(gives_up(&mut bench));
+}

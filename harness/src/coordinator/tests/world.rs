@@ -164,6 +164,8 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         family: &checker::families::raft::FAMILY,
         is_focused: false,
         has_relays: true,
+        heuristics: Default::default(),
+        min_ok: 0,
         aim: Default::default(),
         availability: None,
         confirmation: None,

@@ -149,7 +149,9 @@ pub(super) trait Driver {
             match self.sim().timers.pop_expired(now) {
                 Some(Timer::Event(event)) => self.dispatch(event),
                 Some(Timer::Branch(branch)) => {
-                    self.reseed(branch.seed);
+                    if branch.halt_after.is_none() {
+                        self.reseed(branch.seed);
+                    }
                     self.sim().coordinator.branch(now, branch);
                     self.dispatch(Event::Wakeup);
                 }

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
 use super::follow::Follower;
+use super::guides::Guides;
 use super::known::Known;
 use super::markdown;
 use super::plan::{Cell, Plan};
@@ -25,7 +26,7 @@ use crate::run::Prepared;
 use crate::search::frontend::Frontend;
 use crate::search::interrupts::Interrupts;
 
-/// A soak that is ready to start. The last five fields are the flags of the same names.
+/// A soak that is ready to start. The last six fields are the flags of the same names.
 pub struct Soak {
     pub asked: Plan,
     /// The built system of each cell.
@@ -33,6 +34,7 @@ pub struct Soak {
     pub known: Known,
     pub criteria: Criteria,
     pub out: PathBuf,
+    pub corpus: Vec<PathBuf>,
     pub fresh: bool,
     pub keep: u64,
     pub jobs: Option<u32>,
@@ -91,7 +93,8 @@ impl Soak {
         display: impl FnOnce(Option<Instant>, u64) -> D,
         publish: impl FnOnce(&Summary, &Path),
     ) -> anyhow::Result<u8> {
-        let Soak { asked, prepared, known, criteria, out, fresh, keep, jobs, shrink } = self;
+        let Soak { asked, prepared, known, criteria, out, mut corpus, fresh, keep, jobs, shrink } =
+            self;
         let is_real_time = prepared.iter().any(|it| !it.backend().is_deterministic());
         if is_real_time && prepared.iter().any(Prepared::offers_lockstep) && asked.cells.len() == 1
         {
@@ -117,6 +120,8 @@ impl Soak {
         let free = storage::free_bytes(store.folder()).unwrap_or(u64::MAX);
         let keep_max = keep.min(store.kept_bytes().saturating_add(free / 2));
         let store = store.keeping(keep_max);
+        corpus.push(out);
+        let guides = Guides::load(store.plan(), &corpus, frontend);
         let interrupts = Interrupts::listen(runtime, frontend);
         let plan = store.plan();
         let now = machine::unix_ns() / 1_000_000;
@@ -137,7 +142,7 @@ impl Soak {
         };
         let (folder, display) =
             (store.folder().to_owned(), display(setup.deadline, finished.count));
-        let summary = strategy::run(&setup, store, finished, display);
+        let summary = strategy::run(&setup, store, finished, guides, display);
         publish(&summary, &folder);
         // Only now do they count as reported: had this soak been killed too, their failure would be lost.
         for (store, summary) in &earlier {

@@ -12,6 +12,8 @@ use results::coverage::Coverage;
 use results::{Error, Overall};
 use serde::{Deserialize, Serialize};
 
+use crate::search::guide::Origin;
+
 /// Version of the `runs.jsonl` format; field `v` of every line.
 pub const RUNS_FORMAT: u32 = 1;
 
@@ -51,6 +53,12 @@ pub struct Record {
     pub cell: usize,
     /// Its seed.
     pub seed: u64,
+    /// For a branch of the guided search: the run that `seed` continues, and that branch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
+    /// States that it was the first to reach; `None` outside the guided search.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_states: Option<u64>,
     /// The version of the system under test.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub system: String,
@@ -248,6 +256,8 @@ pub mod tests {
     pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
         Record {
             run,
+            origin: None,
+            new_states: None,
             cell: 0,
             seed: 100 + run,
             system: "1.0".to_owned(),

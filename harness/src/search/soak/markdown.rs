@@ -69,7 +69,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             out,
             "\n## Harness failures\n\n{} runs. First with seed {} ({}): {}\n",
             summary.harness_failures,
-            failure.seed,
+            failure.seed_text(),
             escaped(&failure.cell),
             escaped(&failure.reason)
         );
@@ -83,7 +83,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
                 "| {} | {} | {} | {} |",
                 escaped(&group.checks.join(", ")),
                 group.count,
-                group.first.seed,
+                group.first.seed_text(),
                 escaped(&group.first.reason)
             );
         }
@@ -93,6 +93,11 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         for line in [report.headline()].into_iter().chain(report.omissions()) {
             let _ = writeln!(out, "- {}", escaped(&line));
         }
+    }
+    if let Some(discovery) = &summary.discovery {
+        let (headline, plot) = (discovery.headline(), discovery.plot());
+        let _ =
+            write!(out, "\n## New states\n\n{headline} (logarithmic bars).\n\n```\n{plot}```\n");
     }
     out += "\n## Runs\n\n| runs of | runs | violations | undecided |\n|---|---|---|---|\n";
     for cell in summary.cells.iter().take(CELLS_MAX) {
@@ -285,7 +290,8 @@ fn accepting(summary: &Summary, groups: &[&GroupSummary]) -> String {
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
     let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), frequency(group));
-    let _ = writeln!(out, "- first seen with seed {} ({})", first.seed, escaped(&first.cell));
+    let _ =
+        writeln!(out, "- first seen with seed {} ({})", first.seed_text(), escaped(&first.cell));
     if group.cells.len() > 1 {
         let cells: Vec<String> = group.cells.iter().take(20).map(|cell| escaped(cell)).collect();
         let more = if group.cells.len() > 20 { ", …" } else { "" };
@@ -330,7 +336,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
                 "| {} | {} | {} |",
                 escaped(&pattern.pattern),
                 pattern.count,
-                pattern.first.seed
+                pattern.first.seed_text()
             );
         }
     }

@@ -85,7 +85,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     if let Some((other, _)) = plans.iter().find(|(_, other)| !plan.is_part_of_same(other)) {
         return Err(format!(
             "{} and {} are not shards of one plan: scenario, run length, --vary, --seed, --runs, \
-             thresholds and the number of shards must be the same",
+             --search, thresholds and the number of shards must be the same",
             results::shown(first),
             results::shown(other)
         ));

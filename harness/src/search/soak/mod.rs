@@ -4,10 +4,12 @@
 //! order, and [`known`] has the failures that are accepted. [`summary`] puts the result into words and
 //! numbers, [`junit`] and [`markdown`] write it down for others. [`store`] keeps all of it in a folder.
 //! [`versions`] decides which failures are fixed, and [`criteria`] whether enough was tested to pass.
-//! [`lifecycle`] starts or resumes a soak, and `strategy` schedules its runs.
+//! [`lifecycle`] starts or resumes a soak, and `strategy` schedules its runs, which `guides` choose.
 
 pub mod criteria;
+pub mod discovery;
 mod follow;
+mod guides;
 pub mod junit;
 pub mod known;
 pub mod lifecycle;

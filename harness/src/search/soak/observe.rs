@@ -110,6 +110,8 @@ impl Place {
             run,
             cell,
             seed,
+            origin: None,
+            new_states: None,
             system,
             verdict,
             violated: Vec::new(),

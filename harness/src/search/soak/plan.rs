@@ -13,6 +13,7 @@ use serde_json::Value as Json;
 
 use super::log::Record;
 use super::observe::Thresholds;
+use crate::search::guide;
 
 /// Version of the `plan.json` format.
 pub const PLAN_FORMAT: u32 = 1;
@@ -43,6 +44,12 @@ pub struct Plan {
     /// Limits that make a run fail.
     #[serde(default)]
     pub limits: Thresholds,
+    /// The cells that use the guided search.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub guided: Vec<usize>,
+    /// Whether the user chose the search.
+    #[serde(skip)]
+    pub is_search_given: bool,
     /// When the soak began, in milliseconds since 1970.
     pub began_unix_ms: u64,
 }
@@ -212,6 +219,8 @@ impl Plan {
             length: None,
             shard: Shard::WHOLE,
             limits: Thresholds::default(),
+            guided: Vec::new(),
+            is_search_given: false,
             began_unix_ms,
         }
     }
@@ -219,6 +228,12 @@ impl Plan {
     /// The combination that a run tries.
     pub fn cell_of(&self, run: u64) -> usize {
         (run % self.cells.len() as u64) as usize
+    }
+
+    /// The scenario of a cell's runs, with the heuristics of its search.
+    pub fn scenario(&self, cell: usize) -> Resolved {
+        let scenario = &self.cells[cell].scenario;
+        if self.guided.contains(&cell) { guide::guided(scenario) } else { scenario.clone() }
     }
 
     /// The seed of a run.
@@ -257,7 +272,7 @@ impl Plan {
         (self.first_seed, self.runs, self.shard.of)
             == (other.first_seed, other.runs, other.shard.of)
             && self.limits == other.limits
-            && self.cells == other.cells
+            && (&self.cells, &self.guided) == (&other.cells, &other.guided)
     }
 
     /// Whether an interrupted soak tested the same as is asked for now. Other settings may differ,
@@ -348,6 +363,8 @@ pub mod tests {
             length: None,
             shard,
             limits: Thresholds::default(),
+            guided: Vec::new(),
+            is_search_given: false,
             began_unix_ms: 0,
         }
     }

@@ -6,6 +6,8 @@
 //!            runs.jsonl          a line for each run that ended
 //!            summary.json, summary.md, junit.xml    what it came to so far
 //!            cells/<n>.toml      the scenario of each combination
+//!            branches/<run>.toml the scenario of each branch that a report names
+//!            corpus/<key>.json   what the guided search has learnt of a cell
 //!            failures/<checks>/  the first failure of its kind
 //!            samples/            a run that held, and one of each kind that could not be decided
 //!            running/            runs under way
@@ -131,6 +133,7 @@ impl Store {
             let Ok(plan) = Plan::read(&folder.join("plan.json")) else { continue };
             // With other settings it cannot go on, but its unreported failures still count.
             let is_over = plan.cells != asked.cells
+                || (asked.is_search_given && plan.guided != asked.guided)
                 || plan.ends_unix_ms().is_some_and(|end| end <= asked.began_unix_ms);
             // One that was stopped has reported, and goes on only as long as there is time.
             let state = Reported::read(&folder).map(|reported| reported.state);
@@ -422,7 +425,7 @@ pub fn write_scenarios(folder: &Path, plan: &Plan) -> Result<(), Error> {
     fs::create_dir_all(&cells).map_err(io("create the directory", &cells))?;
     for (at, cell) in plan.cells.iter().enumerate() {
         let comments = [format!("Runs of a soak: {}.", cell.name)];
-        let text = scenario_text::to_toml_for(&cell.scenario, &comments, &crate::run::resolve);
+        let text = scenario_text::to_toml_for(&plan.scenario(at), &comments, &crate::run::resolve);
         write_atomically(&folder.join(scenario_of(at)), text.as_bytes())?;
     }
     Ok(())
@@ -433,6 +436,18 @@ pub fn write_scenarios(folder: &Path, plan: &Plan) -> Result<(), Error> {
 /// # Errors
 /// [`Error::Io`].
 pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
+    for example in summary.examples() {
+        if let (Some(path), Some(scenario)) = (&example.scenario, &example.branch)
+            && let path = folder.join(path)
+            && !path.exists()
+        {
+            let parent = path.parent().unwrap_or(folder);
+            fs::create_dir_all(parent).map_err(io("create the directory", parent))?;
+            let comments = [format!("Run {} of a soak: {}.", example.run, example.cell)];
+            let text = scenario_text::to_toml_for(scenario, &comments, &crate::run::resolve);
+            write_atomically(&path, text.as_bytes())?;
+        }
+    }
     // Commands on the page are typed where the soak was started.
     let here = std::env::current_dir().unwrap_or_default();
     let shown = folder.strip_prefix(&here).unwrap_or(folder);

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use results::{Overall, exit_code};
+use results::{Overall, Resolved, exit_code};
 use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
 use super::follow::Follower;
+use super::guides::Guides;
 use super::known::Day;
 use super::log::Followed;
 use super::observe::{self, Place, Thresholds};
@@ -23,11 +24,15 @@ use crate::run::{FileStamps, Prepared, Repeated, RunResult, UsageError, storage_
 use crate::search::capacity::{Gauge, Machine};
 use crate::search::executor::{self, Strategy};
 use crate::search::frontend::Frontend;
+use crate::search::guide::signals::Reached;
+use crate::search::guide::{self, Origin, Proposal};
 use crate::search::interrupts::Interrupts;
 use crate::search::launcher::{Failure, Unwatched, caught};
 
 /// How often the reports are written.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
+/// How often the corpus is written.
+const SAVE_EVERY: Duration = Duration::from_mins(1);
 /// Runs that are ended have so long to be judged.
 const JUDGING_MAX: Duration = Duration::from_secs(5);
 /// So many runs whose nodes never served are enough if there is no other run.
@@ -61,14 +66,15 @@ impl Setup<'_> {
 }
 
 enum Job {
-    /// A run. It first deletes an earlier run's directory, to keep that I/O off the scheduler.
-    Run(Place, Option<PathBuf>),
+    /// A run, with its scenario if it is guided. It first deletes an earlier run's directory, to
+    /// keep that I/O off the scheduler.
+    Run(Place, Option<Box<(Proposal, Resolved)>>, Option<PathBuf>),
     /// A failure to shrink, and whether its backend is deterministic.
     Shrink(FirstFailure, bool),
 }
 
 enum Output {
-    Run(Place, Result<Repeated, Failure>),
+    Run(Place, Result<Repeated, Failure>, Option<(Proposal, Option<Reached>)>),
     Shrink(Option<Followed>),
 }
 
@@ -77,6 +83,8 @@ struct Scheduler<'a, D> {
     setup: &'a Setup<'a>,
     store: Store,
     display: D,
+    guides: Guides,
+    saved: Instant,
     /// The file stamps and version of each cell's system.
     systems: Vec<(FileStamps, String)>,
     /// Failed runs to repeat on the current version, scheduled before new runs.
@@ -108,6 +116,7 @@ pub fn run(
     setup: &Setup<'_>,
     store: Store,
     finished: store::Finished,
+    guides: Guides,
     display: impl FnMut(&Store),
 ) -> Summary {
     let is_deterministic = setup.prepared.iter().all(|it| it.backend().is_deterministic());
@@ -119,6 +128,8 @@ pub fn run(
         failures: store.not_followed(today()).into(),
         store,
         display,
+        guides,
+        saved: Instant::now(),
         systems: Vec::new(),
         reruns: BTreeSet::new(),
         missing: finished.missing.into(),
@@ -139,13 +150,25 @@ pub fn run(
     scheduler.gauge = workers.is_none().then(Gauge::start);
     // The scheduler applies its own limit, which varies.
     executor::execute(&mut scheduler, usize::MAX, |job| match job {
-        Job::Run(place, garbage) => {
+        Job::Run(place, guided, garbage) => {
             let _ = garbage.map(std::fs::remove_dir_all);
-            let (prepared, mut watcher) = (&setup.prepared[place.cell], Unwatched);
-            let interrupts = || setup.interrupts.receiver(place.run);
-            let run = prepared.repeat(place.seed, 1, &running, interrupts, &mut watcher);
-            let repeated = caught(|| setup.runtime.block_on(run));
-            Output::Run(Place { ended_unix_ms: machine::unix_ns() / 1_000_000, ..place }, repeated)
+            let (proposal, scenario) = guided.map(|it| *it).unzip();
+            let mut reached = None;
+            let repeated = caught(|| {
+                let cell = &setup.prepared[place.cell];
+                let own = scenario.map(|it| cell.for_search(it)).transpose()?;
+                let (prepared, mut watcher) = (own.as_ref().unwrap_or(cell), Unwatched);
+                let seed = proposal.as_ref().map_or(place.seed, |it| it.origin.seed);
+                let interrupts = || setup.interrupts.receiver(place.run);
+                let run = prepared.repeat(seed, 1, &running, interrupts, &mut watcher);
+                let repeated = setup.runtime.block_on(run)?;
+                reached = own
+                    .zip(repeated.runs.first())
+                    .and_then(|(own, it)| guide::reached(it, own.heuristics));
+                Ok(repeated)
+            });
+            let place = Place { ended_unix_ms: machine::unix_ns() / 1_000_000, ..place };
+            Output::Run(place, repeated, proposal.map(|it| (it, reached)))
         }
         Job::Shrink(failure, is_deterministic) => {
             Output::Shrink(
@@ -154,6 +177,7 @@ pub fn run(
         }
     });
     let _ = std::fs::remove_dir_all(running);
+    scheduler.save();
     scheduler.conclude()
 }
 
@@ -179,7 +203,8 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         if self.running >= self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1) {
             return None;
         }
-        let run = self.reruns.pop_first().or_else(|| self.missing.pop_front());
+        let rerun = self.reruns.pop_first();
+        let run = rerun.or_else(|| self.missing.pop_front());
         let run = run.or_else(|| plan.next_from(self.next).inspect(|run| self.next = run + 1))?;
         let (cell, seed) = (plan.cell_of(run), plan.seed_of(run));
         // The system may be replaced during the soak.
@@ -188,18 +213,31 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         }
         self.running += 1;
         let system = self.systems[cell].1.clone();
-        Some(Job::Run(Place { run, cell, seed, system, ended_unix_ms: 0 }, self.garbage.pop()))
+        let guided = self.guides.of(cell).map(|guide| {
+            let failed = self.store.tally().failed_branches.get(&run).cloned();
+            let proposal = match rerun {
+                Some(_) => failed.unwrap_or(Origin::fresh(seed)).into(),
+                None => guide.propose(seed),
+            };
+            let scenario = proposal.origin.of(&self.store.plan().scenario(cell));
+            Box::new((proposal, scenario))
+        });
+        Some(Job::Run(
+            Place { run, cell, seed, system, ended_unix_ms: 0 },
+            guided,
+            self.garbage.pop(),
+        ))
     }
 
     fn observe(&mut self, output: Output) {
         match output {
-            Output::Run(place, repeated) => {
+            Output::Run(place, repeated, guided) => {
                 self.running -= 1;
                 if let Some(gauge) = self.gauge.take() {
                     let nodes = self.store.plan().cells[place.cell].scenario.nodes;
                     self.workers = Machine::here().fits(gauge.stop(1, nodes));
                 }
-                self.record(place, repeated);
+                self.record(place, repeated, guided);
             }
             Output::Shrink(followed) => {
                 self.is_shrinking = false;
@@ -221,6 +259,8 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             self.cancel();
         } else if self.reported.elapsed() >= REPORT_EVERY {
             self.report();
+        } else if self.saved.elapsed() >= SAVE_EVERY {
+            self.save();
         }
         (self.display)(&self.store);
     }
@@ -246,6 +286,16 @@ impl<D> Scheduler<'_, D> {
         if let Err(error) = self.store.report(&self.summary(State::Running)) {
             self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error));
         }
+    }
+
+    /// Writes the corpora. A failure costs later soaks only their head start.
+    fn save(&mut self) {
+        if let Err(error) = self.guides.save(self.store.folder()) {
+            self.setup
+                .frontend
+                .note(&format!("the corpus was not saved: {}", storage::explain(&error)));
+        }
+        self.saved = Instant::now();
     }
 
     fn summary(&self, state: State) -> Summary {
@@ -289,10 +339,15 @@ impl<D> Scheduler<'_, D> {
         self.reruns = self.store.tally().pending_reruns(today());
     }
 
-    fn record(&mut self, place: Place, repeated: Result<Repeated, Failure>) {
+    fn record(
+        &mut self,
+        place: Place,
+        repeated: Result<Repeated, Failure>,
+        guided: Option<(Proposal, Option<Reached>)>,
+    ) {
         let (run, limits) = (place.run, self.store.plan().limits);
         let problem = storage_problem(repeated.as_ref().ok(), self.store.folder());
-        let (record, checks, finished) = match repeated {
+        let (mut record, checks, finished) = match repeated {
             Ok(repeated) => {
                 let Some(finished) = repeated.runs.into_iter().next() else { return };
                 let mut checks = observe::checks(&finished.result);
@@ -309,6 +364,10 @@ impl<D> Scheduler<'_, D> {
             Overall::Unknown | Overall::HarnessFailure => self.setup.is_over() || problem.is_some(),
         };
         if !is_discarded {
+            if let Some(((proposal, reached), guide)) = guided.zip(self.guides.of(record.cell)) {
+                record.new_states = Some(guide.learn(&proposal, reached.as_ref()));
+                record.origin = Some(proposal.origin).filter(|it| !it.branches.is_empty());
+            }
             let is_current = self.store.tally().versions.is_current(&record);
             let kinds = self.store.tally().groups.len();
             let coverage = finished.as_ref().and_then(|it| observe::coverage(&it.result));

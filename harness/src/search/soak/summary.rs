@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use results::coverage::{Coverage, Report};
-use results::exit_code;
+use results::{Resolved, exit_code};
 use serde::Serialize;
 
 use super::criteria::Criteria;
+use super::discovery::Discovery;
 use super::known::{Day, Known};
 use super::plan::Plan;
 use super::plan::Shard;
@@ -73,6 +74,8 @@ pub struct Summary {
     pub systems: BTreeMap<String, SystemSummary>,
     /// What the runs exercised; `None` if none recorded it.
     pub exercised: Option<Report>,
+    /// Null without the guided search.
+    pub discovery: Option<Discovery>,
 }
 
 /// Why a soak cannot go on.
@@ -90,6 +93,22 @@ pub struct Example {
     pub seed: u64,
     pub cell: String,
     pub reason: String,
+    /// For a branch: the scenario that repeats it, within the soak's folder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scenario: Option<PathBuf>,
+    /// The content of that file.
+    #[serde(skip)]
+    pub branch: Option<Resolved>,
+}
+
+impl Example {
+    /// Its seed, and for a branch the scenario without which the seed means nothing.
+    pub fn seed_text(&self) -> String {
+        match &self.scenario {
+            Some(path) => format!("{} in {}", self.seed, path.display()),
+            None => self.seed.to_string(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -243,6 +262,8 @@ impl Summary {
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
             exercised: tally.coverage.as_ref().map(Coverage::report),
+            discovery: (tally.discoveries.as_ref())
+                .map(|it| Discovery::new(it, plan.began_unix_ms, tally.last_unix_ms)),
         }
     }
 
@@ -264,6 +285,14 @@ impl Summary {
             problem: Some(problem.text.clone()),
             ..self
         }
+    }
+
+    /// All runs that it names.
+    pub fn examples(&self) -> impl Iterator<Item = &Example> {
+        let patterns = self.groups.iter().flat_map(|it| &it.patterns).map(|it| &it.first);
+        let undecided = self.undecided_groups.iter().map(|it| &it.first);
+        let failures = self.groups.iter().map(|it| &it.first);
+        failures.chain(patterns).chain(undecided).chain(&self.harness_failure)
     }
 
     /// The file's text.
@@ -300,11 +329,14 @@ impl Names<'_> {
 
     fn example(&self, alike: &Alike) -> Example {
         let first = &alike.first;
+        let origin = first.origin.as_ref().filter(|_| first.cell < self.0.cells.len());
         Example {
             run: first.run,
             seed: first.seed,
             cell: self.name(first.cell),
             reason: first.reason.clone(),
+            scenario: origin.map(|_| format!("branches/{}.toml", first.run).into()),
+            branch: origin.map(|it| it.of(&self.0.scenario(first.cell))),
         }
     }
 

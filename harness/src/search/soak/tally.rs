@@ -10,6 +10,7 @@ use super::log::{Followed, Record};
 use super::observe::Thresholds;
 use super::pattern;
 use super::versions::{Failure, Versions};
+use crate::search::guide::Origin;
 
 /// Runs by what they came to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,6 +43,7 @@ pub struct First {
     pub run: u64,
     pub cell: usize,
     pub seed: u64,
+    pub origin: Option<Origin>,
     pub reason: String,
     pub kept: Option<std::path::PathBuf>,
 }
@@ -52,6 +54,7 @@ impl First {
             run: record.run,
             cell: record.cell,
             seed: record.seed,
+            origin: record.origin.clone(),
             reason: record.reason.clone(),
             kept: record.kept.clone(),
         }
@@ -147,6 +150,10 @@ pub struct Tally {
     /// `None` if no run recorded it.
     pub coverage: Option<Coverage>,
     pub versions: Versions,
+    /// New states of the guided search, by the second since 1970; `None` without that search.
+    pub discoveries: Option<BTreeMap<u64, u64>>,
+    /// The failed runs that were branches, for their reruns.
+    pub failed_branches: BTreeMap<u64, Origin>,
     known: Known,
 }
 
@@ -209,6 +216,8 @@ impl Tally {
             known_undecided: 0,
             coverage: None,
             versions: Versions::default(),
+            discoveries: None,
+            failed_branches: BTreeMap::new(),
         }
     }
 
@@ -221,6 +230,13 @@ impl Tally {
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
         self.versions.add(record);
+        if let Some(new) = record.new_states {
+            let discoveries = self.discoveries.get_or_insert_default();
+            if new > 0 {
+                let sum = discoveries.entry(record.ended_unix_ms / 1_000).or_default();
+                *sum = sum.saturating_add(new);
+            }
+        }
         if let Some(counts) = &record.exercised {
             self.coverage.get_or_insert_default().add_counts(counts);
         }
@@ -266,6 +282,7 @@ impl Tally {
     }
 
     fn add_failure(&mut self, record: &Record, known: Option<usize>) {
+        self.failed_branches.extend(record.origin.clone().map(|it| (record.run, it)));
         let key = GroupKey { is_known: known.is_some(), violated: record.violated.clone() };
         if let Some(group) = self.groups.get_mut(&key)
             && group.failures.contains_key(&record.run)

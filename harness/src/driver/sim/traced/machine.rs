@@ -18,6 +18,7 @@ use tracer::{
 use super::client::{Asked, ClientProgram};
 use super::limits;
 use super::power_loss;
+use super::sightings::Sightings;
 use super::tap::{Frame, Tap};
 use super::wire::{Hosts, Wire};
 use crate::coordinator::end_of_log;
@@ -36,6 +37,7 @@ use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
 use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
+use crate::nemesis::heuristics::Heuristic;
 use crate::net::netns;
 use crate::net::{
     Arrival, Delivery, Endpoint, FaultCounters, FaultId, Link, MessageRecord, Payload, Piece,
@@ -106,6 +108,8 @@ pub struct Traced {
     /// The client name under which the harness sends health checks.
     pub(super) harness: NodeId,
     tap: Tap,
+    /// With the heuristic `feedback`.
+    sightings: Option<Sightings>,
     /// The open directions that the decoder sees, by connection and receiving side.
     pub(super) tapped: BTreeSet<(u64, Side)>,
     pub(super) next_log_poll: Nanos,
@@ -157,6 +161,7 @@ impl Traced {
     ) -> Result<Self, DriveError> {
         let (seed, draws, read) = (setup.plan.seed, setup.draws, setup.plan.probe());
         let disk_model = setup.disk_model;
+        let sightings = setup.plan.heuristics.has(Heuristic::Feedback).then(Sightings::default);
         let sim = Sim::new(setup, messages, "programs")?;
         let Sim { launcher, scratch, transcript, .. } = &sim;
         let client = NodeId::new(CLIENT_PROGRAM);
@@ -225,6 +230,7 @@ impl Traced {
             half_open: BTreeMap::new(),
             tap: Tap::new(&launcher.system, launcher.nodes.clone(), harness.clone()),
             harness,
+            sightings,
             tails: Vec::new(),
             tapped: BTreeSet::new(),
             next_log_poll: 0,
@@ -249,6 +255,14 @@ impl Traced {
             return Ok(());
         }
         self.sim.now = self.machine.now().max(before);
+        if let Some(sightings) = &mut self.sightings
+            && self.sim.coordinator.is_under_faults()
+        {
+            for point in self.machine.take_crash_points() {
+                let node = self.nodes.get(point.host);
+                node.into_iter().for_each(|node| sightings.file(before, &node.id, &point));
+            }
+        }
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();
         self.report_traces(before);
@@ -411,6 +425,12 @@ impl Traced {
             self.dispatch(Event::Breached { node, what });
             Vec::new()
         });
+        if let (Some(sightings), Some(node)) = (&mut self.sightings, self.nodes.get(to))
+            && (bytes > 0 && from < self.nodes.len() && frames.is_empty() && decoded.is_none())
+            && self.sim.coordinator.is_under_faults()
+        {
+            sightings.segment(self.sim.now, &node.id, (from, to), bytes);
+        }
         let tapped = decoded.clone().map(|decoded| (decoded, self.direction(&packet)));
         let (mut arrivals, segment) =
             (Vec::new(), Segment { packet, frames: frames.clone(), decoded });
@@ -507,6 +527,10 @@ impl Traced {
             (&mut self.sim.transcript, self.machine.take_journal())
         {
             transcript.take_journal(journal);
+        }
+        if let Some(sightings) = &self.sightings {
+            let run = &self.sim.launcher.run_dir;
+            self.sim.records.write(|_| results::sightings::write(run, &sightings.noted));
         }
         let caveats = super::caveats::sentences(self.machine.caveats());
         let cpu_ms = self.machine.cpu_time().as_millis() as u64;

@@ -16,6 +16,7 @@ mod limits;
 mod machine;
 mod observe;
 mod power_loss;
+mod sightings;
 mod supervisors;
 mod tap;
 mod wire;

@@ -1,0 +1,204 @@
+//! `whitewater score`.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::{Args, ValueEnum};
+use results::{Span, exit_code, write_atomically};
+use serde_json::json;
+
+use super::scenario_flags::ScenarioFlags;
+use super::terminal::Terminal;
+use super::text::{Page, plain};
+use super::{Format, help, output, runtime};
+use crate::host::machine;
+use crate::host::words::{plural, shown};
+use crate::nemesis::heuristics;
+use crate::search::executor;
+use crate::search::frontend::usage;
+use crate::search::guide::Search;
+use crate::search::interrupts::Interrupts;
+use crate::search::score::list::List;
+use crate::search::score::table::{Row, Total, totals};
+use crate::search::score::{Arm, Score};
+use crate::search::soak::plan::Shard;
+
+/// Flags of `score`.
+#[derive(Args)]
+#[command(after_long_help = help::score())]
+#[command(mut_arg("trust_embedded", super::scenario_flags::no_embedded))]
+#[command(mut_arg("bug", |it| it.help("Score only these bugs of the list")))]
+pub struct Arguments {
+    /// A list of bugs (TOML; docs/DETECTION.md) [default: the system's seeded bugs].
+    list: Option<PathBuf>,
+
+    #[command(flatten)]
+    flags: ScenarioFlags,
+
+    /// The searches to compare.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "guided,random")]
+    #[arg(help_heading = "Score")]
+    search: Vec<Search>,
+    /// Also measure the guided search without each of these heuristics, or without each of `all`.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Score")]
+    ablate: Vec<String>,
+    /// Measure with traces, without them, or both [default: as the list says].
+    #[arg(long, value_enum, conflicts_with = "no_trace", help_heading = "Score")]
+    traces: Option<Traces>,
+    /// Trials for each bug and search.
+    #[arg(long, default_value_t = 3, help_heading = "Score")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
+    tries: u32,
+    /// CPU time of a trial, including the nodes.
+    #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Score")]
+    cpu: Span,
+    /// The seed from which the trials draw theirs [default: that of --out, or random].
+    #[arg(long, help_heading = "Score")]
+    seed: Option<u64>,
+    /// Run one shard of the trials, such as `2/5`. All shards need the same --seed.
+    #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Score")]
+    shard: Option<Shard>,
+    /// Parallel runs of a trial [default: the number of CPUs].
+    #[arg(long, help_heading = "Score", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    jobs: Option<u32>,
+
+    /// Directory of the results. Trials that it already has are not repeated.
+    #[arg(long, value_name = "DIR", default_value = "results/scores", help_heading = "Output")]
+    out: PathBuf,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t, help_heading = "Output")]
+    format: Format,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Traces {
+    On,
+    Off,
+    Both,
+}
+
+/// Measures and prints; returns the exit code.
+pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    if arguments.cpu.0.is_zero() {
+        Err(usage("--cpu must be above 0"))?;
+    }
+    let flags = arguments.flags.scenario();
+    let list = List::read(arguments.list.as_deref(), &flags).map_err(usage)?;
+    let bugs = list.bugs(flags, &Terminal).map_err(usage)?;
+    let runtime = runtime()?;
+    let score = Score {
+        bugs: &bugs,
+        arms: &arms(arguments),
+        tries: arguments.tries,
+        limit: arguments.cpu.0,
+        seed: seed(arguments.seed, &arguments.out)?,
+        shard: arguments.shard.unwrap_or(Shard::WHOLE),
+        jobs: arguments.jobs.map_or_else(executor::processors, |it| it as usize),
+        out: &arguments.out,
+        runtime: runtime.handle(),
+        interrupts: &Interrupts::listen(runtime.handle(), &Terminal),
+        frontend: &Terminal,
+    };
+    let (rows, missing) = score.run()?;
+    let totals = totals(&rows);
+    match arguments.format {
+        Format::Text => print(&score, &rows, &totals, missing),
+        Format::Json => output::print_json(&json!({
+            "seed": score.seed,
+            "cpu_s_max": score.limit.as_secs_f64(),
+            "missing": missing,
+            "bugs": rows,
+            "searches": totals,
+        })),
+    }
+    Ok(if score.interrupts.came() { exit_code::UNKNOWN } else { exit_code::VALID })
+}
+
+fn arms(arguments: &Arguments) -> Vec<Arm> {
+    let ablated = arguments.ablate.iter().flat_map(|name| match name.as_str() {
+        "all" => heuristics::names().collect(),
+        name => vec![name],
+    });
+    let mut searches: Vec<(Search, Option<&str>)> = Vec::new();
+    let plain = arguments.search.iter().map(|it| (*it, None));
+    for search in plain.chain(ablated.map(|it| (Search::Guided, Some(it)))) {
+        searches.extend((!searches.contains(&search)).then_some(search));
+    }
+    let traces: &[Option<bool>] = match arguments.traces {
+        None => &[None],
+        Some(Traces::On) => &[Some(true)],
+        Some(Traces::Off) => &[Some(false)],
+        Some(Traces::Both) => &[Some(true), Some(false)],
+    };
+    let arm = |traces, &(search, without): &(Search, Option<&str>)| Arm {
+        search,
+        without: without.map(str::to_owned),
+        traces,
+    };
+    traces.iter().flat_map(|traces| searches.iter().map(|it| arm(*traces, it))).collect()
+}
+
+/// The given seed, else the directory's, else a fresh one. The directory remembers it.
+fn seed(given: Option<u64>, out: &Path) -> anyhow::Result<u64> {
+    let path = out.join("seed");
+    let stored = std::fs::read_to_string(&path).ok().and_then(|it| it.trim().parse().ok());
+    let seed = given.or(stored).unwrap_or_else(|| machine::entropy() % 1_000_000_000);
+    std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", shown(out)))?;
+    if stored != Some(seed) {
+        write_atomically(&path, format!("{seed}\n").as_bytes())?;
+    }
+    Ok(seed)
+}
+
+fn print(score: &Score<'_>, rows: &[Row], totals: &[Total], missing: usize) {
+    let mut page = output::results_page();
+    let number = |it: Option<f64>, digits| it.map_or("-".to_owned(), |it| format!("{it:.digits$}"));
+    let traces = |are_on| if are_on { "on" } else { "off" }.to_owned();
+    let bug = |row: &Row| {
+        vec![
+            plain(&row.bug).into_owned(),
+            row.search.clone(),
+            traces(row.traces),
+            format!("{}/{}", row.found, row.trials),
+            number(row.median_runs, 0),
+            number(row.median_cpu_s, 1),
+            plain(&Vec::from_iter(row.checks.iter().cloned()).join(" ")).into_owned(),
+        ]
+    };
+    let headings = ["bug", "search", "traces", "found", "runs", "CPU s", "checks"];
+    table(&mut page, &headings, rows.iter().map(bug));
+    let total = |it: &Total| {
+        let baseline =
+            totals.iter().find(|other| other.search == "random" && other.traces == it.traces);
+        let ratio = it.cpu_s_per_find.zip(baseline.and_then(|it| it.cpu_s_per_find));
+        vec![
+            it.search.clone(),
+            traces(it.traces),
+            format!("{}/{}", it.found, it.trials),
+            it.runs.to_string(),
+            it.undecided.to_string(),
+            number(Some(it.cpu_s), 0),
+            number(it.cpu_s_per_find, 1),
+            number(ratio.map(|(own, random)| own / random), 2),
+        ]
+    };
+    let headings =
+        ["search", "traces", "found", "runs", "undecided", "CPU s", "per find", "to random"];
+    table(&mut page, &headings, totals.iter().map(total));
+    let (limit, seed) = (Span(score.limit), score.seed);
+    page.paragraph(
+        0,
+        &format!("Per bug: medians. Each trial had {limit} of CPU time. Seed {seed}."),
+    );
+    if missing > 0 {
+        page.paragraph(0, &format!("Incomplete: {} to go.", plural(missing as u64, "trial")));
+    }
+    output::print(page);
+}
+
+fn table(page: &mut Page, headings: &[&str], rows: impl Iterator<Item = Vec<String>>) {
+    let lines: Vec<_> =
+        [headings.iter().map(|it| (*it).to_owned()).collect()].into_iter().chain(rows).collect();
+    page.table(&lines);
+    page.gap();
+}

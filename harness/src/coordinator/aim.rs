@@ -1,0 +1,90 @@
+//! Aims clients at the nodes that a change of leader or a fault has just affected.
+//!
+//! A stale read needs a write through the new leader, and then a read through the old one. A new
+//! leader may not know the commit index yet. A write to a leader that was just cut off makes its log
+//! diverge. Clients at a limited rate rarely hit these windows by chance.
+
+use protocol::NodeId;
+use results::FaultOp;
+use workloads::Outcome;
+
+use super::client::Shot;
+use super::clients::Clients;
+use super::event::{Action, Complete};
+use crate::host::guardian::NodeSignal;
+use crate::nemesis::moments::{Condition, Moment, Seen, trigger_of};
+
+/// Successes at a new leader that are each followed by a read through the old one.
+const STALE_PROBES: u32 = 3;
+
+pub(super) struct Aim {
+    /// Reports an election sooner than a health check does, if nodes trace.
+    election: Option<Condition>,
+    leader: Option<NodeId>,
+    /// The leader by the latest health checks.
+    polled: Option<NodeId>,
+    deposed: Option<NodeId>,
+    probes_left: u32,
+}
+
+impl Aim {
+    pub fn new(moments: &[&Moment]) -> Aim {
+        let elected = moments.iter().find(|it| it.name == "leader-elected");
+        let election = elected.and_then(|it| Condition::new(&trigger_of(it)).ok());
+        Aim { election, leader: None, polled: None, deposed: None, probes_left: 0 }
+    }
+
+    pub fn needs_traces(&self) -> bool {
+        self.election.is_some()
+    }
+
+    pub fn seen(&mut self, seen: &Seen<'_>, clients: &mut Clients) {
+        if self.election.as_mut().is_some_and(|it| it.sees(seen)) {
+            self.elected(seen.actor(), clients);
+        }
+    }
+
+    /// The health checks name this leader.
+    pub fn polled(&mut self, leader: &NodeId, clients: &mut Clients) {
+        if self.polled.replace(leader.clone()).as_ref() != Some(leader)
+            && self.leader.as_ref() != Some(leader)
+        {
+            self.elected(leader, clients);
+        }
+    }
+
+    fn elected(&mut self, node: &NodeId, clients: &mut Clients) {
+        if let Some(before) = self.leader.replace(node.clone()).filter(|it| it != node) {
+            (self.deposed, self.probes_left) = (Some(before), STALE_PROBES);
+        }
+        for shot in [Shot::Read, Shot::Any, Shot::Any] {
+            clients.aim(node, shot);
+        }
+    }
+
+    /// Reacts to the coordinator's decisions.
+    pub fn follow(&mut self, actions: &[Action], clients: &mut Clients) {
+        for action in actions {
+            match action {
+                Action::Complete(Complete { outcome: Outcome::Ok(_), node, .. })
+                    if *node == self.leader && self.probes_left > 0 =>
+                {
+                    self.probes_left -= 1;
+                    self.deposed.iter().for_each(|node| clients.aim(node, Shot::Read));
+                }
+                Action::Fault(event) if event.op == FaultOp::Inject => {
+                    if let Some(leader) =
+                        self.leader.as_ref().filter(|it| event.targets.contains(it))
+                    {
+                        clients.aim(leader, Shot::Any);
+                        clients.aim(leader, Shot::Any);
+                    }
+                }
+                Action::Signal { node, signal, .. } => {
+                    clients.hold_requests(node, *signal == NodeSignal::Stop);
+                }
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Lulls: periods in which clients skip most of their turns.
+//!
+//! A steady load hides bugs. New entries and snapshots repair a stuck follower, and logs of different
+//! lengths leave few nodes that can win an election.
+
+use workloads::random::Stream;
+
+use super::event::Nanos;
+
+/// The shares of periods that are lulls, of which a seed draws one.
+const LULL_SHARES: [f64; 3] = [0.3, 0.7, 1.0];
+/// The shares of turns that clients take in a lull, of which each lull draws one.
+const TURN_SHARES: [f64; 4] = [0.0, 0.15, 0.3, 0.4];
+
+#[derive(Clone, Debug)]
+pub struct Lulls {
+    draws: Stream,
+    period: Nanos,
+    /// There is no lull before so many operations have succeeded, so that none makes a run vacuous.
+    min_ok: u64,
+}
+
+impl Lulls {
+    pub fn new(seed: u64, period: Nanos, min_ok: u64) -> Lulls {
+        Lulls { draws: Stream::new(seed, "lulls"), period: period.max(1), min_ok }
+    }
+
+    pub fn reseed(&mut self, seed: u64) {
+        *self = Lulls::new(seed, self.period, self.min_ok);
+    }
+
+    /// Whether a turn at this time is skipped, after `ok` successes.
+    pub fn skips(&self, now: Nanos, ok: u64) -> bool {
+        // Odd counters are periods, and even ones are turns.
+        let mut period = self.draws.at((now / self.period) << 1 | 1);
+        let lull_share = self.draws.at(0).pick(&LULL_SHARES).copied().unwrap_or(0.0);
+        let turn_share = period.pick(&TURN_SHARES).copied().unwrap_or(1.0);
+        ok >= self.min_ok
+            && period.chance(lull_share)
+            && !self.draws.at(now << 1).chance(turn_share)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_load_varies_between_periods_once_enough_has_succeeded() {
+        let mut taken = std::collections::BTreeSet::new();
+        for lulls in (0..10).map(|seed| Lulls::new(seed, 100, 20)) {
+            assert!((0..1_000).all(|now| !lulls.skips(now, 19)));
+            let turns = |at: u64| (0..100).filter(|it| !lulls.skips(at * 100 + it, 20)).count();
+            taken.extend((0..10).map(turns));
+        }
+        assert!(taken.contains(&0) && taken.contains(&100) && taken.len() > 10, "{taken:?}");
+    }
+}

@@ -1,0 +1,64 @@
+//! Notes the distinct file operations of nodes, and the sizes of their opaque peer traffic.
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use protocol::NodeId;
+use results::sightings::{Sighting, template};
+use tracer::CrashPoint;
+
+use super::limits;
+use crate::coordinator::event::Nanos;
+
+/// Distinct sightings of a run; later ones are ignored.
+const DISTINCT_MAX: usize = 2_000;
+
+#[derive(Default)]
+pub(super) struct Sightings {
+    /// The 1st, 2nd, 4th, … occurrence of each.
+    pub(super) noted: Vec<Sighting>,
+    occurrences: HashMap<String, u64>,
+    /// By host: the start of its latest time slice with file operations, and their number since.
+    operations: HashMap<usize, (Nanos, u32)>,
+    /// By link: the size class of its latest segment.
+    sizes: HashMap<(usize, usize), u32>,
+}
+
+impl Sightings {
+    /// A crash point in the time slice that began at `since`.
+    pub(super) fn file(&mut self, since: Nanos, node: &NodeId, point: &CrashPoint) {
+        let (began, count) = self.operations.entry(point.host).or_default();
+        let before = if std::mem::replace(began, since) == since { *count } else { 0 };
+        *count = before + 1;
+        // Logs and temporary files hold no state.
+        let data = Path::new(limits::FOLDER).join("data");
+        if point.path.starts_with(&data) || point.path.as_os_str().is_empty() {
+            let path = point.path.strip_prefix(&data).unwrap_or(&point.path).to_string_lossy();
+            self.note(since, node, format!("{} {}", point.op, template(&path)), Some(before));
+        }
+    }
+
+    /// A segment between two hosts. As in DistFuzz, its size stands for its type.
+    pub(super) fn segment(
+        &mut self,
+        now: Nanos,
+        node: &NodeId,
+        link: (usize, usize),
+        bytes: usize,
+    ) {
+        let class = bytes.saturating_mul(bytes).ilog2();
+        if let Some(before) = self.sizes.insert(link, class).filter(|it| *it != class) {
+            self.note(now, node, format!("size class {class} after {before}"), None);
+        }
+    }
+
+    fn note(&mut self, time: Nanos, node: &NodeId, what: String, halt_after: Option<u32>) {
+        if self.occurrences.len() < DISTINCT_MAX || self.occurrences.contains_key(&what) {
+            let count = self.occurrences.entry(what.clone()).or_default();
+            *count += 1;
+            if count.is_power_of_two() {
+                self.noted.push(Sighting::new(time, node.clone(), what, halt_after));
+            }
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Follow-ups: additional faults on a node that has just voted, truncated its log, installed a
+//! snapshot or changed its configuration.
+//!
+//! Its state is then in transition. Unlike scheduled faults, a follow-up lapses without its event,
+//! and may end within the round that it interrupts.
+
+use std::time::Duration;
+
+use results::fault_group::Group;
+use workloads::random::{Draw, Stream};
+
+use super::FaultKind;
+use super::due::{Due, DueMoment, Pace};
+use super::moments::Moment;
+use super::schedule::SHORTEST;
+
+/// The moments at which a Raft node's state is in transition. Other families use all of theirs.
+const TRANSITIONS: &[&str] = &[
+    "candidate",
+    "vote-durable",
+    "leader-elected",
+    "truncated",
+    "catching-up",
+    "snapshot-arrives",
+    "snapshot-installed",
+    "members-changed",
+    "handed-over",
+];
+/// Faults that hit one chosen node.
+const AIMED: &[&str] = &[
+    "kill-one",
+    "kill-one",
+    "pause-one",
+    "partition-one",
+    "partition-one-way",
+    "partition-minority",
+    "delay-node",
+    "delay-one-way",
+];
+/// The probabilities that a schedule watches a transition, of which a seed draws one.
+const WATCHED_SHARES: [f64; 3] = [0.3, 0.6, 0.8];
+/// A transition triggers at most one follow-up in so many fault intervals.
+const SLOT_INTERVALS: u32 = 2;
+/// Share of faults from [`AIMED`]; the others are from the run's kinds.
+const AIMED_SHARE: f64 = 0.7;
+/// Share of follow-ups that come at the event itself.
+const AT_ONCE_SHARE: f64 = 0.5;
+/// Share of follow-ups that wait for the second such event.
+const SECOND_SHARE: f64 = 0.3;
+/// Share of follow-ups that hit another node.
+const SPARED_SHARE: f64 = 0.2;
+/// Share of outages that are brief, and the least part of the mean duration that those last.
+const BRIEF_SHARE: f64 = 0.3;
+const BRIEFEST: u32 = 100;
+
+/// The probability that a strike has one more fault, and their largest number.
+const VOLLEY_SHARE: f64 = 0.5;
+const VOLLEY_MAX: usize = 3;
+
+/// The kinds for follow-ups and strikes.
+#[derive(Clone, Default)]
+pub struct Arsenal {
+    /// First the aimed kinds, then those of the run.
+    pub kinds: Vec<&'static FaultKind>,
+    aimed: usize,
+}
+
+impl Arsenal {
+    /// `allowed`: all kinds that the scenario selects. `focused`: those that the run keeps to.
+    pub fn new(allowed: &[&'static FaultKind], focused: &[&'static FaultKind]) -> Arsenal {
+        let find = |name: &&str| allowed.iter().copied().find(|kind| kind.name == *name);
+        let mut kinds: Vec<_> = AIMED.iter().filter_map(find).collect();
+        let aimed = kinds.len();
+        kinds.extend(focused);
+        Arsenal { kinds, aimed }
+    }
+
+    /// A fault that is due at `at`; `None` without kinds.
+    fn fault(&self, at: Duration, pace: Pace, draw: &mut Draw) -> Option<Due> {
+        let is_aimed = draw.chance(AIMED_SHARE) && self.aimed > 0;
+        let among = if is_aimed { 0..self.aimed } else { self.aimed..self.kinds.len() };
+        let kind = *draw.pick(&Vec::from_iter(among))?;
+        let is_outage =
+            matches!(self.kinds[kind].group, Some(Group::Kill | Group::Pause | Group::Partition));
+        let lasts = match draw.chance(BRIEF_SHARE) && is_outage {
+            true => log_uniform(pace.duration / BRIEFEST, pace.duration / 2, draw),
+            false => log_uniform(pace.duration / 2, pace.duration.saturating_mul(2), draw),
+        };
+        let (moment, joins_after, ends_with, turn) = (None, None, None, None);
+        Some(Due { id: 0, at, lasts, kind, moment, joins_after, ends_with, turn })
+    }
+}
+
+/// The follow-ups of a seed, in order of time. Each waits for its moment during one slot.
+pub fn draw(
+    seed: u64,
+    arsenal: Arsenal,
+    moments: &[&'static Moment],
+    pace: Pace,
+) -> impl Iterator<Item = Due> + use<> {
+    let mut watched = moments.to_vec();
+    if watched.iter().any(|it| TRANSITIONS.contains(&it.name)) {
+        watched.retain(|it| TRANSITIONS.contains(&it.name));
+    }
+    let mut choice = Stream::new(seed, "follow-up-moments").at(0);
+    let share = choice.pick(&WATCHED_SHARES).copied().unwrap_or(0.0);
+    watched.retain(|_| choice.chance(share));
+    let draws = Stream::new(seed, "follow-ups");
+    let slot = pace.interval.saturating_mul(SLOT_INTERVALS).max(Duration::from_millis(1));
+    (0_u64..).map_while(move |number| {
+        let moment = *watched.get(number.checked_rem(watched.len() as u64)? as usize)?;
+        let at = slot.checked_mul(u32::try_from(number / watched.len() as u64).ok()?)?;
+        let patience = pace.length.checked_sub(at.checked_add(SHORTEST)?)?.min(slot);
+        let mut draw = draws.at(number);
+        let fault = arsenal.fault(at, pace, &mut draw)?;
+        let delay = shortly(&mut draw);
+        let after = if draw.chance(AT_ONCE_SHARE) { Duration::ZERO } else { delay };
+        let (count, spares_actor) =
+            (1 + u32::from(draw.chance(SECOND_SHARE)), draw.chance(SPARED_SHARE));
+        let moment = Some(DueMoment { moment, count, after, spares_actor, patience });
+        Some(Due { moment, ..fault })
+    })
+}
+
+/// The faults of a strike: one at once, and often more soon after it.
+pub fn volley(seed: u64, arsenal: &Arsenal, pace: Pace) -> Vec<Due> {
+    let mut draw = Stream::new(seed, "strike").at(0);
+    let mut volley = Vec::from_iter(arsenal.fault(Duration::ZERO, pace, &mut draw));
+    while volley.len() < VOLLEY_MAX && draw.chance(VOLLEY_SHARE) {
+        let at = log_uniform(pace.interval / BRIEFEST, pace.interval.saturating_mul(2), &mut draw);
+        volley.extend(arsenal.fault(at, pace, &mut draw));
+    }
+    volley
+}
+
+/// A time between a message's latency and a heartbeat interval.
+pub fn shortly(draw: &mut Draw) -> Duration {
+    log_uniform(Duration::from_micros(200), Duration::from_millis(50), draw)
+}
+
+/// A duration in whole microseconds, equally likely in each doubling from `least` up to `most`.
+/// It uses integers, because `powf` differs between platforms.
+pub fn log_uniform(least: Duration, most: Duration, draw: &mut Draw) -> Duration {
+    let micros = |it: Duration| u64::try_from(it.as_micros()).unwrap_or(u64::MAX / 2).max(1);
+    let (least, most) = (micros(least), micros(most));
+    let from = least << draw.below((most / least).max(2).ilog2().into());
+    let to = if from > most / 4 { most } else { from * 2 };
+    Duration::from_micros(draw.range(from..to.max(from + 1)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::super::{moments, select};
+    use super::*;
+
+    const PACE: Pace = Pace {
+        length: Duration::from_secs(4),
+        interval: Duration::from_millis(300),
+        duration: Duration::from_millis(500),
+    };
+
+    #[test]
+    fn follow_ups_wait_for_transitions_and_use_only_the_selected_kinds() {
+        let kinds = select(&["pause".into(), "transfer".into()]).unwrap();
+        let arsenal = Arsenal::new(&kinds, &kinds);
+        let (mut awaited, mut briefest) = (BTreeSet::new(), Duration::MAX);
+        for seed in 0..50 {
+            let all: Vec<Due> =
+                draw(seed, arsenal.clone(), &moments::of_family("raft"), PACE).collect();
+            assert!(all.is_sorted_by_key(|due| due.at));
+            for due in all {
+                let wait = due.moment.unwrap();
+                assert!(kinds.iter().any(|kind| kind.name == arsenal.kinds[due.kind].name));
+                assert!(due.at + wait.patience + SHORTEST <= PACE.length);
+                awaited.insert(wait.moment.name);
+                briefest = briefest.min(due.lasts);
+            }
+        }
+        assert_eq!(awaited, TRANSITIONS.iter().copied().collect());
+        assert!(briefest < Duration::from_millis(10), "{briefest:?}");
+    }
+
+    #[test]
+    fn there_are_none_without_kinds_or_moments() {
+        let kinds = select(&["kill".into()]).unwrap();
+        for seed in 0..10 {
+            assert_eq!(draw(seed, Arsenal::new(&kinds, &kinds), &[], PACE).count(), 0);
+            assert_eq!(
+                draw(seed, Arsenal::default(), &moments::of_family("raft"), PACE).count(),
+                0
+            );
+        }
+    }
+
+    #[test]
+    fn log_uniform_durations_stay_in_their_range() {
+        let stream = Stream::new(1, "test");
+        for (at, (least, most)) in (0..3_000).zip([(1, 2), (5, 250), (3, 1 << 50)].iter().cycle()) {
+            let range = Duration::from_micros(*least)..Duration::from_micros(*most);
+            assert!(range.contains(&log_uniform(range.start, range.end, &mut stream.at(at))));
+        }
+    }
+}

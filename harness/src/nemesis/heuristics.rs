@@ -1,0 +1,99 @@
+//! The heuristics of fault schedules, clients and the guided search. Each can be switched off, so
+//! that `score` can measure it.
+
+macro_rules! heuristics {
+    ($($variant:ident $name:literal $is_default:literal,)*) => {
+        /// docs/SEARCH.md describes them.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Heuristic { $($variant,)* }
+
+        /// Each with its name, and whether every run has it.
+        const TABLE: &[(Heuristic, &str, bool)] = &[$((Heuristic::$variant, $name, $is_default),)*];
+    };
+}
+
+// A change of the defaults gives every seed another schedule.
+heuristics! {
+    Focus "focus" true,
+    Moments "moments" true,
+    Consequences "consequences" true,
+    Joins "joins" true,
+    EarlyHeal "early-heal" true,
+    LeaderBias "leader-bias" true,
+    Halts "halts" true,
+    ActionCrash "action-crash" true,
+    RollingCrashes "rolling-crashes" true,
+    Rush "rush" true,
+    FollowUps "follow-ups" false,
+    Aim "aim" false,
+    Lulls "lulls" false,
+    Feedback "feedback" false,
+    Strikes "strikes" true,
+    States "states" true,
+    Logs "logs" true,
+    Messages "messages" true,
+    CrashPoints "crash-points" true,
+}
+
+/// The prefix that switches a heuristic off.
+pub const OFF: &str = "no-";
+
+/// A set of heuristics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Heuristics(u32);
+
+impl Default for Heuristics {
+    fn default() -> Heuristics {
+        Heuristics(
+            TABLE.iter().map(|(it, _, is_default)| u32::from(*is_default) << *it as u32).sum(),
+        )
+    }
+}
+
+impl Heuristics {
+    /// The defaults with these changes, in order: `NAME`, `no-NAME` or `all`.
+    ///
+    /// # Errors
+    /// A name is unknown.
+    pub fn parse(changes: &[String]) -> Result<Heuristics, String> {
+        let mut set = Heuristics::default();
+        for change in changes {
+            let name = change.strip_prefix(OFF).unwrap_or(change);
+            let named = TABLE.iter().filter(|it| it.1 == name || name == "all");
+            let bits: u32 = named.map(|it| 1 << it.0 as u32).sum();
+            if bits == 0 {
+                let known = Vec::from_iter(names()).join(", ");
+                return Err(format!("no heuristic called `{name}`: there are {known}"));
+            }
+            set.0 = if name == change { set.0 | bits } else { set.0 & !bits };
+        }
+        Ok(set)
+    }
+
+    pub fn has(self, heuristic: Heuristic) -> bool {
+        self.0 & 1 << heuristic as u32 != 0
+    }
+}
+
+/// The names of all heuristics.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    TABLE.iter().map(|it| it.1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(changes: &str) -> Result<Heuristics, String> {
+        Heuristics::parse(&changes.split(',').map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn later_changes_win() {
+        let has = |set: Heuristics| [Heuristic::Joins, Heuristic::Aim].map(|it| set.has(it));
+        assert_eq!(has(Heuristics::default()), [true, false]);
+        assert_eq!(parse("all,no-joins").map(has), Ok([false, true]));
+        assert_eq!(parse("aim,no-aim"), Ok(Heuristics::default()));
+        assert!(parse("no-luck").unwrap_err().contains("`luck`: there are focus,"));
+    }
+}

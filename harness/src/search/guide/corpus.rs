@@ -1,0 +1,209 @@
+//! The states that runs have reached: how often, and where to find them again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use workloads::random::Draw;
+
+use super::Origin;
+use super::signals::{Occurrence, Signal};
+
+/// Version of the stored form.
+const FORMAT: u32 = 1;
+/// States of one signal. Further ones are ignored.
+const STATES_MAX: usize = 20_000;
+/// Sites of one state. A new one replaces the oldest, so that node options and seeds keep changing.
+const SITES_MAX: usize = 3;
+/// Share of branches that go to crash points while some are untried.
+const UNTRIED_SHARE: f64 = 0.4;
+/// Unreferenced runs are dropped when there are so many more than at the last time.
+const GARBAGE_MAX: usize = 1_000;
+
+/// A moment of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Site {
+    /// The key of its run in [`Corpus::runs`].
+    run: u64,
+    pub time: u64,
+    /// When the run's workload began.
+    pub ready: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub halt_after: Option<u32>,
+}
+
+impl Site {
+    pub fn new(&Occurrence { time, node, halt_after, .. }: &Occurrence, ready: u64) -> Site {
+        Site { run: 0, time, ready, node, halt_after }
+    }
+
+    /// A branch executes its prefix again, so early sites are strongly preferred.
+    fn weight(&self, overhead: u64) -> f64 {
+        (self.time as f64 + overhead as f64 + 1.0).powi(-3)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct State {
+    /// Runs that reached it after their last branch.
+    runs: u64,
+    /// Branches from it.
+    picks: u64,
+    /// Oldest first.
+    sites: Vec<Site>,
+}
+
+impl State {
+    /// Rare states are preferred until they have been tried often.
+    fn weight(&self, overhead: u64) -> f64 {
+        let earliest = self.sites.iter().map(|site| site.weight(overhead)).fold(0.0, f64::max);
+        earliest / (self.runs.max(1) as f64 + self.picks as f64).powi(2)
+    }
+
+    fn keep(&mut self, site: Option<Site>) {
+        self.sites.extend(site.filter(|it| !self.sites.contains(it)));
+        self.sites.drain(..self.sites.len().saturating_sub(SITES_MAX));
+    }
+}
+
+/// A chosen site of a state.
+#[derive(Clone, Debug)]
+pub(super) struct Pick {
+    pub signal: Signal,
+    pub state: String,
+    pub time: u64,
+    run: u64,
+}
+
+/// What the guided search knows of one scenario.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Corpus {
+    states: BTreeMap<Signal, BTreeMap<String, State>>,
+    /// By a digest of the value.
+    runs: BTreeMap<u64, Origin>,
+    #[serde(skip)]
+    runs_max: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored<T> {
+    format: u32,
+    corpus: T,
+}
+
+impl Corpus {
+    /// The number of states.
+    pub fn size(&self) -> usize {
+        self.states.values().map(BTreeMap::len).sum()
+    }
+
+    /// Counts the states of a run, each at its first site. Returns the number of new ones.
+    pub(super) fn add<'a>(
+        &mut self,
+        origin: &Origin,
+        states: impl Iterator<Item = (Signal, &'a str, Option<Site>)>,
+    ) -> u64 {
+        let digest = blake3::hash(&serde_json::to_vec(origin).expect("an origin is JSON"));
+        let run = u64::from_le_bytes(*digest.as_bytes().first_chunk().expect("it has 32 bytes"));
+        let (mut counted, mut new) = (BTreeSet::new(), 0);
+        for (signal, name, site) in states.filter(|it| counted.insert((it.0, it.1))) {
+            let known = self.states.entry(signal).or_default();
+            if !known.contains_key(name) && known.len() < STATES_MAX {
+                known.insert(name.to_owned(), State::default());
+                new += 1;
+            }
+            let Some(state) = known.get_mut(name) else { continue };
+            state.runs = state.runs.saturating_add(1);
+            state.keep(site.map(|site| Site { run, ..site }));
+        }
+        self.runs.insert(run, origin.clone());
+        if self.runs.len() > self.runs_max {
+            self.collect_garbage();
+        }
+        new
+    }
+
+    fn collect_garbage(&mut self) {
+        let sites = self.states.values().flat_map(BTreeMap::values).flat_map(|it| &it.sites);
+        let referenced: BTreeSet<u64> = sites.map(|site| site.run).collect();
+        self.runs.retain(|run, _| referenced.contains(run));
+        self.runs_max = self.runs.len() + GARBAGE_MAX;
+    }
+
+    /// Chooses a site to branch from. The signal is drawn first, so that a noisy one cannot take over.
+    /// `overhead` is the cost of a branch apart from its prefix, in virtual ns.
+    pub(super) fn pick(&mut self, overhead: u64, draw: &mut Draw) -> Option<(Pick, Site, Origin)> {
+        let crash_points = self.states.get(&Signal::CrashPoint).into_iter().flatten();
+        let untried = crash_points.filter(|(_, it)| it.picks == 0 && !it.sites.is_empty());
+        let rarest = untried.min_by_key(|(_, it)| it.runs).filter(|_| draw.chance(UNTRIED_SHARE));
+        let (signal, name) = match rarest {
+            Some((name, _)) => (Signal::CrashPoint, name.clone()),
+            None => {
+                let has_sites =
+                    |it: &BTreeMap<_, State>| it.values().any(|it| !it.sites.is_empty());
+                let signals = self.states.iter().filter(|(_, states)| has_sites(states));
+                let (signal, states) = weighted(signals, |(signal, _)| signal.weight(), draw)?;
+                (*signal, weighted(states.iter(), |(_, it)| it.weight(overhead), draw)?.0.clone())
+            }
+        };
+        let state = self.states.get_mut(&signal)?.get_mut(&name)?;
+        state.picks = state.picks.saturating_add(1);
+        let site = *weighted(state.sites.iter(), |it| it.weight(overhead), draw)?;
+        let pick = Pick { signal, state: name, time: site.time, run: site.run };
+        Some((pick, site, self.runs.get(&site.run)?.clone()))
+    }
+
+    /// Removes a site.
+    pub(super) fn forget(&mut self, pick: &Pick) {
+        let state = self.states.get_mut(&pick.signal).and_then(|it| it.get_mut(&pick.state));
+        state.into_iter().for_each(|it| it.sites.retain(|site| site.run != pick.run));
+    }
+
+    /// Adds another corpus of the scenario. Shards inherit common counts, so the larger one stays.
+    pub fn merge(&mut self, other: Corpus) {
+        self.runs.extend(other.runs);
+        for (signal, states) in other.states {
+            let known = self.states.entry(signal).or_default();
+            for (name, theirs) in states {
+                if known.len() < STATES_MAX || known.contains_key(&name) {
+                    let state = known.entry(name).or_default();
+                    state.runs = state.runs.max(theirs.runs);
+                    state.picks = state.picks.max(theirs.picks);
+                    theirs.sites.into_iter().for_each(|site| state.keep(Some(site)));
+                }
+            }
+        }
+    }
+
+    /// The stored form.
+    pub fn encode(&mut self) -> Vec<u8> {
+        self.collect_garbage();
+        serde_json::to_vec(&Stored { format: FORMAT, corpus: &*self }).expect("a corpus is JSON")
+    }
+
+    /// Reads the stored form.
+    ///
+    /// # Errors
+    /// It is damaged, or of a later version.
+    pub fn decode(bytes: &[u8]) -> Result<Corpus, String> {
+        let text = |error: serde_json::Error| error.to_string();
+        match serde_json::from_slice::<Stored<serde::de::IgnoredAny>>(bytes).map_err(text)?.format {
+            FORMAT => Ok(serde_json::from_slice::<Stored<Corpus>>(bytes).map_err(text)?.corpus),
+            other => Err(format!("corpus format {other}, but this version reads format {FORMAT}")),
+        }
+    }
+}
+
+/// One of the items, with a probability proportional to its weight.
+fn weighted<T>(
+    items: impl Iterator<Item = T> + Clone,
+    weight: impl Fn(&T) -> f64,
+    draw: &mut Draw,
+) -> Option<T> {
+    let mut left = draw.unit() * items.clone().map(|it| weight(&it)).sum::<f64>();
+    items.into_iter().find(|it| {
+        left -= weight(it);
+        left < 0.0
+    })
+}

@@ -1,0 +1,202 @@
+//! The guided search: it branches from moments at which earlier runs reached a rare state.
+//!
+//! [`signals`] reads the states of a run, the [`Corpus`] counts them and remembers where they
+//! occurred, and the [`Guide`] chooses the next run. A run is a scenario with a seed and branches, so
+//! it replays without the corpus.
+
+mod corpus;
+mod protocol_states;
+pub mod signals;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use results::scenario::Branch;
+use results::{Overall, Resolved, Span};
+use serde::{Deserialize, Serialize};
+use workloads::random::{Draw, Stream};
+
+use crate::nemesis::follow_up::{log_uniform, shortly};
+use crate::nemesis::heuristics::{Heuristic, Heuristics};
+use crate::run::{Finished, Prepared, RunResult};
+pub use corpus::Corpus;
+use corpus::{Pick, Site};
+use signals::Reached;
+
+/// Share of runs that start from a fresh seed, which also draws new node options and fault kinds.
+const FRESH_SHARE: f64 = 0.4;
+/// Share of branches that hit the node of their state at once.
+const STRIKE_SHARE: f64 = 0.9;
+/// Shares of branches that begin shortly before and shortly after their state; the others begin at it.
+const BEFORE_SHARE: f64 = 0.3;
+const AFTER_SHARE: f64 = 0.2;
+/// A branch goes on for a part or a multiple of the mean fault interval plus duration. A short one is
+/// cheap, and shows a stuck node before later faults or snapshots repair it.
+const SUFFIX_PACES: (f64, f64) = (0.25, 4.0);
+/// A branch has time for so many times `min_ok` operations, so that it is not vacuous.
+const MIN_OK_MARGIN: f64 = 4.0;
+/// A run with so many branches is not branched again.
+const DEPTH_MAX: usize = 16;
+
+/// How a search chooses its runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Search {
+    /// Follow up on transitions, aim clients, and branch from rare states.
+    Guided,
+    /// Independent seeds, as in `run --seed A..B`.
+    Random,
+}
+
+/// What determines a run of a scenario.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub seed: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub branches: Vec<Branch>,
+}
+
+impl Origin {
+    pub fn fresh(seed: u64) -> Origin {
+        Origin { seed, branches: Vec::new() }
+    }
+
+    /// The run as a scenario.
+    pub fn of(&self, scenario: &Resolved) -> Resolved {
+        Resolved { seed: Some(self.seed), ..scenario.clone().with_branches(&self.branches) }
+    }
+}
+
+/// The next run.
+#[derive(Clone, Debug)]
+pub struct Proposal {
+    pub origin: Origin,
+    /// The state that it branches from.
+    pick: Option<Pick>,
+}
+
+impl From<Origin> for Proposal {
+    fn from(origin: Origin) -> Proposal {
+        Proposal { origin, pick: None }
+    }
+}
+
+/// The scenario with the heuristics of the guided search. Its own `heuristics` win.
+pub fn guided(scenario: &Resolved) -> Resolved {
+    let changes = ["all".to_owned()].into_iter().chain(scenario.heuristics());
+    scenario.clone().with_heuristics(changes.collect())
+}
+
+/// What the guided search needs and this scenario lacks. A branch moves faults and ends the run early.
+pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
+    let scenario = prepared.scenario();
+    let is_scripted = !scenario.fault.is_empty()
+        || !scenario.op.is_empty()
+        || !scenario.branches().is_empty()
+        || scenario.overrides().upgrade_to.is_some();
+    if !prepared.backend().is_deterministic() {
+        Some("--mode lockstep")
+    } else if is_scripted || !prepared.draws_faults() {
+        Some("random faults, and no scripted faults, operations, branches or upgrade")
+    } else if prepared.promises_quiet_times() {
+        Some("a fault schedule without --availability and without a confirmation depth")
+    } else {
+        None
+    }
+}
+
+/// The states of a finished run. Only a valid run has any: branches of another would inherit its failure.
+pub fn reached(finished: &Finished, heuristics: Heuristics) -> Option<Reached> {
+    let RunResult::Judged(verdict) = &finished.result else { return None };
+    (verdict.verdict == Overall::Valid && heuristics.has(Heuristic::Feedback))
+        .then(|| signals::read(&finished.run_dir, verdict, heuristics))
+        .flatten()
+}
+
+/// Chooses the runs of one scenario.
+pub struct Guide {
+    pub corpus: Corpus,
+    heuristics: Heuristics,
+    /// The scenario's `time_limit`, in ns like the following.
+    length: u64,
+    /// The mean fault interval plus duration.
+    pace: Duration,
+    /// The shortest workload.
+    shortest: u64,
+}
+
+impl Guide {
+    /// A guide for a [`guided`] scenario.
+    pub fn new(scenario: &Resolved, heuristics: Heuristics, corpus: Corpus) -> Guide {
+        let pace = scenario.fault_interval.0.saturating_add(scenario.fault_duration.0);
+        let seconds = scenario.rate.map_or(0.0, |it| MIN_OK_MARGIN * scenario.min_ok as f64 / it);
+        Guide {
+            corpus,
+            heuristics,
+            length: nanos(scenario.time_limit.0),
+            pace,
+            shortest: (seconds * 1e9) as u64,
+        }
+    }
+
+    /// A fresh run of this seed, or a branch that continues with it.
+    pub fn propose(&mut self, seed: u64) -> Proposal {
+        let mut draw = Stream::new(seed, "guide").at(0);
+        let picked =
+            (!draw.chance(FRESH_SHARE)).then(|| self.corpus.pick(nanos(self.pace), &mut draw));
+        let Some((pick, site, parent)) = picked.flatten() else {
+            return Origin::fresh(seed).into();
+        };
+        let branch = self.branch(site, seed, &mut draw);
+        let inherited = parent.branches.into_iter().filter(|it| it.at < branch.at).map(|mut it| {
+            it.heal_at = None;
+            it
+        });
+        let origin = Origin { seed: parent.seed, branches: inherited.chain([branch]).collect() };
+        Proposal { origin, pick: Some(pick) }
+    }
+
+    fn branch(&self, site: Site, seed: u64, draw: &mut Draw) -> Branch {
+        let offset = nanos(shortly(draw));
+        let at = match draw.unit() {
+            _ if site.halt_after.is_some() => site.time,
+            share if share < BEFORE_SHARE => site.time.saturating_sub(offset),
+            share if share < BEFORE_SHARE + AFTER_SHARE => site.time.saturating_add(offset),
+            _ => site.time.saturating_add(1),
+        };
+        let at = at.max(site.ready.saturating_add(1));
+        let paces = |count: f64| Duration::from_nanos((nanos(self.pace) as f64 * count) as u64);
+        let suffix = log_uniform(paces(SUFFIX_PACES.0), paces(SUFFIX_PACES.1), draw);
+        let end = at.saturating_add(nanos(suffix)).max(site.ready.saturating_add(self.shortest));
+        let strikes = self.heuristics.has(Heuristic::Strikes) && draw.chance(STRIKE_SHARE);
+        let mut branch = Branch::new(Span(Duration::from_nanos(at)), seed);
+        branch.heal_at = Some(Span(Duration::from_nanos(end)));
+        branch.strike = site.node.filter(|_| strikes || site.halt_after.is_some());
+        branch.halt_after = site.halt_after;
+        branch
+    }
+
+    /// Takes the [`reached`] states of a proposed run, and returns the number of new ones.
+    pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> u64 {
+        let branched_at = proposal.origin.branches.last().map_or(0, |it| nanos(it.at.0));
+        // A failure must not be found over and over, and another version takes another path.
+        if let Some(pick) = &proposal.pick
+            && reached.is_none_or(|it| pick.time < branched_at && !it.has(pick.signal, &pick.state))
+        {
+            self.corpus.forget(pick);
+        }
+        let Some(Reached { ready, states }) = reached else { return 0 };
+        // A branch needs time for its own faults.
+        let latest = ready.saturating_add(self.length).saturating_sub(nanos(self.pace) / 2);
+        let is_shallow = proposal.origin.branches.len() < DEPTH_MAX;
+        let own = states.iter().filter(|it| it.time > branched_at).map(|it| {
+            let site = Site::new(it, *ready);
+            (it.signal, it.name.as_str(), (is_shallow && it.time <= latest).then_some(site))
+        });
+        self.corpus.add(&proposal.origin, own)
+    }
+}
+
+fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,138 @@
+//! Lists of known bugs.
+
+use std::path::Path;
+
+use results::scenario::{Mode, parse_toml};
+use results::{CheckVerdict, Resolved, RunVerdict, Scenario};
+use serde::{Deserialize, Serialize};
+
+use crate::run::resolve;
+use crate::search::frontend::Frontend;
+
+/// The reference node's list.
+const REFERENCE: &str = include_str!("../../../../results/bugs/seeded.toml");
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// A list file.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct List {
+    /// Whether the system's seeded bugs that have no entry are included.
+    seeded: bool,
+    /// For entries without their own.
+    ignore: Vec<String>,
+    /// The defaults of all entries.
+    scenario: Scenario,
+    bug: Vec<Entry>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    name: String,
+    #[serde(default)]
+    checks: Vec<String>,
+    ignore: Option<Vec<String>>,
+    #[serde(default)]
+    contains: String,
+    #[serde(default)]
+    scenario: Scenario,
+}
+
+/// A known bug, and how to recognise it.
+#[derive(Clone, Debug, Serialize)]
+pub struct Bug {
+    pub name: String,
+    pub scenario: Resolved,
+    /// The checks that show it; empty: any.
+    checks: Vec<String>,
+    /// Checks that another bug of the system violates.
+    ignore: Vec<String>,
+    /// Text of the finding.
+    contains: String,
+}
+
+impl Bug {
+    /// The violated checks that count as finding it.
+    pub fn shown_by(&self, verdict: &RunVerdict) -> Vec<String> {
+        let violated = verdict.checks.iter().filter(|check| {
+            check.verdict == CheckVerdict::Violation
+                && match self.checks.is_empty() {
+                    true => !check.is_implied(),
+                    false => self.checks.contains(&check.name),
+                }
+                && !self.ignore.contains(&check.name)
+                && check.reason.contains(&self.contains)
+        });
+        violated.map(|check| check.name.clone()).collect()
+    }
+}
+
+impl List {
+    /// Reads a file. Without one, the list is the seeded bugs of the system.
+    ///
+    /// # Errors
+    /// The file is unreadable or invalid.
+    pub fn read(path: Option<&Path>, flags: &Scenario) -> Result<List, String> {
+        let is_reference = flags.system.as_ref().is_none_or(|it| *it == Resolved::default().system);
+        let text = match path {
+            Some(path) if path.metadata().is_ok_and(|it| it.len() > FILE_BYTES_MAX) => {
+                return Err(format!("{}: a list has at most 1 MiB", results::shown(path)));
+            }
+            Some(path) => std::fs::read_to_string(path)
+                .map_err(|error| format!("cannot read {}: {error}", results::shown(path)))?,
+            None if is_reference => REFERENCE.to_owned(),
+            None => "seeded = true".to_owned(),
+        };
+        parse_toml(&text, path.unwrap_or(Path::new(""))).map_err(|error| error.to_string())
+    }
+
+    /// The bugs, under the flags. Their `bug` selects by name.
+    ///
+    /// # Errors
+    /// A name or a setting is wrong, or no bug is left.
+    pub fn bugs(
+        mut self,
+        mut flags: Scenario,
+        frontend: &dyn Frontend,
+    ) -> Result<Vec<Bug>, String> {
+        let wanted = flags.bug.take();
+        let defaults = Scenario { mode: Some(Mode::Lockstep), ..Scenario::default() };
+        let defaults = defaults.overlaid_by(self.scenario);
+        let resolved = |own: Scenario| {
+            let scenario = defaults.clone().overlaid_by(own).overlaid_by(flags.clone());
+            resolve(Scenario { seed: None, ..scenario }).map_err(|error| error.to_string())
+        };
+        if self.seeded {
+            let system = frontend.prepare(resolved(Scenario::default())?).map_err(|it| it.0)?;
+            let listed = std::mem::take(&mut self.bug);
+            let unlisted =
+                system.seeded_bugs().filter(|it| listed.iter().all(|own| own.name != *it));
+            self.bug.extend(unlisted.map(|name| Entry {
+                name: name.to_owned(),
+                checks: Vec::new(),
+                ignore: None,
+                contains: String::new(),
+                scenario: Scenario { bug: Some(vec![name.to_owned()]), ..Scenario::default() },
+            }));
+            self.bug.extend(listed);
+        }
+        let count = |name: &str| self.bug.iter().filter(|it| it.name == name).count();
+        if let Some(twice) = self.bug.iter().find(|it| count(&it.name) > 1) {
+            return Err(format!("the bug `{}` is listed twice", twice.name));
+        }
+        if let Some(unknown) = wanted.iter().flatten().find(|name| count(name) == 0) {
+            return Err(format!("the list has no bug called `{unknown}`"));
+        }
+        self.bug.retain(|it| wanted.as_ref().is_none_or(|names| names.contains(&it.name)));
+        if self.bug.is_empty() {
+            return Err("no bugs to score: name a list, or a system with seeded bugs".to_owned());
+        }
+        let bug = |Entry { name, checks, ignore, contains, scenario }| {
+            let scenario = resolved(scenario).map_err(|why| format!("{name}: {why}"))?;
+            let ignore = ignore.unwrap_or_else(|| self.ignore.clone());
+            Ok(Bug { name, scenario, checks, ignore, contains })
+        };
+        self.bug.into_iter().map(bug).collect()
+    }
+}

@@ -1,0 +1,231 @@
+//! Measures how fast searches find known bugs.
+//!
+//! Each finished trial is a line in the output directory, under a digest of all that determines it. A
+//! later command skips the trials that it finds there, which is how scores resume and shards merge.
+
+pub mod list;
+pub mod table;
+mod trial;
+
+use std::collections::BTreeMap;
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow};
+use results::manifest::file_digest;
+use results::{Resolved, exit_code};
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use workloads::random::Stream;
+
+use super::frontend::{Frontend, usage};
+use super::guide::{self, Search};
+use super::interrupts::Interrupts;
+use super::launcher::Launcher;
+use super::soak::plan::Shard;
+use crate::host::words::shown;
+use crate::nemesis::heuristics::OFF;
+use crate::run::Prepared;
+use list::Bug;
+use table::Row;
+use trial::{Outcome, Trial};
+
+/// A search to measure.
+#[derive(Clone, Debug)]
+pub struct Arm {
+    pub search: Search,
+    /// A heuristic that is switched off.
+    pub without: Option<String>,
+    /// `None`: as the bug's scenario says.
+    pub traces: Option<bool>,
+}
+
+impl Arm {
+    fn name(&self) -> String {
+        let search = if self.search == Search::Guided { "guided" } else { "random" };
+        self.without.as_ref().map_or(search.to_owned(), |it| format!("{search} {OFF}{it}"))
+    }
+
+    fn scenario(&self, bug: &Bug) -> Resolved {
+        let mut scenario = bug.scenario.clone();
+        scenario.trace = self.traces.unwrap_or(scenario.trace);
+        if let Some(name) = &self.without {
+            let changes = [scenario.heuristics(), vec![format!("{OFF}{name}")]].concat();
+            scenario = scenario.with_heuristics(changes);
+        }
+        if self.search == Search::Guided { guide::guided(&scenario) } else { scenario }
+    }
+}
+
+/// A line of `trials.*.jsonl`.
+#[derive(Serialize, Deserialize)]
+struct Line {
+    key: String,
+    bug: String,
+    search: String,
+    traces: bool,
+    first_seed: u64,
+    #[serde(flatten)]
+    outcome: Outcome,
+}
+
+/// A measurement.
+pub struct Score<'a> {
+    pub bugs: &'a [Bug],
+    pub arms: &'a [Arm],
+    pub tries: u32,
+    /// The CPU time of a trial.
+    pub limit: Duration,
+    pub seed: u64,
+    pub shard: Shard,
+    pub jobs: usize,
+    pub out: &'a Path,
+    pub runtime: &'a Handle,
+    pub interrupts: &'a Interrupts,
+    pub frontend: &'a dyn Frontend,
+}
+
+/// A bug under one arm.
+struct Case<'a> {
+    bug: &'a Bug,
+    arm: &'a Arm,
+    prepared: Prepared,
+    /// The key and the first seed of each try.
+    trials: Vec<(String, u64)>,
+}
+
+impl Score<'_> {
+    /// Runs the shard's missing trials, try by try, so that an interrupted score is balanced.
+    /// Returns the rows of all finished trials, and the number of the others.
+    pub fn run(&self) -> anyhow::Result<(Vec<Row>, usize)> {
+        let cases = self.cases()?;
+        let mut done = read(self.out);
+        let shard = format!("{}-of-{}", self.shard.number, self.shard.of);
+        let running = self.out.join(format!("running.{shard}"));
+        let path = self.out.join(format!("trials.{shard}.jsonl"));
+        let log = OpenOptions::new().append(true).create(true).open(&path);
+        let mut log = log.with_context(|| format!("cannot open {}", shown(&path)))?;
+        log.try_lock().map_err(|_| usage(format!("another score writes {}", shown(&path))))?;
+        let order = (0..self.tries as usize)
+            .flat_map(|at| cases.iter().enumerate().map(move |it| (at, it)));
+        for (attempt, (number, case)) in order {
+            let (key, first_seed) = case.trials[attempt].clone();
+            // The arms of a bug run on one machine, so that they are comparable.
+            let owner = (attempt + number / self.arms.len()) as u64 % self.shard.of + 1;
+            if owner != self.shard.number || done.contains_key(&key) {
+                continue;
+            }
+            let Some(outcome) = self.trial(case, first_seed, &running)? else { break };
+            let (bug, search, traces) =
+                (case.bug.name.clone(), case.arm.name(), case.prepared.scenario().trace);
+            let found = if outcome.checks.is_empty() { "not found" } else { "found" };
+            let Outcome { runs, cpu_s, .. } = outcome;
+            self.frontend
+                .step(&format!("{bug}, {search}: {found} in {runs} runs, {cpu_s:.1} CPU s"));
+            let line = Line { key, bug, search, traces, first_seed, outcome };
+            // The leading newline ends a line that a kill or a full disk has cut.
+            let text = format!("\n{}", serde_json::to_string(&line)?);
+            log.write_all(text.as_bytes())
+                .with_context(|| format!("cannot write {}", shown(&path)))?;
+            done.insert(line.key, line.outcome);
+        }
+        let _ = fs::remove_dir_all(running);
+        let row = |case: &Case<'_>| {
+            let trials: Vec<_> = case.trials.iter().filter_map(|(key, _)| done.get(key)).collect();
+            Row::new(&case.bug.name, &case.arm.name(), case.prepared.scenario().trace, &trials)
+        };
+        let rows: Vec<Row> = cases.iter().map(row).collect();
+        let missing = rows.iter().map(|row| self.tries as usize - row.trials).sum();
+        Ok((rows, missing))
+    }
+
+    /// Builds all systems first, so that no error appears hours later.
+    fn cases(&self) -> anyhow::Result<Vec<Case<'_>>> {
+        let program = std::env::current_exe().ok().and_then(|path| file_digest(&path).ok());
+        let mut versions = BTreeMap::new();
+        let mut cases: Vec<Case<'_>> = Vec::new();
+        for (bug, arm) in
+            self.bugs.iter().flat_map(|bug| self.arms.iter().map(move |arm| (bug, arm)))
+        {
+            let named = |why: &dyn std::fmt::Display| usage(format!("{}: {why}", bug.name));
+            let scenario = arm.scenario(bug);
+            // Only a system that was prepared with traces has its decoder.
+            let built =
+                cases.iter().rev().filter(|it| it.prepared.scenario().trace >= scenario.trace);
+            let reused =
+                built.map(|it| it.prepared.for_scenario(scenario.clone())).find_map(Result::ok);
+            let prepared = reused.map_or_else(|| self.frontend.prepare(scenario.clone()), Ok);
+            let prepared = prepared.map_err(|why| named(&why))?;
+            if let Some(need) = guide::obstacle(&prepared).filter(|_| arm.search == Search::Guided)
+            {
+                Err(named(&format!("the guided search needs {need}; use --search random")))?;
+            }
+            let version = versions
+                .entry((scenario.system.clone(), scenario.overrides().binary))
+                .or_insert_with(|| prepared.system_version());
+            let trial = |attempt: u32| {
+                let seeds = Stream::new(self.seed, &bug.name);
+                let first_seed = seeds.at(attempt.into()).below(1_000_000_000);
+                let all = (bug, &scenario, arm.name(), first_seed, self.limit, &*version, &program);
+                let digest = blake3::hash(&serde_json::to_vec(&all).expect("settings are JSON"));
+                (format!("{:.24}", digest.to_hex().as_str()), first_seed)
+            };
+            cases.push(Case { bug, arm, prepared, trials: (0..self.tries).map(trial).collect() });
+        }
+        Ok(cases)
+    }
+
+    /// Runs a trial, and keeps the first run that found each bug. `None` if it was interrupted.
+    fn trial(
+        &self,
+        case: &Case<'_>,
+        first_seed: u64,
+        running: &Path,
+    ) -> anyhow::Result<Option<Outcome>> {
+        let Case { bug, arm, prepared, .. } = case;
+        let jobs = if prepared.backend().is_deterministic() { self.jobs } else { 1 };
+        let (scenario, is_guided) = (prepared.scenario(), arm.search == Search::Guided);
+        let trial = Trial { bug, scenario, is_guided, first_seed, limit: self.limit, jobs };
+        let should_stop = || self.interrupts.came();
+        let launcher = Launcher {
+            should_stop: &should_stop,
+            ..Launcher::new(prepared, running, self.runtime)
+        };
+        let (outcome, found) = match trial.run(launcher) {
+            Ok(Some(result)) => result,
+            Ok(None) => return Ok(None),
+            Err((exit_code::USAGE, why)) => {
+                return Err(usage(format!("{}: {why}", bug.name)).into());
+            }
+            Err((_, why)) => return Err(anyhow!("{}: {why}", bug.name)),
+        };
+        if let Some(run) = found {
+            let name = bug.name.replace(|it: char| !it.is_alphanumeric(), "-");
+            let kept = self.out.join("found").join(name);
+            // A directory that exists is not replaced.
+            let _ =
+                fs::create_dir_all(self.out.join("found")).and_then(|()| fs::rename(&run, kept));
+            let _ = fs::remove_dir_all(run);
+        }
+        Ok(Some(outcome))
+    }
+}
+
+/// The finished trials of all shards in a directory. A damaged line is a trial to repeat.
+fn read(out: &Path) -> BTreeMap<String, Outcome> {
+    let is_log = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.starts_with("trials.") && name.ends_with(".jsonl")
+    };
+    let files =
+        fs::read_dir(out).into_iter().flatten().flatten().map(|it| it.path()).filter(is_log);
+    let mut done = BTreeMap::new();
+    for text in files.filter_map(|path| fs::read(path).ok()) {
+        let lines =
+            text.split(|byte| *byte == b'\n').filter_map(|it| serde_json::from_slice(it).ok());
+        done.extend(lines.map(|it: Line| (it.key, it.outcome)));
+    }
+    done
+}

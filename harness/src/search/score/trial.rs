@@ -1,0 +1,178 @@
+//! A trial: one search for one bug, until it is found or the CPU time is spent.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike as _;
+use results::manifest::TRACED_CPU_MS;
+use results::{Manifest, Overall, Resolved, exit_code};
+use serde::{Deserialize, Serialize};
+
+use super::list::Bug;
+use crate::nemesis::heuristics::Heuristics;
+use crate::run::{Finished, RunResult};
+use crate::search::executor::{self, Strategy};
+use crate::search::guide::signals::Reached;
+use crate::search::guide::{self, Corpus, Guide, Origin, Proposal};
+use crate::search::launcher::Launcher;
+
+/// A trial is abandoned if so many runs in a row test nothing.
+const BROKEN_RUNS_MAX: u32 = 3;
+
+/// The result of a trial.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Outcome {
+    pub runs: u64,
+    pub undecided: u64,
+    /// CPU seconds of the harness, the nodes and all helpers.
+    pub cpu_s: f64,
+    /// The checks that found the bug; empty if none did within the limit.
+    pub checks: Vec<String>,
+    /// The run that found it.
+    pub origin: Option<Origin>,
+}
+
+/// Why a trial has no result, and the exit code for that.
+pub type Broken = (u8, String);
+
+pub(super) struct Trial<'a> {
+    pub bug: &'a Bug,
+    /// With the heuristics of the search.
+    pub scenario: &'a Resolved,
+    pub is_guided: bool,
+    pub first_seed: u64,
+    pub limit: Duration,
+    pub jobs: usize,
+}
+
+struct Searching<'a> {
+    trial: &'a Trial<'a>,
+    guide: Option<Guide>,
+    is_over: &'a AtomicBool,
+    is_cancelled: &'a (dyn Fn() -> bool + Sync),
+    started: u64,
+    cpu_before: Duration,
+    traced_cpu: Duration,
+    outcome: Outcome,
+    found: Option<PathBuf>,
+    broken: Vec<Broken>,
+}
+
+impl Trial<'_> {
+    /// Returns the outcome and the directory of the run that found the bug; `None` if cancelled.
+    /// The process must do nothing else meanwhile, because its CPU time is the measure.
+    pub fn run(
+        &self,
+        launcher: Launcher<'_>,
+    ) -> Result<Option<(Outcome, Option<PathBuf>)>, Broken> {
+        let heuristics = Heuristics::parse(&self.scenario.heuristics());
+        let heuristics = heuristics.map_err(|why| (exit_code::USAGE, why))?;
+        let is_over = AtomicBool::new(false);
+        let mut search = Searching {
+            trial: self,
+            guide: self.is_guided.then(|| Guide::new(self.scenario, heuristics, Corpus::default())),
+            is_over: &is_over,
+            is_cancelled: launcher.should_stop,
+            started: 0,
+            cpu_before: process_cpu(),
+            traced_cpu: Duration::ZERO,
+            outcome: Outcome::default(),
+            found: None,
+            broken: Vec::new(),
+        };
+        let should_stop = || is_over.load(Ordering::Relaxed) || (launcher.should_stop)();
+        let own = Launcher { should_stop: &should_stop, ..launcher };
+        executor::execute(&mut search, self.jobs, |proposal: Proposal| {
+            let finished = own.run(&proposal.origin.of(self.scenario));
+            let reached = finished.as_ref().and_then(|it| guide::reached(it, heuristics));
+            (proposal, finished, reached)
+        });
+        if search.broken.len() >= BROKEN_RUNS_MAX as usize || search.outcome.runs == 0 {
+            search.broken.pop().map_or(Ok(()), Err)?;
+        }
+        Ok(is_over.load(Ordering::Relaxed).then_some((search.outcome, search.found)))
+    }
+}
+
+impl Searching<'_> {
+    fn cpu(&self) -> Duration {
+        process_cpu().saturating_sub(self.cpu_before) + self.traced_cpu
+    }
+
+    fn end(&mut self) {
+        self.outcome.cpu_s = self.cpu().min(self.trial.limit).as_secs_f64();
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+
+    fn count(&mut self, proposal: &Proposal, finished: &Finished) {
+        let verdict = match &finished.result {
+            RunResult::Judged(verdict) => verdict,
+            RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
+                return self.broken.push((exit_code::USAGE, why.clone()));
+            }
+        };
+        if let Some(failure) = verdict.harness_failures.first() {
+            return self.broken.push((exit_code::HARNESS_FAILURE, failure.reason.clone()));
+        }
+        self.broken.clear();
+        self.outcome.runs += 1;
+        self.outcome.undecided += u64::from(verdict.verdict == Overall::Unknown);
+        let checks = self.trial.bug.shown_by(verdict);
+        if !checks.is_empty() && self.cpu() <= self.trial.limit {
+            (self.outcome.checks, self.outcome.origin) = (checks, Some(proposal.origin.clone()));
+            self.found = Some(finished.run_dir.path().to_owned());
+            self.end();
+        }
+    }
+}
+
+impl Strategy for Searching<'_> {
+    type Job = Proposal;
+    type Output = (Proposal, Option<Finished>, Option<Reached>);
+
+    fn next(&mut self) -> Option<Proposal> {
+        self.tick();
+        if self.is_over.load(Ordering::Relaxed) || (self.is_cancelled)() {
+            return None;
+        }
+        let seed = self.trial.first_seed.wrapping_add(self.started);
+        self.started += 1;
+        Some(self.guide.as_mut().map_or_else(|| Origin::fresh(seed).into(), |it| it.propose(seed)))
+    }
+
+    fn observe(&mut self, (proposal, finished, reached): Self::Output) {
+        let Some(finished) = finished else {
+            return self.broken.push((exit_code::HARNESS_FAILURE, "a run could not start".into()));
+        };
+        let manifest = Manifest::read(&finished.run_dir.manifest()).ok();
+        self.traced_cpu +=
+            Duration::from_millis(manifest.and_then(|it| it.get(TRACED_CPU_MS)).unwrap_or(0));
+        if !self.is_over.load(Ordering::Relaxed) && !(self.is_cancelled)() {
+            self.guide.iter_mut().for_each(|it| _ = it.learn(&proposal, reached.as_ref()));
+            self.count(&proposal, &finished);
+        }
+        if self.found.as_deref() != Some(finished.run_dir.path()) {
+            let _ = std::fs::remove_dir_all(finished.run_dir.path());
+        }
+    }
+
+    fn tick(&mut self) {
+        let is_spent =
+            self.cpu() >= self.trial.limit || self.broken.len() >= BROKEN_RUNS_MAX as usize;
+        if is_spent && !self.is_over.load(Ordering::Relaxed) {
+            self.end();
+        }
+    }
+}
+
+/// CPU time of this process and its reaped descendants. Traced nodes are not among those, because
+/// the kernel reaps them in their PID namespace.
+fn process_cpu() -> Duration {
+    let of =
+        |who| getrusage(who).map_or(0, |it| (it.user_time() + it.system_time()).num_microseconds());
+    Duration::from_micros(
+        (of(UsageWho::RUSAGE_SELF) + of(UsageWho::RUSAGE_CHILDREN)).unsigned_abs(),
+    )
+}

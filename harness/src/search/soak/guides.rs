@@ -1,0 +1,101 @@
+//! The guides of a soak's cells, and the files that carry their corpora to later soaks.
+//!
+//! A soak writes only its own folder, and reads those of others. Shards therefore need no locks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use results::{Error, Resolved, write_atomically};
+
+use super::merge;
+use super::plan::Plan;
+use crate::host::words::{plural, shown};
+use crate::nemesis::heuristics::Heuristics;
+use crate::search::frontend::Frontend;
+use crate::search::guide::{Corpus, Guide};
+
+/// A larger file is not one of ours.
+const FILE_BYTES_MAX: u64 = 256 << 20;
+
+/// By cell.
+pub struct Guides(BTreeMap<usize, (PathBuf, Guide)>);
+
+impl Guides {
+    /// Starts each guide with the newest corpus of its scenario from each shard below `sources`.
+    pub fn load(plan: &Plan, sources: &[PathBuf], frontend: &dyn Frontend) -> Guides {
+        let mut soaks: Vec<PathBuf> = Vec::new();
+        for source in sources.iter().filter(|_| !plan.guided.is_empty()) {
+            soaks.extend(merge::find(std::slice::from_ref(source)).unwrap_or_default());
+        }
+        // Their names begin with their time.
+        soaks.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
+        let guide = |cell: &usize| {
+            let scenario = plan.scenario(*cell);
+            let file = file_of(&scenario);
+            let corpus = inherit(&soaks, &file, frontend);
+            let heuristics = Heuristics::parse(&scenario.heuristics()).unwrap_or_default();
+            (*cell, (file, Guide::new(&scenario, heuristics, corpus)))
+        };
+        let cells = plan.guided.iter().filter(|cell| **cell < plan.cells.len());
+        let guides = Guides(cells.map(guide).collect());
+        let states: usize = guides.0.values().map(|(_, it)| it.corpus.size()).sum();
+        if states > 0 {
+            frontend
+                .step(&format!("continuing from a corpus of {}", plural(states as u64, "state")));
+        }
+        guides
+    }
+
+    pub fn of(&mut self, cell: usize) -> Option<&mut Guide> {
+        self.0.get_mut(&cell).map(|(_, guide)| guide)
+    }
+
+    /// Writes the corpora into a soak's folder.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn save(&mut self, folder: &Path) -> Result<(), Error> {
+        for (file, guide) in self.0.values_mut().filter(|(_, it)| it.corpus.size() > 0) {
+            let path = folder.join(file);
+            let dir = path.parent().unwrap_or(folder);
+            let failed = |source| Error::Io { doing: "create", path: dir.to_owned(), source };
+            fs::create_dir_all(dir).map_err(failed)?;
+            write_atomically(&path, &guide.corpus.encode())?;
+        }
+        Ok(())
+    }
+}
+
+/// The corpus of a scenario within a soak's folder. Other builds of the system share it.
+fn file_of(scenario: &Resolved) -> PathBuf {
+    let mut scenario = scenario.clone();
+    scenario.options.remove("@binary");
+    let digest = blake3::hash(&serde_json::to_vec(&scenario).expect("a scenario is JSON"));
+    format!("corpus/{:.16}.json", digest.to_hex().as_str()).into()
+}
+
+fn inherit(soaks: &[PathBuf], file: &Path, frontend: &dyn Frontend) -> Corpus {
+    let (mut corpus, mut shards) = (Corpus::default(), BTreeSet::new());
+    for soak in soaks {
+        let path = soak.join(file);
+        let Ok(size) = path.metadata().map(|it| it.len()) else { continue };
+        let Ok(plan) = Plan::read(&soak.join("plan.json")) else { continue };
+        let shard = (plan.shard.number, plan.shard.of);
+        if shards.contains(&shard) {
+            continue;
+        }
+        let bytes = match size > FILE_BYTES_MAX {
+            true => Err(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20)),
+            false => fs::read(&path).map_err(|error| error.to_string()),
+        };
+        match bytes.and_then(|it| Corpus::decode(&it)) {
+            Ok(earlier) => {
+                corpus.merge(earlier);
+                shards.insert(shard);
+            }
+            Err(why) => frontend.note(&format!("ignoring the corpus {}: {why}", shown(&path))),
+        }
+    }
+    corpus
+}

@@ -1,0 +1,106 @@
+//! `sightings.jsonl`: when traced nodes did what no other record shows, for the guided search.
+
+use protocol::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::json_log::read_json_log;
+use crate::{Error, RunDir, write_atomically};
+
+/// Characters of a template.
+const TEMPLATE_CHARS_MAX: usize = 160;
+
+/// One line of `sightings.jsonl`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Sighting {
+    /// Nanoseconds since the run began.
+    pub time: u64,
+    /// The node.
+    pub node: NodeId,
+    /// A file operation with the [`template`] of its path, or the sizes of consecutive segments.
+    pub what: String,
+    /// For a file operation: how many others of the node lie between `time` and this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub halt_after: Option<u32>,
+}
+
+impl Sighting {
+    /// A line with these fields.
+    pub fn new(time: u64, node: NodeId, what: String, halt_after: Option<u32>) -> Sighting {
+        Sighting { time, node, what, halt_after }
+    }
+}
+
+/// Writes the file.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn write(run: &RunDir, sightings: &[Sighting]) -> Result<(), Error> {
+    let mut text = Vec::new();
+    for sighting in sightings {
+        serde_json::to_writer(&mut text, sighting).expect("a sighting has string keys");
+        text.push(b'\n');
+    }
+    write_atomically(&run.sightings(), &text)
+}
+
+/// Reads the file. A run without a readable one has no sightings.
+pub fn read(run: &RunDir) -> Vec<Sighting> {
+    read_json_log(&run.sightings(), "a sighting").map(|log| log.records).unwrap_or_default()
+}
+
+/// The constant part of a log line or a path: `#` replaces each word that has a digit or looks
+/// like an identifier, and each sequence of such words.
+pub fn template(text: &str) -> String {
+    let is_variable = |word: &str| {
+        let changes_case = word
+            .as_bytes()
+            .windows(2)
+            .filter(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
+        let is_hex = word.len() >= 8 && word.bytes().all(|it| it.is_ascii_hexdigit());
+        word.bytes().any(|it| it.is_ascii_digit())
+            || is_hex
+            || changes_case.count() * 4 > word.len()
+    };
+    let mut out = String::new();
+    // The length of `out` up to a `#` that only punctuation follows.
+    let mut variable_end = None;
+    for piece in text.trim().split_inclusive(|it: char| !it.is_alphanumeric()) {
+        let word = piece.trim_end_matches(|it: char| !it.is_alphanumeric());
+        if is_variable(word) {
+            match variable_end {
+                Some(end) => out.truncate(end),
+                None => out.push('#'),
+            }
+            variable_end = Some(out.len());
+        } else if !word.is_empty() {
+            out += word;
+            variable_end = None;
+        }
+        out += &piece[word.len()..];
+        if out.len() > 4 * TEMPLATE_CHARS_MAX {
+            break;
+        }
+    }
+    out.chars().take(TEMPLATE_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_template_hides_numbers_identifiers_and_the_length_of_their_lists() {
+        for (text, expected) in [
+            ("2023-11-14T22:13:20.5Z n1 became leader at term 12\n", "# became leader at term #"),
+            ("voters=(8e9e05c52164694d, deadbeef, 3) ok", "voters=(#) ok"),
+            ("voters=(7) ok", "voters=(#) ok"),
+            ("cast MsgVote for aXbYcZdW", "cast MsgVote for #"),
+            ("member/snap/0000000000000002-000000000000001f.snap", "member/snap/#.snap"),
+            ("größe 5 ✓", "größe # ✓"),
+        ] {
+            assert_eq!(template(text), expected);
+        }
+        assert_eq!(template(&"ä ".repeat(10_000)).chars().count(), TEMPLATE_CHARS_MAX);
+    }
+}
