@@ -98,6 +98,11 @@ impl Corpus {
         self.states.values().map(BTreeMap::len).sum()
     }
 
+    /// A lower bound of the runs that it has counted.
+    pub(super) fn breadth(&self) -> u64 {
+        self.states.values().flat_map(BTreeMap::values).map(|it| it.runs).max().unwrap_or(0)
+    }
+
     /// Counts the states of a run, each at its first site. Returns the number of new ones.
     pub(super) fn add<'a>(
         &mut self,

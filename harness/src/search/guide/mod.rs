@@ -26,6 +26,8 @@ use signals::Reached;
 
 /// Share of runs that start from a fresh seed, which also draws new node options and fault kinds.
 const FRESH_SHARE: f64 = 0.4;
+/// Before a corpus has seen runs, nothing is rare: the share of branches grows by one in so many per run.
+const WARM_RUNS: f64 = 16.0;
 /// Share of branches that hit the node of their state at once.
 const STRIKE_SHARE: f64 = 0.9;
 /// Shares of branches that begin shortly before and shortly after their state; the others begin at it.
@@ -142,8 +144,9 @@ impl Guide {
     /// A fresh run of this seed, or a branch that continues with it.
     pub fn propose(&mut self, seed: u64) -> Proposal {
         let mut draw = Stream::new(seed, "guide").at(0);
+        let fresh_share = FRESH_SHARE.max(1.0 - self.corpus.breadth() as f64 / WARM_RUNS);
         let picked =
-            (!draw.chance(FRESH_SHARE)).then(|| self.corpus.pick(nanos(self.pace), &mut draw));
+            (!draw.chance(fresh_share)).then(|| self.corpus.pick(nanos(self.pace), &mut draw));
         let Some((pick, site, parent)) = picked.flatten() else {
             return Origin::fresh(seed).into();
         };
