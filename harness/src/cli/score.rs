@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;
-use super::text::{Page, plain};
+use super::text::{Page, plain, shortened};
 use super::{Format, help, output, runtime};
 use crate::host::machine;
 use crate::host::words::{plural, shown};
@@ -23,11 +23,15 @@ use crate::search::score::table::{Row, Total, totals};
 use crate::search::score::{Arm, Score};
 use crate::search::soak::plan::Shard;
 
+/// The width of a bug's checks; JSON has them all.
+const CHECKS_COLUMNS: usize = 42;
+
 /// Flags of `score`.
 #[derive(Args)]
 #[command(after_long_help = help::score())]
 #[command(mut_arg("trust_embedded", super::scenario_flags::no_embedded))]
 #[command(mut_arg("bug", |it| it.help("Score only these bugs of the list")))]
+#[command(mut_arg("mode", |it| it.help("The mode of all bugs [default: lockstep]")))]
 pub struct Arguments {
     /// A list of bugs (TOML; docs/DETECTION.md) [default: the system's seeded bugs].
     list: Option<PathBuf>,
@@ -162,14 +166,19 @@ fn print(score: &Score<'_>, rows: &[Row], totals: &[Total], missing: usize) {
             format!("{}/{}", row.found, row.trials),
             number(row.median_runs, 0),
             number(row.median_cpu_s, 1),
-            plain(&Vec::from_iter(row.checks.iter().cloned()).join(" ")).into_owned(),
+            shortened(
+                &plain(&Vec::from_iter(row.checks.iter().cloned()).join(" ")),
+                CHECKS_COLUMNS,
+            )
+            .into_owned(),
         ]
     };
     let headings = ["bug", "search", "traces", "found", "runs", "CPU s", "checks"];
     table(&mut page, &headings, rows.iter().map(bug));
     let total = |it: &Total| {
-        let baseline =
-            totals.iter().find(|other| other.search == "random" && other.traces == it.traces);
+        let baseline = totals.iter().find(|other| {
+            other.search == "random" && (other.traces, other.trials) == (it.traces, it.trials)
+        });
         let ratio = it.cpu_s_per_find.zip(baseline.and_then(|it| it.cpu_s_per_find));
         vec![
             it.search.clone(),
@@ -191,7 +200,14 @@ fn print(score: &Score<'_>, rows: &[Row], totals: &[Total], missing: usize) {
         &format!("Per bug: medians. Each trial had {limit} of CPU time. Seed {seed}."),
     );
     if missing > 0 {
-        page.paragraph(0, &format!("Incomplete: {} to go.", plural(missing as u64, "trial")));
+        let whose = if score.interrupts.came() { "" } else { " in other shards" };
+        page.paragraph(
+            0,
+            &format!("Incomplete: {} to go{whose}.", plural(missing as u64, "trial")),
+        );
+    }
+    if rows.iter().any(|row| row.found > 0) {
+        page.paragraph(0, &format!("Failing runs: {}", shown(score.out.join("found"))));
     }
     output::print(page);
 }

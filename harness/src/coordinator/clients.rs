@@ -237,6 +237,10 @@ impl Clients {
         } else if self.interval.is_some_and(|interval| interval > most) {
             self.interval = Some(most);
             self.take_turns(now, self.interval);
+        } else {
+            // Each rush took a later turn, so a client may have none left within the recovery limit.
+            let latest = now.saturating_add(most).saturating_add(nanos(limits::BORROWED_TURNS));
+            self.clients.iter_mut().for_each(|client| client.due = client.due.min(latest));
         }
     }
 

@@ -7,7 +7,7 @@ mod stages;
 mod storage;
 mod tolerance;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use checker::families::Confirmation;
 use protocol::NodeId;
@@ -101,7 +101,7 @@ pub struct Faults {
     /// Nothing more comes.
     is_closed: bool,
     /// Healed, but evidence may still come.
-    healed: BTreeMap<FaultId, &'static FaultKind>,
+    healed: VecDeque<(FaultId, &'static FaultKind)>,
 }
 
 struct InForce {
@@ -169,7 +169,7 @@ impl Faults {
             aim: Aim::default(),
             in_force: BTreeMap::new(),
             is_closed: false,
-            healed: BTreeMap::new(),
+            healed: VecDeque::new(),
         }
     }
 
@@ -368,9 +368,9 @@ impl Faults {
 
     /// Evidence of a healed fault comes soon after, or never.
     fn keep_healed(&mut self, id: FaultId, kind: &'static FaultKind) {
-        self.healed.insert(id, kind);
+        self.healed.push_back((id, kind));
         if self.healed.len() > limits::HEALED_KEPT {
-            self.healed.pop_first();
+            self.healed.pop_front();
         }
     }
 

@@ -40,6 +40,9 @@ pub const CATCH_UP_FACTOR: u64 = 4;
 /// all together.
 pub const RECOVERY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// After the last heal, a client waits at most this long for turns that it took early.
+pub const BORROWED_TURNS: Duration = Duration::from_secs(2);
+
 /// A link fault that was due to be healed and has met no message yet stays in force until it has,
 /// up to this long.
 pub const EFFECT_PATIENCE: Duration = Duration::from_secs(5);

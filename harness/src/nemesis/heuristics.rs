@@ -70,6 +70,11 @@ impl Heuristics {
         Ok(set)
     }
 
+    #[must_use]
+    pub fn without(self, heuristic: Heuristic) -> Heuristics {
+        Heuristics(self.0 & !(1 << heuristic as u32))
+    }
+
     pub fn has(self, heuristic: Heuristic) -> bool {
         self.0 & 1 << heuristic as u32 != 0
     }

@@ -201,8 +201,9 @@ impl Prepared {
         &self.scenario
     }
 
-    pub(crate) fn draws_faults(&self) -> bool {
-        !self.faults.is_empty()
+    /// Whether random faults include a kind with such a name.
+    pub(crate) fn draws(&self, is_named: impl Fn(&str) -> bool) -> bool {
+        self.faults.iter().any(|kind| is_named(kind.name))
     }
 
     /// Whether checks rely on the spacing of faults.

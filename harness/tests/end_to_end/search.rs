@@ -141,4 +141,25 @@ fn score_compares_searches_resumes_and_merges_shards() {
         let refused = scene.whitewater(&format!("score {list} {wrong}")).expect(USAGE);
         assert!(refused.words().contains(named), "{refused}");
     }
+    let typo = scene.file("typo.toml", "[[bug]]\nname = \"a\"\nchecks = [\"election-safty\"]\n");
+    assert!(scene.whitewater(&format!("score {typo}")).expect(USAGE).words().contains("-safty`"));
+    let args =
+        format!("score {SHORT} --bug vote-after-term --tries 1 --search random --format json");
+    assert_eq!(scene.whitewater(&args).expect(VALID).json()["searches"][0]["found"], 1);
+}
+
+#[test]
+fn scheduled_faults_keep_their_evidence_among_many_follow_ups() {
+    let scene = Scene::new("search-evidence");
+    let faults = "--faults drop-all,partition-one --heuristics follow-ups";
+    let args =
+        format!("run --mode lockstep --time-limit 90s --rate 10 {faults} --seed 1 --out out");
+    scene.whitewater(&args).expect(VALID);
+    let events = lines(&scene.path("out/latest/faults.jsonl"));
+    let ids = |op: &str| {
+        let ids = events.iter().filter(|it| it["op"] == op).map(|it| it["id"].as_u64().unwrap());
+        ids.collect::<std::collections::BTreeSet<_>>()
+    };
+    assert!(ids("inject").range(1_000_000_000..).count() > 64);
+    assert_eq!(ids("inject"), ids("evidence"));
 }

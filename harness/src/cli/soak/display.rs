@@ -129,7 +129,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         page.paragraph(TEXT_AT, &format!("Incomplete result: {problem}"));
     }
     if let Some(failure) = &summary.harness_failure {
-        let text = format!("with seed {}: {}", failure.seed_text(), failure.reason);
+        let text = format!("with seed {}: {}", failure.seed_text, failure.reason);
         page.item(0, (RED, "harness"), TEXT_AT, &text);
     }
     let counting: Vec<&GroupSummary> =
@@ -163,6 +163,9 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(report) = &summary.exercised {
         exercised(&mut page, report, true);
     }
+    if let Some(discovery) = &summary.discovery {
+        page.item(0, (BOLD, "guided"), TEXT_AT, &discovery.headline());
+    }
     page.item(0, (BOLD, "report"), TEXT_AT, &shown(folder.join("summary.md")));
     page
 }
@@ -195,16 +198,13 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.line(format!("{:TEXT_AT$}  {}", "", longer(&quoted(&kept))));
         return;
     }
-    if let Some(cell) = summary.cells.iter().find(|cell| cell.name == first.cell) {
+    if let Some(command) = summary.command(first, folder) {
         let advice = match Thresholds::are_all(&group.checks) {
             true => "Repeat the run and see its report (only a soak applies thresholds):",
             false => "Reproduce it:",
         };
         page.item(0, (BOLD, "next"), TEXT_AT, advice);
-        let scenario = shown(folder.join(first.scenario.as_ref().unwrap_or(&cell.scenario)));
-        let seed =
-            first.scenario.as_ref().map_or(format!(" --seed {}", first.seed), |_| String::new());
-        page.line(format!("{:TEXT_AT$}  whitewater run {}{seed}", "", quoted(&scenario)));
+        page.line(format!("{:TEXT_AT$}  {command}", ""));
     }
 }
 
@@ -234,7 +234,7 @@ fn command(level: &str, title: &str, message: &str) -> String {
 }
 
 fn annotation(group: &GroupSummary) -> String {
-    let (Example { reason, cell, .. }, seed) = (&group.first, group.first.seed_text());
+    let (Example { reason, cell, .. }, seed) = (&group.first, &group.first.seed_text);
     let message = format!("{reason}\nFirst seen with seed {seed} ({cell})");
     command("error", &group.checks.join(", "), &message)
 }

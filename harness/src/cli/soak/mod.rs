@@ -94,7 +94,7 @@ pub struct Arguments {
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = units::parse_size,
           help_heading = "Output")]
     keep: u64,
-    /// Start a new soak instead of resuming an interrupted one.
+    /// Start a new soak instead of resuming an interrupted one, and without the corpus of --out.
     #[arg(long, help_heading = "Output")]
     fresh: bool,
     /// Output format.
@@ -191,9 +191,6 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         p99_max: arguments.max_latency,
         throughput_min: arguments.min_throughput,
     };
-    for dir in arguments.corpus.iter().filter(|it| !it.is_dir()) {
-        output::print_note(&format!("--corpus {}: no such directory", results::shown(dir)));
-    }
     let asked = Plan {
         format: PLAN_FORMAT,
         // Small enough to be typed again without a slip.

@@ -166,7 +166,8 @@ impl Faults {
     }
 
     fn evidence(&mut self, id: FaultId, now: Nanos, evidence: Json, out: &mut Vec<Action>) {
-        let kind = self.in_force.get(&id).map(|fault| fault.kind).or(self.healed.get(&id).copied());
+        let healed = || self.healed.iter().rev().find(|it| it.0 == id).map(|it| it.1);
+        let kind = self.in_force.get(&id).map(|fault| fault.kind).or_else(healed);
         if let Some(kind) = kind {
             out.push(record(id, now, FaultOp::Evidence, kind, vec![], Json::Null, evidence));
         }

@@ -293,3 +293,17 @@ fn an_aimed_read_goes_to_the_deposed_leader_and_outwaits_its_pause() {
     aim.follow(&[signal(NodeSignal::Continue)], &mut bench.clients);
     assert!(gives_up(&mut bench));
 }
+
+#[test]
+fn turns_taken_early_do_not_silence_a_client_after_the_last_heal() {
+    let mut bench = Bench::new(Some(10.0));
+    for _ in 0..1_000 {
+        bench.end(true);
+        bench.clients.rush();
+        bench.advance();
+    }
+    bench.end(true);
+    assert!(bench.clients.next_wakeup() > Some(90_000 * MS));
+    bench.clients.hasten(bench.now);
+    assert!(bench.clients.next_wakeup() < Some(3_000 * MS));
+}

@@ -159,10 +159,14 @@ impl Corpus {
         Some((pick, site, self.runs.get(&site.run)?.clone()))
     }
 
-    /// Removes a site.
-    pub(super) fn forget(&mut self, pick: &Pick) {
-        let state = self.states.get_mut(&pick.signal).and_then(|it| it.get_mut(&pick.state));
-        state.into_iter().for_each(|it| it.sites.retain(|site| site.run != pick.run));
+    /// Removes a site. A branch that missed its state has not tried it.
+    pub(super) fn forget(&mut self, pick: &Pick, is_missed: bool) {
+        if let Some(state) =
+            self.states.get_mut(&pick.signal).and_then(|it| it.get_mut(&pick.state))
+        {
+            state.sites.retain(|site| site.run != pick.run);
+            state.picks = state.picks.saturating_sub(is_missed.into());
+        }
     }
 
     /// Adds another corpus of the scenario. Shards inherit common counts, so the larger one stays.

@@ -22,7 +22,7 @@ use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::run::{Finished, Prepared, RunResult};
 pub use corpus::Corpus;
 use corpus::{Pick, Site};
-use signals::Reached;
+use signals::{Reached, Signal};
 
 /// Share of runs that start from a fresh seed, which also draws new node options and fault kinds.
 const FRESH_SHARE: f64 = 0.4;
@@ -98,7 +98,7 @@ pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
         || scenario.overrides().upgrade_to.is_some();
     if !prepared.backend().is_deterministic() {
         Some("--mode lockstep")
-    } else if is_scripted || !prepared.draws_faults() {
+    } else if is_scripted || !prepared.draws(|_| true) {
         Some("random faults, and no scripted faults, operations, branches or upgrade")
     } else if prepared.promises_quiet_times() {
         Some("a fault schedule without --availability and without a confirmation depth")
@@ -108,7 +108,11 @@ pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
 }
 
 /// The states of a finished run. Only a valid run has any: branches of another would inherit its failure.
-pub fn reached(finished: &Finished, heuristics: Heuristics) -> Option<Reached> {
+pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
+    let heuristics = match prepared.draws(|kind| kind == "kill-one") {
+        true => prepared.heuristics,
+        false => prepared.heuristics.without(Heuristic::CrashPoints),
+    };
     let RunResult::Judged(verdict) = &finished.result else { return None };
     (verdict.verdict == Overall::Valid && heuristics.has(Heuristic::Feedback))
         .then(|| signals::read(&finished.run_dir, verdict, heuristics))
@@ -183,10 +187,12 @@ impl Guide {
     pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> u64 {
         let branched_at = proposal.origin.branches.last().map_or(0, |it| nanos(it.at.0));
         // A failure must not be found over and over, and another version takes another path.
-        if let Some(pick) = &proposal.pick
-            && reached.is_none_or(|it| pick.time < branched_at && !it.has(pick.signal, &pick.state))
-        {
-            self.corpus.forget(pick);
+        if let Some(pick) = &proposal.pick {
+            let is_expected = pick.time < branched_at || pick.signal == Signal::CrashPoint;
+            let is_missed = reached.map(|it| is_expected && !it.has(pick.signal, &pick.state));
+            if is_missed != Some(false) {
+                self.corpus.forget(pick, is_missed.is_some());
+            }
         }
         let Some(Reached { ready, states }) = reached else { return 0 };
         // A branch needs time for its own faults.

@@ -1,5 +1,6 @@
 //! Lists of known bugs.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use results::scenario::{Mode, parse_toml};
@@ -8,10 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::run::resolve;
 use crate::search::frontend::Frontend;
+use crate::search::soak::known::is_built_in;
+use crate::search::soak::lifecycle::own_checks;
+use crate::search::soak::plan::Cell;
 
 /// The reference node's list.
 const REFERENCE: &str = include_str!("../../../../results/bugs/seeded.toml");
 const FILE_BYTES_MAX: u64 = 1 << 20;
+const NAME_BYTES_MAX: usize = 100;
 
 /// A list file.
 #[derive(Default, Deserialize)]
@@ -50,6 +55,11 @@ pub struct Bug {
     ignore: Vec<String>,
     /// Text of the finding.
     contains: String,
+}
+
+/// The name of a bug's directory.
+pub fn folder_of(name: &str) -> String {
+    name.replace(|it: char| !it.is_alphanumeric(), "-")
 }
 
 impl Bug {
@@ -113,24 +123,40 @@ impl List {
                 checks: Vec::new(),
                 ignore: None,
                 contains: String::new(),
-                scenario: Scenario { bug: Some(vec![name.to_owned()]), ..Scenario::default() },
+                scenario: Scenario::default(),
             }));
             self.bug.extend(listed);
         }
-        let count = |name: &str| self.bug.iter().filter(|it| it.name == name).count();
-        if let Some(twice) = self.bug.iter().find(|it| count(&it.name) > 1) {
-            return Err(format!("the bug `{}` is listed twice", twice.name));
+        let mut folders = BTreeSet::new();
+        for Entry { name, .. } in &self.bug {
+            if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(',') {
+                return Err(format!(
+                    "`{name:.100}`: a name has 1 to {NAME_BYTES_MAX} bytes, and no comma"
+                ));
+            }
+            if !folders.insert(folder_of(name)) {
+                return Err(format!("the bug `{name}` is listed twice, apart from punctuation"));
+            }
         }
-        if let Some(unknown) = wanted.iter().flatten().find(|name| count(name) == 0) {
+        if let Some(unknown) =
+            wanted.iter().flatten().find(|name| self.bug.iter().all(|it| it.name != **name))
+        {
             return Err(format!("the list has no bug called `{unknown}`"));
         }
         self.bug.retain(|it| wanted.as_ref().is_none_or(|names| names.contains(&it.name)));
         if self.bug.is_empty() {
-            return Err("no bugs to score: name a list, or a system with seeded bugs".to_owned());
+            return Err(
+                "no bugs to score: the list has none, or the system no seeded ones".to_owned()
+            );
         }
-        let bug = |Entry { name, checks, ignore, contains, scenario }| {
+        let bug = |Entry { name, checks, ignore, contains, scenario }: Entry| {
             let scenario = resolved(scenario).map_err(|why| format!("{name}: {why}"))?;
             let ignore = ignore.unwrap_or_else(|| self.ignore.clone());
+            let own = own_checks(&[Cell { name: String::new(), scenario: scenario.clone() }]);
+            let mut named = checks.iter().chain(&ignore);
+            if let Some(unknown) = named.find(|it| !is_built_in(it) && !own.contains(it)) {
+                return Err(format!("{name}: no check is called `{unknown}`"));
+            }
             Ok(Bug { name, scenario, checks, ignore, contains })
         };
         self.bug.into_iter().map(bug).collect()

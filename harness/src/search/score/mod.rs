@@ -25,7 +25,7 @@ use super::guide::{self, Search};
 use super::interrupts::Interrupts;
 use super::launcher::Launcher;
 use super::soak::plan::Shard;
-use crate::host::words::shown;
+use crate::host::words::{plural, shown};
 use crate::nemesis::heuristics::OFF;
 use crate::run::Prepared;
 use list::Bug;
@@ -102,6 +102,15 @@ impl Score<'_> {
     pub fn run(&self) -> anyhow::Result<(Vec<Row>, usize)> {
         let cases = self.cases()?;
         let mut done = read(self.out);
+        let keys = cases.iter().flat_map(|case| &case.trials);
+        if let others @ 1.. =
+            done.len().saturating_sub(keys.filter(|it| done.contains_key(&it.0)).count())
+        {
+            let (trials, out) = (plural(others as u64, "trial"), shown(self.out));
+            self.frontend.note(&format!(
+                "ignoring {trials} in {out} with another bug, seed, setting or build"
+            ));
+        }
         let shard = format!("{}-of-{}", self.shard.number, self.shard.of);
         let running = self.out.join(format!("running.{shard}"));
         let path = self.out.join(format!("trials.{shard}.jsonl"));
@@ -121,9 +130,8 @@ impl Score<'_> {
             let (bug, search, traces) =
                 (case.bug.name.clone(), case.arm.name(), case.prepared.scenario().trace);
             let found = if outcome.checks.is_empty() { "not found" } else { "found" };
-            let Outcome { runs, cpu_s, .. } = outcome;
-            self.frontend
-                .step(&format!("{bug}, {search}: {found} in {runs} runs, {cpu_s:.1} CPU s"));
+            let (runs, cpu_s) = (plural(outcome.runs, "run"), outcome.cpu_s);
+            self.frontend.step(&format!("{bug}, {search}: {found} in {runs}, {cpu_s:.1} CPU s"));
             let line = Line { key, bug, search, traces, first_seed, outcome };
             // The leading newline ends a line that a kill or a full disk has cut.
             let text = format!("\n{}", serde_json::to_string(&line)?);
@@ -150,14 +158,18 @@ impl Score<'_> {
             self.bugs.iter().flat_map(|bug| self.arms.iter().map(move |arm| (bug, arm)))
         {
             let named = |why: &dyn std::fmt::Display| usage(format!("{}: {why}", bug.name));
-            let scenario = arm.scenario(bug);
+            let mut scenario = arm.scenario(bug);
             // Only a system that was prepared with traces has its decoder.
             let built =
                 cases.iter().rev().filter(|it| it.prepared.scenario().trace >= scenario.trace);
             let reused =
                 built.map(|it| it.prepared.for_scenario(scenario.clone())).find_map(Result::ok);
             let prepared = reused.map_or_else(|| self.frontend.prepare(scenario.clone()), Ok);
-            let prepared = prepared.map_err(|why| named(&why))?;
+            let mut prepared = prepared.map_err(|why| named(&why))?;
+            if scenario.bug.is_empty() && prepared.seeded_bugs().any(|it| it == bug.name) {
+                scenario.bug.push(bug.name.clone());
+                prepared = prepared.for_scenario(scenario.clone())?;
+            }
             if let Some(need) = guide::obstacle(&prepared).filter(|_| arm.search == Search::Guided)
             {
                 Err(named(&format!("the guided search needs {need}; use --search random")))?;
@@ -168,7 +180,15 @@ impl Score<'_> {
             let trial = |attempt: u32| {
                 let seeds = Stream::new(self.seed, &bug.name);
                 let first_seed = seeds.at(attempt.into()).below(1_000_000_000);
-                let all = (bug, &scenario, arm.name(), first_seed, self.limit, &*version, &program);
+                let all = (
+                    bug,
+                    &scenario,
+                    arm.name(),
+                    first_seed,
+                    (self.limit, self.jobs),
+                    &*version,
+                    &program,
+                );
                 let digest = blake3::hash(&serde_json::to_vec(&all).expect("settings are JSON"));
                 (format!("{:.24}", digest.to_hex().as_str()), first_seed)
             };
@@ -202,8 +222,7 @@ impl Score<'_> {
             Err((_, why)) => return Err(anyhow!("{}: {why}", bug.name)),
         };
         if let Some(run) = found {
-            let name = bug.name.replace(|it: char| !it.is_alphanumeric(), "-");
-            let kept = self.out.join("found").join(name);
+            let kept = self.out.join("found").join(list::folder_of(&bug.name));
             // A directory that exists is not replaced.
             let _ =
                 fs::create_dir_all(self.out.join("found")).and_then(|()| fs::rename(&run, kept));

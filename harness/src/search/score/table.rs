@@ -42,7 +42,7 @@ impl Row {
             found: trials.iter().filter(|it| !it.checks.is_empty()).count(),
             median_runs: median(|it| it.runs as f64),
             median_cpu_s: median(|it| it.cpu_s),
-            cpu_s: trials.iter().map(|it| it.cpu_s).sum(),
+            cpu_s: trials.iter().fold(0.0, |sum, it| sum + it.cpu_s),
             runs: trials.iter().map(|it| it.runs).sum(),
             undecided: trials.iter().map(|it| it.undecided).sum(),
             checks: trials.iter().flat_map(|it| it.checks.clone()).collect(),

@@ -11,7 +11,6 @@ use results::{Manifest, Overall, Resolved, exit_code};
 use serde::{Deserialize, Serialize};
 
 use super::list::Bug;
-use crate::nemesis::heuristics::Heuristics;
 use crate::run::{Finished, RunResult};
 use crate::search::executor::{self, Strategy};
 use crate::search::guide::signals::Reached;
@@ -19,7 +18,7 @@ use crate::search::guide::{self, Corpus, Guide, Origin, Proposal};
 use crate::search::launcher::Launcher;
 
 /// A trial is abandoned if so many runs in a row test nothing.
-const BROKEN_RUNS_MAX: u32 = 3;
+const BROKEN_RUNS_MAX: usize = 3;
 
 /// The result of a trial.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -67,8 +66,7 @@ impl Trial<'_> {
         &self,
         launcher: Launcher<'_>,
     ) -> Result<Option<(Outcome, Option<PathBuf>)>, Broken> {
-        let heuristics = Heuristics::parse(&self.scenario.heuristics());
-        let heuristics = heuristics.map_err(|why| (exit_code::USAGE, why))?;
+        let heuristics = launcher.prepared.heuristics;
         let is_over = AtomicBool::new(false);
         let mut search = Searching {
             trial: self,
@@ -86,10 +84,10 @@ impl Trial<'_> {
         let own = Launcher { should_stop: &should_stop, ..launcher };
         executor::execute(&mut search, self.jobs, |proposal: Proposal| {
             let finished = own.run(&proposal.origin.of(self.scenario));
-            let reached = finished.as_ref().and_then(|it| guide::reached(it, heuristics));
+            let reached = finished.as_ref().and_then(|it| guide::reached(it, launcher.prepared));
             (proposal, finished, reached)
         });
-        if search.broken.len() >= BROKEN_RUNS_MAX as usize || search.outcome.runs == 0 {
+        if search.broken.len() >= BROKEN_RUNS_MAX || search.outcome.runs == 0 {
             search.broken.pop().map_or(Ok(()), Err)?;
         }
         Ok(is_over.load(Ordering::Relaxed).then_some((search.outcome, search.found)))
@@ -113,13 +111,13 @@ impl Searching<'_> {
                 return self.broken.push((exit_code::USAGE, why.clone()));
             }
         };
-        if let Some(failure) = verdict.harness_failures.first() {
+        let checks = self.trial.bug.shown_by(verdict);
+        if let Some(failure) = verdict.harness_failures.first().filter(|_| checks.is_empty()) {
             return self.broken.push((exit_code::HARNESS_FAILURE, failure.reason.clone()));
         }
         self.broken.clear();
         self.outcome.runs += 1;
         self.outcome.undecided += u64::from(verdict.verdict == Overall::Unknown);
-        let checks = self.trial.bug.shown_by(verdict);
         if !checks.is_empty() && self.cpu() <= self.trial.limit {
             (self.outcome.checks, self.outcome.origin) = (checks, Some(proposal.origin.clone()));
             self.found = Some(finished.run_dir.path().to_owned());
@@ -159,8 +157,7 @@ impl Strategy for Searching<'_> {
     }
 
     fn tick(&mut self) {
-        let is_spent =
-            self.cpu() >= self.trial.limit || self.broken.len() >= BROKEN_RUNS_MAX as usize;
+        let is_spent = self.cpu() >= self.trial.limit || self.broken.len() >= BROKEN_RUNS_MAX;
         if is_spent && !self.is_over.load(Ordering::Relaxed) {
             self.end();
         }

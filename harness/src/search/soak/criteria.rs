@@ -21,14 +21,14 @@ impl Criteria {
                 "no run finished (the soak must last longer than --time-limit)".to_owned(),
             );
         }
-        let open = undecided + tally.known_undecided;
-        if open as f64 > self.undecided_max * runs as f64 {
+        let open = undecided + tally.known_undecided - tally.vacuous_branches;
+        if open as f64 > self.undecided_max * (runs - tally.vacuous_branches) as f64 {
             let (checks, alike) = tally.undecided.iter().max_by_key(|(_, alike)| alike.count)?;
             return Some(format!(
                 "{open} of {runs} runs are undecided, more than --max-undecided allows; most often {}, \
                  first with seed {}: {}",
                 checks.join(", "),
-                alike.first.seed,
+                alike.first.seed_text(),
                 alike.first.reason
             ));
         }
@@ -69,4 +69,23 @@ pub mod tests {
 
     /// The defaults of the flags.
     pub const USUAL: Criteria = Criteria { undecided_max: 0.01, runs_min: 0 };
+
+    #[test]
+    fn only_vacuous_branches_are_exempt_from_the_limit() {
+        use super::super::log::tests::record;
+        use crate::search::guide::Origin;
+        use results::Overall::{Unknown, Valid};
+
+        let passes = |origin: Option<Origin>, check: &str| {
+            let mut tally = Tally::new(1, Default::default());
+            tally.add(&record(0, Valid, &[]), "");
+            let mut open = record(1, Unknown, &[]);
+            (open.origin, open.undecided) = (origin, vec![check.to_owned()]);
+            tally.add(&open, "");
+            USUAL.unmet(&tally, true).is_none()
+        };
+        assert!(passes(Some(Origin::fresh(1)), "vacuity"));
+        assert!(!passes(None, "vacuity"));
+        assert!(!passes(Some(Origin::fresh(1)), "liveness"));
+    }
 }

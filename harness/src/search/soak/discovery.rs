@@ -2,19 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::time::Duration;
 
-use results::Span;
 use serde::Serialize;
+
+use crate::host::words::plural;
 
 /// Most intervals of a plot.
 const INTERVALS_MAX: u64 = 12;
 /// Characters of the longest bar.
 const BAR_MAX: f64 = 40.0;
 
+/// Explains the plot.
+pub const LEGEND: &str = "States are protocol conditions, log templates, message sequences and file operations of \
+    valid runs; the bars are logarithmic. Once few are new, change faults, options or workloads instead of \
+    soaking longer. Guided runs are related, so failure rates describe the search.";
+
 /// The field `discovery` of `summary.json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Discovery {
+    /// Runs that branched from an earlier one.
+    pub branches: u64,
     /// The length of each interval, in seconds.
     pub interval_s: u64,
     /// States that no earlier run had reached, per interval since the soak began.
@@ -23,7 +30,12 @@ pub struct Discovery {
 
 impl Discovery {
     /// Sums up counts by second between two times, in milliseconds since 1970.
-    pub fn new(by_second: &BTreeMap<u64, u64>, began_ms: u64, ended_ms: u64) -> Discovery {
+    pub fn new(
+        by_second: &BTreeMap<u64, u64>,
+        branches: u64,
+        began_ms: u64,
+        ended_ms: u64,
+    ) -> Discovery {
         let began = began_ms / 1_000;
         let seconds = (ended_ms / 1_000).saturating_sub(began).max(1);
         let interval_s = seconds.div_ceil(INTERVALS_MAX);
@@ -32,13 +44,14 @@ impl Discovery {
             let at = (second.saturating_sub(began) / interval_s).min(new_states.len() as u64 - 1);
             new_states[at as usize] = new_states[at as usize].saturating_add(*count);
         }
-        Discovery { interval_s, new_states }
+        Discovery { branches, interval_s, new_states }
     }
 
     pub fn headline(&self) -> String {
         let sum = |counts: &[u64]| counts.iter().copied().fold(0, u64::saturating_add);
         let late = &self.new_states[self.new_states.len() / 2..];
-        format!("{} new states, {} of them in the second half", sum(&self.new_states), sum(late))
+        let (all, late) = (plural(sum(&self.new_states), "new state"), sum(late));
+        format!("{all}, {late} in the second half; {} branched", plural(self.branches, "run"))
     }
 
     /// A bar per interval. The scale is logarithmic, because the first runs find most states.
@@ -47,7 +60,8 @@ impl Discovery {
         let most = self.new_states.iter().copied().max().unwrap_or(0).max(1);
         let mut out = String::new();
         for (at, count) in (0..).zip(&self.new_states) {
-            let from = Span(Duration::from_secs(at * self.interval_s)).to_string();
+            let s = at * self.interval_s;
+            let from = format!("{}:{:02}:{:02}", s / 3_600, s / 60 % 60, s % 60);
             let bar = "█".repeat((BAR_MAX * size(*count) / size(most)).ceil() as usize);
             let _ = writeln!(out, "{}", format!("{from:>9} {count:>7} {bar}").trim_end());
         }
@@ -62,12 +76,12 @@ mod tests {
     #[test]
     fn every_state_is_in_one_interval_whatever_the_clock_did() {
         let counts = [(5, 1), (100, 99), (111, 9), (135, 2), (9_999, 1)].into();
-        let discovery = Discovery::new(&counts, 100_000, 136_000);
+        let discovery = Discovery::new(&counts, 1, 100_000, 136_000);
         assert_eq!(discovery.interval_s, 3);
         assert_eq!(discovery.new_states, [100, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 3]);
-        assert_eq!(discovery.headline(), "112 new states, 3 of them in the second half");
+        assert_eq!(discovery.headline(), "112 new states, 3 in the second half; 1 run branched");
         let bars: Vec<_> = discovery.plot().lines().map(|it| it.matches('█').count()).collect();
         assert_eq!(bars[..4], [40, 0, 0, 20]);
-        assert_eq!(Discovery::new(&counts, 7_000, 0).new_states, [112]);
+        assert_eq!(Discovery::new(&counts, 1, 7_000, 0).new_states, [112]);
     }
 }

@@ -26,7 +26,10 @@ impl Guides {
     pub fn load(plan: &Plan, sources: &[PathBuf], frontend: &dyn Frontend) -> Guides {
         let mut soaks: Vec<PathBuf> = Vec::new();
         for source in sources.iter().filter(|_| !plan.guided.is_empty()) {
-            soaks.extend(merge::find(std::slice::from_ref(source)).unwrap_or_default());
+            match merge::find(std::slice::from_ref(source)) {
+                Ok(found) => soaks.extend(found),
+                Err(why) => frontend.note(&format!("no corpus from {why}")),
+            }
         }
         // Their names begin with their time.
         soaks.sort_by(|a, b| b.file_name().cmp(&a.file_name()));

@@ -29,7 +29,7 @@ pub fn xml(summary: &Summary) -> String {
 pub fn errors(summary: &Summary) -> Vec<(&'static str, String)> {
     let problem = summary.problem.clone().map(|problem| ("the soak is whole", problem));
     let harness = summary.harness_failure.as_ref().map(|failure| {
-        let (runs, seed, reason) = (summary.harness_failures, failure.seed_text(), &failure.reason);
+        let (runs, seed, reason) = (summary.harness_failures, &failure.seed_text, &failure.reason);
         ("no failure of the harness", format!("{runs} runs, first seed {seed}: {reason}"))
     });
     let undecided = summary.undecided_reason.clone().map(|why| ("the soak is decided", why));
@@ -108,7 +108,7 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> TestCa
 fn details(group: &GroupSummary) -> String {
     let first = &group.first;
     let mut text =
-        format!("{}\nFirst seen with seed {} ({}).\n", first.reason, first.seed_text(), first.cell);
+        format!("{}\nFirst seen with seed {} ({}).\n", first.reason, first.seed_text, first.cell);
     if let Some(path) = group.shrunk.as_ref().and_then(|it| it.shrunk.as_ref()) {
         let _ = writeln!(text, "Smallest scenario that fails: {}", path.display());
     }

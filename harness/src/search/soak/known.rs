@@ -25,7 +25,7 @@ const CHECKS: &[&str] = &[
 ];
 
 /// Whether a run can have a built-in check of this name.
-fn is_built_in(name: &str) -> bool {
+pub fn is_built_in(name: &str) -> bool {
     CHECKS.contains(&name)
         || name == By::Revisioned.name()
         || Thresholds::NAMES.contains(&name)

@@ -120,7 +120,7 @@ impl Soak {
         let free = storage::free_bytes(store.folder()).unwrap_or(u64::MAX);
         let keep_max = keep.min(store.kept_bytes().saturating_add(free / 2));
         let store = store.keeping(keep_max);
-        corpus.push(out);
+        corpus.extend((!fresh).then_some(out));
         let guides = Guides::load(store.plan(), &corpus, frontend);
         let interrupts = Interrupts::listen(runtime, frontend);
         let plan = store.plan();

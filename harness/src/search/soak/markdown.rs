@@ -69,7 +69,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             out,
             "\n## Harness failures\n\n{} runs. First with seed {} ({}): {}\n",
             summary.harness_failures,
-            failure.seed_text(),
+            failure.seed_text,
             escaped(&failure.cell),
             escaped(&failure.reason)
         );
@@ -83,7 +83,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
                 "| {} | {} | {} | {} |",
                 escaped(&group.checks.join(", ")),
                 group.count,
-                group.first.seed_text(),
+                group.first.seed_text,
                 escaped(&group.first.reason)
             );
         }
@@ -96,8 +96,11 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     }
     if let Some(discovery) = &summary.discovery {
         let (headline, plot) = (discovery.headline(), discovery.plot());
-        let _ =
-            write!(out, "\n## New states\n\n{headline} (logarithmic bars).\n\n```\n{plot}```\n");
+        let _ = write!(
+            out,
+            "\n## New states\n\n{headline}.\n\n```\n{plot}```\n\n{}\n",
+            super::discovery::LEGEND
+        );
     }
     out += "\n## Runs\n\n| runs of | runs | violations | undecided |\n|---|---|---|---|\n";
     for cell in summary.cells.iter().take(CELLS_MAX) {
@@ -165,8 +168,13 @@ pub fn headline(summary: &Summary) -> String {
         let (none, all) = (summary.cells_undecided, summary.cells.len());
         let _ = write!(text, ", {none} of {all} combinations without a decided run");
     }
-    if summary.undecided > 0 {
-        let share = 100.0 * summary.undecided as f64 / summary.runs.max(1) as f64;
+    let short = summary.vacuous_branches;
+    if short > 0 {
+        let _ =
+            write!(text, ", {short} vacuous {}", if short == 1 { "branch" } else { "branches" });
+    }
+    if summary.undecided > short {
+        let share = 100.0 * (summary.undecided - short) as f64 / (summary.runs - short) as f64;
         let most = 100.0 * summary.undecided_max;
         let _ = write!(text, ", {share:.1} % undecided (limit {most} %)");
     }
@@ -290,8 +298,10 @@ fn accepting(summary: &Summary, groups: &[&GroupSummary]) -> String {
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
     let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), frequency(group));
-    let _ =
-        writeln!(out, "- first seen with seed {} ({})", first.seed_text(), escaped(&first.cell));
+    let _ = writeln!(out, "- first seen with seed {} ({})", first.seed_text, escaped(&first.cell));
+    if let Some(command) = summary.command(first, folder).filter(|_| summary.discovery.is_some()) {
+        let _ = writeln!(out, "- repeat it: {}", code(&command));
+    }
     if group.cells.len() > 1 {
         let cells: Vec<String> = group.cells.iter().take(20).map(|cell| escaped(cell)).collect();
         let more = if group.cells.len() > 20 { ", …" } else { "" };
@@ -336,7 +346,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
                 "| {} | {} | {} |",
                 escaped(&pattern.pattern),
                 pattern.count,
-                pattern.first.seed_text()
+                pattern.first.seed_text
             );
         }
     }

@@ -112,9 +112,9 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
                 && plan.has(&record)
             {
                 runs += 1;
-                let rank = rank(&record);
-                let known = worst.entry(record.run).or_insert(rank);
-                *known = (*known).max(rank);
+                let rank = rank(&record, &plan, &known);
+                let highest = worst.entry(record.run).or_insert(rank);
+                *highest = (*highest).max(rank);
             }
         })?;
         let reported = Reported::read(folder);
@@ -168,7 +168,7 @@ fn add_up(
     for folder in folders {
         read(&log(folder), |line| match line {
             Line::Run(mut record) => {
-                if worst.get(&record.run) == Some(&rank(&record)) {
+                if worst.get(&record.run) == Some(&rank(&record, plan, tally.known())) {
                     worst.remove(&record.run);
                     record.kept = record.kept.map(|kept| folder.join(kept));
                     let name = plan.cells.get(record.cell).map_or("", |cell| &cell.name);
@@ -177,7 +177,7 @@ fn add_up(
             }
             Line::Rerun(mut record) => {
                 record.kept = record.kept.map(|kept| folder.join(kept));
-                reruns.insert((record.run, rank(&record)), record);
+                reruns.insert((record.run, rank(&record, plan, tally.known())), record);
             }
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Followed(mut one) => {
@@ -196,13 +196,15 @@ fn add_up(
 }
 
 /// How bad a result is; then a number that only the same result has.
-fn rank(record: &Record) -> (u8, u64) {
+fn rank(record: &Record, plan: &Plan, known: &Known) -> (u8, u64) {
+    let cell = plan.cells.get(record.cell).map_or("", |cell| &cell.name);
     // What was decided counts more than what was not.
     let severity = match record.verdict {
         Overall::HarnessFailure => 0,
         Overall::Unknown => 1,
         Overall::Valid => 2,
-        Overall::Violation => 3,
+        Overall::Violation if known.find(&record.violated, &record.reason, cell).is_some() => 3,
+        Overall::Violation => 4,
     };
     let mut hasher = FxHasher::default();
     (&record.violated, &record.undecided, &record.reason, &record.system).hash(&mut hasher);

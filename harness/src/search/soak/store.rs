@@ -439,7 +439,8 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
     for example in summary.examples() {
         if let (Some(path), Some(scenario)) = (&example.scenario, &example.branch)
             && let path = folder.join(path)
-            && !path.exists()
+            // Merges of different nights share a folder.
+            && (summary.state == State::Merged || !path.exists())
         {
             let parent = path.parent().unwrap_or(folder);
             fs::create_dir_all(parent).map_err(io("create the directory", parent))?;

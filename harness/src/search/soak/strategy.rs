@@ -31,8 +31,8 @@ use crate::search::launcher::{Failure, Unwatched, caught};
 
 /// How often the reports are written.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
-/// How often the corpus is written.
-const SAVE_EVERY: Duration = Duration::from_mins(1);
+/// The corpus is written as often as the reports, unless that takes more than one part in so many.
+const SAVE_SHARE: u32 = 200;
 /// Runs that are ended have so long to be judged.
 const JUDGING_MAX: Duration = Duration::from_secs(5);
 /// So many runs whose nodes never served are enough if there is no other run.
@@ -84,7 +84,7 @@ struct Scheduler<'a, D> {
     store: Store,
     display: D,
     guides: Guides,
-    saved: Instant,
+    next_save: Instant,
     /// The file stamps and version of each cell's system.
     systems: Vec<(FileStamps, String)>,
     /// Failed runs to repeat on the current version, scheduled before new runs.
@@ -129,7 +129,7 @@ pub fn run(
         store,
         display,
         guides,
-        saved: Instant::now(),
+        next_save: Instant::now() + REPORT_EVERY,
         systems: Vec::new(),
         reruns: BTreeSet::new(),
         missing: finished.missing.into(),
@@ -162,9 +162,8 @@ pub fn run(
                 let interrupts = || setup.interrupts.receiver(place.run);
                 let run = prepared.repeat(seed, 1, &running, interrupts, &mut watcher);
                 let repeated = setup.runtime.block_on(run)?;
-                reached = own
-                    .zip(repeated.runs.first())
-                    .and_then(|(own, it)| guide::reached(it, own.heuristics));
+                reached =
+                    own.zip(repeated.runs.first()).and_then(|(own, it)| guide::reached(it, &own));
                 Ok(repeated)
             });
             let place = Place { ended_unix_ms: machine::unix_ns() / 1_000_000, ..place };
@@ -259,7 +258,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             self.cancel();
         } else if self.reported.elapsed() >= REPORT_EVERY {
             self.report();
-        } else if self.saved.elapsed() >= SAVE_EVERY {
+        } else if Instant::now() >= self.next_save {
             self.save();
         }
         (self.display)(&self.store);
@@ -290,12 +289,13 @@ impl<D> Scheduler<'_, D> {
 
     /// Writes the corpora. A failure costs later soaks only their head start.
     fn save(&mut self) {
+        let began = Instant::now();
         if let Err(error) = self.guides.save(self.store.folder()) {
             self.setup
                 .frontend
                 .note(&format!("the corpus was not saved: {}", storage::explain(&error)));
         }
-        self.saved = Instant::now();
+        self.next_save = Instant::now() + REPORT_EVERY.max(began.elapsed() * SAVE_SHARE);
     }
 
     fn summary(&self, state: State) -> Summary {

@@ -1,7 +1,7 @@
 //! `summary.json`: what a soak has come to so far, for programs. The pages for people say the same.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use results::coverage::{Coverage, Report};
 use results::{Resolved, exit_code};
@@ -13,6 +13,8 @@ use super::known::{Day, Known};
 use super::plan::Plan;
 use super::plan::Shard;
 use super::tally::{Alike, Group, GroupKey, Outcome, Tally};
+use crate::host::shell::quoted;
+use crate::host::words::shown;
 use crate::search::statistics::wilson;
 
 /// Version of the `summary.json` format.
@@ -51,6 +53,8 @@ pub struct Summary {
     pub planned: Option<u64>,
     pub violations: u64,
     pub undecided: u64,
+    /// Of those, the vacuous branches, which `undecided_max` does not limit.
+    pub vacuous_branches: u64,
     /// Share of the runs that may be undecided.
     pub undecided_max: f64,
     /// Why the outcome is `undecided`, unless `problem` says it.
@@ -99,16 +103,9 @@ pub struct Example {
     /// The content of that file.
     #[serde(skip)]
     pub branch: Option<Resolved>,
-}
-
-impl Example {
-    /// Its seed, and for a branch the scenario without which the seed means nothing.
-    pub fn seed_text(&self) -> String {
-        match &self.scenario {
-            Some(path) => format!("{} in {}", self.seed, path.display()),
-            None => self.seed.to_string(),
-        }
-    }
+    /// The seed, for people.
+    #[serde(skip)]
+    pub seed_text: String,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -247,6 +244,7 @@ impl Summary {
             planned: if state == State::Merged { plan.runs } else { plan.ours() },
             violations: tally.counts.failed,
             undecided: tally.counts.undecided,
+            vacuous_branches: tally.vacuous_branches,
             undecided_max: criteria.undecided_max,
             undecided_reason: criteria
                 .unmet(tally, is_whole)
@@ -262,8 +260,9 @@ impl Summary {
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
             exercised: tally.coverage.as_ref().map(Coverage::report),
-            discovery: (tally.discoveries.as_ref())
-                .map(|it| Discovery::new(it, plan.began_unix_ms, tally.last_unix_ms)),
+            discovery: (tally.discoveries.as_ref()).map(|it| {
+                Discovery::new(it, tally.branches, plan.began_unix_ms, tally.last_unix_ms)
+            }),
         }
     }
 
@@ -285,6 +284,14 @@ impl Summary {
             problem: Some(problem.text.clone()),
             ..self
         }
+    }
+
+    /// The command that repeats a run, given the soak's folder.
+    pub fn command(&self, run: &Example, folder: &Path) -> Option<String> {
+        let cell = self.cells.iter().find(|cell| cell.name == run.cell)?;
+        let scenario = shown(folder.join(run.scenario.as_ref().unwrap_or(&cell.scenario)));
+        let seed = run.scenario.as_ref().map_or(format!(" --seed {}", run.seed), |_| String::new());
+        Some(format!("whitewater run {}{seed}", quoted(&scenario)))
     }
 
     /// All runs that it names.
@@ -335,7 +342,8 @@ impl Names<'_> {
             seed: first.seed,
             cell: self.name(first.cell),
             reason: first.reason.clone(),
-            scenario: origin.map(|_| format!("branches/{}.toml", first.run).into()),
+            scenario: first.scenario(),
+            seed_text: first.seed_text(),
             branch: origin.map(|it| it.of(&self.0.scenario(first.cell))),
         }
     }

@@ -49,6 +49,19 @@ pub struct First {
 }
 
 impl First {
+    /// Its seed. That of a branch means nothing without the scenario.
+    pub fn seed_text(&self) -> String {
+        match self.origin.as_ref().zip(self.scenario()) {
+            Some((origin, path)) => format!("{} and {}", origin.seed, path.display()),
+            None => self.seed.to_string(),
+        }
+    }
+
+    /// For a branch: the scenario that repeats it, within the soak's folder.
+    pub fn scenario(&self) -> Option<std::path::PathBuf> {
+        self.origin.as_ref().map(|_| format!("branches/{}.toml", self.run).into())
+    }
+
     fn of(record: &Record) -> First {
         First {
             run: record.run,
@@ -152,6 +165,11 @@ pub struct Tally {
     pub versions: Versions,
     /// New states of the guided search, by the second since 1970; `None` without that search.
     pub discoveries: Option<BTreeMap<u64, u64>>,
+    /// Runs that were branches.
+    pub branches: u64,
+    /// Branches that were undecided only because they were vacuous. The search cut them short, so
+    /// they say nothing of the scenario.
+    pub vacuous_branches: u64,
     /// The failed runs that were branches, for their reruns.
     pub failed_branches: BTreeMap<u64, Origin>,
     known: Known,
@@ -217,6 +235,8 @@ impl Tally {
             coverage: None,
             versions: Versions::default(),
             discoveries: None,
+            branches: 0,
+            vacuous_branches: 0,
             failed_branches: BTreeMap::new(),
         }
     }
@@ -230,6 +250,7 @@ impl Tally {
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
         self.versions.add(record);
+        self.branches += u64::from(record.origin.is_some());
         if let Some(new) = record.new_states {
             let discoveries = self.discoveries.get_or_insert_default();
             if new > 0 {
@@ -260,7 +281,11 @@ impl Tally {
                     add_to(&mut self.undecided, record.undecided.clone(), &open);
                 }
             }
-            Overall::Unknown => add_to(&mut self.undecided, record.undecided.clone(), record),
+            Overall::Unknown => {
+                self.vacuous_branches +=
+                    u64::from(record.origin.is_some() && record.undecided == ["vacuity"]);
+                add_to(&mut self.undecided, record.undecided.clone(), record);
+            }
             Overall::HarnessFailure => match &mut self.harness_failures {
                 Some(failures) => failures.add(record),
                 None => {
