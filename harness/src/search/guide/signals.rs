@@ -71,8 +71,12 @@ impl Reached {
 struct Collector {
     window: RangeInclusive<u64>,
     branched_at: u64,
-    first: BTreeMap<(Signal, bool, String), (u64, Option<u32>, Option<u32>)>,
+    /// By signal, whether it follows the last branch, and name.
+    first: BTreeMap<(Signal, bool, String), Place>,
 }
+
+/// The `time`, `node` and `halt_after` of an [`Occurrence`].
+type Place = (u64, Option<u32>, Option<u32>);
 
 impl Collector {
     fn add(&mut self, signal: Signal, name: String, time: u64, node: Option<usize>) {
