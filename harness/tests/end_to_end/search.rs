@@ -86,7 +86,7 @@ fn a_strike_hits_its_node_at_once_and_changes_nothing_before() {
     let records = |out: &str, branch: &str| {
         let file = scene.file("s.toml", format!("heuristics = [\"all\"]\n{branch}"));
         scene
-            .whitewater(&format!("run {file} {SHORT} --faults pause --seed 2 --out {out}"))
+            .whitewater(&format!("run {file} {SHORT} --faults delay-node --seed 2 --out {out}"))
             .expect(VALID);
         ["history.jsonl", "faults.jsonl"].map(|it| lines(&scene.path(out).join("latest").join(it)))
     };

@@ -51,7 +51,10 @@ impl Discovery {
         let sum = |counts: &[u64]| counts.iter().copied().fold(0, u64::saturating_add);
         let late = &self.new_states[self.new_states.len() / 2..];
         let (all, late) = (plural(sum(&self.new_states), "state"), sum(late));
-        format!("{all} discovered, {late} in the second half; {} branched", plural(self.branches, "run"))
+        format!(
+            "{all} discovered, {late} in the second half; {} branched",
+            plural(self.branches, "run")
+        )
     }
 
     /// A bar per interval. The scale is logarithmic, because the first runs find most states.
@@ -79,7 +82,10 @@ mod tests {
         let discovery = Discovery::new(&counts, 1, 100_000, 136_000);
         assert_eq!(discovery.interval_s, 3);
         assert_eq!(discovery.new_states, [100, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 3]);
-        assert_eq!(discovery.headline(), "112 states discovered, 3 in the second half; 1 run branched");
+        assert_eq!(
+            discovery.headline(),
+            "112 states discovered, 3 in the second half; 1 run branched"
+        );
         let bars: Vec<_> = discovery.plot().lines().map(|it| it.matches('█').count()).collect();
         assert_eq!(bars[..4], [40, 0, 0, 20]);
         assert_eq!(Discovery::new(&counts, 1, 7_000, 0).new_states, [112]);
