@@ -97,21 +97,23 @@ impl Rule for MembershipSafety {
         let Some(leading) = state.leading.filter(|it| it.term == event.head.term) else { return };
         let Some(first_idx) = leading.first_idx.filter(|first| cfg.idx >= *first) else { return };
         let previous = last_change_of_voters(log, before, &old, cluster);
-        if state.commit < previous {
+        // A snapshot covers only committed entries, and needs no `commit` event.
+        let commit = state.commit.max(state.snapshot);
+        if commit < previous {
             self.order.offer(cfg.idx, place, || {
                 violation(format!(
                     "{name} changes the configuration at index {} before the change at index \
-                     {previous} is committed (its commit index is {})",
-                    cfg.idx, state.commit
+                     {previous} is committed (its commit index is {commit})",
+                    cfg.idx
                 ))
             });
         }
-        if is_single(&old, &new) && state.commit < first_idx {
+        if is_single(&old, &new) && commit < first_idx {
             self.order.offer(cfg.idx, place, || {
                 violation(format!(
                     "{name} changes the configuration at index {} by single servers before it has \
-                     committed an entry of its term {} (its commit index is {})",
-                    cfg.idx, leading.term, state.commit
+                     committed an entry of its term {} (its commit index is {commit})",
+                    cfg.idx, leading.term
                 ))
             });
         }
@@ -283,6 +285,18 @@ mod tests {
         nodes.told(2, 1, 2, &[1, 2, 3, 4], &[]).told(2, 1, 3, &[2, 3, 4], &[]);
         nodes.trunc(2, 2, 3).told(2, 2, 2, &[1, 2, 3, 4], &[]);
         assert_eq!(judge(&nodes), Outcome::Valid);
+    }
+
+    #[test]
+    fn a_change_within_an_installed_snapshot_is_committed() {
+        let mut nodes = leading();
+        nodes.configure(1, 1, &[2, 3, 4], &[1, 2, 3]).commit(1, 1, 2, &[]);
+        let ch = nodes.nodes[0].log[1].1.0;
+        nodes.event(2, 1, protocol::trace::TraceKind::Other("x".into()));
+        nodes.install_raw(2, 2, 1, ch);
+        nodes.nodes[1].log = nodes.nodes[0].log.clone();
+        nodes.told(2, 1, 2, &[2, 3, 4], &[1, 2, 3]).leader(2, 2).append(2, 2, &[2]);
+        assert_eq!(judge(nodes.configure(2, 2, &[2, 3, 4], &[])), Outcome::Valid);
     }
 
     #[test]
