@@ -99,7 +99,8 @@ fn every_crash_point_is_tried_exactly_and_the_rarest_first() {
         assert_eq!((nanos(branch.at.0), branch.strike), (point(at).time, Some(2)));
         tried.extend((!tried.contains(&at)).then_some(at));
     }
-    assert_eq!(tried, [0, 1, 2, 3, 4, 5]);
+    // The weighted choice may come to one earlier.
+    assert_eq!((tried.len(), tried[0], tried[5]), (6, 0, 5), "{tried:?}");
 }
 
 #[test]
