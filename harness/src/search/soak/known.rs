@@ -13,6 +13,7 @@ use crate::judge::By;
 const CHECKS: &[&str] = &[
     "linearizable",
     "liveness",
+    "assertions",
     "availability",
     "confidentiality",
     "replicas",
