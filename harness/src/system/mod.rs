@@ -27,6 +27,7 @@ mod templates;
 mod timing;
 mod upgrade;
 mod user;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -127,6 +128,9 @@ pub struct System {
     /// Environment variables of nodes, beside `PATH`, `HOME` and `TMPDIR`.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
+    /// Additions to `env` from a version on. [`System::load`] applies and removes them.
+    #[serde(default, skip_serializing)]
+    env_since: BTreeMap<String, BTreeMap<String, String>>,
     /// Optional parts of the node contract that its nodes offer, beside those that `describe` lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub features: Option<Vec<String>>,
@@ -293,14 +297,7 @@ impl System {
     /// [`SystemError`], each with what would be right.
     pub fn load(name: &str) -> Result<System, SystemError> {
         let (name_or_path, version) = split_version(name);
-        let system = System::load_latest(name_or_path)?;
-        match version {
-            None => Ok(system),
-            Some(_) if system.version.is_none() => Err(SystemError::Malformed(format!(
-                "system {name_or_path} has no `version` in its file, so none can be chosen with an `@`"
-            ))),
-            version => Ok(System { version: version.map(str::to_owned), ..system }),
-        }
+        System::load_latest(name_or_path)?.at_version(name_or_path, version)
     }
 
     fn load_latest(name_or_path: &str) -> Result<System, SystemError> {
@@ -345,6 +342,7 @@ impl System {
             modes: vec![Mode::Stdio.to_string()],
             peer_framing: Framing::default(),
             env: BTreeMap::new(),
+            env_since: BTreeMap::new(),
             features: None,
             trace_events: Vec::new(),
             keys: None,

@@ -76,10 +76,7 @@ fn expand(pattern: &str) -> Vec<PathBuf> {
     let mut names: Vec<String> =
         entries.filter_map(|it| it.file_name().into_string().ok()).collect();
     names.retain(|name| name.strip_prefix(prefix).is_some_and(|name| name.ends_with(suffix)));
-    names.sort_by_cached_key(|name| {
-        let numbers = name.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok());
-        (numbers.collect::<Vec<u64>>(), name.clone())
-    });
+    names.sort_by_cached_key(|name| (super::versions::numbers(name), name.clone()));
     names.iter().rev().map(|name| parent.join(name).join(rest).components().collect()).collect()
 }
 

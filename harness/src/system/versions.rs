@@ -1,0 +1,67 @@
+//! The release of a system, and the settings that depend on it.
+
+use super::{System, SystemError};
+
+/// The numbers of a version, for comparisons. A pre-release follows its release: it has the same settings.
+pub(super) fn numbers(version: &str) -> Vec<u64> {
+    version.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect()
+}
+
+impl System {
+    /// The system at the version from `NAME@VERSION`, or else at its own, with `env_since` applied.
+    pub(super) fn at_version(
+        mut self,
+        name: &str,
+        chosen: Option<&str>,
+    ) -> Result<System, SystemError> {
+        let malformed = |why: &str| Err(SystemError::Malformed(format!("system {name} {why}")));
+        let Some(version) = &mut self.version else {
+            return match chosen {
+                Some(_) => {
+                    malformed("has no `version` in its file, so none can be chosen with an `@`")
+                }
+                None if self.env_since.is_empty() => Ok(self),
+                None => malformed("has `env_since`, which needs a `version`"),
+            };
+        };
+        chosen.inspect(|it| (*it).clone_into(version));
+        let mut changes = Vec::from_iter(std::mem::take(&mut self.env_since));
+        changes.sort_by_cached_key(|(since, _)| numbers(since));
+        for (since, env) in changes {
+            if since.split('.').any(|it| it.parse::<u64>().is_err()) {
+                return malformed(&format!(
+                    "has `env_since.{since:?}`: expected a version such as \"3.7\""
+                ));
+            }
+            if numbers(&since) <= numbers(version) {
+                self.env.extend(env);
+            }
+        }
+        Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::system::tests::parse;
+
+    fn value(text: &str, chosen: Option<&str>) -> Result<String, String> {
+        let system = parse(text).unwrap().at_version("s", chosen).map_err(|it| it.to_string())?;
+        Ok(system.env["A"].clone())
+    }
+
+    #[test]
+    fn a_version_gets_the_variables_of_all_up_to_it() {
+        let text = "version = '3.9.1'\nenv.A = 'old'\nenv_since.'3.10'.A = 'ten'\nenv_since.'3.7'.A = 'seven'";
+        let at = |chosen| value(text, chosen).unwrap();
+        assert_eq!([None, Some("3.6.17"), Some("3.7.0-rc.1")].map(at), ["seven", "old", "seven"]);
+        assert_eq!([Some("3.10"), Some("4")].map(at), ["ten", "ten"]);
+    }
+
+    #[test]
+    fn settings_that_would_never_apply_are_errors() {
+        assert!(value("env_since.'3'.A = 'a'", None).unwrap_err().contains("needs a `version`"));
+        let text = "version = '1'\nenv_since.new.A = 'a'";
+        assert!(value(text, None).unwrap_err().contains("`env_since.\"new\"`"));
+    }
+}
