@@ -77,6 +77,22 @@ fn a_branch_kills_a_node_at_a_sighted_file_operation() {
 }
 
 #[test]
+fn the_cpu_time_of_a_soak_includes_its_traced_nodes() {
+    let scene = Scene::new("unmodified-cpu");
+    if !allows_with(&scene, "traced-programs", Some("python3")) {
+        return;
+    }
+    // The nodes' own work far exceeds that of the harness.
+    let system = raft(&scene, r#"init = ["python3", "-c", "sum(range(3 * 10**7))"]"#);
+    let soak = format!("soak --system {system} {SHORT} --faults none --time-limit 1s --runs 1");
+    scene.whitewater(&format!("{soak} --out out")).expect(VALID);
+    let soak = scene.path("out/latest");
+    let kept = lines(&soak.join("runs.jsonl")).into_iter().find(|it| it["about"] == "run").unwrap();
+    let manifest = read_json(&soak.join(kept["kept"].as_str().unwrap()).join("run.json"));
+    assert!(kept["cpu_ms"].as_u64() > manifest["traced_cpu_ms"].as_u64(), "{kept} {manifest}");
+}
+
+#[test]
 fn nodes_that_offer_only_connections_run_in_lockstep_with_all_invariants() {
     let scene = Scene::new("unmodified-tcp-only");
     if !allows_with(&scene, "traced-programs", None) {

@@ -4,14 +4,12 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeValLike as _;
-use results::manifest::TRACED_CPU_MS;
-use results::{Manifest, Overall, Resolved, exit_code};
+use results::{Overall, Resolved, exit_code};
 use serde::{Deserialize, Serialize};
 
 use super::list::Bug;
 use crate::run::{Finished, RunResult};
+use crate::search::cpu_meter::CpuMeter;
 use crate::search::executor::{self, Strategy};
 use crate::search::guide::signals::Reached;
 use crate::search::guide::{self, Corpus, Guide, Origin, Proposal};
@@ -52,8 +50,7 @@ struct Searching<'a> {
     is_over: &'a AtomicBool,
     is_cancelled: &'a (dyn Fn() -> bool + Sync),
     started: u64,
-    cpu_before: Duration,
-    traced_cpu: Duration,
+    cpu: CpuMeter,
     outcome: Outcome,
     found: Option<PathBuf>,
     broken: Vec<Broken>,
@@ -74,8 +71,7 @@ impl Trial<'_> {
             is_over: &is_over,
             is_cancelled: launcher.should_stop,
             started: 0,
-            cpu_before: process_cpu(),
-            traced_cpu: Duration::ZERO,
+            cpu: CpuMeter::start(),
             outcome: Outcome::default(),
             found: None,
             broken: Vec::new(),
@@ -95,12 +91,8 @@ impl Trial<'_> {
 }
 
 impl Searching<'_> {
-    fn cpu(&self) -> Duration {
-        process_cpu().saturating_sub(self.cpu_before) + self.traced_cpu
-    }
-
     fn end(&mut self) {
-        self.outcome.cpu_s = self.cpu().min(self.trial.limit).as_secs_f64();
+        self.outcome.cpu_s = self.cpu.elapsed().min(self.trial.limit).as_secs_f64();
         self.is_over.store(true, Ordering::Relaxed);
     }
 
@@ -118,7 +110,7 @@ impl Searching<'_> {
         self.broken.clear();
         self.outcome.runs += 1;
         self.outcome.undecided += u64::from(verdict.verdict == Overall::Unknown);
-        if !checks.is_empty() && self.cpu() <= self.trial.limit {
+        if !checks.is_empty() && self.cpu.elapsed() <= self.trial.limit {
             (self.outcome.checks, self.outcome.origin) = (checks, Some(proposal.origin.clone()));
             self.found = Some(finished.run_dir.path().to_owned());
             self.end();
@@ -144,9 +136,7 @@ impl Strategy for Searching<'_> {
         let Some(finished) = finished else {
             return self.broken.push((exit_code::HARNESS_FAILURE, "a run could not start".into()));
         };
-        let manifest = Manifest::read(&finished.run_dir.manifest()).ok();
-        self.traced_cpu +=
-            Duration::from_millis(manifest.and_then(|it| it.get(TRACED_CPU_MS)).unwrap_or(0));
+        self.cpu.add(&finished.run_dir);
         if !self.is_over.load(Ordering::Relaxed) && !(self.is_cancelled)() {
             self.guide.iter_mut().for_each(|it| _ = it.learn(&proposal, reached.as_ref()));
             self.count(&proposal, &finished);
@@ -157,19 +147,10 @@ impl Strategy for Searching<'_> {
     }
 
     fn tick(&mut self) {
-        let is_spent = self.cpu() >= self.trial.limit || self.broken.len() >= BROKEN_RUNS_MAX;
+        let is_spent =
+            self.cpu.elapsed() >= self.trial.limit || self.broken.len() >= BROKEN_RUNS_MAX;
         if is_spent && !self.is_over.load(Ordering::Relaxed) {
             self.end();
         }
     }
-}
-
-/// CPU time of this process and its reaped descendants. Traced nodes are not among those, because
-/// the kernel reaps them in their PID namespace.
-fn process_cpu() -> Duration {
-    let of =
-        |who| getrusage(who).map_or(0, |it| (it.user_time() + it.system_time()).num_microseconds());
-    Duration::from_micros(
-        (of(UsageWho::RUSAGE_SELF) + of(UsageWho::RUSAGE_CHILDREN)).unsigned_abs(),
-    )
 }

@@ -59,6 +59,9 @@ pub struct Record {
     /// States that it was the first to reach; `None` outside the guided search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_states: Option<u64>,
+    /// The soak's CPU time since its previous record, in milliseconds; `None` from an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_ms: Option<u64>,
     /// The version of the system under test.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub system: String,
@@ -258,6 +261,7 @@ pub mod tests {
             run,
             origin: None,
             new_states: None,
+            cpu_ms: None,
             cell: 0,
             seed: 100 + run,
             system: "1.0".to_owned(),

@@ -112,6 +112,7 @@ impl Place {
             seed,
             origin: None,
             new_states: None,
+            cpu_ms: None,
             system,
             verdict,
             violated: Vec::new(),

@@ -22,6 +22,7 @@ use crate::host::machine;
 use crate::judge;
 use crate::run::{FileStamps, Prepared, Repeated, RunResult, UsageError, storage_problem};
 use crate::search::capacity::{Gauge, Machine};
+use crate::search::cpu_meter::CpuMeter;
 use crate::search::executor::{self, Strategy};
 use crate::search::frontend::Frontend;
 use crate::search::guide::signals::Reached;
@@ -85,6 +86,9 @@ struct Scheduler<'a, D> {
     display: D,
     guides: Guides,
     next_save: Instant,
+    cpu: CpuMeter,
+    /// The part of it that records have, in milliseconds.
+    cpu_recorded: u64,
     /// The file stamps and version of each cell's system.
     systems: Vec<(FileStamps, String)>,
     /// Failed runs to repeat on the current version, scheduled before new runs.
@@ -130,6 +134,8 @@ pub fn run(
         display,
         guides,
         next_save: Instant::now() + REPORT_EVERY,
+        cpu: CpuMeter::start(),
+        cpu_recorded: 0,
         systems: Vec::new(),
         reruns: BTreeSet::new(),
         missing: finished.missing.into(),
@@ -363,7 +369,10 @@ impl<D> Scheduler<'_, D> {
             Overall::Valid | Overall::Violation => false,
             Overall::Unknown | Overall::HarnessFailure => self.setup.is_over() || problem.is_some(),
         };
+        finished.iter().for_each(|it| self.cpu.add(&it.run_dir));
         if !is_discarded {
+            let cpu_ms = self.cpu.elapsed().as_millis() as u64;
+            record.cpu_ms = Some(cpu_ms - std::mem::replace(&mut self.cpu_recorded, cpu_ms));
             if let Some(((proposal, reached), guide)) = guided.zip(self.guides.of(record.cell)) {
                 record.new_states = Some(guide.learn(&proposal, reached.as_ref()));
                 record.origin = Some(proposal.origin).filter(|it| !it.branches.is_empty());

@@ -51,6 +51,8 @@ pub struct Summary {
     pub runs: u64,
     /// How many there will be, if that is known.
     pub planned: Option<u64>,
+    /// CPU time of the harness, the nodes and all helpers; null if no run recorded it.
+    pub cpu_ms: Option<u64>,
     pub violations: u64,
     pub undecided: u64,
     /// Of those, the vacuous branches, which `undecided_max` does not limit.
@@ -245,6 +247,7 @@ impl Summary {
             violations: tally.counts.failed,
             undecided: tally.counts.undecided,
             vacuous_branches: tally.vacuous_branches,
+            cpu_ms: tally.cpu_ms,
             undecided_max: criteria.undecided_max,
             undecided_reason: criteria
                 .unmet(tally, is_whole)

@@ -170,6 +170,8 @@ pub struct Tally {
     /// Branches that were undecided only because they were vacuous. The search cut them short, so
     /// they say nothing of the scenario.
     pub vacuous_branches: u64,
+    /// `None` if no record has it.
+    pub cpu_ms: Option<u64>,
     /// The failed runs that were branches, for their reruns.
     pub failed_branches: BTreeMap<u64, Origin>,
     known: Known,
@@ -237,6 +239,7 @@ impl Tally {
             discoveries: None,
             branches: 0,
             vacuous_branches: 0,
+            cpu_ms: None,
             failed_branches: BTreeMap::new(),
         }
     }
@@ -251,6 +254,9 @@ impl Tally {
         self.counts.add(record.verdict);
         self.versions.add(record);
         self.branches += u64::from(record.origin.is_some());
+        if let Some(cpu_ms) = record.cpu_ms {
+            self.cpu_ms = Some(self.cpu_ms.unwrap_or(0).saturating_add(cpu_ms));
+        }
         if let Some(new) = record.new_states {
             let discoveries = self.discoveries.get_or_insert_default();
             if new > 0 {
