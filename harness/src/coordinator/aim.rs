@@ -7,6 +7,7 @@
 use protocol::NodeId;
 use results::FaultOp;
 use workloads::Outcome;
+use workloads::random::Stream;
 
 use super::client::Shot;
 use super::clients::Clients;
@@ -16,8 +17,12 @@ use crate::nemesis::moments::{Condition, Moment, Seen, trigger_of};
 
 /// Successes at a new leader that are each followed by a read through the old one.
 const STALE_PROBES: u32 = 3;
+/// The numbers of operations for a leader that a fault hits, of which each fault draws one. They
+/// vary the length of its uncommitted log.
+const BURSTS: [usize; 4] = [1, 2, 5, 9];
 
 pub(super) struct Aim {
+    draws: Stream,
     /// Reports an election sooner than a health check does, if nodes trace.
     election: Option<Condition>,
     leader: Option<NodeId>,
@@ -28,10 +33,11 @@ pub(super) struct Aim {
 }
 
 impl Aim {
-    pub fn new(moments: &[&Moment]) -> Aim {
+    pub fn new(seed: u64, moments: &[&Moment]) -> Aim {
         let elected = moments.iter().find(|it| it.name == "leader-elected");
         let election = elected.and_then(|it| Condition::new(&trigger_of(it)).ok());
-        Aim { election, leader: None, polled: None, deposed: None, probes_left: 0 }
+        let draws = Stream::new(seed, "aim");
+        Aim { draws, election, leader: None, polled: None, deposed: None, probes_left: 0 }
     }
 
     pub fn needs_traces(&self) -> bool {
@@ -76,8 +82,8 @@ impl Aim {
                     if let Some(leader) =
                         self.leader.as_ref().filter(|it| event.targets.contains(it))
                     {
-                        clients.aim(leader, Shot::Any);
-                        clients.aim(leader, Shot::Any);
+                        let burst = self.draws.at(event.time).pick(&BURSTS).copied().unwrap_or(0);
+                        (0..burst).for_each(|_| clients.aim(leader, Shot::Any));
                     }
                 }
                 Action::Signal { node, signal, .. } => {

@@ -238,7 +238,7 @@ impl Coordinator {
             host_load: probes_faults.then(|| HostLoad::new(&plan.timing)),
             probes_from: if probes_faults { Note::WorkloadBegan } else { Note::Healed },
             replicas,
-            aim: plan.heuristics.has(Heuristic::Aim).then(|| Aim::new(&plan.moments)),
+            aim: plan.heuristics.has(Heuristic::Aim).then(|| Aim::new(plan.seed, &plan.moments)),
             support: Some(Support::new(&plan.workload, plan.clients, plan.client_nodes.len())),
             heal_at: Nanos::MAX,
             time_limit: nanos(plan.pace.length),

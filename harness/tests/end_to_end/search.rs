@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::{Value as Json, json};
 
 use crate::scene::{Scene, read_json};
@@ -37,6 +37,8 @@ fn a_soak_continues_from_the_corpora_of_earlier_soaks_and_other_shards() {
     let logged = runs(&scene.path("a/latest")).iter().map(|it| it["new_states"].clone()).collect();
     assert_eq!(sum(summary["discovery"]["new_states"].as_array().unwrap().clone()), sum(logged));
     assert!(std::fs::read_to_string(scene.path("a/latest/summary.md")).unwrap().contains('█'));
+    let cpu_ms = runs(&scene.path("a/latest")).iter().map(|it| it["cpu_ms"].clone()).collect();
+    assert!(summary["cpu_ms"].as_u64() > Some(0) && summary["cpu_ms"] == sum(cpu_ms), "{summary}");
     let fresh = first_new("a");
     for (more, out) in [("--corpus a --out b", "b"), ("--out a", "a")] {
         assert!(soak(more).words().contains("continuing from a corpus of"));
@@ -49,6 +51,18 @@ fn a_soak_continues_from_the_corpora_of_earlier_soaks_and_other_shards() {
     assert_eq!(first_new("a"), Json::Null);
     let refused = scene.whitewater(&format!("soak {SHORT} --search guided --max-outage 1s"));
     assert!(refused.expect(USAGE).words().contains("performance thresholds"));
+}
+
+#[test]
+fn a_vacuous_run_adds_its_states_to_the_corpus() {
+    let scene = Scene::new("search-vacuous");
+    let short = "--mode lockstep --nodes 3 --time-limit 2s --min-ok 100000";
+    scene.whitewater(&format!("soak {short} --runs 1 --seed 1 --out a")).expect(UNKNOWN);
+    let run = runs(&scene.path("a/latest")).remove(0);
+    assert!(
+        run["undecided"] == json!(["vacuity"]) && run["new_states"].as_u64() > Some(20),
+        "{run}"
+    );
 }
 
 #[test]

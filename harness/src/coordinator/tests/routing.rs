@@ -273,7 +273,7 @@ fn an_aimed_read_goes_to_the_deposed_leader_and_outwaits_its_pause() {
 
     let mut bench = Bench::new(Some(0.001));
     let (old, new) = (NodeId::new("n2"), NodeId::new("n3"));
-    let mut aim = Aim::new(&[]);
+    let mut aim = Aim::new(1, &[]);
     // The only client is busy, so these elections aim nothing.
     aim.polled(&old, &mut bench.clients);
     aim.polled(&new, &mut bench.clients);

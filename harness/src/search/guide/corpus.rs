@@ -15,7 +15,7 @@ const STATES_MAX: usize = 20_000;
 /// Sites of one state. A new one replaces the oldest, so that node options and seeds keep changing.
 const SITES_MAX: usize = 3;
 /// Share of branches that go to crash points while some are untried.
-const UNTRIED_SHARE: f64 = 0.4;
+const UNTRIED_SHARE: f64 = 0.7;
 /// Unreferenced runs are dropped when there are so many more than at the last time.
 const GARBAGE_MAX: usize = 1_000;
 

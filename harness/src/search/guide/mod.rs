@@ -13,7 +13,7 @@ mod tests;
 use std::time::Duration;
 
 use results::scenario::Branch;
-use results::{Overall, Resolved, Span};
+use results::{Check, CheckVerdict, Overall, Resolved, Span};
 use serde::{Deserialize, Serialize};
 use workloads::random::{Draw, Stream};
 
@@ -25,7 +25,7 @@ use corpus::{Pick, Site};
 use signals::{Reached, Signal};
 
 /// Share of runs that start from a fresh seed, which also draws new node options and fault kinds.
-const FRESH_SHARE: f64 = 0.4;
+const FRESH_SHARE: f64 = 0.7;
 /// Before a corpus has seen runs, nothing is rare: the share of branches grows by one in so many per run.
 const WARM_RUNS: f64 = 16.0;
 /// Share of branches that hit the node of their state at once.
@@ -107,14 +107,18 @@ pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     }
 }
 
-/// The states of a finished run. Only a valid run has any: branches of another would inherit its failure.
+/// The states of a finished run. Only a valid or vacuous run has any: branches of another would inherit
+/// its failure.
 pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
     let heuristics = match prepared.draws(|kind| kind == "kill-one") {
         true => prepared.heuristics,
         false => prepared.heuristics.without(Heuristic::CrashPoints),
     };
     let RunResult::Judged(verdict) = &finished.result else { return None };
-    (verdict.verdict == Overall::Valid && heuristics.has(Heuristic::Feedback))
+    let is_open = |it: &&Check| it.verdict == CheckVerdict::Unknown;
+    let is_vacuous = verdict.verdict == Overall::Unknown
+        && verdict.checks.iter().filter(is_open).all(|it| it.name == "vacuity");
+    ((verdict.verdict == Overall::Valid || is_vacuous) && heuristics.has(Heuristic::Feedback))
         .then(|| signals::read(&finished.run_dir, verdict, heuristics))
         .flatten()
 }

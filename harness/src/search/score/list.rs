@@ -162,3 +162,39 @@ impl List {
         self.bug.into_iter().map(bug).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::{Prepared, UsageError};
+
+    struct NoSystems;
+
+    impl Frontend for NoSystems {
+        fn step(&self, _: &str) {}
+        fn note(&self, _: &str) {}
+        fn error(&self, _: &str) {}
+        fn prepare(&self, _: Resolved) -> Result<Prepared, UsageError> {
+            Err(UsageError("this list needs no build".to_owned()))
+        }
+    }
+
+    fn names(file: &str) -> Vec<String> {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../results/bugs").join(file);
+        let list = List::read(Some(&path), &Scenario::default()).unwrap();
+        let bugs = list.bugs(Scenario::default(), &NoSystems).unwrap();
+        bugs.into_iter().map(|it| it.name).collect()
+    }
+
+    #[test]
+    fn the_shipped_lists_load_and_name_documented_bugs() {
+        let found = include_str!("../../../../docs/FOUND.md");
+        for name in names("published.toml") {
+            assert!(found.contains(&format!("| [{name}](")), "{name}");
+        }
+        let planted = include_str!("../../../../results/bugs/etcd-mutants/mutate.py");
+        for name in names("etcd-mutants.toml") {
+            assert!(planted.contains(&name), "{name}");
+        }
+    }
+}

@@ -14,7 +14,7 @@ const BAR_MAX: f64 = 40.0;
 
 /// Explains the plot.
 pub const LEGEND: &str = "States are protocol conditions, log templates, message sequences and file operations of \
-    valid runs; the bars are logarithmic. Once few are new, change faults, options or workloads instead of \
+    valid or vacuous runs; the bars are logarithmic. Once few are new, change faults, options or workloads instead of \
     soaking longer. Guided runs are related, so failure rates describe the search.";
 
 /// The field `discovery` of `summary.json`.
