@@ -406,7 +406,20 @@ impl Machine {
         until: Nanos,
         ran: &mut dyn FnMut(Nanos, Nanos),
     ) -> Result<Vec<Output>, TraceError> {
+        self.run_by_host(until, &mut |since, now, _| ran(since, now))
+    }
+
+    /// Like [`Machine::run_with`], and tells `ran` for each host whether one of its threads ran.
+    ///
+    /// # Errors
+    /// As for [`Machine::run`].
+    pub fn run_by_host(
+        &mut self,
+        until: Nanos,
+        ran: &mut dyn FnMut(Nanos, Nanos, &[bool]),
+    ) -> Result<Vec<Output>, TraceError> {
         let _guard = block_spawns();
+        let mut has_run = vec![false; self.kernel.hosts.len()];
         loop {
             if self.is_frozen() {
                 return Ok(Vec::new());
@@ -416,9 +429,9 @@ impl Machine {
             self.kernel.network.advance_to(self.now());
             self.notify_sockets();
             let since = self.now();
-            let (mut has_run, mut is_busy) = (false, false);
+            let mut is_busy = false;
             while let Some(at) = self.kernel.scheduler.next_thread() {
-                has_run = true;
+                has_run[self.kernel.scheduler[at].host] = true;
                 match run_thread(&mut self.kernel, at) {
                     Err(error) if error.is_tracee_gone() => {
                         self.kernel.account_clock_reads(at);
@@ -446,8 +459,9 @@ impl Machine {
             }
             self.kernel.outputs.extend(packets.into_iter().map(Output::Packet));
             // Only a thread that ran can have written output.
-            if has_run {
-                ran(since, self.now());
+            if has_run.contains(&true) {
+                ran(since, self.now(), &has_run);
+                has_run.fill(false);
                 self.read_stdout();
             }
             let has_file_events =

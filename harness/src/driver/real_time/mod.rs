@@ -162,7 +162,7 @@ impl RealTime {
                     self.records.panic()
                 }
                 _ = mark.tick() => {
-                    self.records.recorder.marks.poll(None, self.now());
+                    self.records.recorder.marks.poll(self.now());
                     None
                 }
                 _ = show.tick() => {

@@ -50,6 +50,8 @@ pub struct Marker {
     nodes: Vec<Node>,
     /// The time of the latest poll of all nodes.
     polled: Nanos,
+    /// A log has grown since [`Marker::take_has_logged`].
+    has_logged: bool,
 }
 
 impl Marker {
@@ -66,6 +68,7 @@ impl Marker {
             error: None,
             nodes: nodes.iter().map(node).collect(),
             polled: 0,
+            has_logged: false,
         })
     }
 
@@ -113,6 +116,7 @@ impl Marker {
 
     pub fn poll_log(&mut self, now: Nanos, at: usize) {
         if let Some((_, length)) = self.nodes[at].log.poll() {
+            self.has_logged = true;
             self.write(now, at, Mark::Log(length));
         }
     }
@@ -126,11 +130,23 @@ impl Marker {
         }
     }
 
-    /// Marks the new output of all nodes, which was written after `since` or else the previous poll.
-    pub fn poll(&mut self, since: Option<Nanos>, now: Nanos) {
-        let since = since.unwrap_or(self.polled);
-        self.polled = now;
+    /// Marks the output of all nodes since the previous poll.
+    pub fn poll(&mut self, now: Nanos) {
+        let since = std::mem::replace(&mut self.polled, now);
         (0..self.nodes.len()).for_each(|at| self.poll_node(since, now, at));
+    }
+
+    /// Marks the output of the nodes that ran after `since`. The others have none.
+    pub fn poll_active(&mut self, since: Nanos, now: Nanos, has_run: &[bool]) {
+        self.polled = now;
+        for at in (0..self.nodes.len()).filter(|at| has_run[*at]) {
+            self.poll_node(since, now, at);
+        }
+    }
+
+    /// Whether a poll has found new log output since the previous call.
+    pub fn take_has_logged(&mut self) -> bool {
+        std::mem::take(&mut self.has_logged)
     }
 
     pub fn flush(&mut self) -> Result<(), Error> {

@@ -249,8 +249,8 @@ impl Traced {
             until = until.min(before + limits::TRACE_POLL);
         }
         let marks = &mut self.sim.records.recorder.marks;
-        let outputs =
-            self.machine.run_with(until, &mut |since, now| marks.poll(Some(since), now))?;
+        let mut mark = |since, now, has_run: &[bool]| marks.poll_active(since, now, has_run);
+        let outputs = self.machine.run_by_host(until, &mut mark)?;
         if self.machine.is_frozen() {
             return Ok(());
         }

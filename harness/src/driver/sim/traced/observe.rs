@@ -49,7 +49,9 @@ impl Traced {
         files.for_each(|event| self.observe_file(&event));
         if self.sim.now >= self.next_log_poll || self.sim.coordinator.armed().traces {
             self.next_log_poll = self.sim.now + limits::TRACE_POLL;
-            if let Some(observer) = self.sim.observer() {
+            if self.sim.records.recorder.marks.take_has_logged()
+                && let Some(observer) = self.sim.observer()
+            {
                 (0..self.nodes.len()).for_each(|at| observer.read_log(at, u64::MAX));
             }
         }
