@@ -1,0 +1,74 @@
+#!/usr/bin/env python3
+"""Soaks the current release of each built-in product and library, and prints the table of docs/FOUND.md.
+
+Each soak continues the corpus of the previous one in DIRECTORY, and an interrupted one resumes. Without --for,
+nothing runs. To shard, give each machine other names or another directory, and copy the results together.
+"""
+
+import argparse
+import json
+import subprocess
+from collections import Counter
+from pathlib import Path
+
+# The flags avoid the known bugs of docs/FOUND.md and of the adapters' pages, which would hide others.
+LOCKSTEP = "--mode lockstep"
+SYSTEMS = {
+    "etcd@3.7.5": f"{LOCKSTEP} --nodes 3 --env ETCD_VERIFY= --time-limit 15s",
+    "nats@2.15.4": f"{LOCKSTEP} --rate 10",
+    "zookeeper": f"{LOCKSTEP} --nodes 3",
+    "consul": f"{LOCKSTEP} --nodes 3",
+    "cometbft@0.40.1": LOCKSTEP,
+    "btcd": LOCKSTEP,
+    "rabbitmq": LOCKSTEP,
+    "kafka@4.4.0": LOCKSTEP,
+    "mongodb": LOCKSTEP,
+    "dqlite": LOCKSTEP,
+    "postgres": LOCKSTEP,
+    "etcd-raft": "--vary nodes=3,5",
+    "hashicorp-raft": f"{LOCKSTEP} --nodes 3 --option async_heartbeats=false --time-limit 10s",
+    "openraft": f"{LOCKSTEP} --nodes 3 --time-limit 8s",
+    "raft-rs": "--vary nodes=3,5",
+    "pysyncobj": "--option snapshot_entries=5000 --option batch=true --faults kill,pause,partition,delay,clock",
+    "omnipaxos": "--vary nodes=3,5",
+}
+
+
+def table(directory: Path) -> None:
+    print("| system | runs | undecided | CPU minutes | failing runs |\n|---|---|---|---|---|")
+    total: Counter[str] = Counter()
+    for system in sorted(it for it in directory.iterdir() if it.is_dir()):
+        paths = {it.resolve() for it in system.glob("*/summary.json")}
+        counts: Counter[str] = Counter()
+        for summary in (json.loads(it.read_text()) for it in paths):
+            counts.update({key: summary.get(key) or 0 for key in ("runs", "undecided", "cpu_ms", "violations")})
+        if counts["runs"]:
+            print(row(system.name, counts))
+        total.update(counts)
+    print(row("all", total))
+
+
+def row(name: str, counts: Counter[str]) -> str:
+    return f"| {name} | {counts['runs']} | {counts['undecided']} | {counts['cpu_ms'] / 60e3:.0f} | {counts['violations']} |"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("whitewater")
+    parser.add_argument("directory", type=Path)
+    parser.add_argument("systems", nargs="*", metavar="NAME[@VERSION]", help="default: all")
+    parser.add_argument("--for", dest="time", help="the duration of each soak, such as 20m")
+    arguments = parser.parse_args()
+    by_name = {system.partition("@")[0]: system for system in SYSTEMS}
+    if unknown := [it for it in arguments.systems if it.partition("@")[0] not in by_name]:
+        parser.error(f"no such system: {', '.join(unknown)}")
+    arguments.directory.mkdir(parents=True, exist_ok=True)
+    for chosen in (arguments.systems or by_name) if arguments.time else []:
+        system, flags = by_name.get(chosen, chosen), SYSTEMS[by_name[chosen.partition("@")[0]]]
+        soak = ["soak", "--system", system, *flags.split(), "--for", arguments.time, "--shrink", "0s"]
+        subprocess.run([arguments.whitewater, *soak, "--out", arguments.directory / system], check=False)
+    table(arguments.directory)
+
+
+if __name__ == "__main__":
+    main()
