@@ -218,6 +218,7 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = &[
         "Cargo.lock",
         "build.sh",
         "build-crate.sh",
+        "src/append_reply.rs",
         "src/disk.rs",
         "src/main.rs",
         "src/network.rs",

@@ -6,6 +6,8 @@ extern crate openraft_next as openraft;
 #[cfg_attr(feature = "v0_9", path = "v0_9.rs")]
 #[cfg_attr(feature = "v0_10", path = "v0_10.rs")]
 mod api;
+#[cfg(feature = "v0_10_release")]
+mod append_reply;
 mod disk;
 mod network;
 mod store;

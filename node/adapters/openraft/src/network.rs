@@ -120,6 +120,8 @@ async fn answer(Node { raft, store, .. }: &Node, body: &mut Json) -> Json {
         let request: AppendEntriesRequest<Types> = data(body);
         let (leader, last) = (request.vote, request.entries.last().map(|it| it.log_id));
         let response = raft.append_entries(request).await.or_exit("append entries");
+        #[cfg(feature = "v0_10_release")]
+        let response = crate::append_reply::AppendReply::new(response);
         if response.is_success() && last.is_some() {
             store.lock().events.acknowledged(&leader, &last);
         }

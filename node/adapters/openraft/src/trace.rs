@@ -49,8 +49,9 @@ impl Events {
         events.configured(members);
         let is_member = members.is_some_and(|(_, members)| members.get_node(&id).is_some());
         let was_leader = vote.committed && vote.leader_id.node_id == id;
-        if was_leader && is_member && launch.option("leader_restore", Json::as_bool) {
-            // A restarted leader resumes without an election.
+        // Before the 0.10 releases, a restarted leader resumes without an election.
+        let resumes = !cfg!(feature = "v0_10_release");
+        if resumes && was_leader && is_member && launch.option("leader_restore", Json::as_bool) {
             events.lead(&saved.last());
         }
         events

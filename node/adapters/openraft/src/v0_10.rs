@@ -8,8 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
 };
 use openraft::storage::{EntryResponder, IOFlushed, LogState, RaftLogStorage, RaftStateMachine};
 use openraft::type_config::alias;
@@ -37,6 +36,10 @@ pub type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 pub type StoredMembership = alias::StoredMembershipOf<Types>;
 pub type Unreachable = openraft::errors::Unreachable<Types>;
 type Snapshot = alias::SnapshotOf<Types, String>;
+#[cfg(feature = "v0_10_release")]
+type Appended = openraft::raft::AppendResult<Types>;
+#[cfg(not(feature = "v0_10_release"))]
+type Appended = openraft::raft::AppendEntriesResponse<Types>;
 type Stored<T> = std::io::Result<T>;
 type Called<T> = Result<T, RPCError<Types>>;
 
@@ -112,8 +115,12 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Called<AppendEntriesResponse<Types>> {
-        Ok(self.call(json!({"type": "append_entries", "data": request}), option).await?)
+    ) -> Called<Appended> {
+        let response =
+            self.call(json!({"type": "append_entries", "data": request}), option).await?;
+        #[cfg(feature = "v0_10_release")]
+        let response = crate::append_reply::AppendReply::into_result(response);
+        Ok(response)
     }
 
     async fn vote(&mut self, request: VoteRequest, option: RPCOption) -> Called<VoteResponse> {
