@@ -104,7 +104,9 @@ impl Node {
             return error(code::UNAVAILABLE, "a change is in progress");
         };
         let current = metrics.membership_config.membership();
-        if current.get_node(&metrics.id).is_none() {
+        let is_member =
+            |it: &api::Metrics| it.membership_config.membership().get_node(&it.id).is_some();
+        if !is_member(metrics) {
             // The library would accept the change and fail a debug assertion; see the README.
             return not_leader(None);
         }
@@ -124,6 +126,10 @@ impl Node {
             (demotes && during != after).then(|| nodes(&after)),
         ];
         for step in steps.into_iter().flatten() {
+            // The first step removes this node if it leads as a learner.
+            if !is_member(&api::metrics(&self.raft)) {
+                return error(code::CRASH, "the leader was removed");
+            }
             if let Err(problem) = self.raft.change_membership(step, demotes).await {
                 return error(code::CRASH, &problem.to_string());
             }
