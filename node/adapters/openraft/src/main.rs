@@ -6,6 +6,8 @@ extern crate openraft_next as openraft;
 #[cfg_attr(feature = "v0_9", path = "v0_9.rs")]
 #[cfg_attr(feature = "v0_10", path = "v0_10.rs")]
 mod api;
+#[cfg(feature = "v0_10_release")]
+mod append_reply;
 mod disk;
 mod network;
 mod store;
@@ -102,7 +104,9 @@ impl Node {
             return error(code::UNAVAILABLE, "a change is in progress");
         };
         let current = metrics.membership_config.membership();
-        if current.get_node(&metrics.id).is_none() {
+        let is_member =
+            |it: &api::Metrics| it.membership_config.membership().get_node(&it.id).is_some();
+        if !is_member(metrics) {
             // The library would accept the change and fail a debug assertion; see the README.
             return not_leader(None);
         }
@@ -122,6 +126,10 @@ impl Node {
             (demotes && during != after).then(|| nodes(&after)),
         ];
         for step in steps.into_iter().flatten() {
+            // The first step removes this node if it leads as a learner.
+            if !is_member(&api::metrics(&self.raft)) {
+                return error(code::CRASH, "the leader was removed");
+            }
             if let Err(problem) = self.raft.change_membership(step, demotes).await {
                 return error(code::CRASH, &problem.to_string());
             }
