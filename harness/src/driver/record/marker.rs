@@ -16,12 +16,15 @@ use crate::coordinator::event::Nanos;
 struct Growing {
     path: PathBuf,
     file: Option<File>,
+    /// Its greatest length so far.
     length: u64,
+    /// Its length at the latest poll, which is smaller after a truncation.
+    polled: u64,
 }
 
 impl Growing {
     fn new(path: PathBuf) -> Growing {
-        Growing { path, file: None, length: 0 }
+        Growing { path, file: None, length: 0, polled: 0 }
     }
 
     /// The previous and the current length, if the file has grown. Costs one `lseek`.
@@ -30,6 +33,7 @@ impl Growing {
             self.file = File::open(&self.path).ok();
         }
         let length = self.file.as_mut()?.seek(SeekFrom::End(0)).ok()?;
+        self.polled = length;
         (length > self.length).then(|| (std::mem::replace(&mut self.length, length), length))
     }
 }
@@ -50,7 +54,7 @@ pub struct Marker {
     nodes: Vec<Node>,
     /// The time of the latest poll of all nodes.
     polled: Nanos,
-    /// A log has grown since [`Marker::take_has_logged`].
+    /// A log has changed its length since [`Marker::take_has_logged`].
     has_logged: bool,
 }
 
@@ -115,10 +119,11 @@ impl Marker {
     }
 
     pub fn poll_log(&mut self, now: Nanos, at: usize) {
+        let before = self.nodes[at].log.polled;
         if let Some((_, length)) = self.nodes[at].log.poll() {
-            self.has_logged = true;
             self.write(now, at, Mark::Log(length));
         }
+        self.has_logged |= self.nodes[at].log.polled != before;
     }
 
     fn poll_node(&mut self, since: Nanos, now: Nanos, at: usize) {
@@ -144,7 +149,7 @@ impl Marker {
         }
     }
 
-    /// Whether a poll has found new log output since the previous call.
+    /// Whether a poll has found a log longer or truncated since the previous call.
     pub fn take_has_logged(&mut self) -> bool {
         std::mem::take(&mut self.has_logged)
     }
@@ -152,5 +157,25 @@ impl Marker {
     pub fn flush(&mut self) -> Result<(), Error> {
         self.error.take().map_or(Ok(()), Err)?;
         self.out.as_mut().map_or(Ok(()), JsonLogWriter::flush)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_log_counts_as_output_of_a_node_that_ran() {
+        let out = tempfile::tempdir().unwrap();
+        let (run, node) = (RunDir::create(out.path(), 0, || 7).unwrap(), NodeId::new("n1"));
+        run.create_node_dir(&node).unwrap();
+        let mut marker = Marker::create(&run, std::slice::from_ref(&node)).unwrap();
+        let mut has_logged = |text: &str, has_run: bool| {
+            std::fs::write(run.node_log(&node), text).unwrap();
+            marker.poll_active(0, 0, &[has_run]);
+            marker.take_has_logged()
+        };
+        assert!(!has_logged("a long line", false) && has_logged("a long line", true));
+        assert!(!has_logged("a long line", true) && has_logged("short", true));
     }
 }
