@@ -2,9 +2,20 @@
 
 use super::{System, SystemError};
 
-/// The numbers of a version, for comparisons. A pre-release follows its release: it has the same settings.
+/// The numbers in a name, for comparisons.
 pub(super) fn numbers(version: &str) -> Vec<u64> {
     version.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect()
+}
+
+/// The numbers of a release, without trailing zeros. A pre-release counts as its release, and a
+/// branch such as `main` as the latest.
+fn release(version: &str) -> Vec<u64> {
+    let mut numbers = numbers(version.split(['-', '+']).next().unwrap_or(version));
+    if numbers.is_empty() {
+        return vec![u64::MAX];
+    }
+    while numbers.pop_if(|it| *it == 0).is_some() {}
+    numbers
 }
 
 impl System {
@@ -26,14 +37,14 @@ impl System {
         };
         chosen.inspect(|it| (*it).clone_into(version));
         let mut changes = Vec::from_iter(std::mem::take(&mut self.env_since));
-        changes.sort_by_cached_key(|(since, _)| numbers(since));
+        changes.sort_by_cached_key(|(since, _)| release(since));
         for (since, env) in changes {
             if since.split('.').any(|it| it.parse::<u64>().is_err()) {
                 return malformed(&format!(
                     "has `env_since.{since:?}`: expected a version such as \"3.7\""
                 ));
             }
-            if numbers(&since) <= numbers(version) {
+            if release(&since) <= release(version) {
                 self.env.extend(env);
             }
         }
@@ -55,7 +66,9 @@ mod tests {
         let text = "version = '3.9.1'\nenv.A = 'old'\nenv_since.'3.10'.A = 'ten'\nenv_since.'3.7'.A = 'seven'";
         let at = |chosen| value(text, chosen).unwrap();
         assert_eq!([None, Some("3.6.17"), Some("3.7.0-rc.1")].map(at), ["seven", "old", "seven"]);
-        assert_eq!([Some("3.10"), Some("4")].map(at), ["ten", "ten"]);
+        assert_eq!([Some("3.10"), Some("v4"), Some("main")].map(at), ["ten", "ten", "ten"]);
+        let text = "version = '1'\nenv_since.'3.7.0'.A = 'first'\nenv_since.'3.7.1'.A = 'second'";
+        assert_eq!(["3.7", "3.7-rc2"].map(|it| value(text, Some(it)).unwrap()), ["first", "first"]);
     }
 
     #[test]
