@@ -105,7 +105,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     out += "\n## Runs\n\n";
     if let Some(cpu_ms) = summary.cpu_ms {
         let cpu = Span(Duration::from_secs(cpu_ms.div_ceil(1_000)));
-        let _ = write!(out, "CPU time, including the nodes: {cpu}.\n\n");
+        let _ = write!(out, "CPU time up to the last run, including the nodes: {cpu}.\n\n");
     }
     out += "| runs of | runs | violations | undecided |\n|---|---|---|---|\n";
     for cell in summary.cells.iter().take(CELLS_MAX) {

@@ -254,9 +254,7 @@ impl Tally {
         self.counts.add(record.verdict);
         self.versions.add(record);
         self.branches += u64::from(record.origin.is_some());
-        if let Some(cpu_ms) = record.cpu_ms {
-            self.cpu_ms = Some(self.cpu_ms.unwrap_or(0).saturating_add(cpu_ms));
-        }
+        self.add_cpu_time(record);
         if let Some(new) = record.new_states {
             let discoveries = self.discoveries.get_or_insert_default();
             if new > 0 {
@@ -305,10 +303,17 @@ impl Tally {
     pub fn add_rerun(&mut self, record: &Record, cell_name: &str) {
         let known = self.known.find(&record.violated, &record.reason, cell_name);
         self.versions.add_rerun(record, known.is_some());
+        self.add_cpu_time(record);
         self.systems.entry(record.system.clone()).or_default().add(record.verdict);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
         if record.verdict == Overall::Violation {
             self.add_failure(record, known);
+        }
+    }
+
+    fn add_cpu_time(&mut self, record: &Record) {
+        if let Some(cpu_ms) = record.cpu_ms {
+            self.cpu_ms = Some(self.cpu_ms.unwrap_or(0).saturating_add(cpu_ms));
         }
     }
 
