@@ -7,6 +7,7 @@ a factor for the bug and one for each active heuristic. The same command resumes
 """
 
 import argparse
+import hashlib
 import json
 import math
 import random
@@ -22,6 +23,7 @@ membership-when-applied learner-refuses-vote lease-outlives-leadership lease-dur
 # `rolling-crashes` and `crash-points` have no effect in protocol lockstep.
 HEURISTICS = """focus moments consequences joins early-heal leader-bias halts action-crash rush follow-ups aim lulls
 feedback strikes states logs messages""".split()
+NEED_FEEDBACK = {"strikes", "states", "logs", "messages"}
 OFF_SHARE = 0.25
 
 
@@ -53,17 +55,32 @@ def fit(trials: list[Trial], heuristics: list[str]) -> dict[str, tuple[float, fl
             factors[name] *= step
             for at in members:
                 expected[at] *= step
+    names = list(factors)
+    information = [
+        [sum(mean for mean, it in zip(expected, trials, strict=True) if {a, b} <= it.factors) for b in names]
+        for a in names
+    ]
+    variances = dict(zip(names, inverse_diagonal(information), strict=True))
+    return {name: (factors[name], math.sqrt(variances[name])) for name in heuristics}
 
-    def error(name: str) -> float:
-        finds = [sum(it.found for it in trials if (name in it.factors) == is_on) for is_on in (True, False)]
-        return math.sqrt(sum(1 / it for it in finds)) if all(finds) else math.inf
 
-    return {name: (factors[name], error(name)) for name in heuristics}
+def inverse_diagonal(matrix: list[list[float]]) -> list[float]:
+    """The diagonal of a positive semidefinite matrix's inverse, by Gauss-Jordan elimination; large if singular."""
+    size = len(matrix)
+    rows = [row + [0.0] * size for row in matrix]
+    for i in range(size):
+        rows[i][i] += 1e-3
+        rows[i][size + i] = 1.0
+    for i in range(size):
+        pivot = [it / rows[i][i] for it in rows[i]]
+        rows = [[a - row[i] * b for a, b in zip(row, pivot, strict=True)] for row in rows]
+        rows[i] = pivot
+    return [rows[i][size + i] for i in range(size)]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("whitewater")
+    parser.add_argument("whitewater", type=lambda it: Path(it).resolve())
     parser.add_argument("directory", type=Path)
     parser.add_argument("--trials", type=int, default=304)
     parser.add_argument("--heuristics", nargs="+", default=HEURISTICS)
@@ -75,20 +92,22 @@ def main() -> None:
         f"scenario.heuristics = {json.dumps([f'no-{it}' for it in off])}\n"
         for name, (bug, off) in planned.items()
     )
-    out = arguments.directory
+    # Trials of another design or build have the same names.
+    settings = repr((BUGS, arguments.heuristics, arguments.off_share)).encode()
+    out = arguments.directory / hashlib.sha256(settings + arguments.whitewater.read_bytes()).hexdigest()[:12]
     out.mkdir(parents=True, exist_ok=True)
     (out / "list.toml").write_text("\n".join(entries))
     flags = ["--search", "guided", "--tries", "1", "--cpu", "12s", "--jobs", "1", "--out", out]
     subprocess.run([arguments.whitewater, "score", out / "list.toml", *flags], stdout=subprocess.DEVNULL, check=True)
     lines = (json.loads(it) for it in (out / "trials.1-of-1.jsonl").read_text().splitlines() if it.endswith("}"))
     results = {it["bug"]: it for it in lines}
-    trials = [
-        Trial({bug, *arguments.heuristics} - set(off), results[name]["cpu_s"], bool(results[name]["checks"]))
-        for name, (bug, off) in planned.items()
-    ]
-    print("| heuristic | finds per CPU second, on to off | 95 % interval |\n|---|---|---|")
+    trials = []
+    for name, (bug, off) in planned.items():
+        active = {bug, *arguments.heuristics} - set(off) - (NEED_FEEDBACK if "feedback" in off else set())
+        trials.append(Trial(active, results[name]["cpu_s"], bool(results[name]["checks"])))
+    print("| heuristic | finds per CPU second, on to off | ± 2 standard errors |\n|---|---|---|")
     for name, (factor, error) in fit(trials, arguments.heuristics).items():
-        low, high = (factor * math.exp(sign * 1.96 * error) for sign in (-1, 1))
+        low, high = (factor * math.exp(sign * 2 * error) for sign in (-1, 1))
         print(f"| `{name}` | {factor:.2f} | {low:.2f} to {high:.2f} |")
     finds, cpu_s = sum(it.found for it in trials), sum(it.cpu_s for it in trials)
     print(f"\n{len(trials)} trials, {finds} finds, {cpu_s / 60:.0f} CPU minutes.")

@@ -2,16 +2,19 @@
 """Soaks the current release of each built-in product and library, and prints the table of docs/FOUND.md.
 
 Each soak continues the corpus of the previous one in DIRECTORY, and an interrupted one resumes. Without --for,
-nothing runs. To shard, give each machine other names or another directory, and copy the results together.
+nothing runs. Exit code 1: a soak did not start, or whitewater failed. To shard, give each machine other
+names or another directory, and copy the results together.
 """
 
 import argparse
 import json
+import shutil
 import subprocess
 from collections import Counter
 from pathlib import Path
 
-# The flags avoid the known bugs of docs/FOUND.md and of the adapters' pages, which would hide others.
+PASSED, FAILED, UNDECIDED = 0, 1, 3
+# The flags avoid known bugs that are frequent enough to hide others. nats@2.15.4 needs Go 1.27.
 LOCKSTEP = "--mode lockstep"
 SYSTEMS = {
     "etcd@3.7.5": f"{LOCKSTEP} --nodes 3 --env ETCD_VERIFY= --time-limit 15s",
@@ -27,7 +30,7 @@ SYSTEMS = {
     "postgres": LOCKSTEP,
     "etcd-raft": "--vary nodes=3,5",
     "hashicorp-raft": f"{LOCKSTEP} --nodes 3 --option async_heartbeats=false --time-limit 10s",
-    "openraft": f"{LOCKSTEP} --nodes 3 --time-limit 8s",
+    "openraft@0.10.2": f"{LOCKSTEP} --nodes 3 --time-limit 8s",
     "raft-rs": "--vary nodes=3,5",
     "pysyncobj": "--option snapshot_entries=5000 --option batch=true --faults kill,pause,partition,delay,clock",
     "omnipaxos": "--vary nodes=3,5",
@@ -42,14 +45,15 @@ def table(directory: Path) -> None:
         counts: Counter[str] = Counter()
         for summary in (json.loads(it.read_text()) for it in paths):
             counts.update({key: summary.get(key) or 0 for key in ("runs", "undecided", "cpu_ms", "violations")})
-        if counts["runs"]:
-            print(row(system.name, counts))
+            counts["undecided"] += summary["harness_failures"]
+        print(row(system.name, counts))
         total.update(counts)
     print(row("all", total))
 
 
 def row(name: str, counts: Counter[str]) -> str:
-    return f"| {name} | {counts['runs']} | {counts['undecided']} | {counts['cpu_ms'] / 60e3:.0f} | {counts['violations']} |"
+    cells = [name, counts["runs"], counts["undecided"], f"{counts['cpu_ms'] / 60e3:.1f}", counts["violations"]]
+    return f"| {' | '.join(map(str, cells))} |"
 
 
 def main() -> None:
@@ -62,12 +66,20 @@ def main() -> None:
     by_name = {system.partition("@")[0]: system for system in SYSTEMS}
     if unknown := [it for it in arguments.systems if it.partition("@")[0] not in by_name]:
         parser.error(f"no such system: {', '.join(unknown)}")
-    arguments.directory.mkdir(parents=True, exist_ok=True)
+    if arguments.time:
+        arguments.directory.mkdir(parents=True, exist_ok=True)
+    if not arguments.directory.is_dir() or not shutil.which(arguments.whitewater):
+        parser.error(f"{arguments.whitewater} must be a program, and {arguments.directory} a directory")
+    broken = []
     for chosen in (arguments.systems or by_name) if arguments.time else []:
         system, flags = by_name.get(chosen, chosen), SYSTEMS[by_name[chosen.partition("@")[0]]]
         soak = ["soak", "--system", system, *flags.split(), "--for", arguments.time, "--shrink", "0s"]
-        subprocess.run([arguments.whitewater, *soak, "--out", arguments.directory / system], check=False)
+        ended = subprocess.run([arguments.whitewater, *soak, "--out", arguments.directory / system], check=False)
+        if ended.returncode not in (PASSED, FAILED, UNDECIDED):
+            broken.append(f"{system} (exit code {ended.returncode})")
     table(arguments.directory)
+    if broken:
+        raise SystemExit(f"not tested: {', '.join(broken)}")
 
 
 if __name__ == "__main__":
