@@ -26,6 +26,10 @@ const TRANSITIONS: &[&str] = &[
     "members-changed",
     "handed-over",
 ];
+/// Of those, the ones that occur about once in a run. Nearly every seed watches them, from the first on.
+const RARE: &[&str] =
+    &["truncated", "snapshot-arrives", "snapshot-installed", "members-changed", "handed-over"];
+const RARE_SHARE: f64 = 0.9;
 /// Faults that hit one chosen node.
 const AIMED: &[&str] = &[
     "kill-one",
@@ -37,8 +41,9 @@ const AIMED: &[&str] = &[
     "delay-node",
     "delay-one-way",
 ];
-/// The probabilities that a schedule watches a transition, of which a seed draws one.
-const WATCHED_SHARES: [f64; 3] = [0.3, 0.6, 0.8];
+/// The probabilities that a schedule watches another transition, of which a seed draws one. Faults at
+/// every election would leave the cluster no time for the rare ones.
+const WATCHED_SHARES: [f64; 3] = [0.1, 0.3, 0.7];
 /// A transition triggers at most one follow-up in so many fault intervals.
 const SLOT_INTERVALS: u32 = 2;
 /// Share of faults from [`AIMED`]; the others are from the run's kinds.
@@ -104,7 +109,7 @@ pub fn draw(
     }
     let mut choice = Stream::new(seed, "follow-up-moments").at(0);
     let share = choice.pick(&WATCHED_SHARES).copied().unwrap_or(0.0);
-    watched.retain(|_| choice.chance(share));
+    watched.retain(|it| choice.chance(if RARE.contains(&it.name) { RARE_SHARE } else { share }));
     let draws = Stream::new(seed, "follow-ups");
     let slot = pace.interval.saturating_mul(SLOT_INTERVALS).max(Duration::from_millis(1));
     (0_u64..).map_while(move |number| {
@@ -115,8 +120,8 @@ pub fn draw(
         let fault = arsenal.fault(at, pace, &mut draw)?;
         let delay = shortly(&mut draw);
         let after = if draw.chance(AT_ONCE_SHARE) { Duration::ZERO } else { delay };
-        let (count, spares_actor) =
-            (1 + u32::from(draw.chance(SECOND_SHARE)), draw.chance(SPARED_SHARE));
+        let count = 1 + u32::from(draw.chance(SECOND_SHARE) && !RARE.contains(&moment.name));
+        let spares_actor = draw.chance(SPARED_SHARE);
         let moment = Some(DueMoment { moment, count, after, spares_actor, patience });
         Some(Due { moment, ..fault })
     })
