@@ -26,7 +26,7 @@ pub(super) struct Slot<'a> {
     pub writer: Option<&'a Call>,
     /// Calls that observed the state at this revision.
     pub readers: Vec<&'a Call>,
-    /// Watches that are accountable for this revision.
+    /// Watches that are accountable for this revision. In a gap, those with events come first.
     pub watches: Vec<&'a Watch>,
     /// For a gap, the puts that it is known to contain, with an operation that observed each.
     pub puts: BTreeMap<(&'a Key, Option<&'a Data>), usize>,
@@ -105,6 +105,9 @@ impl<'a> Log<'a> {
                 meter.keep(size_of::<&Watch>() as u64)?;
                 slot.watches.push(watch);
             }
+        }
+        for (revision, gap) in slots.iter_mut().filter(|(_, slot)| slot.writer.is_none()) {
+            gap.watches.sort_by_cached_key(|watch| watch.events_of(*revision).is_empty());
         }
         for (key, kv, operation) in observations(calls, watches) {
             let slot = kv.modified.and_then(|revision| slots.get_mut(&revision));

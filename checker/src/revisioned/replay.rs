@@ -13,7 +13,7 @@ use rustc_hash::FxHashSet;
 use super::candidates::Candidates;
 use super::log::{Log, Slot};
 use super::lookahead::Lookahead;
-use super::request::{Call, End, Key, Request, Step};
+use super::request::{Call, End, Key, Request, Step, Watch};
 use super::store::{Cell, Change, Store};
 use super::{Guarantee, Stop, Violation, watch};
 use crate::budget::{Exhausted, Meter};
@@ -253,7 +253,13 @@ impl<'a> Replay<'a> {
                     Ok(false) => {}
                     Err(violation) => {
                         objections += 1;
-                        objection = Some(violation.by([call.operation]));
+                        // A candidate that more watches confirm is likelier to be the writer.
+                        // The other candidates are contradicted by correct watches.
+                        let objects = |it: &&Watch| violation.observers.contains(&it.operation);
+                        let confirmed = gap.watches.iter().take_while(|it| !objects(it)).count();
+                        if objection.as_ref().is_none_or(|(most, _)| confirmed >= *most) {
+                            objection = Some((confirmed, violation.by([call.operation])));
+                        }
                     }
                 }
                 self.rollback(savepoint);
@@ -262,7 +268,7 @@ impl<'a> Replay<'a> {
         if !fits.is_empty() {
             return Ok(fits);
         }
-        let mut violation = objection.unwrap_or_else(|| self.unexplained(gap));
+        let mut violation = objection.map_or_else(|| self.unexplained(gap), |(_, it)| it);
         if objections > 1 {
             violation.why +=
                 &format!(" (none of {objections} possible writers of the revision fits)");

@@ -312,6 +312,11 @@ impl Watch {
         self.from.unwrap_or(delivered.min(promised))
     }
 
+    pub fn events_of(&self, revision: i64) -> &[WatchEvent] {
+        let later = &self.events[self.events.partition_point(|it| it.revision < revision)..];
+        &later[..later.partition_point(|it| it.revision == revision)]
+    }
+
     /// The operation that first reached a revision, and the last that delivered an event of it.
     pub fn polls_showing(&self, revision: i64) -> impl Iterator<Item = usize> {
         let reached = self.polls.iter().find(|poll| poll.reached >= revision);

@@ -66,9 +66,8 @@ pub(super) fn check_revision(
     };
     let selected = changes.iter().filter(|it| watch.selects(&it.key, it.is_put));
     let mut due: FxHashMap<_, _> = selected.enumerate().map(|it| (&it.1.key, it)).collect();
-    let first = watch.events.partition_point(|event| event.revision < revision);
     let mut last = 0;
-    for event in watch.events[first..].iter().take_while(|event| event.revision == revision) {
+    for event in watch.events_of(revision) {
         let key = &event.key;
         let Some((at, change)) = due.remove(key).filter(|it| it.1.is_put == event.kv.is_some())
         else {

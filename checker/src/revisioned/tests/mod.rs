@@ -52,17 +52,40 @@ fn shown(ops: &[Op]) -> String {
     ops.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
+/// Parses lines in the form of `cases.txt`.
+fn sequential(lines: impl IntoIterator<Item = &'static str>) -> Vec<Op> {
+    let op = |(at, line): (usize, &'static str)| {
+        let words: Vec<&str> = line.split(' ').collect();
+        let (input, output) = (words[1].parse().unwrap(), serde_json::from_str(words[2]).unwrap());
+        Op { f: words[0], input, output, span: (at, at) }
+    };
+    lines.into_iter().enumerate().map(op).collect()
+}
+
 #[test]
 fn each_guarantee_is_named() {
     for case in include_str!("cases.txt").split("\n\n").skip(1) {
-        let op = |(at, line): (usize, &'static str)| {
-            let words: Vec<&str> = line.split(' ').collect();
-            let (input, output) =
-                (words[1].parse().unwrap(), serde_json::from_str(words[2]).unwrap());
-            Op { f: words[0], input, output, span: (at, at) }
-        };
-        let judgement = judged(&case.lines().enumerate().skip(1).map(op).collect::<Vec<_>>());
+        let judgement = judged(&sequential(case.lines().skip(1)));
         assert_eq!(verdict(&judgement), case.split_once(':').unwrap().0, "{case}\n{judgement:?}");
+    }
+}
+
+#[test]
+fn the_watch_that_skipped_an_indeterminate_delete_is_cited() {
+    let [a, b] = [r#"delete {"key":"a"} null"#, r#"delete {"key":"b"} null"#];
+    let correct = r#"watch {"key":"","prefix":true,"revision":4} {"responses":[{"events":[{"type":"delete","key":"a","mod_revision":4}]}]}"#;
+    let faulty = r#"watch {"key":"","prefix":true,"revision":4} {"responses":[{"progress":4}]}"#;
+    let puts = [
+        r#"put {"key":"a","value":1} {"revision":2}"#,
+        r#"put {"key":"b","value":2} {"revision":3}"#,
+    ];
+    for deletes in [[a, b], [b, a]] {
+        for (watches, cited) in [([correct, faulty], 5), ([faulty, correct], 4)] {
+            let ops = sequential([puts, deletes, watches].concat());
+            let violation = judged(&ops).violation.unwrap();
+            let found = (violation.observers, violation.key);
+            assert_eq!(found, (vec![cited], Some("a".to_owned())), "{}", shown(&ops));
+        }
     }
 }
 
