@@ -188,6 +188,24 @@ mod tests {
     }
 
     #[test]
+    fn most_seeds_follow_up_on_the_first_of_each_rare_transition() {
+        let kinds = select(&["kill".into()]).unwrap();
+        let seeds_awaiting = |name: &str| {
+            let awaits = |seed: &u64| {
+                let all =
+                    draw(*seed, Arsenal::new(&kinds, &kinds), &moments::of_family("raft"), PACE);
+                let first = all.filter_map(|due| due.moment).find(|it| it.moment.name == name);
+                first.is_some_and(|it| it.count == 1)
+            };
+            (0..200).filter(awaits).count()
+        };
+        for name in ["truncated", "snapshot-installed", "members-changed"] {
+            assert!(seeds_awaiting(name) > 160, "{name}");
+        }
+        assert!(seeds_awaiting("candidate") < 100);
+    }
+
+    #[test]
     fn there_are_none_without_kinds_or_moments() {
         let kinds = select(&["kill".into()]).unwrap();
         for seed in 0..10 {
