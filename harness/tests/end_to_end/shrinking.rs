@@ -41,7 +41,8 @@ fn what_ends_a_search_in_real_time_leaves_the_best_so_far() {
     let scene = Scene::new("shrink-ended");
     let run = lying_run(&scene);
     for (signal, code) in [(Signal::SIGKILL, None), (Signal::SIGINT, Some(VALID.into()))] {
-        let best = scene.path(&format!("{signal}.toml"));
+        // Its directory does not exist yet.
+        let best = scene.path(&format!("{signal}/best.toml"));
         let mut running = scene.start_with(&format!("shrink {run} --out {}", best.display()), &[]);
         wait_until("there is something to keep", || best.exists() || running.has_ended());
         kill(running.pid(), signal).unwrap();

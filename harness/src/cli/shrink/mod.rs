@@ -86,6 +86,11 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         prepared = prepared.with_keys_of(manifest);
         compare_programs(manifest, &prepared, &Terminal);
     }
+    // Before the search, whose result would otherwise be lost.
+    if let Some(directory) = out.parent() {
+        std::fs::create_dir_all(directory)
+            .map_err(|error| usage(format!("cannot create {}: {error}", directory.display())))?;
+    }
     let runtime = runtime()?;
     let scratch = Scratch::new("shrink").context("cannot create a temporary directory")?;
     let stop = listen(&runtime);
