@@ -52,6 +52,8 @@ pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceErro
 fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, TraceError> {
     match stop {
         Stop::Seccomp => {
+            // Retries do not stop here, so this is a new syscall.
+            kernel.scheduler[at].end_syscall();
             kernel.scheduler[at].at_syscall_entry = true;
             let r = kernel.scheduler[at].registers()?;
             // The watchdog's signal came too late, and would interrupt the syscall.

@@ -68,8 +68,7 @@ pub(crate) fn handle_syscall(kernel: &mut Kernel, at: usize) -> Result<bool, Tra
         }
         Action::Exited => return Ok(false),
     }
-    let thread = &mut kernel.scheduler[at];
-    thread.end_syscall();
+    let thread = &kernel.scheduler[at];
     // It may have stopped or killed its own process.
     Ok(!thread.is_stopped && !thread.has_exited())
 }

@@ -110,9 +110,8 @@ pub(super) fn wait(kernel: &mut Kernel, at: usize, flush: Flush) -> Result<Actio
 
 /// Completes the thread's sync, if any, after a crash point. Returns whether the thread lives.
 pub(crate) fn resume(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
-    let thread = &mut kernel.scheduler[at];
+    let thread = &kernel.scheduler[at];
     let Some(mut flush) = kernel.in_flight.syncs.remove(&thread.number) else { return Ok(true) };
-    thread.deadline = None;
     if kernel.crash_if_due(at, "sync", flush.path.take())? {
         return Ok(false);
     }

@@ -125,6 +125,9 @@ impl Case {
         let host = Host { name: "n1".to_owned(), address: Ipv4Addr::new(10, 77, 0, 1).into() };
         let mut machine = Machine::new(seed, vec![host], scratch.path()).unwrap();
         machine.keep_journal();
+        if seed % 4 >= 2 {
+            machine.delay_syncs();
+        }
         // No case may see these, although they fill more than one buffer of readdir(3).
         machine.hide_entries("/srv".into(), "hidden");
         for number in (0..300).filter(|_| self.name.starts_with("inode_numbers")) {

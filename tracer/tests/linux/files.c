@@ -1,4 +1,4 @@
-// Inode numbers and file times.
+// Inode numbers, file times and synchronous writes.
 #include "case.h"
 #include <dirent.h>
 #include <utime.h>
@@ -48,4 +48,11 @@ CASE(file_times_can_be_set) {
     OK(futimens(file, (struct timespec[]){{0, UTIME_OMIT}, {5, 6}})), SHOW(about("a").st_atime), SHOW(modified("a"));
     OK(lutimes("link", (struct timeval[]){{7, 8}, {9, 10}})), SHOW(modified("link")), SHOW(modified("a"));
     OK(utimes("a", NULL)), SHOW(labs(modified("a") - now(CLOCK_REALTIME)) < 60000L * MS);
+}
+
+CASE(another_file_is_usable_right_after_a_synchronous_write) {
+    int file = OK(open("a", O_WRONLY | O_CREAT | O_DSYNC, 0600)), other = create("b");
+    char byte;
+    OK(write(file, "x", 1)), SHOW(write(other, "y", 1));
+    OK(write(file, "x", 1)), SHOW(pread(other, &byte, 1, 0));
 }
