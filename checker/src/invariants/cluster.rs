@@ -326,7 +326,7 @@ impl Cluster {
             TraceKind::Commit(commit) => {
                 if let Some(log) = &state.log {
                     let changes = log.changes(state.commit, commit.idx, ledger.grid, ledger.points);
-                    changes.into_iter().for_each(|point| ledger.points.commit(point));
+                    changes.into_iter().for_each(|point| ledger.points.commit(point, term));
                 }
                 state.commit = state.commit.max(commit.idx);
                 Ok(())
@@ -374,6 +374,10 @@ impl Cluster {
                             if state.left.len() > LEFT_MAX {
                                 state.left.pop_front();
                             }
+                        } else if cfg.idx > state.bootstrapped_to {
+                            // The voters of its `start` equalled the latest ones by chance.
+                            state.told.remove(&in_force);
+                            state.goes_by = Some(configuration);
                         }
                         update.configured = Some(configuration);
                     }

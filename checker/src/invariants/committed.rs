@@ -3,8 +3,9 @@
 //!
 //! The quorum is one of every configuration that the leader of T may have counted by: the one in
 //! force at the entry, and those that any log shows behind it with entries of T. Where the one in
-//! force is not known, it is one of every configuration that was ever named. So a violation around
-//! a change of the configuration may be missed, but none is invented.
+//! force is not known, it is one of every configuration that was ever named. Where changes take
+//! effect on apply, nothing counts from a change on until a node calls that change committed. So a
+//! violation around a change of the configuration may be missed, but none is invented.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -116,7 +117,7 @@ impl Counting<'_> {
             |point: &Point| point.said.iter().all(|said| said.is_quorum(variant.durable));
         let point = self.points.get(variant.point);
         let in_force = if variant.point != PointId::UNKNOWN && !point.said.is_empty() {
-            is_quorum(point)
+            is_quorum(point) && !self.points.is_pending(point, variant.term)
         } else {
             let mut said = self.points.all().flat_map(|point| &point.said).peekable();
             !self.has_untold

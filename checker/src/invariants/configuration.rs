@@ -43,8 +43,8 @@ pub(super) struct Point {
     pub said: Vec<Configuration>,
     /// A node did something with it in its log. If none did, nothing was counted by it.
     has_mattered: bool,
-    /// A node called its entry committed.
-    is_committed: bool,
+    /// The lowest term in which a node called its entry committed.
+    committed_in: Option<u64>,
 }
 
 /// Every point.
@@ -122,9 +122,10 @@ impl Points {
         self.are_distrusted = true;
     }
 
-    /// A node called a point's entry committed.
-    pub fn commit(&mut self, id: PointId) {
-        self.points[usize::from(id.0)].is_committed = true;
+    /// A node in this term called a point's entry committed.
+    pub fn commit(&mut self, id: PointId, term: u64) {
+        let known = &mut self.points[usize::from(id.0)].committed_in;
+        *known = Some(known.map_or(term, |known| known.min(term)));
     }
 
     /// A node has put a configuration in force, before it knew it to be committed or only then.
@@ -133,10 +134,15 @@ impl Points {
         self.in_force_early |= !is_committed;
     }
 
+    /// Whether changes take effect when they are applied, and this one was not committed up to `term`.
+    pub fn is_pending(&self, point: &Point, term: u64) -> bool {
+        let is_committed = point.idx == 0 || point.committed_in.is_some_and(|it| it <= term);
+        self.in_force_late && !self.in_force_early && !is_committed
+    }
+
     /// Whether something may have been counted by a point whose content is unknown.
     pub fn is_unsaid(&self, point: &Point) -> bool {
-        let never_in_force = self.in_force_late && !self.in_force_early && !point.is_committed;
-        point.said.is_empty() && point.has_mattered && !never_in_force
+        point.said.is_empty() && point.has_mattered && !self.is_pending(point, u64::MAX)
     }
 
     /// Some systems begin every log with a change for each voter that the cluster was founded with,
@@ -161,7 +167,7 @@ impl Points {
 
     /// Points that were in force somewhere, and whose content is unknown.
     pub fn untold(&self) -> impl Iterator<Item = &Point> {
-        let is_in_force = |point: &&Point| self.in_force_early || point.is_committed;
+        let is_in_force = |point: &&Point| self.in_force_early || point.committed_in.is_some();
         self.points.iter().skip(2).filter(|point| self.is_unsaid(point)).filter(is_in_force)
     }
 

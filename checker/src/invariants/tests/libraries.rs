@@ -1,5 +1,5 @@
-//! Traces as the Raft libraries of etcd, HashiCorp and openraft write them: correct runs are valid,
-//! and a real violation in the same run is still found.
+//! Traces as the Raft libraries of etcd, TiKV, HashiCorp and openraft write them: correct runs are
+//! valid, and a real violation in the same run is still found.
 //!
 //! The files in `libraries/` hold a trace each: a line `n1:` begins a node, the others are its
 //! events: the term, the event's name, its fields.
@@ -10,6 +10,8 @@ use super::{Finding, Invariant, Outcome};
 const ETCD_RESTART: &str = include_str!("libraries/etcd-restart.trace");
 const ETCD_BOOTSTRAP: &str = include_str!("libraries/etcd-bootstrap.trace");
 const ETCD_FOUNDED_BY_SNAPSHOT: &str = include_str!("libraries/etcd-founded-by-snapshot.trace");
+const ETCD_UNCOMMITTED_REMOVAL: &str = include_str!("libraries/etcd-uncommitted-removal.trace");
+const RAFT_RS_UNAPPLIED: &str = include_str!("libraries/raft-rs-unapplied-change.trace");
 const OPENRAFT_TWO_LEADERS: &str = include_str!("libraries/openraft-two-leaders.trace");
 const OPENRAFT_RESTART: &str = include_str!("libraries/openraft-leader-restarts.trace");
 const HASHICORP_BELOW: &str = include_str!("libraries/hashicorp-appends-below-snapshot.trace");
@@ -119,6 +121,25 @@ fn etcd_begins_with_a_snapshot() {
     let alone =
         with(ETCD_FOUNDED_BY_SNAPSHOT, r#"{"n1":2,"n2":0,"n3":2}"#, r#"{"n1":0,"n2":0,"n3":2}"#);
     assert!(breach(&alone, Invariant::CommitSafety).contains("no quorum of n1, n2 and n3"));
+}
+
+#[test]
+fn an_uncommitted_change_gives_etcd_no_quorum() {
+    is_valid(ETCD_UNCOMMITTED_REMOVAL);
+    let committed = with(
+        ETCD_UNCOMMITTED_REMOVAL,
+        "1 synced \"idx\":3\n",
+        "1 synced \"idx\":3\n1 commit \"idx\":3,\"src\":\"n2\"\n",
+    );
+    assert!(breach(&committed, Invariant::LeaderCompleteness).contains("index 3 was committed"));
+}
+
+#[test]
+fn raft_rs_counts_by_the_last_change_that_it_applied_after_a_restart() {
+    is_valid(RAFT_RS_UNAPPLIED);
+    let change = r#"1 cfg "idx":3,"voters":["n1","n2"]"#;
+    let applied = with(RAFT_RS_UNAPPLIED, "2 hard ", &format!("{change}\n2 hard "));
+    assert!(breach(&applied, Invariant::ElectionSafety).contains("no quorum of n1 and n2"));
 }
 
 #[test]
