@@ -263,6 +263,7 @@ impl Cluster {
                     hard: Some(Hard { term, vote: start.vote.clone() }),
                     commit: start.commit,
                     found: start.last.max(start.snap_idx),
+                    found_commit: start.commit,
                     applied: Some(start.applied.max(start.snap_idx)),
                     snapshot: start.snap_idx,
                     snapshot_ever,
@@ -362,9 +363,12 @@ impl Cluster {
                         // After a restart some systems go through all changes in their log again.
                         let is_again =
                             cfg.idx <= state.found && ledger.points.get(in_force).idx > cfg.idx;
-                        // What it found at its start may be committed without a word.
-                        if cfg.idx > state.found.max(state.snapshot) {
-                            ledger.points.come_in_force(cfg.idx <= state.commit);
+                        if let Some(is_committed) = state.was_committed_first(cfg.idx) {
+                            ledger.points.come_in_force(is_committed);
+                        }
+                        // No `commit` event covers a change that is known only from a snapshot.
+                        if cfg.idx <= state.snapshot {
+                            ledger.points.commit(point, term);
                         }
                         ledger.points.say(point, configuration);
                         state.told.insert(point);

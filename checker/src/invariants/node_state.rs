@@ -28,6 +28,8 @@ pub(super) struct NodeState {
     pub commit: u64,
     /// The last index of the log that this incarnation found.
     pub found: u64,
+    /// The commit index that this incarnation found.
+    pub found_commit: u64,
     /// The index of the last entry that this incarnation applied or found applied, if known.
     pub applied: Option<u64>,
     /// The highest index that a snapshot of this incarnation covers.
@@ -161,6 +163,14 @@ impl NodeState {
     /// The index up to which its log or a snapshot is durable, if known.
     pub fn durable_to(&self) -> Option<u64> {
         Some(self.log.as_ref()?.durable_to().max(self.snapshot))
+    }
+
+    /// Whether a change that takes effect now was committed first; `None` if the node may only be
+    /// restoring it from its log or a snapshot.
+    pub fn was_committed_first(&self, idx: u64) -> Option<bool> {
+        let is_committed = idx <= self.commit;
+        let is_new = idx > self.found || is_committed && idx > self.found_commit;
+        (is_new && idx > self.snapshot).then_some(is_committed)
     }
 
     /// Up to where the log begins with changes of the configuration that the node appended of its own

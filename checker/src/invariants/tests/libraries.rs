@@ -11,6 +11,8 @@ const ETCD_RESTART: &str = include_str!("libraries/etcd-restart.trace");
 const ETCD_BOOTSTRAP: &str = include_str!("libraries/etcd-bootstrap.trace");
 const ETCD_FOUNDED_BY_SNAPSHOT: &str = include_str!("libraries/etcd-founded-by-snapshot.trace");
 const ETCD_UNCOMMITTED_REMOVAL: &str = include_str!("libraries/etcd-uncommitted-removal.trace");
+const ETCD_FOUND_AT_START: &str = include_str!("libraries/etcd-changes-found-at-start.trace");
+const ETCD_CHANGE_IN_SNAPSHOT: &str = include_str!("libraries/etcd-change-in-snapshot.trace");
 const RAFT_RS_UNAPPLIED: &str = include_str!("libraries/raft-rs-unapplied-change.trace");
 const OPENRAFT_TWO_LEADERS: &str = include_str!("libraries/openraft-two-leaders.trace");
 const OPENRAFT_RESTART: &str = include_str!("libraries/openraft-leader-restarts.trace");
@@ -132,6 +134,23 @@ fn an_uncommitted_change_gives_etcd_no_quorum() {
         "1 synced \"idx\":3\n1 commit \"idx\":3,\"src\":\"n2\"\n",
     );
     assert!(breach(&committed, Invariant::LeaderCompleteness).contains("index 3 was committed"));
+}
+
+#[test]
+fn etcd_applies_only_changes_that_it_found_at_a_restart() {
+    is_valid(ETCD_FOUND_AT_START);
+}
+
+#[test]
+fn a_change_that_is_known_from_a_snapshot_is_committed() {
+    is_valid(ETCD_CHANGE_IN_SNAPSHOT);
+    let lost = with(
+        ETCD_CHANGE_IN_SNAPSHOT,
+        r#"3 leader "last":3,"last_term":2"#,
+        r#"3 trunc "from_idx":3
+3 leader "last":2,"last_term":1"#,
+    );
+    assert!(breach(&lost, Invariant::LeaderCompleteness).contains("index 3 was committed"));
 }
 
 #[test]
