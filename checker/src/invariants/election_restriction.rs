@@ -69,6 +69,8 @@ impl ElectionRestriction {
             return;
         }
         let held = cluster.log(node).and_then(|log| log.durable_end(&cluster.grid));
+        // A snapshot of a later term than the node's is a tracing fault, and proves nothing.
+        let held = held.filter(|(last_term, _)| *last_term <= term);
         if term > *known_term {
             (*known_term, *least) = (term, held);
         }
