@@ -16,6 +16,7 @@ from pathlib import Path
 PASSED, FAILED, UNDECIDED = 0, 1, 3
 # The flags avoid known bugs that are frequent enough to hide others. nats@2.15.4 needs Go 1.27.
 LOCKSTEP = "--mode lockstep"
+LIBRARY = "--vary nodes=3,5 --vary faults=all,kill+membership+partition+delay"
 SYSTEMS = {
     "etcd@3.7.5": f"{LOCKSTEP} --nodes 3 --env ETCD_VERIFY= --time-limit 15s",
     "nats@2.15.4": f"{LOCKSTEP} --rate 10",
@@ -28,10 +29,10 @@ SYSTEMS = {
     "mongodb": LOCKSTEP,
     "dqlite": LOCKSTEP,
     "postgres": LOCKSTEP,
-    "etcd-raft": "--vary nodes=3,5",
+    "etcd-raft": LIBRARY,
     "hashicorp-raft": f"{LOCKSTEP} --nodes 3 --option async_heartbeats=false --time-limit 10s",
     "openraft@0.10.2": f"{LOCKSTEP} --nodes 3 --time-limit 8s",
-    "raft-rs": "--vary nodes=3,5",
+    "raft-rs": LIBRARY,
     "pysyncobj": "--option snapshot_entries=5000 --option batch=true --faults kill,pause,partition,delay,clock",
     "omnipaxos": "--vary nodes=3,5",
 }
