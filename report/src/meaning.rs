@@ -225,6 +225,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::WholeRun,
     },
     Meaning {
+        name: "regression",
+        question: "whether the bug stays fixed: the scenario's faults did not all happen",
+        expected: "",
+        violated: "",
+        remedy: Remedy::MoreActivity,
+    },
+    Meaning {
         name: "vacuity",
         question: "whether the system tolerates these faults: too little happened",
         expected: "",

@@ -375,7 +375,13 @@ impl Parts<'_> {
         } else {
             facts.push(("file", self.verdict.subject.clone()));
         }
-        for (name, label) in [("operations", "operations"), ("keys", "keys"), ("model", "model")] {
+        for (name, label) in [
+            ("operations", "operations"),
+            ("ok", "ok"),
+            ("ok_under_faults", "ok under faults"),
+            ("keys", "keys"),
+            ("model", "model"),
+        ] {
             if let Some(value) = stat(name) {
                 let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
                 facts.push((label, text));

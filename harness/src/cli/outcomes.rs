@@ -1,5 +1,6 @@
 //! What `run` says: of each run as soon as it has ended, and of all of them after the last.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,6 +13,7 @@ use super::report;
 use super::text::{self, Page};
 use super::verdict_text::{self, TEXT_AT, plural, shown, text_of};
 use crate::host::shell::quoted;
+use crate::judge::{self, unchecked_in, unchecked_text};
 use crate::run::{Finished, Prepared, Repeated, RunResult, storage_problem};
 use crate::search::interrupts::Interrupts;
 use crate::search::launcher::Failure;
@@ -234,6 +236,9 @@ impl<'a> Outcomes<'a> {
                 verdict_text::write(page, verdict, self.style.verbose);
             }
             _ => {
+                if let Some(names) = self.tally.unchecked.as_ref().and_then(unchecked_text) {
+                    page.item(0, (YELLOW, "unchecked"), TEXT_AT, &format!("in every run: {names}"));
+                }
                 if self.tally.judged() > 0 {
                     verdict_text::exercised(page, &self.tally.coverage.report(), true);
                 }
@@ -301,6 +306,8 @@ struct Tally {
     counts: [u64; 4],
     never_served: u64,
     coverage: Coverage,
+    /// The protocol properties that no run checked.
+    unchecked: Option<BTreeSet<String>>,
     failed: Vec<Failed>,
     last_seed: Option<u64>,
     is_repeated: bool,
@@ -324,6 +331,7 @@ impl Tally {
         let kind = KINDS.iter().position(|kind| *kind == verdict.verdict).unwrap_or_default();
         self.counts[kind] += 1;
         self.coverage.add(Coverage::of(verdict).unwrap_or_default());
+        judge::keep_unchecked(&mut self.unchecked, unchecked_in(verdict));
         self.is_repeated |= self.last_seed == Some(seed);
         self.last_seed = Some(seed);
         // A seed that was repeated is listed once.

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::output::{BOLD, GREEN, RED, YELLOW};
 use super::text::{Page, plain};
-use super::verdict_text::text_of;
+use super::verdict_text::{not_covered, nothing_succeeded, text_of, unchecked};
 
 /// Where reasons begin, below their row.
 const REASON_AT: usize = 4;
@@ -66,7 +66,7 @@ fn cells(verdict: &RunVerdict) -> [String; 4] {
     [verdict.verdict.as_str().to_owned(), stat("operations"), stat("keys"), seconds]
 }
 
-/// Why a verdict is not `valid`, if it is not.
+/// Why a verdict is not `valid`, or the limits of a valid one.
 fn reason(row: &Row<'_>) -> String {
     let verdict = match &row.judged {
         Ok(verdict) => verdict,
@@ -83,8 +83,12 @@ fn reason(row: &Row<'_>) -> String {
         Overall::Unknown => CheckVerdict::Unknown,
         Overall::Valid => {
             let caveats = verdict.caveats().map(str::to_owned);
-            let limits = super::verdict_text::not_covered(verdict).chain(caveats);
-            return limits.collect::<Vec<_>>().join("; ");
+            let limits = [nothing_succeeded(verdict), unchecked(verdict)].into_iter().flatten();
+            return limits
+                .chain(not_covered(verdict))
+                .chain(caveats)
+                .collect::<Vec<_>>()
+                .join("; ");
         }
         Overall::HarnessFailure => {
             let first = verdict.harness_failures.first();

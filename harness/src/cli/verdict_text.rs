@@ -14,7 +14,9 @@ use serde_json::Value as Json;
 use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
 use crate::host::shell::quoted;
+use crate::host::words::successes;
 pub use crate::host::words::{plural, shown};
+use crate::judge::{OK_UNDER_FAULTS, unchecked_in, unchecked_text};
 
 /// Where text begins beside labels such as `violation`.
 pub const TEXT_AT: usize = 11;
@@ -129,6 +131,10 @@ pub fn summary(verdict: &RunVerdict) -> String {
         text += &format!(" on {}", count("keys", "key"));
     }
     let effective: u64 = verdict.faults.iter().map(|kind| kind.effective).sum();
+    let stat = |name: &str| verdict.stats.get(name).and_then(Json::as_u64);
+    if let Some(ok) = stat("ok") {
+        text += &format!(", {}", successes(ok, stat(OK_UNDER_FAULTS)));
+    }
     if effective > 0 {
         text += &format!(", {}", plural(effective, "fault"));
     } else if !verdict.faults.is_empty() {
@@ -153,12 +159,25 @@ fn valid(page: &mut Page, verdict: &RunVerdict) {
     if verdict.checks.iter().any(is_verified) {
         text += "; the independent verifier agrees";
     }
-    let stat = |name: &str| verdict.stats.get(name).and_then(Json::as_u64);
-    if stat("ok") == Some(0) {
-        text += "; nothing succeeded, so this shows nothing";
+    if let Some(warning) = nothing_succeeded(verdict) {
+        text += &format!("; {warning}");
     }
     page.item(0, (GREEN, "valid"), TEXT_AT, &text);
+    if let Some(text) = unchecked(verdict) {
+        page.paragraph(TEXT_AT, &text);
+    }
     not_covered(verdict).for_each(|limits| page.paragraph(TEXT_AT, &limits));
+}
+
+/// The warning for a valid history without a successful operation.
+pub fn nothing_succeeded(verdict: &RunVerdict) -> Option<String> {
+    let ok = verdict.stats.get("ok").and_then(Json::as_u64);
+    (ok == Some(0)).then(|| "nothing succeeded, so this shows nothing".to_owned())
+}
+
+/// The properties of the system's protocol that a verdict does not cover.
+pub fn unchecked(verdict: &RunVerdict) -> Option<String> {
+    Some(format!("not checked: {}", unchecked_text(&unchecked_in(verdict)?)?))
 }
 
 /// Writes the tracer's unsupported syscalls, and the reasons why the run may not repeat.

@@ -14,3 +14,11 @@ pub fn plural(count: u64, one: &str) -> String {
     let (noun, rest) = one.split_at(one.find(' ').unwrap_or(one.len()));
     format!("{count} {noun}{}{rest}", if count == 1 { "" } else { "s" })
 }
+
+/// `90 ok (40 under faults)`; the second count is absent if no fault took effect.
+pub fn successes(ok: u64, under_faults: Option<u64>) -> String {
+    match under_faults {
+        Some(under_faults) => format!("{ok} ok ({under_faults} under faults)"),
+        None => format!("{ok} ok"),
+    }
+}

@@ -317,6 +317,11 @@ pub fn by_name(name: &str) -> Option<&'static FaultKind> {
     all().into_iter().find(|kind| kind.name == name)
 }
 
+/// Whether a scenario asks for any fault, drawn or scripted.
+pub fn are_requested(scenario: &results::Resolved) -> bool {
+    scenario.faults.iter().any(|name| name != "none") || !scenario.fault.is_empty()
+}
+
 /// The kinds that a list of names and groups selects, each once, in catalogue order.
 ///
 /// # Errors

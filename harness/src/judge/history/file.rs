@@ -160,7 +160,7 @@ impl File<'_> {
             source: self.source,
             model,
             init: self.init.cloned(),
-            first_effect_ns: None,
+            faults: None,
             verify: self.verify,
             claim: None,
             is_of_run: false,

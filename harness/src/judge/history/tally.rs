@@ -1,6 +1,6 @@
 //! How many operations a history has, and what became of them.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use checker::history::{Event, EventKind};
 use serde_json::{Map, Value as Json};
@@ -20,6 +20,8 @@ pub struct Tally {
     pub info: u64,
     /// Completed with `ok` and invoked after the first fault had taken effect.
     pub ok_invoked_after_first_effect: u64,
+    /// Invoked and completed with `ok` within the span of [`FaultTimes`].
+    pub ok_under_faults: u64,
     /// The line that was cut, if the last one was.
     pub torn_line: Option<u64>,
     /// A compressed file is cut: more than its last line is missing.
@@ -46,6 +48,7 @@ impl Tally {
             info: self.info + other.info,
             ok_invoked_after_first_effect: self.ok_invoked_after_first_effect
                 + other.ok_invoked_after_first_effect,
+            ok_under_faults: self.ok_under_faults + other.ok_under_faults,
             torn_line: self.torn_line.or(other.torn_line),
             is_cut: self.is_cut || other.is_cut,
             lacks_causes: self.lacks_causes || other.lacks_causes,
@@ -80,6 +83,17 @@ impl Tally {
     }
 }
 
+/// When the faults of a run acted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FaultTimes {
+    /// When the first fault took effect.
+    pub first_effect_ns: u64,
+    /// The start of the span in which successes are counted.
+    pub from_ns: u64,
+    /// Its end: the last heal.
+    pub to_ns: u64,
+}
+
 /// Whose history it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -87,8 +101,8 @@ pub enum Origin {
     File,
     /// A run.
     Run {
-        /// When the first fault had taken effect.
-        first_effect_ns: Option<u64>,
+        /// `None` if no fault took effect.
+        faults: Option<FaultTimes>,
         /// Whether the system had its time to show everything in the end.
         is_settled: bool,
     },
@@ -98,10 +112,10 @@ pub enum Origin {
 pub struct Counter {
     /// What was counted so far.
     pub tally: Tally,
-    /// When the first fault had taken effect.
-    pub first_effect_ns: Option<u64>,
-    /// Processes whose operation under way was invoked after the first effect.
-    pub after: HashSet<i64>,
+    /// `None` if no fault took effect.
+    faults: Option<FaultTimes>,
+    /// The invocation times of pending operations that were invoked after the first effect.
+    after: HashMap<i64, u64>,
     /// Measures how well clients were served, if that is asked for.
     pub stopwatch: Option<Stopwatch>,
 }
@@ -109,13 +123,13 @@ pub struct Counter {
 impl Counter {
     /// Before the first event.
     pub fn new(origin: Origin) -> Counter {
-        let (first_effect_ns, stopwatch) = match origin {
+        let (faults, stopwatch) = match origin {
             Origin::File => (None, None),
-            Origin::Run { first_effect_ns, .. } => {
-                (first_effect_ns, Some(Stopwatch::new(first_effect_ns)))
+            Origin::Run { faults, .. } => {
+                (faults, Some(Stopwatch::new(faults.map(|it| it.first_effect_ns))))
             }
         };
-        Counter { tally: Tally::default(), first_effect_ns, after: HashSet::new(), stopwatch }
+        Counter { tally: Tally::default(), faults, after: HashMap::new(), stopwatch }
     }
 
     pub fn count(&mut self, event: &Event, time_ns: Option<u64>) {
@@ -129,13 +143,46 @@ impl Counter {
         if let (Some(stopwatch), Some(time_ns)) = (&mut self.stopwatch, time_ns) {
             stopwatch.see(event, time_ns);
         }
-        let Some(first_effect_ns) = self.first_effect_ns else { return };
+        let Some(faults) = self.faults else { return };
         if event.kind == EventKind::Invoke {
-            if time_ns.is_some_and(|time_ns| time_ns > first_effect_ns) {
-                self.after.insert(event.process);
+            if let Some(time_ns) = time_ns.filter(|time_ns| *time_ns > faults.first_effect_ns) {
+                self.after.insert(event.process, time_ns);
             }
-        } else if self.after.remove(&event.process) && event.kind == EventKind::Ok {
+        } else if let Some(invoked_ns) = self.after.remove(&event.process)
+            && event.kind == EventKind::Ok
+        {
             tally.ok_invoked_after_first_effect += 1;
+            // An operation that blocks until the last heal succeeds in a healthy cluster.
+            let ends_in_time = time_ns.is_some_and(|time_ns| time_ns < faults.to_ns);
+            tally.ok_under_faults += u64::from(invoked_ns > faults.from_ns && ends_in_time);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use checker::value::Value;
+
+    use super::*;
+
+    #[test]
+    fn a_success_under_faults_begins_and_ends_within_their_span() {
+        let faults = Some(FaultTimes { first_effect_ns: 5, from_ns: 10, to_ns: 20 });
+        for (invoked, completed, kind, expected) in [
+            (11, 19, EventKind::Ok, (1, 1)),
+            (11, 19, EventKind::Info, (0, 0)),
+            (4, 19, EventKind::Ok, (0, 0)),
+            (9, 19, EventKind::Ok, (1, 0)),
+            (11, 21, EventKind::Ok, (1, 0)),
+        ] {
+            let mut counter = Counter::new(Origin::Run { faults, is_settled: true });
+            for (kind, time_ns) in [(EventKind::Invoke, invoked), (kind, completed)] {
+                let (f, value) = ("read".into(), Value::Null);
+                let event = Event { line: 1, process: 0, kind, f, key: None, value, failure: None };
+                counter.count(&event, Some(time_ns));
+            }
+            let tally = counter.tally;
+            assert_eq!((tally.ok_invoked_after_first_effect, tally.ok_under_faults), expected);
         }
     }
 }

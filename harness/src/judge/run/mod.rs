@@ -10,9 +10,11 @@ mod log_join;
 mod messages;
 pub(super) mod parts;
 mod power_loss;
+pub(super) mod regression;
 pub(super) mod replicas;
 pub(super) mod run_checks;
 pub(super) mod traces;
+mod under_faults;
 pub(super) mod unserved;
 mod upgrade;
 mod whole_files;
@@ -31,7 +33,7 @@ use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunDir, RunVerd
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
 use super::history::object::{self, Claim, Judged, Question};
-use super::history::tally::Origin;
+use super::history::tally::{FaultTimes, Origin};
 use super::history::transactions::{self, Kind};
 use super::history::{events, questions};
 use super::watch::{Ended, Watch};
@@ -40,6 +42,9 @@ use crate::host::standstill;
 use crate::nemesis::episodes;
 use crate::programs;
 use whole_files::Losses;
+
+/// The stat that counts the successes between the first effective fault and the last heal.
+pub const OK_UNDER_FAULTS: &str = "ok_under_faults";
 
 /// Judges a run from its directory; without limits of their own with those of its scenario.
 ///
@@ -70,18 +75,21 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let mut checks = Vec::new();
     let mut stats = Default::default();
     let mut vacuity = None;
-    let first_effect_ns = results::vacuity::first_effect_ns(&faults);
+    let fault_times = under_faults::times(&manifest.scenario, &faults);
     let losses = Losses::of(run, &manifest);
     let lost_history = losses.of_file(&run.history());
     // A truncated history may lack the final reads.
     let is_settled = run_checks::is_settled(&manifest) && lost_history.is_none();
     let unserved = unserved::kinds(run, &manifest);
-    match judge_histories(run, &manifest, is_settled, first_effect_ns, limits, options) {
+    match judge_histories(run, &manifest, is_settled, fault_times, limits, options) {
         Ok(judged) => {
             checks.extend(judged.checks);
             losses.require_history(&run.history(), &mut checks);
             failures.extend(judged.failures);
             stats = judged.stats;
+            if fault_times.is_some() {
+                stats.insert(OK_UNDER_FAULTS.to_owned(), judged.tally.ok_under_faults.into());
+            }
             let messages = messages::stats(run, &manifest, judged.tally.invoked);
             let are_silent = manifest.system_model.family == "none"
                 && losses.of_file(&run.messages()).is_none()
@@ -112,10 +120,11 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     }
     checks.extend(unserved::untested(&manifest));
     let (invariants, mut timing) = traces::check(run, &manifest, &losses, limits, options.at_once);
+    let unchecked = traces::unchecked(&invariants, &manifest);
     checks.extend(invariants);
     let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
     let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
-    uncovered.extend(run_checks::skipped_faults(&manifest, &faults));
+    uncovered.extend(run_checks::skipped_faults(&manifest.scenario, &faults));
     uncovered.extend(power_loss::not_covered(&faults));
     checks.extend(Check::not_covered(&uncovered));
     let scanned = coverage::scan(run, &manifest);
@@ -127,6 +136,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.extend(replicas::check(&manifest));
     checks.extend(upgrade::check(&manifest, &faults));
     checks.extend(alarms::check(run, &manifest, &losses));
+    checks.extend(regression::check(&manifest.scenario, &faults));
     checks.push(run_checks::node_contract(&manifest));
     checks.push(losses.add_to(run_checks::completed(&manifest)));
     if let Some(mut vacuity) = vacuity {
@@ -144,6 +154,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     verdict.stats = stats;
     if let Some(caveats) = manifest.get(results::manifest::CAVEATS) {
         verdict.stats.insert(RunVerdict::CAVEATS.to_owned(), caveats.into());
+    }
+    if let Some(names) = unchecked {
+        verdict.stats.insert(traces::UNCHECKED.to_owned(), names.into());
     }
     power_loss::explain(run, &faults, &mut verdict);
     if losses.of_file(&run.history()).is_none() {
@@ -173,14 +186,14 @@ fn judge_histories(
     run: &RunDir,
     manifest: &Manifest,
     is_settled: bool,
-    first_effect_ns: Option<u64>,
+    faults: Option<FaultTimes>,
     limits: BudgetLimits,
     options: Options,
 ) -> Result<HistoryJudged, JudgeError> {
     let parts = parts::of(manifest);
     let count = parts.len();
     let limits = BudgetLimits { time: limits.time / count as u32, ..limits };
-    let origin = Origin::Run { first_effect_ns, is_settled };
+    let origin = Origin::Run { faults, is_settled };
     let mut judged = Vec::new();
     for (at, part) in parts.into_iter().enumerate() {
         let source = parts::source(run, manifest, at, count)?;
@@ -197,14 +210,7 @@ fn judge_histories(
         let of_part = match part.by(run)? {
             By::Object(model) => {
                 let (mut judged, watch) = judge_history_of(
-                    run,
-                    manifest,
-                    &source,
-                    &part,
-                    model,
-                    first_effect_ns,
-                    limits,
-                    options,
+                    run, manifest, &source, &part, model, faults, limits, options,
                 )?;
                 judged.clients = Some(manifest.scenario.clients.into());
                 let (checks, failures) = judged.checks(&watch, &entries(run, manifest, &judged));
@@ -239,7 +245,7 @@ fn judge_history_of(
     source: &HistorySource,
     part: &Part,
     model: Model,
-    first_effect_ns: Option<u64>,
+    faults: Option<FaultTimes>,
     limits: BudgetLimits,
     options: Options,
 ) -> Result<(Judged, Arc<Watch>), JudgeError> {
@@ -251,7 +257,7 @@ fn judge_history_of(
         source,
         model: Some(model),
         init: part.init.as_ref().map(results::history::json_to_value).map(Init::Same),
-        first_effect_ns,
+        faults,
         verify: options.verify,
         claim: has_claim.then_some(&claim as Claim<'_>),
         is_of_run: true,

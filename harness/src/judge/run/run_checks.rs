@@ -8,9 +8,12 @@ use results::fault_log::read_fault_log;
 use results::manifest::{BYZANTINE_LEADER, Manifest, Recovery, RunOutcome};
 use results::scenario::Mode;
 use results::vacuity::{self, Activity};
-use results::{Check, CheckVerdict, FaultCount, FaultEvent, FaultOp, HarnessFailure, RunDir};
+use results::{
+    Check, CheckVerdict, FaultCount, FaultEvent, FaultOp, HarnessFailure, Resolved, RunDir,
+};
 use serde_json::json;
 
+use super::under_faults;
 use crate::host::{crash_log, standstill};
 use crate::judge::JudgeError;
 use crate::judge::history::findings::Extent;
@@ -92,6 +95,9 @@ pub fn vacuity(
         return Check::new("vacuity", CheckVerdict::Unknown, reason);
     }
     let refused = refused_faults(&manifest.scenario.faults, faults);
+    // Without any success after the first effect, the general rule says so.
+    let starved = under_faults::starved(&manifest.scenario, faults, tally.ok_under_faults)
+        .filter(|_| tally.ok_invoked_after_first_effect > 0);
     let mut faults = vacuity::count_faults(faults);
     if are_silent {
         // There was nothing for these to meet.
@@ -107,6 +113,11 @@ pub fn vacuity(
     };
     let mut check = vacuity::check(&activity, manifest.scenario.min_ok);
     let triggers = manifest.get(results::manifest::UNSUPPORTED_TRIGGERS).unwrap_or_default();
+    if starved.is_some() {
+        let to_do = "Give the system time to recover between faults: raise --fault-interval, lower \
+                     --fault-duration, or select fewer --faults.";
+        check.evidence = json!({ "to_do": to_do });
+    }
     if !refused.is_empty() {
         let to_do = "Give the fault what it needs, or remove it from --faults.";
         check.evidence = json!({ "to_do": to_do });
@@ -115,7 +126,7 @@ pub fn vacuity(
         let to_do = "Declare what the trigger needs in the system file, or remove its `when`.";
         check.evidence = json!({ "to_do": to_do });
     }
-    if !unserved.is_empty() || !triggers.is_empty() || !refused.is_empty() {
+    if !unserved.is_empty() || !triggers.is_empty() || !refused.is_empty() || starved.is_some() {
         check.verdict = CheckVerdict::Unknown;
         let reason = Some(check.reason).filter(|reason| !reason.is_empty());
         check.reason = unserved
@@ -123,6 +134,7 @@ pub fn vacuity(
             .cloned()
             .chain(triggers)
             .chain(refused)
+            .chain(starved)
             .chain(reason)
             .collect::<Vec<_>>()
             .join("; ");
@@ -155,13 +167,13 @@ fn refused_faults(requested: &[String], faults: &[FaultEvent]) -> Vec<String> {
 }
 
 /// The scripted faults that were not injected, in words.
-pub fn skipped_faults(manifest: &Manifest, faults: &[FaultEvent]) -> Vec<String> {
+pub fn skipped_faults(scenario: &Resolved, faults: &[FaultEvent]) -> Vec<String> {
     let skips: BTreeMap<u64, &FaultEvent> =
         faults.iter().filter(|it| it.op == results::FaultOp::Skip).map(|it| (it.id, it)).collect();
-    let skipped = (0..).zip(&manifest.scenario.fault).filter_map(|(place, script)| {
-        let skip = skips.get(&script.id.unwrap_or(results::script::SCRIPT_IDS + place).into())?;
-        let reason = skip.evidence["reason"].as_str().unwrap_or_default();
-        Some(format!("scripted fault {} ({}) was not injected: {reason}", place + 1, script.kind))
+    let scripts = under_faults::scripted_ids(scenario).zip(&scenario.fault);
+    let skipped = (1..).zip(scripts).filter_map(|(place, (id, script))| {
+        let reason = skips.get(&id)?.evidence["reason"].as_str().unwrap_or_default();
+        Some(format!("scripted fault {place} ({}) was not injected: {reason}", script.kind))
     });
     skipped.collect()
 }

@@ -1,5 +1,6 @@
 //! The invariants, judged on the nodes' traces.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checker::families::raft;
@@ -8,7 +9,8 @@ use results::evidence::{self, EventPlace};
 use results::manifest::{BYZANTINE, HINTS_ONLY, Manifest};
 use results::observers::Observed;
 use results::trace_file::GroupFinding;
-use results::{BudgetLimits, Check, CheckVerdict, RunDir, status_log, trace_file};
+use results::{BudgetLimits, Check, CheckVerdict, RunDir, RunVerdict, status_log, trace_file};
+use serde::Deserialize as _;
 use serde_json::{Value as Json, json};
 
 use super::family;
@@ -76,6 +78,48 @@ pub fn check(
     checks.extend(observers(run, manifest));
     checks.extend(Check::not_covered(&not_covered));
     (checks, measured)
+}
+
+/// The stat that names the properties of the system's protocol that were not checked.
+pub const UNCHECKED: &str = "unchecked_properties";
+
+/// The protocol properties among `checks` that were skipped; `None` if the system is not known to
+/// run a protocol. A product of the family `none` runs Raft if any invariant was judged or sampled.
+pub fn unchecked(checks: &[Check], manifest: &Manifest) -> Option<Vec<String>> {
+    let family = trace_file::family_of(manifest);
+    let is_invariant = |check: &&Check| Invariant::ALL.iter().any(|it| it.name() == check.name);
+    let is_skipped = |check: &&Check| check.verdict == CheckVerdict::Skipped;
+    let is_judged = |check: &Check| !is_skipped(&check) || check.evidence["basis"] == "sampled";
+    if family.is_none() && !checks.iter().filter(is_invariant).any(is_judged) {
+        return None;
+    }
+    // The shared properties of a Raft run follow from its invariants.
+    let own = family.filter(|family| **family != raft::FAMILY);
+    let is_property = |check: &&Check| {
+        is_invariant(check) || own.is_some_and(|it| it.properties().any(|it| it.name == check.name))
+    };
+    Some(checks.iter().filter(is_property).filter(is_skipped).map(|it| it.name.clone()).collect())
+}
+
+/// The stat [`UNCHECKED`] of a verdict.
+pub fn unchecked_in(verdict: &RunVerdict) -> Option<BTreeSet<String>> {
+    BTreeSet::deserialize(verdict.stats.get(UNCHECKED)?).ok()
+}
+
+/// Narrows the properties that all runs so far left unchecked by those of another run.
+pub fn keep_unchecked(all: &mut Option<BTreeSet<String>>, run: Option<BTreeSet<String>>) {
+    match (all.as_mut(), run) {
+        (Some(all), Some(run)) => all.retain(|name| run.contains(name)),
+        (None, run) => *all = run,
+        (Some(_), None) => {}
+    }
+}
+
+/// Lists unchecked properties, Raft's in the order of the paper; `None` if there are none.
+pub fn unchecked_text(names: &BTreeSet<String>) -> Option<String> {
+    let mut names = Vec::from_iter(names.iter().map(String::as_str));
+    names.sort_by_key(|name| Invariant::ALL.iter().position(|it| it.name() == *name));
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Whether the run's observers saw all of it; `None` if it had none.

@@ -48,8 +48,8 @@ pub struct Question<'a> {
     pub model: Option<Model>,
     /// The initial state; `None`: the model's natural one.
     pub init: Option<Init>,
-    /// When the first fault took effect, if that is counted.
-    pub first_effect_ns: Option<u64>,
+    /// When faults acted, if successes under them are counted.
+    pub faults: Option<super::tally::FaultTimes>,
     /// Have the answer checked by the independent verifier. The history is then held as a whole.
     pub verify: bool,
     /// Where an order is claimed in which the operations took effect: indexes into the history,
@@ -484,7 +484,7 @@ mod tests {
                 source: &HistorySource::path(file.path()),
                 model: Some(Model::Standard(ModelKind::CasRegister)),
                 init: None,
-                first_effect_ns: None,
+                faults: None,
                 verify: false,
                 claim: None,
                 is_of_run: false,

@@ -170,7 +170,7 @@ pub fn read<'a>(
         notes: 0,
     };
     let mut counter = Counter::new(match question.is_of_run {
-        true => Origin::Run { first_effect_ns: question.first_effect_ns, is_settled: true },
+        true => Origin::Run { faults: question.faults, is_settled: true },
         false => Origin::File,
     });
     let mut line = 0;

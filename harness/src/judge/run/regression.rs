@@ -1,0 +1,86 @@
+//! `regression`: a `must-stay-fixed` scenario passes only if its faults happened.
+//!
+//! After a change of the system, a trigger may never fire or a fault may miss every message. The
+//! run then violates nothing, and has not tested the fix.
+
+use std::collections::BTreeSet;
+
+use results::scenario::Mark;
+use results::vacuity::{count_faults, kind_of};
+use results::{Check, CheckVerdict, FaultEvent, FaultOp, Resolved};
+use serde_json::json;
+
+use super::run_checks::skipped_faults;
+use super::under_faults::scripted_ids;
+use crate::nemesis;
+
+/// The check's name.
+pub const REGRESSION: &str = "regression";
+
+const TO_DO: &str = "Correct the fault or its trigger, or give the trigger a `patience`. If the \
+                     system can no longer reach that state, remove the fault.";
+
+/// `None` unless the scenario is marked `must-stay-fixed`.
+pub fn check(scenario: &Resolved, faults: &[FaultEvent]) -> Option<Check> {
+    if scenario.mark != Some(Mark::MustStayFixed) {
+        return None;
+    }
+    let mut reasons = skipped_faults(scenario, faults);
+    let logged: BTreeSet<u64> = faults.iter().map(|event| event.id).collect();
+    let counts = count_faults(faults);
+    let effective = counts.iter().filter(|count| count.effective > 0);
+    let effective: BTreeSet<&str> = effective.map(|count| kind_of(&count.fault)).collect();
+    let injections = faults.iter().filter(|event| event.op == FaultOp::Inject);
+    let injected: BTreeSet<u64> = injections.map(|event| event.id).collect();
+    for (place, (id, script)) in (1..).zip(scripted_ids(scenario).zip(&scenario.fault)) {
+        let kind = &script.kind;
+        if !logged.contains(&id) {
+            reasons.push(format!("scripted fault {place} ({kind}) was not injected"));
+        } else if injected.contains(&id) && !effective.contains(kind_of(kind)) {
+            reasons.push(format!("scripted fault {place} ({kind}) had no effect"));
+        }
+    }
+    if reasons.is_empty() && effective.is_empty() && nemesis::are_requested(scenario) {
+        reasons.push("no fault took effect".to_owned());
+    }
+    Some(match reasons.is_empty() {
+        true => Check::new(REGRESSION, CheckVerdict::Valid, ""),
+        false => Check::new(REGRESSION, CheckVerdict::Unknown, reasons.join("; "))
+            .with_evidence(json!({ "to_do": TO_DO })),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use results::script::SCRIPT_IDS;
+
+    use super::*;
+
+    #[test]
+    fn a_fix_is_tested_only_by_faults_that_happened() {
+        use FaultOp::{Evidence, Inject, Skip};
+        let script = serde_json::from_value(json!({ "kind": "drop-all" })).unwrap();
+        let mark = Some(Mark::MustStayFixed);
+        let drawn = Resolved { mark, ..Resolved::default() };
+        let calm = Resolved { faults: vec!["none".to_owned()], ..drawn.clone() };
+        let scripted = Resolved { fault: vec![script], ..calm.clone() };
+        for (scenario, ops, expected) in [
+            (&scripted, &[Inject, Evidence][..], ""),
+            (&scripted, &[Inject], "scripted fault 1 (drop-all) had no effect"),
+            (&scripted, &[Skip], "scripted fault 1 (drop-all) was not injected: why"),
+            (&scripted, &[], "scripted fault 1 (drop-all) was not injected"),
+            (&drawn, &[Inject, Evidence], ""),
+            (&drawn, &[], "no fault took effect"),
+            (&calm, &[], ""),
+        ] {
+            let event = |op: &FaultOp| FaultEvent {
+                evidence: json!({ "reason": "why" }),
+                ..FaultEvent::new(SCRIPT_IDS.into(), 0, *op, "drop-all")
+            };
+            let found = check(scenario, &Vec::from_iter(ops.iter().map(event))).unwrap();
+            assert_eq!(found.reason, expected);
+            assert_eq!(found.verdict == CheckVerdict::Valid, expected.is_empty());
+        }
+        assert_eq!(check(&Resolved { mark: None, ..scripted }, &[]), None);
+    }
+}
