@@ -23,7 +23,7 @@ pub use byzantine::ByzantineNodes;
 pub use choices::{Draws, Mark, Mode, TimingKeys};
 pub use overrides::Overrides;
 
-use crate::script::{Expect, FaultScript, OpScript};
+use crate::script::{Expect, Expectation, FaultScript, OpScript};
 use crate::vacuity::MIN_OK_DEFAULT;
 use crate::{BudgetLimits, Date, Error, Span};
 
@@ -88,7 +88,7 @@ macro_rules! scenario_keys {
             options: BTreeMap<String, Json>,
             fault: Vec<FaultScript>,
             op: Vec<OpScript>,
-            expect: Option<Expect>,
+            expect: Option<Expectation>,
             mark: Option<Mark>,
             disk_model: Option<crate::power_loss::DiskModel>,
             availability: Option<bool>,
@@ -118,7 +118,7 @@ macro_rules! scenario_keys {
                         .over(branch::stored(Overrides::with_gst(file.options, file.gst), &file.branch, file.variants)),
                     fault: file.fault,
                     op: file.op,
-                    expect: file.expect,
+                    expect: file.expect.map(|it| Expect { violation: it.violation }),
                     mark: file.mark,
                 }
                 .with_heuristics(file.heuristics)

@@ -183,6 +183,39 @@ pub struct Expect {
     pub violation: String,
 }
 
+/// The whole `[expect]` table of a scenario file. A run needs only [`Expect`], so a
+/// [`Scenario`](crate::Scenario) keeps no more.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Expectation {
+    /// The check that the scenario violates.
+    pub violation: String,
+    /// The signature of that failure, such as `linearizable: stale-read`; `None`: any of the check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<String>,
+}
+
+impl Expectation {
+    /// The table with these keys.
+    pub fn new(violation: String, signature: Option<String>) -> Expectation {
+        Expectation { violation, signature }
+    }
+
+    /// Reads the table of a scenario file, if it has one.
+    ///
+    /// # Errors
+    /// [`Error::Io`]; [`Error::Config`] with line and column.
+    pub fn read(path: &std::path::Path) -> Result<Option<Expectation>, Error> {
+        #[derive(Deserialize)]
+        struct File {
+            expect: Option<Expectation>,
+        }
+        let text = std::fs::read_to_string(path).map_err(Error::io("read", path))?;
+        crate::scenario::parse_toml(&text, path).map(|file: File| file.expect)
+    }
+}
+
 impl FaultScript {
     /// Whether this can be a fault at all; that its kind exists is for the harness to know.
     ///

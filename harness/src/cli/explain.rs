@@ -17,9 +17,10 @@ use super::text::Page;
 use super::verdict_text::TEXT_AT;
 use super::{Format, help, output, runtime};
 use crate::host::scratch::Scratch;
+use crate::judge::signature::Signature;
 use crate::search::explain::{Explanation, Probe, explain, is_significant};
 use crate::search::frontend::usage;
-use crate::search::launcher::{Launcher, violations};
+use crate::search::launcher::{Launcher, recurrences};
 use crate::search::replay::Replay;
 
 /// Events printed from before the rise, and from each of its ends.
@@ -33,9 +34,9 @@ const BAR: f64 = 20.0;
 pub struct Arguments {
     /// The directory of a failing lockstep run.
     run: PathBuf,
-    /// The violated check to explain [default: the first].
+    /// The failure to explain: a signature, or a check [default: the first finding].
     #[arg(long)]
-    check: Option<String>,
+    check: Option<Signature>,
     /// Branches per probed time [default: 16; 6 for unmodified binaries].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(4..))]
     samples: Option<u32>,
@@ -57,15 +58,16 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
     let replay = Replay::open(&arguments.run, system, &overrides, &Terminal)?.for_variations();
     replay.require_lockstep("explain")?;
-    let violated = violations(&replay.verdict()?);
-    let check = match arguments.check.as_ref().or(violated.first()) {
-        Some(check) if violated.contains(check) => check,
-        Some(check) if !violated.is_empty() => {
-            return Err(
-                usage(format!("the run violates {}, not {check}", violated.join(", "))).into()
-            );
-        }
-        _ => return Err(usage("the run violates no check: there is nothing to explain").into()),
+    let verdict = replay.verdict()?;
+    let violated = recurrences(&verdict);
+    let Some(check) =
+        arguments.check.as_ref().or(violated.first()).filter(|_| !violated.is_empty())
+    else {
+        return Err(usage("the run violates no check: there is nothing to explain").into());
+    };
+    let Some(name) = check.find(&verdict).map(|found| &found.name) else {
+        let violated = Vec::from_iter(violated.iter().map(Signature::to_string)).join(", ");
+        return Err(usage(format!("the run violates {violated}, not {check}")).into());
     };
     let runtime = runtime()?;
     let scratch = Scratch::new("explain").context("cannot create a temporary directory")?;
@@ -78,9 +80,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         arguments.samples.unwrap_or(if replay.prepared.backend().is_traced() { 6 } else { 16 });
     let found = explain(&replay, check, samples, &launcher, &Terminal)?;
     match arguments.format {
-        Format::Text => print(&found, check),
+        Format::Text => print(&found, name),
         Format::Json => output::print_json(&json!({
-            "of": replay.recorded.id(), "check": check, "found_at": found.found_at,
+            "of": replay.recorded.id(), "check": name, "signature": check, "found_at": found.found_at,
             "probes": found.probes,
             "rise": found.rise.map(|(from, to)| json!({ "from": from, "to": to, "significant": is_significant(from.rate, to.rate) })),
             "before": to_json(&found.before), "events": to_json(&found.events),

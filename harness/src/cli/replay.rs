@@ -13,9 +13,10 @@ use super::reproduce::{self, HistoryFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime, variants};
+use crate::judge::signature::{causes, findings};
 use crate::run::{Finished, RunResult};
 use crate::search::frontend::usage;
-use crate::search::launcher::violations;
+use crate::search::launcher::{recurrences, violations};
 use crate::search::replay::{Difference, Replay, first_difference};
 use crate::search::statistics::wilson;
 
@@ -192,8 +193,9 @@ fn tell(
 /// In real time: how often it fails again.
 fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let Replay { recorded, scenario, .. } = replay;
-    let wanted = RunVerdict::read(&recorded.verdict()).map(|verdict| violations(&verdict));
-    let wanted = wanted.unwrap_or_default();
+    let before = RunVerdict::read(&recorded.verdict());
+    let (wanted, signatures) =
+        before.map(|it| (violations(&it), recurrences(&it))).unwrap_or_default();
     let times = arguments.times.unwrap_or(TIMES_DEFAULT);
     if arguments.format == Format::Text {
         let length = scenario.time_limit;
@@ -219,10 +221,12 @@ fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         };
         judged_runs += 1;
         let violated = violations(verdict);
+        let mut again = findings(verdict);
+        again.retain(|finding| signatures.iter().any(|it| it.describes(finding)));
         for (count, check) in of_check.iter_mut().zip(&wanted) {
-            *count += u32::from(violated.contains(check));
+            *count += u32::from(again.iter().any(|finding| finding.check.name == *check));
         }
-        hits += u32::from(wanted.iter().any(|check| violated.contains(check)));
+        hits += u32::from(!again.is_empty());
         worst = exit_code::worst(worst, verdict.exit_code());
         if arguments.format == Format::Text {
             output::print_step(&format!(
@@ -231,7 +235,8 @@ fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                 if violated.is_empty() {
                     String::new()
                 } else {
-                    format!(" ({})", violated.join(", "))
+                    let causes = causes(verdict).into_iter().map(|it| it.signature.to_string());
+                    format!(" ({})", causes.collect::<Vec<_>>().join("; "))
                 }
             ));
         }
@@ -247,7 +252,7 @@ fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let (low, high) = wilson(hits, times);
     match arguments.format {
         Format::Json => output::print_json(&json!({
-            "replays": rows, "of": recorded.id(), "violated": wanted,
+            "replays": rows, "of": recorded.id(), "violated": wanted, "signatures": signatures,
             "times": times, "reproduced": hits,
             "rate": f64::from(hits) / f64::from(times),
             "interval_95": [low, high],

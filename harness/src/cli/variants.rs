@@ -12,10 +12,11 @@ use super::output::{BOLD, GREEN, RED, YELLOW};
 use super::terminal::listen;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, output, runtime};
+use crate::judge::signature::Signature;
 use crate::run::RunResult;
 use crate::search::explain::found_at;
 use crate::search::frontend::usage;
-use crate::search::launcher::{Launcher, violations};
+use crate::search::launcher::{Launcher, recurrences, violations};
 use crate::search::replay::Replay;
 use crate::search::variants::{Kind, Rate, Tally, Variations};
 
@@ -61,7 +62,7 @@ pub fn branch(
 pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::Result<u8> {
     let replay = replay.for_variations();
     let verdict = replay.verdict()?;
-    let checks = violations(&verdict);
+    let checks = recurrences(&verdict);
     let found = checks.iter().filter_map(|check| found_at(&replay.recorded, &verdict, check)).min();
     let variations = Variations::of(&replay.scenario, &replay.recorded, found).map_err(usage)?;
     let runtime = runtime()?;
@@ -87,7 +88,7 @@ pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::R
     let code = exit_code::worst(tally.exit_code(count), interrupted);
     match format {
         Format::Json => output::print_json(&json!({
-            "of": replay.recorded.id(), "violated": checks, "variants": tally,
+            "of": replay.recorded.id(), "violated": violations(&verdict), "signatures": checks, "variants": tally,
             "rate": (tally.all.runs > 0).then(|| tally.all.share()),
             "interval_95": tally.all.interval(),
         })),
@@ -96,13 +97,14 @@ pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::R
     Ok(code)
 }
 
-fn print(tally: &Tally, checks: &[String], code: u8) {
+fn print(tally: &Tally, checks: &[Signature], code: u8) {
     let mut page = output::results_page();
     let label = match code {
         exit_code::VALID => (GREEN, "valid"),
         exit_code::VIOLATION => (RED, "violation"),
         _ => (YELLOW, "unknown"),
     };
+    let checks = Vec::from_iter(checks.iter().map(Signature::to_string));
     let what = if checks.is_empty() { "a check".to_owned() } else { checks.join(" or ") };
     let (Rate { failed, runs }, (low, high)) = (tally.all, tally.all.interval());
     let text = format!(
@@ -121,7 +123,7 @@ fn print(tally: &Tally, checks: &[String], code: u8) {
     }
     if tally.other_violations > 0 {
         let count = plural(tally.other_violations.into(), "variation");
-        page.item(0, (RED, "other"), TEXT_AT, &format!("{count} violated only other checks"));
+        page.item(0, (RED, "other"), TEXT_AT, &format!("{count} had only other failures"));
     }
     if let Some(why) = &tally.undecided_because {
         let count = plural(tally.undecided.into(), "variation");

@@ -59,6 +59,10 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         page.item(0, (BOLD, "gst"), TEXT_AT, &summary);
     }
     write_caveats(page, verdict);
+    for signature in verdict.stats.get("signatures").and_then(Json::as_array).into_iter().flatten()
+    {
+        page.item(0, (BOLD, "signature"), TEXT_AT, &text_of(signature));
+    }
     let fact = |name: &str| verdict.stats.get(name).map(text_of);
     for name in ["model", "faulty", "seed", "digest"] {
         if let Some(value) = fact(name).filter(|_| name != "model" || run.is_none()) {

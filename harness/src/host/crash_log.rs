@@ -1,6 +1,6 @@
 //! Finds the panic message, failed assertion or uncaught exception in a crashed process's log.
 //!
-//! The result is only quoted in findings; no verdict depends on it.
+//! Findings quote the result and take their signatures from it; no verdict depends on it.
 
 use std::collections::BTreeSet;
 
@@ -50,6 +50,8 @@ const SIGNALS: &[&str] = &[
     "SIGABRT: ",
     "*** SIG",
 ];
+/// Log records after which a process exits.
+const FATAL: &[&str] = &["FATAL", "\"fatal\"", "\"level\":\"panic\"", "fatal: ", "[FTL]"];
 const FRAME_PREFIXES: &[&str] =
     &[" ", "\t", GAP, "goroutine ", "created by ", "stack backtrace:", "note: "];
 
@@ -58,6 +60,52 @@ pub fn cause(log: &[String]) -> Option<String> {
     let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();
     let parts: Vec<&str> = locate(&lines).into_iter().map(|at| lines[at].trim()).collect();
     (!parts.is_empty()).then(|| parts.join(" ").chars().take(CAUSE_CHARS_MAX).collect())
+}
+
+/// The crash message of a log, with the function that raised it if the runtime wrote the message.
+/// `None` if the log has no crash message.
+pub fn identify(log: &[String]) -> Option<String> {
+    let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();
+    Some(identity(&lines, &locate_crash(&lines)?))
+}
+
+/// The same for the crash whose report begins with the first of these lines, if one does.
+pub fn identify_first(log: &[String]) -> Option<String> {
+    let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();
+    let first = lines.first()?;
+    let is_crash = || {
+        let mut markers = SIGNALS.iter().chain(FATAL).chain(&["panic: "]);
+        is_exception(first) || markers.any(|marker| first.contains(marker))
+    };
+    // The end of the stack trace: later lines belong to other events.
+    let is_trace = |line: &String| is_frame(line) || line.starts_with("Caused by: ");
+    let end = 1 + lines[1..].iter().take_while(|line| is_trace(line)).count();
+    let located = match panic_at(&lines, 0) {
+        Some(panic) => panic,
+        None if is_crash() => with_root_cause(&lines[..end], 0),
+        None if first.contains("Traceback (") && end < lines.len() => vec![end],
+        None => return None,
+    };
+    Some(identity(&lines, &located))
+}
+
+/// A runtime has one message for every nil dereference or missing key, so the function is added.
+fn identity(lines: &[String], located: &[usize]) -> String {
+    let message = located.iter().map(|&at| lines[at].trim()).collect::<Vec<_>>().join(" ");
+    let at = located[0];
+    // An excerpt has no more frames than these.
+    let mut frames = lines[at + 1..].iter().take(CAUSE_LINES - 1);
+    let function = if lines[at].contains("runtime error: ") {
+        let calls = frames.filter(|line| line.ends_with(')') && !line.starts_with(['\t', '[']));
+        let mut names = calls.filter_map(|call| call.rsplit_once('(')?.0.rsplit('/').next());
+        names.find(|name| name.contains('.') && !name.starts_with("runtime."))
+    } else if ends_traceback(&lines[..at]) {
+        let frame = lines[..at].iter().rfind(|line| line.starts_with("  File \""));
+        frame.and_then(|frame| Some(frame.rsplit_once(", in ")?.1))
+    } else {
+        frames.next().and_then(|frame| frame.trim_start().strip_prefix("at ")?.split('(').next())
+    };
+    function.map_or(message.clone(), |function| format!("{message} in {function}"))
 }
 
 /// The lines of a log that are kept with a finding: the cause, its first frames, and the tail.
@@ -80,29 +128,36 @@ pub fn excerpt(log: &str) -> Vec<String> {
 
 /// Indexes of the lines that state the cause, in ascending order.
 fn locate(lines: &[String]) -> Vec<usize> {
+    locate_crash(lines).unwrap_or_else(|| {
+        let last = lines.iter().rposition(|line| !is_frame(line));
+        last.or_else(|| lines.iter().rposition(|line| !line.trim().is_empty()))
+            .into_iter()
+            .collect()
+    })
+}
+
+/// The same, if they are a crash message.
+fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
     let backwards = || (0..lines.len()).rev();
     let has = |at: usize, markers: &[&str]| markers.iter().any(|it| lines[at].contains(it));
     let panics = || backwards().filter_map(|at| panic_at(lines, at));
     let primary = panics().find(|panic| !panic.iter().any(|&at| has(at, SECONDARY)));
     if let Some(panic) = primary.or_else(|| panics().next()) {
-        return panic;
+        return Some(panic);
     }
     if let Some(signal) = backwards().find(|&at| has(at, SIGNALS)) {
-        return vec![signal];
+        return Some(vec![signal]);
     }
-    let recent = || backwards().filter(|&at| !is_frame(&lines[at])).take(RECENT_MESSAGES);
-    let is_fatal = |at: usize| {
-        is_exception(&lines[at])
-            || ends_traceback(&lines[..at])
-            || has(at, &["FATAL", "\"fatal\"", "fatal: ", "[FTL]"])
-    };
-    if let Some(fatal) = recent().find(|&at| is_fatal(at)) {
-        // Java prints the root cause last.
-        let root = (fatal + 1..lines.len()).rfind(|&at| lines[at].starts_with("Caused by: "));
-        return [fatal].into_iter().chain(root).collect();
-    }
-    let last = recent().next().or_else(|| backwards().find(|&at| !lines[at].trim().is_empty()));
-    last.into_iter().collect()
+    let mut recent = backwards().filter(|&at| !is_frame(&lines[at])).take(RECENT_MESSAGES);
+    let is_fatal =
+        |&at: &usize| is_exception(&lines[at]) || ends_traceback(&lines[..at]) || has(at, FATAL);
+    recent.find(is_fatal).map(|fatal| with_root_cause(lines, fatal))
+}
+
+/// Java prints the root cause of an exception last.
+fn with_root_cause(lines: &[String], at: usize) -> Vec<usize> {
+    let root = (at + 1..lines.len()).rfind(|&at| lines[at].starts_with("Caused by: "));
+    [at].into_iter().chain(root).collect()
 }
 
 /// The lines of the panic or assertion message that starts at this line, if one does.

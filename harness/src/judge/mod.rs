@@ -6,6 +6,7 @@
 
 pub mod history;
 mod run;
+pub mod signature;
 pub(super) mod subjects;
 mod watch;
 

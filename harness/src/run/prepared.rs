@@ -216,6 +216,13 @@ impl Prepared {
         self.describe.iter().flat_map(|it| &it.bugs).map(|bug| bug.name.as_str())
     }
 
+    /// The open bugs of the version under test. A user's own build, or a second version, may have
+    /// fixed them.
+    pub(crate) fn known_bugs(&self) -> impl Iterator<Item = &system::KnownBug> {
+        let Overrides { binary, upgrade_to, .. } = self.overrides();
+        self.system.known_bugs().filter(move |_| binary.is_none() && upgrade_to.is_none())
+    }
+
     /// The system as the scenario names it.
     pub fn system_name(&self) -> &str {
         &self.scenario.system

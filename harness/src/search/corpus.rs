@@ -3,16 +3,20 @@
 //! What a scenario must do is said by its `mark`. One without a mark is known to fail; if that is because
 //! of a seeded bug, nothing may be violated without it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use results::scenario::{Mark, Overrides};
-use results::{CheckVerdict, Resolved, RunDir, RunVerdict, Scenario, exit_code};
+use results::script::Expectation;
+use results::{Check, CheckVerdict, Resolved, RunDir, RunVerdict, Scenario, exit_code};
 use serde::Serialize;
 use tokio::runtime::Handle;
 
 use super::executor;
 use super::variants::{Rate, Variations};
 use crate::host::scratch::Scratch;
+use crate::judge::REGRESSION;
+use crate::judge::signature::{Signature, causes};
 use crate::run::{Prepared, RunResult, UsageError};
 use crate::search::launcher::{Launcher, violations};
 
@@ -29,8 +33,12 @@ pub struct Row {
     pub mark: Option<Mark>,
     /// The check that it is known to violate.
     pub expected: String,
+    /// The signature of that failure, or only the check.
+    pub signature: Signature,
     /// What it violates.
     pub found: Vec<String>,
+    /// The signatures of its failures.
+    pub signatures: BTreeSet<Signature>,
     /// What it violates without its seeded bugs; null if it has none, or a mark.
     pub without_bug: Option<Vec<String>>,
     /// The failure rate of its variations, if it has `variants`.
@@ -58,16 +66,21 @@ pub struct Problem {
 struct Seen {
     /// Checks that were violated.
     violated: Vec<String>,
+    signatures: BTreeSet<Signature>,
+    /// Whether the expected failure is among them.
+    is_found: bool,
     /// Why the expected check did not decide, if so.
     problem: Option<Problem>,
+    /// Why a `must-stay-fixed` scenario did not happen as written in any run.
+    untested: Option<String>,
 }
 
 impl Seen {
-    /// What a run says, of which this check is expected.
-    fn of(result: Option<&RunResult>, expected: &str) -> Seen {
+    /// What a run says, of which this failure is expected.
+    fn of(result: Option<&RunResult>, expected: &Signature) -> Seen {
         let problem = |code: u8, reason: &str| Seen {
-            violated: Vec::new(),
             problem: Some(Problem { code, reason: reason.to_owned() }),
+            ..Seen::default()
         };
         match result {
             None => problem(exit_code::USAGE, "it could not be run"),
@@ -75,7 +88,15 @@ impl Seen {
                 problem(exit_code::USAGE, why)
             }
             Some(RunResult::Judged(verdict)) => {
-                Seen { violated: violations(verdict), problem: undecided(verdict, expected) }
+                let is_untested =
+                    |it: &&Check| it.name == REGRESSION && it.verdict == CheckVerdict::Unknown;
+                Seen {
+                    violated: violations(verdict),
+                    signatures: causes(verdict).into_iter().map(|it| it.signature).collect(),
+                    is_found: expected.find(verdict).is_some(),
+                    problem: undecided(verdict, expected.check()),
+                    untested: verdict.checks.iter().find(is_untested).map(|it| it.reason.clone()),
+                }
             }
         }
     }
@@ -83,7 +104,7 @@ impl Seen {
     /// Adds the results of the scenario's variations, and returns their failure rate.
     fn vary(
         &mut self,
-        scenario: &Resolved,
+        Case { scenario, expected, .. }: &Case,
         run: &RunDir,
         count: u32,
         launcher: &Launcher<'_>,
@@ -96,8 +117,9 @@ impl Seen {
                 return None;
             }
         };
-        let checks: Vec<String> = scenario.expect.iter().map(|it| it.violation.clone()).collect();
+        let checks = Vec::from_iter(scenario.expect.iter().map(|_| expected.clone()));
         let tally = variations.measure(count, &checks, launcher, |_| ());
+        self.is_found |= tally.all.failed > 0;
         for check in tally.examples.keys().flat_map(|checks| checks.split(", ")) {
             if !self.violated.iter().any(|known| known == check) {
                 self.violated.push(check.to_owned());
@@ -135,7 +157,13 @@ fn undecided(verdict: &RunVerdict, expected: &str) -> Option<Problem> {
         is_open.then(|| format!("{name} is undecided: {}", check.reason))
     };
     let is_made = expected.is_empty() || verdict.checks.iter().any(|check| check.name == expected);
-    match is_open("completed", false).or_else(|| is_open(expected, true)) {
+    // Without an expected check, any of them may be the one that would fail. Short scenarios are vacuous.
+    let mut names = verdict.checks.iter().map(|check| check.name.as_str());
+    let mut any = || {
+        names.find_map(|it| is_open(it, false).filter(|_| !["vacuity", REGRESSION].contains(&it)))
+    };
+    let own = if expected.is_empty() { any() } else { is_open(expected, true) };
+    match is_open("completed", false).or(own) {
         Some(reason) => problem(reason),
         None if !is_made => problem(format!("there is no check {expected}")),
         None => None,
@@ -143,22 +171,25 @@ fn undecided(verdict: &RunVerdict, expected: &str) -> Option<Problem> {
 }
 
 impl Row {
-    fn new(name: &str, scenario: &Resolved, seen: Seen, without: Option<Vec<String>>) -> Row {
-        let expected = expected(scenario).to_owned();
-        let is_found = seen.violated.contains(&expected);
+    fn new(case: &Case, seen: Seen, without: Option<Vec<String>>) -> Row {
+        let Case { name, scenario, expected } = case;
+        let untested = seen.untested.map(|reason| Problem { code: exit_code::UNKNOWN, reason });
+        let problem = seen.problem.or(untested);
         let ok = match scenario.mark {
-            Some(Mark::MustStayFixed) => seen.violated.is_empty() && seen.problem.is_none(),
-            _ => is_found && without.as_ref().is_none_or(Vec::is_empty),
+            Some(Mark::MustStayFixed) => seen.violated.is_empty() && problem.is_none(),
+            _ => seen.is_found && without.as_ref().is_none_or(Vec::is_empty),
         };
         Row {
             name: name.to_owned(),
             mark: scenario.mark,
-            expected,
+            expected: scenario.expect.iter().map(|it| it.violation.as_str()).collect(),
+            signature: expected.clone(),
             found: seen.violated,
+            signatures: seen.signatures,
             without_bug: without,
             variants: None,
             ok,
-            problem: seen.problem.filter(|_| !ok),
+            problem: problem.filter(|_| !ok),
         }
     }
 
@@ -181,26 +212,27 @@ impl Row {
     pub fn words(&self) -> String {
         let found = match self.found.is_empty() {
             true => "nothing".to_owned(),
-            false => self.found.join(", "),
+            false if self.signatures.is_empty() => self.found.join(", "),
+            false => Vec::from_iter(self.signatures.iter().map(Signature::to_string)).join("; "),
         };
         let mut text = match (self.mark, self.ok, &self.problem) {
             (Some(Mark::MustStayFixed), true, _) => "stays fixed".to_owned(),
-            (_, true, _) => format!("fails as expected ({})", self.expected),
+            (_, true, _) => format!("fails as expected ({})", self.signature),
             (Some(Mark::MustStayFixed), false, None) => {
                 format!("was fixed and fails again: it violates {found}")
             }
             (_, false, Some(problem)) => {
                 format!(
                     "must violate {}, but the run was inconclusive: {}",
-                    self.expected, problem.reason
+                    self.signature, problem.reason
                 )
             }
             (Some(Mark::MustFail), false, None) => format!(
                 "does not violate {} any more (it violates {found}). If the bug is fixed, write \
                  mark = \"must-stay-fixed\" into the file",
-                self.expected
+                self.signature
             ),
-            (_, false, None) => format!("must violate {}, and violates {found}", self.expected),
+            (_, false, None) => format!("must violate {}, and violates {found}", self.signature),
         };
         if let (Some(Mark::MustStayFixed), Some(problem)) = (self.mark, &self.problem) {
             text = match self.found.is_empty() {
@@ -223,16 +255,39 @@ impl Row {
     }
 }
 
-/// The check that a scenario is known to violate.
-fn expected(scenario: &Resolved) -> &str {
-    scenario.expect.as_ref().map_or("", |expect| expect.violation.as_str())
+/// The failure that a scenario file expects, if it has `[expect]`.
+///
+/// # Errors
+/// The file cannot be read, or its two keys contradict each other.
+pub fn expected(path: &Path) -> Result<Option<Signature>, String> {
+    let Some(expect) = Expectation::read(path).map_err(|error| error.to_string())? else {
+        return Ok(None);
+    };
+    let signature = Signature::from(expect.signature.as_deref().unwrap_or(&expect.violation));
+    match signature.is_of(&expect.violation) {
+        true => Ok(Some(signature)),
+        false => Err(format!(
+            "{}: `[expect]` has the signature `{signature}`, which is no violation of {}",
+            results::shown(path),
+            expect.violation
+        )),
+    }
+}
+
+/// A scenario of the corpus.
+#[derive(Debug)]
+pub struct Case {
+    name: String,
+    scenario: Resolved,
+    /// Empty without `[expect]`.
+    expected: Signature,
 }
 
 /// The scenarios of a folder, by name.
 ///
 /// # Errors
 /// [`UsageError`]: there is none, one is wrong, or one does not say what it leads to.
-pub fn read(folder: &Path) -> Result<Vec<(String, Resolved)>, UsageError> {
+pub fn read(folder: &Path) -> Result<Vec<Case>, UsageError> {
     let fail = |why: String| UsageError(format!("corpus {}: {why}", results::shown(folder)));
     let entries = std::fs::read_dir(folder).map_err(|error| fail(error.to_string()))?;
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
@@ -254,7 +309,8 @@ pub fn read(folder: &Path) -> Result<Vec<(String, Resolved)>, UsageError> {
                 return Err(UsageError(why));
             }
             let name = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
-            Ok((name.unwrap_or_default(), scenario))
+            let expected = expected(path).map_err(UsageError)?.unwrap_or_default();
+            Ok(Case { name: name.unwrap_or_default(), scenario, expected })
         })
         .collect()
 }
@@ -271,7 +327,7 @@ pub fn run(
     runtime: &Handle,
 ) -> Result<Vec<Row>, UsageError> {
     let mut scenarios = read(folder)?;
-    for (_, scenario) in &mut scenarios {
+    for Case { scenario, .. } in &mut scenarios {
         scenario.apply(&crate::run::absolute(scenario.overrides()));
         scenario.apply(overrides);
         if let Some(system) = system {
@@ -281,7 +337,7 @@ pub fn run(
     let scratch = Scratch::new("corpus")
         .map_err(|error| UsageError(format!("cannot create a temporary directory: {error}")))?;
     let mut prepared: Vec<Prepared> = Vec::new();
-    for (name, scenario) in &scenarios {
+    for Case { name, scenario, .. } in &scenarios {
         // A system is built once.
         let next = match prepared.last().map(|last| last.for_scenario(scenario.clone())) {
             Some(Ok(next)) => next,
@@ -297,45 +353,45 @@ pub fn run(
     Ok(executor::map(
         scenarios.iter().zip(&prepared),
         executor::processors(),
-        |((name, scenario), prepared)| {
-            row(name, scenario, times, &Launcher::new(prepared, scratch.path(), runtime))
-        },
+        |(case, prepared)| row(case, times, &Launcher::new(prepared, scratch.path(), runtime)),
     ))
 }
 
-fn row(name: &str, scenario: &Resolved, times: Option<u32>, launcher: &Launcher<'_>) -> Row {
+fn row(case: &Case, times: Option<u32>, launcher: &Launcher<'_>) -> Row {
+    let Case { scenario, expected, .. } = case;
     let run = |scenario: &Resolved| {
         let finished = launcher.run(scenario);
-        Seen::of(finished.as_ref().map(|run| &run.result), expected(scenario))
+        Seen::of(finished.as_ref().map(|run| &run.result), expected)
     };
     let is_once = scenario.mark.is_none() || launcher.prepared.backend().is_deterministic();
     let times = if is_once { 1 } else { times.unwrap_or(TIMES_IN_REAL_TIME) };
     let first = launcher.run(scenario);
-    let mut seen = Seen::of(first.as_ref().map(|run| &run.result), expected(scenario));
+    let mut seen = Seen::of(first.as_ref().map(|run| &run.result), expected);
     for _ in 1..times {
         if !seen.violated.is_empty() {
             break;
         }
         let next = run(scenario);
-        let problem = seen.problem.or(next.problem);
-        seen = Seen { violated: next.violated, problem };
+        // In real time a trigger need not fire in every run.
+        let untested = seen.untested.and(next.untested.clone());
+        seen = Seen { problem: seen.problem.or(next.problem.clone()), untested, ..next };
     }
     let mut variants = None;
     if let (Some(count), Some(first)) = (scenario.variants().filter(|it| *it > 0), &first) {
-        variants = seen.vary(scenario, &first.run_dir, count, launcher);
+        variants = seen.vary(case, &first.run_dir, count, launcher);
     }
     if scenario.mark.is_some() {
-        return Row { variants, ..Row::new(name, scenario, seen, None) };
+        return Row { variants, ..Row::new(case, seen, None) };
     }
     let without = (!scenario.bug.is_empty())
         .then(|| run(&Resolved { bug: Vec::new(), ..scenario.clone() }).or_not_run());
     let seen = Seen { violated: seen.clone().or_not_run(), ..seen };
-    Row { variants, ..Row::new(name, scenario, seen, without) }
+    Row { variants, ..Row::new(case, seen, without) }
 }
 
 #[cfg(test)]
 mod tests {
-    use results::{Check, script::Expect};
+    use results::script::Expect;
 
     use super::*;
 
@@ -343,9 +399,14 @@ mod tests {
         list.iter().map(|&name| name.to_owned()).collect()
     }
 
-    fn scenario(mark: Option<Mark>) -> Resolved {
+    fn seen(violated: Vec<String>, problem: Option<Problem>) -> Seen {
+        Seen { is_found: violated.contains(&"a".to_owned()), violated, problem, ..Seen::default() }
+    }
+
+    fn case(mark: Option<Mark>) -> Case {
         let expect = Some(Expect { violation: "a".to_owned() });
-        Resolved { mark, expect, ..Resolved::default() }
+        let scenario = Resolved { mark, expect, ..Resolved::default() };
+        Case { name: "x".to_owned(), scenario, expected: "a".into() }
     }
 
     #[test]
@@ -357,8 +418,8 @@ mod tests {
             (names(&[]), None, false, exit_code::UNKNOWN),
             (names(&["a"]), Some(names(&["a"])), false, exit_code::VIOLATION),
         ] {
-            let seen = Seen { violated: found, problem: None };
-            let row = Row::new("x", &scenario(None), seen, without);
+            let seen = seen(found, None);
+            let row = Row::new(&case(None), seen, without);
             assert_eq!((row.ok, row.exit_code()), (ok, code), "{row:?}");
         }
     }
@@ -378,8 +439,8 @@ mod tests {
             (MustStayFixed, &["b"], open(), exit_code::VIOLATION),
             (MustStayFixed, &[], open(), exit_code::HARNESS_FAILURE),
         ] {
-            let seen = Seen { violated: names(found), problem };
-            let row = Row::new("x", &scenario(Some(mark)), seen, None);
+            let seen = seen(names(found), problem);
+            let row = Row::new(&case(Some(mark)), seen, None);
             assert_eq!(row.exit_code(), code, "{row:?}");
             assert_eq!(row.ok, code == exit_code::VALID, "{row:?}");
             assert!(!row.words().is_empty());
@@ -398,6 +459,10 @@ mod tests {
         assert_eq!(code(&[("a", Unknown)]), Some(exit_code::UNKNOWN));
         assert_eq!(code(&[("b", Valid)]), Some(exit_code::UNKNOWN));
         assert_eq!(code(&[("a", Valid), ("completed", Unknown)]), Some(exit_code::UNKNOWN));
+        for (open, is_decided) in [("vacuity", true), ("linearizable", false)] {
+            let verdict = RunVerdict::new("x", vec![Check::new(open, Unknown, "")], Vec::new());
+            assert_eq!(undecided(&verdict, "").is_none(), is_decided, "without [expect]");
+        }
     }
 
     #[test]
@@ -408,8 +473,12 @@ mod tests {
         write("seed = 1\n");
         assert!(read(folder.path()).unwrap_err().to_string().contains("[expect]"));
         write("seed = 1\nmark = \"must-stay-fixed\"\n");
-        assert_eq!(read(folder.path()).unwrap()[0].1.mark, Some(Mark::MustStayFixed));
+        assert_eq!(read(folder.path()).unwrap()[0].scenario.mark, Some(Mark::MustStayFixed));
         write("seed = 1\n[expect]\nviolation = \"liveness\"\n");
-        assert_eq!(read(folder.path()).unwrap()[0].0, "a");
+        assert_eq!(read(folder.path()).unwrap()[0].name, "a");
+        write("seed = 1\n[expect]\nviolation = 'log-alarms'\nsignature = 'crash: gap 7'\n");
+        assert_eq!(read(folder.path()).unwrap()[0].expected.to_string(), "crash: gap #");
+        write("seed = 1\n[expect]\nviolation = 'liveness'\nsignature = 'crash: gap'\n");
+        assert!(read(folder.path()).unwrap_err().to_string().contains("no violation of liveness"));
     }
 }

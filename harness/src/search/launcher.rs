@@ -1,5 +1,6 @@
 //! Runs one scenario on the calling thread: the body of an executor job.
 
+use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use tokio::sync::mpsc;
 use crate::coordinator::Snapshot;
 use crate::driver::Watcher;
 use crate::host::{doctor, panics};
+use crate::judge::signature::{Signature, findings};
 use crate::run::{Finished, Prepared, Repeated, UsageError};
 
 /// A run is stopped at most so long after it is no longer wanted.
@@ -102,9 +104,9 @@ pub fn caught(run: impl FnOnce() -> Result<Repeated, UsageError>) -> Result<Repe
     }
 }
 
-/// Whether the check is violated; `None` if the run was not carried through and shows nothing.
-pub fn says(verdict: &RunVerdict, check: &str) -> Option<bool> {
-    if violations(verdict).iter().any(|name| name == check) {
+/// Whether the run has this failure; `None` if it was not carried through and shows nothing.
+pub fn says(verdict: &RunVerdict, failure: &Signature) -> Option<bool> {
+    if failure.find(verdict).is_some() {
         return Some(true);
     }
     let is_cut =
@@ -117,6 +119,13 @@ pub fn says(verdict: &RunVerdict, check: &str) -> Option<bool> {
 pub fn violations(verdict: &RunVerdict) -> Vec<String> {
     let violated = verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation);
     violated.map(|check| check.name.clone()).collect()
+}
+
+/// For each finding of a verdict, the pattern by which another run has it again.
+pub fn recurrences(verdict: &RunVerdict) -> Vec<Signature> {
+    let mut seen = BTreeSet::new();
+    let all = findings(verdict).into_iter().map(|finding| finding.signature.recurrence());
+    all.filter(|signature| seen.insert(signature.clone())).collect()
 }
 
 #[cfg(test)]
@@ -134,14 +143,17 @@ mod tests {
         };
         use CheckVerdict::{Unknown, Valid, Violation};
         assert_eq!(
-            says(&verdict(&[("a", Violation), ("completed", Unknown)], true), "a"),
+            says(&verdict(&[("a", Violation), ("completed", Unknown)], true), &"a".into()),
             Some(true)
         );
         assert_eq!(
-            says(&verdict(&[("a", Unknown), ("completed", Valid)], false), "a"),
+            says(&verdict(&[("a", Unknown), ("completed", Valid)], false), &"a".into()),
             Some(false)
         );
-        assert_eq!(says(&verdict(&[("a", Valid), ("completed", Unknown)], false), "a"), None);
-        assert_eq!(says(&verdict(&[("a", Valid), ("completed", Valid)], true), "a"), None);
+        assert_eq!(
+            says(&verdict(&[("a", Valid), ("completed", Unknown)], false), &"a".into()),
+            None
+        );
+        assert_eq!(says(&verdict(&[("a", Valid), ("completed", Valid)], true), &"a".into()), None);
     }
 }

@@ -18,6 +18,8 @@ use workloads::random::Stream;
 
 use super::executor;
 use super::launcher::{Launcher, violations};
+use crate::judge::REGRESSION;
+use crate::judge::signature::Signature;
 use crate::run::RunResult;
 
 /// How a variation differs from the recorded run.
@@ -92,7 +94,7 @@ impl Variations {
     pub fn measure(
         &self,
         count: u32,
-        checks: &[String],
+        checks: &[Signature],
         launcher: &Launcher<'_>,
         mut progress: impl FnMut(&Tally),
     ) -> Tally {
@@ -162,11 +164,11 @@ impl Rate {
 /// The results of variations.
 #[derive(Debug, Default, Serialize)]
 pub struct Tally {
-    /// Violations of the recorded checks.
+    /// Runs with a recorded failure.
     #[serde(flatten)]
     pub all: Rate,
     pub by_kind: BTreeMap<Kind, Rate>,
-    /// Runs that violated only other checks.
+    /// Runs with only other failures.
     pub other_violations: u32,
     pub undecided: u32,
     /// The reason of the worst undecided run.
@@ -178,23 +180,31 @@ pub struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[String]) {
+    fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[Signature]) {
         let violated = violations(verdict);
         if violated.is_empty() {
             if let Some(failure) = verdict.harness_failures.first() {
                 return self.undecide(exit_code::HARNESS_FAILURE, failure.reason.clone());
             }
             let with = |wanted| verdict.checks.iter().filter(move |it| it.verdict == wanted);
-            if let Some(open) = with(CheckVerdict::Unknown).next() {
+            // Other seeds skip some of the recorded faults.
+            if let Some(open) = with(CheckVerdict::Unknown).find(|it| it.name != REGRESSION) {
                 return self
                     .undecide(exit_code::UNKNOWN, format!("{}: {}", open.name, open.reason));
             }
-            if let Some(skipped) = with(CheckVerdict::Skipped).find(|it| checks.contains(&it.name))
+            if let Some(skipped) = with(CheckVerdict::Skipped)
+                .find(|it| checks.iter().any(|wanted| wanted.is_of(&it.name)))
             {
                 return self.undecide(exit_code::UNKNOWN, format!("{} was skipped", skipped.name));
             }
+            if !verdict.faults.is_empty() && verdict.faults.iter().all(|it| it.effective == 0) {
+                return self.undecide(exit_code::UNKNOWN, "no fault took effect".to_owned());
+            }
         }
-        let has_failed = violated.iter().any(|it| checks.is_empty() || checks.contains(it));
+        let has_failed = match checks.is_empty() {
+            true => !violated.is_empty(),
+            false => checks.iter().any(|wanted| wanted.find(verdict).is_some()),
+        };
         self.other_violations += u32::from(!has_failed && !violated.is_empty());
         self.all.add(has_failed);
         self.by_kind.entry(kind).or_default().add(has_failed);

@@ -14,6 +14,7 @@ mod client;
 mod error;
 mod http;
 pub(crate) mod kit;
+mod known_bug;
 mod membership;
 pub mod model;
 pub mod observer;
@@ -54,6 +55,7 @@ pub use byzantine::Byzantine;
 pub use client::{Action, Client};
 pub use error::SystemError;
 pub use http::{Exchange, Http};
+pub use known_bug::KnownBug;
 pub use membership::{Membership, Restart, RestartData};
 pub use options::Options;
 pub use placeholder::{Places, fill};
@@ -168,6 +170,9 @@ pub struct System {
     /// Texts that no line of a node's log may contain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,
+    /// Open upstream bugs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known_bug: Vec<KnownBug>,
     /// A node that exits with one of these texts at the end of its log is started again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transient_errors: Vec<String>,
@@ -354,6 +359,7 @@ impl System {
             client: None,
             action: BTreeMap::new(),
             alarms: Vec::new(),
+            known_bug: Vec::new(),
             transient_errors: Vec::new(),
             defaults: None,
             version: None,

@@ -9,7 +9,7 @@ pub(super) fn numbers(version: &str) -> Vec<u64> {
 
 /// The numbers of a release, without trailing zeros. A pre-release counts as its release, and a
 /// branch such as `main` as the latest.
-fn release(version: &str) -> Vec<u64> {
+pub(super) fn release(version: &str) -> Vec<u64> {
     let mut numbers = numbers(version.split(['-', '+']).next().unwrap_or(version));
     if numbers.is_empty() {
         return vec![u64::MAX];

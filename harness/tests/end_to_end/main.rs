@@ -26,6 +26,7 @@ mod detection;
 mod documentation;
 mod ended_early;
 mod etcd_reports;
+mod false_passes;
 mod foreign_workloads;
 mod formats;
 mod full_disk;

@@ -95,4 +95,8 @@ fn the_corpus_still_fails_and_without_its_bugs_nothing_does() {
     let rows = rows.as_array().unwrap();
     assert!(rows.len() >= 6, "{rows:?}");
     assert!(rows.iter().all(|row| row["ok"] == true), "{rows:?}");
+    // A reworded finding must keep the name of its anomaly. Linearizability classifies only some.
+    let signatures = rows.iter().flat_map(|row| row["signatures"].as_array().unwrap());
+    let mut unnamed = signatures.filter_map(|it| it.as_str()?.strip_suffix(": other"));
+    assert_eq!(unnamed.find(|check| *check != "linearizable"), None, "{rows:?}");
 }

@@ -18,12 +18,12 @@ const STEP_AT: usize = 14;
 /// Prints the result and returns the exit code.
 pub fn conclude(found: &Found, format: Format) -> u8 {
     let Found { path, least, check, runs, took, is_least, confirmed, .. } = found;
-    let Confirmed { tally, steps } = confirmed;
+    let Confirmed { tally, steps, .. } = confirmed;
     match format {
         Format::Json => {
             let (low, high) = wilson(tally.failed, tally.runs);
             output::print_json(&json!({
-                "scenario": path, "violated": check, "runs": runs,
+                "scenario": path, "violated": found.violated(), "signature": check, "runs": runs,
                 "seconds": took.as_secs_f64(),
                 "fault_events": least.fault.len(), "operations": least.op.len(),
                 "nodes": least.nodes, "seed": least.seed,
@@ -48,7 +48,8 @@ pub fn conclude(found: &Found, format: Format) -> u8 {
 /// What the scenario is, what happens in it, and what to do with it.
 fn tell(page: &mut Page, found: &Found, size: &str, how_often: &str) {
     let Found { path, least, check, runs, took, is_least, confirmed, .. } = found;
-    page.item(0, (RED, "violation"), TEXT_AT, check);
+    page.item(0, (RED, "violation"), TEXT_AT, &check.to_string());
+    let check = found.violated();
     page.gap();
     if let Some(meaning) = report::meaning::meaning(check).filter(|it| !it.violated.is_empty()) {
         page.paragraph(0, meaning.violated);

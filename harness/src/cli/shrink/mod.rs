@@ -16,6 +16,7 @@ use super::scenario_flags::OverrideFlags;
 use super::terminal::{Terminal, listen};
 use super::{Format, help, output, runtime};
 use crate::host::scratch::Scratch;
+use crate::judge::signature::Signature;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::launcher::Launcher;
 use crate::search::replay::{compare_programs, filled_in, locate};
@@ -28,9 +29,10 @@ use crate::search::shrink::minimize;
 pub struct Arguments {
     /// A run that failed (its directory), or a scenario file that fails with some seed.
     target: PathBuf,
-    /// The check that must stay violated [default: the seeded bug's, else the first violated].
+    /// The signature of the failure to preserve, or a check for any of its failures [default: the
+    /// signature of the seeded bug's check, else of the first finding].
     #[arg(long)]
-    check: Option<String>,
+    check: Option<Signature>,
     /// Seeds to search if there is no failing lockstep run yet.
     #[arg(long, default_value = "1..2001")]
     seed: Seeds,
@@ -100,7 +102,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             let display = display::Display::new(check, began, budget);
             Box::new(move |progress| display.show(progress))
         },
-        check: arguments.check.as_deref(),
+        check: arguments.check.as_ref(),
         seeds: &arguments.seed.0,
         jobs: arguments.jobs,
         target: &target,

@@ -12,17 +12,23 @@ use super::super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::super::text::{self, Page, plain, shortened};
 use super::super::verdict_text::{TEXT_AT, exercised, plural, shown};
 use crate::host::shell::quoted;
+use crate::host::words::successes;
 use crate::search::soak::junit::{errors, is_flaky};
-use crate::search::soak::markdown::{frequency, headline, longer, size, versions};
+use crate::search::soak::markdown::{
+    faults, frequency, headline, longer, size, unchecked, versions,
+};
 use crate::search::soak::observe::Thresholds;
 use crate::search::soak::plan::Plan;
-use crate::search::soak::summary::{Example, GroupSummary, Summary};
+use crate::search::soak::summary::{Example, GroupSummary, KnownSummary, Summary};
 use crate::search::soak::tally::Tally;
 
 /// Plain lines come this often.
 const LINE_EVERY: Duration = Duration::from_secs(30);
 /// Kinds of failures that the end lists; the reports have them all.
 const LISTED_MAX: usize = 5;
+
+/// The width of a signature in the progress line.
+const TITLE_COLUMNS: usize = 40;
 
 /// Shows how far a soak is.
 pub struct Display {
@@ -99,7 +105,8 @@ fn describe(
         line += &format!(", {begun} of {} combinations", plan.cells.len());
     }
     for (key, group) in &tally.groups {
-        line += &format!("; {}: {}", plain(&key.violated.join("+")), group.all.count);
+        line +=
+            &format!("; {}: {}", shortened(&plain(&key.title()), TITLE_COLUMNS), group.all.count);
     }
     if tally.counts.undecided > 0 {
         line += &format!("; {} undecided", tally.counts.undecided);
@@ -146,19 +153,22 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(why) = &summary.undecided_reason {
         page.item(0, (YELLOW, "reason"), TEXT_AT, why);
     }
-    for known in summary.known_failures.iter().filter(|known| known.count == 0) {
-        let text =
-            format!("{} did not occur ({}): is it fixed?", known.checks.join(", "), known.reason);
-        page.item(0, (YELLOW, "known"), TEXT_AT, &text);
-    }
-    for known in summary.known_failures.iter().filter(|known| known.is_expired && known.count > 0) {
-        let text = format!(
-            "{} was accepted until {} only ({})",
-            known.checks.join(", "),
-            known.until,
-            known.reason
+    summary.known_failures.iter().for_each(|entry| known(&mut page, entry));
+    if summary.runs > 0 {
+        page.item(
+            0,
+            (BOLD, "operations"),
+            TEXT_AT,
+            &successes(summary.ok, summary.ok_under_faults),
         );
-        page.item(0, (RED, "known"), TEXT_AT, &text);
+        let kinds = summary.faults.iter().flatten();
+        let kinds = kinds.map(|(kind, it)| format!("{kind} {}/{}", it.effective, it.injected));
+        let kinds = Some(kinds.collect::<Vec<_>>().join(", ")).filter(|it| !it.is_empty());
+        let kinds = kinds.map_or(String::new(), |kinds| format!(" (effective/injected: {kinds})"));
+        page.item(0, (BOLD, "faults"), TEXT_AT, &(faults(summary) + &kinds));
+    }
+    if let Some(text) = unchecked(summary) {
+        page.item(0, (YELLOW, "unchecked"), TEXT_AT, &format!("not checked {text}"));
     }
     if let Some(report) = &summary.exercised {
         exercised(&mut page, report, true);
@@ -170,9 +180,30 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     page
 }
 
+/// What the owner of a soak must know about an entry of the known failures.
+fn known(page: &mut Page, known: &KnownSummary) {
+    let (title, KnownSummary { reason, until, count, .. }) = (known.title(), known);
+    let mut note = |style, text: String| page.item(0, (style, "known"), TEXT_AT, &text);
+    match count {
+        0 if known.is_upstream() => {}
+        0 => note(YELLOW, format!("{title} did not occur ({reason}): is it fixed?")),
+        _ if known.is_expired => {
+            note(RED, format!("{title} was accepted until {until} only ({reason})"))
+        }
+        _ if known.is_upstream() => {
+            note(
+                YELLOW,
+                format!("{title}: {} with an open upstream bug, {reason}", plural(*count, "run")),
+            );
+        }
+        _ => {}
+    }
+    known.breadth().into_iter().for_each(|warning| note(YELLOW, warning));
+}
+
 fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Path) {
     let first = &group.first;
-    page.item(0, (RED, "violation"), TEXT_AT, &group.checks.join(", "));
+    page.item(0, (RED, "violation"), TEXT_AT, &group.title);
     page.paragraph(TEXT_AT, &frequency(group));
     if let Some(versions) = versions(summary, group) {
         page.paragraph(TEXT_AT, &versions);
@@ -195,7 +226,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
     {
         page.item(0, (BOLD, "next"), TEXT_AT, "Shrink it with a larger budget:");
         let kept = shown(folder.join(kept));
-        page.line(format!("{:TEXT_AT$}  {}", "", longer(&quoted(&kept))));
+        page.line(format!("{:TEXT_AT$}  {}", "", longer(group, &quoted(&kept))));
         return;
     }
     if let Some(command) = summary.command(first, folder) {
@@ -215,6 +246,9 @@ fn annotate(summary: &Summary) {
         counting.for_each(|group| output::print_command(&annotation(group)));
         for (_, why) in errors(summary) {
             output::print_command(&command("error", summary.outcome, &why));
+        }
+        for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth) {
+            output::print_command(&command("warning", "known failure", &warning));
         }
         if let Some(why) = &summary.stopped_early {
             output::print_command(&command("warning", "stopped early", why));
@@ -236,7 +270,7 @@ fn command(level: &str, title: &str, message: &str) -> String {
 fn annotation(group: &GroupSummary) -> String {
     let (Example { reason, cell, .. }, seed) = (&group.first, &group.first.seed_text);
     let message = format!("{reason}\nFirst seen with seed {seed} ({cell})");
-    command("error", &group.checks.join(", "), &message)
+    command("error", &group.title, &message)
 }
 
 #[cfg(test)]
@@ -247,7 +281,7 @@ mod tests {
     #[test]
     fn an_annotation_is_one_line_whatever_its_text_says() {
         let mut group = summary().groups.remove(0);
-        group.checks.push("a,b:c".to_owned());
+        group.title += ", a,b:c";
         group.first.reason = "100 %\n::error::x".to_owned();
         assert_eq!(
             annotation(&group),

@@ -10,7 +10,6 @@ use super::{CriteriaFlags, display};
 use crate::driver::storage;
 use crate::host::machine;
 use crate::search::frontend::usage;
-use crate::search::soak::known::Known;
 use crate::search::soak::merge::{Merged, find, merge};
 use crate::search::soak::store::{Reported, write_reports, write_scenarios};
 use crate::search::soak::summary::{Problem, State, Summary};
@@ -22,9 +21,6 @@ pub struct Arguments {
     /// Directories to search recursively for soaks.
     #[arg(required = true)]
     soaks: Vec<PathBuf>,
-    /// Known failures, each with an expiry date.
-    #[arg(long, value_name = "FILE")]
-    known: Option<PathBuf>,
     #[command(flatten)]
     criteria: CriteriaFlags,
     /// Output directory for the reports.
@@ -38,11 +34,8 @@ pub struct Arguments {
 /// Merges, reports; gives the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let criteria = arguments.criteria.criteria();
-    let known = arguments.known.as_deref().map(Known::read).transpose();
-    let merged = known.and_then(|known| {
-        let folders = find(&arguments.soaks)?;
-        merge(&folders, known.unwrap_or_default())
-    });
+    let merged =
+        arguments.criteria.known().and_then(|known| merge(&find(&arguments.soaks)?, known));
     let Merged { plan, tally, missing } = match merged {
         Ok(merged) => merged,
         Err(why) => {

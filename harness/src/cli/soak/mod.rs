@@ -19,7 +19,7 @@ use crate::search::frontend::usage;
 use crate::search::guide::{self, Search};
 use crate::search::soak::criteria::Criteria;
 use crate::search::soak::known::Known;
-use crate::search::soak::lifecycle::{Soak, own_checks, systems};
+use crate::search::soak::lifecycle::{Soak, known_bugs, own_checks, systems};
 use crate::search::soak::observe::Thresholds;
 use crate::search::soak::plan::{self, PLAN_FORMAT, Plan, Shard, Variation};
 use crate::search::soak::store::{self, Store};
@@ -72,9 +72,6 @@ pub struct Arguments {
     #[arg(long, value_name = "TIME", value_parser = span, help_heading = "Soak")]
     shrink: Option<Duration>,
 
-    /// Known failures, each with an expiry date (a TOML file; docs/SOAK.md).
-    #[arg(long, value_name = "FILE", help_heading = "Verdict")]
-    known: Option<PathBuf>,
     /// Maximum time without a successful operation after a fault.
     #[arg(long, value_name = "TIME", help_heading = "Verdict")]
     max_outage: Option<Span>,
@@ -105,6 +102,12 @@ pub struct Arguments {
 // Shared by `soak` and `soak merge`.
 #[derive(Args)]
 struct CriteriaFlags {
+    /// Known failures, each with an expiry date (a TOML file; docs/SOAK.md).
+    #[arg(long, value_name = "FILE", help_heading = "Verdict")]
+    known: Option<PathBuf>,
+    /// Fail on the open upstream bugs that the system file lists, too.
+    #[arg(long, help_heading = "Verdict")]
+    no_known_bugs: bool,
     /// Maximum percentage of undecided runs.
     #[arg(long, value_name = "PERCENT", default_value_t = 1.0, value_parser = percent,
           help_heading = "Verdict")]
@@ -115,6 +118,11 @@ struct CriteriaFlags {
 }
 
 impl CriteriaFlags {
+    fn known(&self) -> Result<Known, String> {
+        let known = self.known.as_deref().map(Known::read).transpose()?.unwrap_or_default();
+        Ok(Known { ignores_bugs: self.no_known_bugs, ..known })
+    }
+
     fn criteria(&self) -> Criteria {
         Criteria { undecided_max: self.max_undecided / 100.0, runs_min: self.min_runs.unwrap_or(0) }
     }
@@ -180,7 +188,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     let first_seed = arguments.seed.or(file.seed);
     let scenario = Scenario { seed: None, ..file.overlaid_by(arguments.flags.scenario()) };
     let cells = plan::cells(&scenario, &arguments.vary, arguments.length, crate::run::resolve)?;
-    let known = arguments.known.as_deref().map(Known::read).transpose()?.unwrap_or_default();
+    let known = arguments.criteria.known()?;
     for doubt in known.doubts(cells.iter().map(|cell| cell.name.as_str()), &own_checks(&cells)) {
         output::print_note(&doubt);
     }
@@ -201,6 +209,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         shard: arguments.shard.unwrap_or(Shard::WHOLE),
         limits,
         guided: guided_cells(arguments.search, &prepared, limits)?,
+        known_bugs: known_bugs(&cells, &prepared),
         is_search_given: arguments.search.is_some(),
         began_unix_ms: machine::unix_ns() / 1_000_000,
         cells,

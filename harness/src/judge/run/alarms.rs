@@ -1,30 +1,76 @@
 //! `log-alarms`: lines in the nodes' logs that must never be there, such as those of a panic.
 
 use std::fs::File;
+use std::hash::BuildHasher as _;
 use std::io::{BufRead as _, BufReader, Read as _};
 
 use protocol::NodeId;
 use results::excused::{EXCUSED, Excused};
 use results::manifest::{ALARMS, Manifest};
 use results::{Check, CheckVerdict, RunDir};
+use rustc_hash::{FxBuildHasher, FxHashSet};
+use serde::Serialize;
 use serde_json::json;
 
 use super::whole_files::Losses;
+use crate::host::crash_log;
+use crate::judge::signature::Signature;
 
 /// The check's name.
 pub const LOG_ALARMS: &str = "log-alarms";
 /// Longest part of a line that is read at once, in bytes.
 const LINE_MAX: u64 = 64 << 10;
-/// Lines that are shown.
+/// Alarms that are shown, besides the first of each signature.
 const SHOWN_MAX: usize = 20;
+/// Signatures that are kept. A run with more has some that no known failure lists.
+const SIGNATURES_MAX: usize = 100;
+/// Lines of an alarm and its stack trace that are read for its signature.
+const REPORT_LINES: usize = 100;
 /// Characters of a line that are shown.
 const SHOWN_CHARS: usize = 400;
+
+/// A line with an alarm.
+#[derive(Serialize)]
+struct Alarm {
+    node: NodeId,
+    line: u64,
+    text: String,
+    signature: Signature,
+}
+
+/// The alarms of a run.
+#[derive(Default)]
+struct Found {
+    count: usize,
+    shown: Vec<Alarm>,
+    /// Hashes of the messages without their digits, which cost far less than signatures.
+    seen: FxHashSet<u64>,
+    /// The latest alarm, and its lines so far.
+    open: Option<(Alarm, Vec<String>)>,
+}
+
+impl Found {
+    fn close(&mut self) {
+        let Some((mut alarm, report)) = self.open.take() else { return };
+        self.count += 1;
+        if self.shown.len() >= SHOWN_MAX + SIGNATURES_MAX {
+            return;
+        }
+        let mut message = crash_log::identify_first(&report).unwrap_or_else(|| report[0].clone());
+        message.retain(|char| !char.is_ascii_digit());
+        if self.seen.insert(FxBuildHasher.hash_one(message)) || self.count <= SHOWN_MAX {
+            alarm.signature = Signature::of_alarm(&report);
+            let is_new = self.shown.iter().all(|other| other.signature != alarm.signature);
+            self.shown.extend((is_new || self.count <= SHOWN_MAX).then_some(alarm));
+        }
+    }
+}
 
 /// Looks through all logs; `None` if the system file names no such lines.
 pub fn check(run: &RunDir, manifest: &Manifest, losses: &Losses) -> Option<Check> {
     let alarms = manifest.get(ALARMS)?;
     let alarms: Vec<&str> = alarms.iter().map(String::as_str).collect();
-    let (mut found, mut unread) = (Vec::new(), None);
+    let (mut found, mut unread) = (Found::default(), None);
     let excused = manifest.get(EXCUSED).unwrap_or_default();
     for node in &manifest.correct_nodes() {
         if let Some(why) = losses.of_file(&run.node_log(node)) {
@@ -33,19 +79,17 @@ pub fn check(run: &RunDir, manifest: &Manifest, losses: &Losses) -> Option<Check
         if let Err(error) = look(run, node, &alarms, &excused, &mut found) {
             unread.get_or_insert(format!("the log of {node} cannot be read: {error}"));
         }
+        found.close();
     }
     let check = |verdict, reason: String| Check::new(LOG_ALARMS, verdict, reason);
-    Some(match (found.first(), unread) {
-        (Some((node, line, text)), _) => {
-            let others = match found.len() - 1 {
+    Some(match (found.shown.first(), unread) {
+        (Some(Alarm { node, line, text, .. }), _) => {
+            let others = match found.count - 1 {
                 0 => String::new(),
                 others => format!(" (and {others} other lines)"),
             };
             let reason = format!("{node} logged in line {line}{others}: {text}");
-            let shown = found.iter().take(SHOWN_MAX);
-            let shown =
-                shown.map(|(node, line, text)| json!({ "node": node, "line": line, "text": text }));
-            check(CheckVerdict::Violation, reason).with_evidence(shown.collect())
+            check(CheckVerdict::Violation, reason).with_evidence(json!(found.shown))
         }
         (None, Some(unread)) => check(CheckVerdict::Unknown, unread),
         (None, None) => check(CheckVerdict::Valid, String::new()),
@@ -57,7 +101,7 @@ fn look(
     node: &NodeId,
     alarms: &[&str],
     excused: &[Excused],
-    found: &mut Vec<(NodeId, u64, String)>,
+    found: &mut Found,
 ) -> std::io::Result<()> {
     let mut log = match File::open(run.node_log(node)) {
         Ok(log) => BufReader::new(log),
@@ -76,9 +120,15 @@ fn look(
             && !excused.iter().any(|it| it.covers(node, end - 1))
         {
             let from = if at < SHOWN_CHARS { 0 } else { at };
-            let text = text[from..].trim_end().chars().take(SHOWN_CHARS).collect();
-            found.push((node.clone(), number, text));
+            let shown = text[from..].trim_end().chars().take(SHOWN_CHARS).collect();
+            let signature = Signature::default();
+            let alarm = Alarm { node: node.clone(), line: number, text: shown, signature };
+            found.close();
+            found.open = Some((alarm, vec![text[from..].trim_end().to_owned()]));
             reported = number;
+        } else if let Some((_, report)) = found.open.as_mut().filter(|it| it.1.len() < REPORT_LINES)
+        {
+            report.push(text.trim_end().chars().take(SHOWN_CHARS).collect());
         }
         if line.ends_with(b"\n") {
             line.clear();
@@ -101,6 +151,10 @@ mod tests {
     }
 
     fn verdict_with(log: Option<&str>, excused: Option<(u64, u64)>) -> CheckVerdict {
+        check_of(log, excused).verdict
+    }
+
+    fn check_of(log: Option<&str>, excused: Option<(u64, u64)>) -> Check {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut manifest = crate::testing::manifest();
@@ -116,7 +170,16 @@ mod tests {
         if let Some(log) = log {
             std::fs::write(run.node_log(&manifest.nodes[0]), log).unwrap();
         }
-        check(&run, &manifest, &Losses::of(&run, &manifest)).unwrap().verdict
+        check(&run, &manifest, &Losses::of(&run, &manifest)).unwrap()
+    }
+
+    #[test]
+    fn a_frequent_alarm_does_not_crowd_out_a_rare_one() {
+        let log =
+            (0..500).map(|at| format!("ALARM slow {at}\n")).collect::<String>() + "ALARM gap\n";
+        let check = check_of(Some(&log), None);
+        assert!(check.reason.contains("(and 500 other lines)"), "{}", check.reason);
+        assert_eq!(check.evidence[SHOWN_MAX]["signature"], "log-alarms: ALARM gap");
     }
 
     #[test]

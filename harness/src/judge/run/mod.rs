@@ -1,7 +1,7 @@
 //! The verdict on a run, from its directory.
 
 pub(super) mod alarms;
-mod assertions;
+pub(super) mod assertions;
 pub(super) mod availability;
 mod confidentiality;
 mod family;
@@ -36,6 +36,7 @@ use super::history::object::{self, Claim, Judged, Question};
 use super::history::tally::{FaultTimes, Origin};
 use super::history::transactions::{self, Kind};
 use super::history::{events, questions};
+use super::signature::causes;
 use super::watch::{Ended, Watch};
 use super::{By, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
 use crate::host::standstill;
@@ -177,6 +178,10 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     }
     verdict.stats.insert("directory".to_owned(), run.path().display().to_string().into());
     verdict.faults = results::vacuity::count_faults(&faults);
+    let signatures = Vec::from_iter(causes(&verdict).into_iter().map(|it| it.signature));
+    if !signatures.is_empty() {
+        verdict.stats.insert("signatures".to_owned(), serde_json::json!(signatures));
+    }
     add_duration(&mut verdict, began.elapsed());
     Ok(verdict)
 }

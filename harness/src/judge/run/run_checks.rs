@@ -39,6 +39,9 @@ pub const OP_TIMEOUTS_MIN: u32 = 2;
 /// The check that a healed cluster makes progress.
 pub const LIVENESS: &str = "liveness";
 
+/// The check that no node exits by itself.
+pub const UNEXPECTED_EXIT: &str = "unexpected-exit";
+
 /// The run's fault log; empty if the run ended before it was created.
 ///
 /// # Errors
@@ -189,7 +192,7 @@ pub fn between_faults_ms(manifest: &Manifest, faults: &[FaultEvent]) -> Option<u
 pub fn unexpected_exits(manifest: &Manifest) -> Check {
     let exits: Vec<_> = manifest.exits.iter().filter(|exit| exit.excuse.is_none()).collect();
     let Some(first) = exits.first() else {
-        return Check::new("unexpected-exit", CheckVerdict::Valid, "");
+        return Check::new(UNEXPECTED_EXIT, CheckVerdict::Valid, "");
     };
     let tail =
         crash_log::cause(&first.log_tail).map(|line| format!(": {line}")).unwrap_or_default();
@@ -200,7 +203,7 @@ pub fn unexpected_exits(manifest: &Manifest) -> Check {
         first.time as f64 / 1e9,
         first.status,
     );
-    Check::new("unexpected-exit", CheckVerdict::Violation, reason).with_evidence(json!(exits))
+    Check::new(UNEXPECTED_EXIT, CheckVerdict::Violation, reason).with_evidence(json!(exits))
 }
 
 /// `liveness`: after the last heal the cluster made progress.

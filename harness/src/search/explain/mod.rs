@@ -16,6 +16,7 @@ use super::launcher::{Launcher, says};
 use super::replay::Replay;
 use super::shrink::job::NotReproduced;
 use super::variants::Rate;
+use crate::judge::signature::Signature;
 use crate::run::RunResult;
 pub use bisect::{Probe, is_significant};
 
@@ -43,7 +44,7 @@ pub struct Explanation {
 /// Replays the run, then bisects with `samples` branches per probe.
 pub fn explain(
     replay: &Replay,
-    check: &str,
+    check: &Signature,
     samples: u32,
     launcher: &Launcher<'_>,
     frontend: &dyn Frontend,
@@ -87,7 +88,7 @@ pub fn explain(
     let rise = bisect::rise(&probes);
     let (mut before, mut events, mut after) = (Vec::new(), Vec::new(), Vec::new());
     if let Some((from, to)) = rise {
-        let finding = verdict.checks.iter().find(|it| it.name == check);
+        let finding = check.find(verdict);
         let run = &finding.map_or_else(|| run.clone(), |it| evidence::in_group(run, &it.evidence));
         before = timeline::outline_between(run, &(0..=from.time.saturating_sub(1)));
         // Completions are described with their invocations, which may be earlier.
@@ -101,8 +102,8 @@ pub fn explain(
 }
 
 /// The time of the last event in a check's evidence.
-pub fn found_at(run: &results::RunDir, verdict: &RunVerdict, check: &str) -> Option<u64> {
-    let check = verdict.checks.iter().find(|it| it.name == check)?;
+pub fn found_at(run: &results::RunDir, verdict: &RunVerdict, check: &Signature) -> Option<u64> {
+    let check = check.find(verdict)?;
     evidence::times(run, &check.evidence).into_iter().max()
 }
 
@@ -112,7 +113,7 @@ fn measure(
     base: &Resolved,
     time: u64,
     heal_at: Option<Duration>,
-    check: &str,
+    check: &Signature,
     samples: u32,
     launcher: &Launcher<'_>,
 ) -> Rate {
@@ -124,8 +125,9 @@ fn measure(
         let finished = launcher.run(&base.branched(branch))?;
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         let RunResult::Judged(verdict) = finished.result else { return None };
-        let is_undecided =
-            |it: &results::Check| it.name == check && it.verdict == results::CheckVerdict::Unknown;
+        let is_undecided = |it: &results::Check| {
+            check.is_of(&it.name) && it.verdict == results::CheckVerdict::Unknown
+        };
         says(&verdict, check).filter(|_| !verdict.checks.iter().any(is_undecided))
     };
     let numbers = (0..samples).take_while(|_| !(launcher.should_stop)());

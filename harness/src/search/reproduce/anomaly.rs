@@ -1,41 +1,38 @@
-//! The kind of an anomaly: the violated check, and the anomaly names in its evidence.
+//! The anomalies of a history or run, by violated check.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-use results::{CheckVerdict, RunVerdict};
+use results::RunVerdict;
 use serde::Serialize;
-use serde_json::Value as Json;
+
+use crate::judge::signature::{Signature, findings};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Anomaly {
     pub check: String,
-    /// Such as `G1c`; empty if the check does not classify its findings.
+    /// Such as `G1c` or `stale-read`; empty if the check does not classify its findings.
     pub names: BTreeSet<String>,
+    #[serde(skip)]
+    signatures: Vec<Signature>,
 }
 
 impl Anomaly {
     pub fn all(verdict: &RunVerdict) -> Vec<Anomaly> {
-        let violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-        violated.map(|it| Anomaly { check: it.name.clone(), names: names(&it.evidence) }).collect()
+        let findings = findings(verdict);
+        let by_check = findings.chunk_by(|one, other| one.check.name == other.check.name);
+        by_check
+            .map(|found| {
+                let signatures = Vec::from_iter(found.iter().map(|it| it.signature.recurrence()));
+                let names = signatures.iter().map(|it| it.cause().to_owned());
+                let names = names.filter(|name| !name.is_empty()).collect();
+                Anomaly { check: found[0].check.name.clone(), names, signatures }
+            })
+            .collect()
     }
 
     pub fn is_same_kind(&self, other: &Anomaly) -> bool {
-        match self.names.is_empty() {
-            true => self.check == other.check,
-            false => !self.names.is_disjoint(&other.names),
-        }
-    }
-}
-
-fn names(evidence: &Json) -> BTreeSet<String> {
-    match evidence {
-        Json::Array(items) => items.iter().flat_map(names).collect(),
-        Json::Object(fields) => {
-            let own = evidence["anomaly"].as_str().map(str::to_owned);
-            fields.values().flat_map(names).chain(own).collect()
-        }
-        _ => BTreeSet::new(),
+        self.signatures.iter().any(|it| other.signatures.iter().any(|found| it.matches(found)))
     }
 }
 

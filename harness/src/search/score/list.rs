@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use results::scenario::{Mode, parse_toml};
-use results::{CheckVerdict, Resolved, RunVerdict, Scenario};
+use results::{Resolved, RunVerdict, Scenario};
 use serde::{Deserialize, Serialize};
 
+use crate::judge::signature::{Signature, findings, is_built_in};
 use crate::run::resolve;
 use crate::search::frontend::Frontend;
-use crate::search::soak::known::is_built_in;
 use crate::search::soak::lifecycle::own_checks;
 use crate::search::soak::plan::Cell;
 
@@ -25,7 +25,7 @@ pub struct List {
     /// Whether the system's seeded bugs that have no entry are included.
     seeded: bool,
     /// For entries without their own.
-    ignore: Vec<String>,
+    ignore: Vec<Signature>,
     /// The defaults of all entries.
     scenario: Scenario,
     bug: Vec<Entry>,
@@ -36,8 +36,8 @@ pub struct List {
 struct Entry {
     name: String,
     #[serde(default)]
-    checks: Vec<String>,
-    ignore: Option<Vec<String>>,
+    checks: Vec<Signature>,
+    ignore: Option<Vec<Signature>>,
     #[serde(default)]
     contains: String,
     #[serde(default)]
@@ -49,10 +49,10 @@ struct Entry {
 pub struct Bug {
     pub name: String,
     pub scenario: Resolved,
-    /// The checks that show it; empty: any.
-    checks: Vec<String>,
-    /// Checks that another bug of the system violates.
-    ignore: Vec<String>,
+    /// The checks or signatures that show it; empty: any.
+    checks: Vec<Signature>,
+    /// Those of other bugs of the system.
+    ignore: Vec<Signature>,
     /// Text of the finding.
     contains: String,
 }
@@ -65,16 +65,18 @@ pub fn folder_of(name: &str) -> String {
 impl Bug {
     /// The violated checks that count as finding it.
     pub fn shown_by(&self, verdict: &RunVerdict) -> Vec<String> {
-        let violated = verdict.checks.iter().filter(|check| {
-            check.verdict == CheckVerdict::Violation
-                && match self.checks.is_empty() {
-                    true => !check.is_implied(),
-                    false => self.checks.contains(&check.name),
-                }
-                && !self.ignore.contains(&check.name)
-                && check.reason.contains(&self.contains)
+        let mut found = findings(verdict);
+        found.retain(|finding| {
+            let is_among = |patterns: &[Signature]| patterns.iter().any(|it| it.describes(finding));
+            let is_wanted = match self.checks.is_empty() {
+                true => !finding.check.is_implied(),
+                false => is_among(&self.checks),
+            };
+            is_wanted && !is_among(&self.ignore) && finding.check.reason.contains(&self.contains)
         });
-        violated.map(|check| check.name.clone()).collect()
+        let mut names = Vec::from_iter(found.iter().map(|finding| finding.check.name.clone()));
+        names.dedup();
+        names
     }
 }
 
@@ -153,8 +155,10 @@ impl List {
             let scenario = resolved(scenario).map_err(|why| format!("{name}: {why}"))?;
             let ignore = ignore.unwrap_or_else(|| self.ignore.clone());
             let own = own_checks(&[Cell { name: String::new(), scenario: scenario.clone() }]);
-            let mut named = checks.iter().chain(&ignore);
-            if let Some(unknown) = named.find(|it| !is_built_in(it) && !own.contains(it)) {
+            let mut named = checks.iter().chain(&ignore).map(Signature::check);
+            if let Some(unknown) =
+                named.find(|it| !is_built_in(it) && own.iter().all(|own| own != it))
+            {
                 return Err(format!("{name}: no check is called `{unknown}`"));
             }
             Ok(Bug { name, scenario, checks, ignore, contains })

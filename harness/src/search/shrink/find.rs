@@ -5,16 +5,17 @@ use std::ops::Range;
 use results::{Resolved, RunVerdict};
 
 use super::passes::reseeded;
+use crate::judge::signature::Signature;
 use crate::run::{Finished, RunResult};
 use crate::search::executor;
-use crate::search::launcher::{Launcher, violations};
+use crate::search::launcher::{Launcher, recurrences};
 
 /// A run that failed.
 pub struct Found {
     pub seed: u64,
     /// The run.
     pub finished: Finished,
-    pub violated: Vec<String>,
+    pub violated: Vec<Signature>,
 }
 
 /// Runs the scenario with these seeds, `workers` at once, until one of them violates `check` (or
@@ -25,7 +26,7 @@ pub fn find(
     scenario: &Resolved,
     seeds: Range<u64>,
     workers: usize,
-    check: Option<&str>,
+    check: Option<&Signature>,
     should_stop: &(dyn Fn() -> bool + Sync),
 ) -> Option<Found> {
     let run = |seed| {
@@ -49,10 +50,9 @@ pub fn find(
 }
 
 /// What the verdict says is violated, if the check asked for is among it.
-fn matching(verdict: &RunVerdict, check: Option<&str>) -> Vec<String> {
-    let violated = violations(verdict);
+fn matching(verdict: &RunVerdict, check: Option<&Signature>) -> Vec<Signature> {
     match check {
-        Some(check) if !violated.iter().any(|name| name == check) => Vec::new(),
-        _ => violated,
+        Some(check) if check.find(verdict).is_none() => Vec::new(),
+        _ => recurrences(verdict),
     }
 }

@@ -19,6 +19,7 @@ use super::shrinker::{Runner as _, Shrinker};
 use super::smaller;
 use super::smaller_runs::SmallerRuns;
 use super::trial::Tally;
+use crate::judge::signature::Signature;
 use crate::search::executor;
 use crate::search::launcher::Launcher;
 
@@ -52,7 +53,7 @@ const TURNS_MAX: u64 = 12;
 /// A failing scenario to start from, and its check.
 struct Start {
     scenario: Resolved,
-    check: String,
+    check: Signature,
     /// Where to look for smaller runs that fail in the same way.
     smaller: Option<SmallerRuns>,
 }
@@ -115,7 +116,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Found>, String> {
     };
     let turn_is_over =
         || is_over() || job.began.elapsed().as_millis() as u64 >= turn.load(Ordering::Relaxed);
-    let display = (job.display)(&check, job.began, limit);
+    let display = (job.display)(check.check(), job.began, limit);
     let launcher = Launcher { should_stop: &turn_is_over, ..job.launcher };
     let best = Best::default();
     let keep = |one: &Resolved, tally: Tally| {
@@ -197,7 +198,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Found>, String> {
 }
 
 /// Measures whether the scenario also fails with other seeds.
-fn with_other_seeds(job: &Job<'_>, scenario: &Resolved, check: &str) -> Tally {
+fn with_other_seeds(job: &Job<'_>, scenario: &Resolved, check: &Signature) -> Tally {
     let began = Instant::now();
     let is_over = || (job.is_interrupted)() || began.elapsed() >= job.budget() / SHARE_OF_SEARCH;
     let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
@@ -221,7 +222,7 @@ fn is_spelt_out(scenario: &Resolved) -> bool {
 }
 
 /// Runs a scenario once more and spells out what happened.
-fn from_its_run(job: &Job<'_>, scenario: &Resolved, check: &str) -> Option<Resolved> {
+fn from_its_run(job: &Job<'_>, scenario: &Resolved, check: &Signature) -> Option<Resolved> {
     let run = job.launcher.run(scenario)?.run_dir;
     let manifest = Manifest::read(&run.manifest()).ok()?;
     let start = spelt_out(job, &run, &manifest, scenario, check);
@@ -239,7 +240,7 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
     }
     let limit = if is_in_real_time { (job.budget() / 3).min(SEARCH_MAX) } else { job.budget() };
     let is_over = || job.is_over(job.budget() - limit);
-    if let Some(start) = recorded_faults(job, check.as_deref(), limit / 2)? {
+    if let Some(start) = recorded_faults(job, check.as_ref(), limit / 2)? {
         return Ok(Some(start));
     }
     job.frontend.step("looking for the failure in lockstep");
@@ -254,7 +255,7 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
     let seeds = own.into_iter().chain([job.seeds.clone()]);
     for seeds in seeds {
         let launcher = Launcher { should_stop: &is_over, ..job.launcher };
-        let found = find(&launcher, &search, seeds, job.workers(), check.as_deref(), &is_over);
+        let found = find(&launcher, &search, seeds, job.workers(), check.as_ref(), &is_over);
         if let Some(found) = found {
             let check = check.or_else(|| job.choose(&found.violated)).unwrap_or_default();
             job.frontend.step(&format!("seed {} violates {check}", found.seed));
@@ -275,7 +276,7 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
 /// A run in real time that fails in lockstep, too, when its recorded faults come at the same times.
 fn recorded_faults(
     job: &Job<'_>,
-    check: Option<&str>,
+    check: Option<&Signature>,
     limit: Duration,
 ) -> Result<Option<Start>, String> {
     let (Some((run, manifest, _)), Some(check)) = (&job.target.run, check) else {
@@ -308,7 +309,7 @@ fn spelt_out(
     run: &RunDir,
     manifest: &Manifest,
     scenario: &Resolved,
-    check: &str,
+    check: &Signature,
 ) -> Result<Start, String> {
     let text = |error: results::Error| error.to_string();
     let common = |one: Resolved| Resolved {
@@ -318,7 +319,7 @@ fn spelt_out(
         ..one
     };
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
-    let violated = verdict.checks.iter().find(|found| found.name == check);
+    let violated = check.find(&verdict);
     let mut candidates = match violated {
         Some(found) => explicit::of_evidence(run, manifest, &found.evidence).map_err(text)?,
         None => Vec::new(),
@@ -346,7 +347,7 @@ fn spelt_out(
         Some(at) => {
             let scenario = candidates.into_iter().nth(at).expect("it was among them");
             let smaller = SmallerRuns::of_run(job, run, manifest, check, found_at);
-            Ok(Start { scenario, check: check.to_owned(), smaller })
+            Ok(Start { scenario, check: check.clone(), smaller })
         }
         None if is_over() => Err(format!(
             "stopped before the violation of {check} was reproduced: try a larger --budget"

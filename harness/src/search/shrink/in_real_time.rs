@@ -12,6 +12,7 @@ use super::outcome::{Confirmed, Found, keep, once_more};
 use super::real_time::{Reproduced, cuts, reproduce, shrink as least_of};
 use super::shrinker::Shrinker;
 use super::trial::Tally;
+use crate::judge::signature::Signature;
 use crate::judge::{AVAILABILITY, LIVENESS};
 use crate::search::capacity::Machine;
 use crate::search::launcher::Launcher;
@@ -31,10 +32,10 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Found> {
         usage("name the check to preserve: --check, or `[expect]` in the scenario")
     })?;
     let cuts = what_to_try(job, &check).map_err(usage)?;
-    let display = (job.display)(&check, job.began, job.budget());
+    let display = (job.display)(check.check(), job.began, job.budget());
     // What cannot be had again by then would not be shrunk in the rest either.
     let is_given_up = || job.is_over(job.budget() / 2);
-    let is_timed = check == LIVENESS || check == AVAILABILITY;
+    let is_timed = [LIVENESS, AVAILABILITY].contains(&check.check());
     let recovery_max = (!is_timed).then_some(RECOVERY_MAX);
     let job = &Job { launcher: Launcher { recovery_max, ..job.launcher }, ..*job };
     let launcher = Launcher { should_stop: &is_given_up, ..job.launcher };
@@ -49,12 +50,12 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Found> {
         Ok(reproduced) => reproduced,
         Err(tally) => {
             drop(display);
-            let others: Vec<&str> = job
+            let others: Vec<String> = job
                 .target
                 .violated
                 .iter()
-                .filter(|one| **one != check)
-                .map(String::as_str)
+                .filter(|one| !check.matches(one))
+                .map(|one| format!("`{one}`"))
                 .collect();
             if !others.is_empty() {
                 let others = others.join(", ");
@@ -111,14 +112,14 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Found> {
 }
 
 /// Says what is ahead and gives the scenarios to try, the cheapest first.
-fn what_to_try(job: &Job<'_>, check: &str) -> Result<Vec<Resolved>, results::Error> {
+fn what_to_try(job: &Job<'_>, check: &Signature) -> Result<Vec<Resolved>, results::Error> {
     let scenario = &job.target.scenario;
     let mut around = AROUND;
     let (whole, found_at) = match &job.target.run {
         Some((run, manifest, verdict)) => {
             let ended = manifest.times.end.map(Duration::from_nanos);
             around = ended.map_or(around, |end| end.saturating_sub(scenario.time_limit.0));
-            let violated = verdict.checks.iter().find(|one| one.name == check);
+            let violated = check.find(verdict);
             let found_at = violated.and_then(|violated| finding_time(run, manifest, violated));
             (explicit::with_faults(run, manifest)?, found_at)
         }
@@ -156,7 +157,7 @@ fn what_to_try(job: &Job<'_>, check: &str) -> Result<Vec<Resolved>, results::Err
     Ok(cuts)
 }
 
-fn not_again(check: &str, tally: Tally, is_interrupted: bool) -> String {
+fn not_again(check: &Signature, tally: Tally, is_interrupted: bool) -> String {
     let why = match is_interrupted {
         true => "stopped before it failed often enough to be shrunk",
         false => "more time (--budget) may help",
@@ -170,7 +171,7 @@ fn not_again(check: &str, tally: Tally, is_interrupted: bool) -> String {
 /// Where it never does, the one before it is taken.
 fn confirm(
     job: &Job<'_>,
-    check: &str,
+    check: &Signature,
     at_once: usize,
     trail: Vec<(Resolved, Tally)>,
 ) -> (Resolved, Confirmed) {

@@ -10,10 +10,11 @@ use results::{Resolved, RunDir, RunVerdict, Scenario};
 
 use super::shrinker::Progress;
 use crate::judge;
+use crate::judge::signature::Signature;
 use crate::run::Prepared;
 use crate::search::executor;
 use crate::search::frontend::Frontend;
-use crate::search::launcher::{Launcher, violations};
+use crate::search::launcher::{Launcher, recurrences};
 
 /// How long it may take, unless the user says so. In real time each try takes as long as the run
 /// did.
@@ -34,7 +35,7 @@ pub struct Target {
     /// The run it comes from.
     pub run: Option<(RunDir, Manifest, RunVerdict)>,
     /// What it violates, as far as that is known.
-    pub violated: Vec<String>,
+    pub violated: Vec<Signature>,
 }
 
 /// A search for something smaller.
@@ -42,7 +43,7 @@ pub struct Job<'a> {
     pub frontend: &'a dyn Frontend,
     /// Creates the display for a check, a start time and a budget.
     pub display: fn(&str, Instant, Duration) -> Display,
-    pub check: Option<&'a str>,
+    pub check: Option<&'a Signature>,
     /// Seeds to search, if there is no failing lockstep run yet.
     pub seeds: &'a Range<u64>,
     pub jobs: Option<u32>,
@@ -85,15 +86,16 @@ impl Job<'_> {
         Resolved { mark: self.mark.or(self.target.scenario.mark).or(default), ..scenario.clone() }
     }
 
-    /// The check that must stay violated, if it is known yet.
-    pub fn check(&self) -> Option<String> {
-        self.check.map(str::to_owned).or_else(|| self.choose(&self.target.violated))
+    /// The failure to preserve, if it is known yet.
+    pub fn check(&self) -> Option<Signature> {
+        self.check.cloned().or_else(|| self.choose(&self.target.violated))
     }
 
-    /// The one to keep of several that are violated: that of the seeded bug, else the first.
-    pub fn choose(&self, violated: &[String]) -> Option<String> {
+    /// The one to keep of several failures: that of the seeded bug, else the first.
+    pub fn choose(&self, violated: &[Signature]) -> Option<Signature> {
         let properties = self.prepared.properties(&self.target.scenario.bug);
-        violated.iter().find(|check| properties.contains(check)).or(violated.first()).cloned()
+        let is_seeded = |found: &&Signature| properties.iter().any(|check| found.is_of(check));
+        violated.iter().find(is_seeded).or(violated.first()).cloned()
     }
 }
 
@@ -108,7 +110,7 @@ pub fn target(path: &Path) -> Result<Target, String> {
             Err(_) => judge::run_dir(&run, judge::Options::default())
                 .map_err(|error| error.to_string())?,
         };
-        let violated = violations(&verdict);
+        let violated = recurrences(&verdict);
         if violated.is_empty() {
             return Err(format!("run {} violates nothing: there is nothing to shrink", run.id()));
         }
@@ -116,6 +118,6 @@ pub fn target(path: &Path) -> Result<Target, String> {
         return Ok(Target { scenario, run: Some((run, manifest, verdict)), violated });
     }
     let scenario = Scenario::read(path).and_then(crate::run::resolve).map_err(text)?;
-    let violated = scenario.expect.iter().map(|expect| expect.violation.clone()).collect();
+    let violated = Vec::from_iter(crate::search::corpus::expected(path)?);
     Ok(Target { scenario, run: None, violated })
 }

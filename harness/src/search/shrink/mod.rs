@@ -1,4 +1,4 @@
-//! Makes a failing scenario small while it keeps violating the same check.
+//! Makes a failing scenario small while it keeps failing with the same signature.
 //!
 //! A run is turned into a scenario that spells everything out: its faults with their targets and
 //! choices, its operations with their clients and times ([`explicit`]); if the verdict names the

@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use results::script::Expect;
+use results::script::Expectation;
 use results::timeline::{self, Detail};
-use results::{CheckVerdict, Resolved, scenario_text};
+use results::{Resolved, scenario_text};
 
 use super::job::Job;
 use super::trial::Tally;
+use crate::judge::signature::Signature;
 use crate::run::RunResult;
 use crate::search::launcher::{Launcher, says};
 
@@ -18,7 +19,7 @@ pub struct Found {
     /// The scenario.
     pub least: Resolved,
     /// What it violates.
-    pub check: String,
+    pub check: Signature,
     /// Runs made on the way.
     pub runs: u64,
     /// How long all of it took.
@@ -34,6 +35,11 @@ pub struct Found {
 }
 
 impl Found {
+    /// The name of the violated check.
+    pub fn violated(&self) -> &str {
+        self.confirmed.violated.as_deref().unwrap_or(self.check.check())
+    }
+
     /// The reproduction rate, in words.
     pub fn how_often(&self) -> String {
         let tally = self.confirmed.tally;
@@ -72,7 +78,7 @@ impl Found {
         comments.extend(self.seed_dependence());
         comments.push(String::new());
         comments.extend(self.confirmed.steps.iter().cloned());
-        write(&self.path, self.least.clone(), &self.check, &comments)
+        write(&self.path, self.least.clone(), (self.violated(), &self.check), &comments)
             .map_err(anyhow::Error::msg)?;
         Ok(self)
     }
@@ -85,13 +91,15 @@ pub struct Confirmed {
     pub tally: Tally,
     /// What happened in one that failed.
     pub steps: Vec<String>,
+    /// The check that it violated.
+    pub violated: Option<String>,
 }
 
 /// Runs a scenario once more, and tells what happened if it failed.
 pub fn once_more(
     launcher: &Launcher<'_>,
     scenario: &Resolved,
-    check: &str,
+    check: &Signature,
     detail: Detail,
 ) -> Confirmed {
     let mut confirmed = Confirmed::default();
@@ -100,14 +108,13 @@ pub fn once_more(
         && let Some(fails) = says(verdict, check)
     {
         confirmed.tally.add(fails);
-        let is_it =
-            |one: &&results::Check| one.name == check && one.verdict == CheckVerdict::Violation;
-        if let Some(violation) = verdict.checks.iter().find(is_it) {
+        if let Some(violation) = check.find(verdict) {
+            confirmed.violated = Some(violation.name.clone());
             let line =
                 |step: timeline::Step| format!("{:9.3} ms  {}", step.time as f64 / 1e6, step.text);
             let (shown, _) = results::trace_file::shown_group(&finished.run_dir, [violation]);
             confirmed.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
-            confirmed.steps.push(format!("{check}: {}", violation.reason));
+            confirmed.steps.push(format!("{}: {}", violation.name, violation.reason));
             if detail == Detail::Outline {
                 // The outline leaves out what the finding rests on.
                 let of = |field: &str| violation.evidence.get(field).and_then(|it| it.as_array());
@@ -127,7 +134,8 @@ impl Confirmed {
     #[must_use]
     pub fn and(self, other: Confirmed) -> Confirmed {
         let steps = if self.steps.is_empty() { other.steps } else { self.steps };
-        Confirmed { tally: self.tally.and(other.tally), steps }
+        let violated = self.violated.or(other.violated);
+        Confirmed { tally: self.tally.and(other.tally), steps, violated }
     }
 }
 
@@ -138,21 +146,25 @@ impl Confirmed {
 pub fn write(
     path: &Path,
     scenario: Resolved,
-    check: &str,
+    (violated, check): (&str, &Signature),
     comments: &[String],
 ) -> Result<(), results::Error> {
-    let scenario = Resolved { expect: Some(Expect { violation: check.to_owned() }), ..scenario };
-    let text = scenario_text::to_toml_for(&scenario, comments, &crate::run::resolve);
+    let scenario = Resolved { expect: None, ..scenario };
+    let signature = (!check.cause().is_empty()).then(|| check.to_string());
+    let expect = Expectation::new(violated.to_owned(), signature);
+    let mut text = scenario_text::to_toml_for(&scenario, comments, &crate::run::resolve);
+    text += "\n[expect]\n";
+    text += &toml::to_string(&expect).expect("a table of strings");
     results::write_atomically(path, text.as_bytes())
 }
 
 /// Writes the best so far: what was reached is on disk, whatever ends this program.
-pub fn keep(job: &Job<'_>, best: &Resolved, check: &str, tally: Tally) {
+pub fn keep(job: &Job<'_>, best: &Resolved, check: &Signature, tally: Tally) {
     let comments = [
         format!("Violates {check}; {} so far: shrinking has not ended.", size(best)),
         format!("It failed in {} of {} runs.", tally.failed, tally.runs),
     ];
-    if let Err(error) = write(job.out, job.marked(best), check, &comments) {
+    if let Err(error) = write(job.out, job.marked(best), (check.check(), check), &comments) {
         job.frontend.note(&error.to_string());
     }
 }

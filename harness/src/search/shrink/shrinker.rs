@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use results::Resolved;
 
 use super::trial::{FAILED_LEAST, Tally};
+use crate::judge::signature::Signature;
 use crate::run::RunResult;
 use crate::search::executor;
 use crate::search::launcher::{Launcher, says};
@@ -18,12 +19,12 @@ const VOID_MAX: u32 = 2;
 /// Finds out what a scenario leads to.
 pub trait Runner: Sync {
     /// Runs it once: whether it violates this check. `None` if it could not be carried through.
-    fn violates(&self, scenario: &Resolved, check: &str) -> Option<bool>;
+    fn violates(&self, scenario: &Resolved, check: &Signature) -> Option<bool>;
 }
 
 impl Runner for Launcher<'_> {
     /// Nothing of the run is left.
-    fn violates(&self, scenario: &Resolved, check: &str) -> Option<bool> {
+    fn violates(&self, scenario: &Resolved, check: &Signature) -> Option<bool> {
         let finished = self.run(scenario)?;
         // There are many, and they are not looked at again.
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
@@ -53,7 +54,7 @@ pub struct Progress {
 pub struct Shrinker<'a> {
     runner: &'a dyn Runner,
     /// The check that must stay violated.
-    pub(super) check: String,
+    pub(super) check: Signature,
     /// Most runs of a candidate. Where one does not settle it, two of them must fail.
     pub(super) tries: u32,
     /// Seeds that a scenario with fewer faults is tried with.
@@ -79,13 +80,13 @@ impl<'a> Shrinker<'a> {
     /// Shrinks what violates `check`. Progress is not shown, and one run decides.
     pub fn new(
         runner: &'a dyn Runner,
-        check: &str,
+        check: &Signature,
         workers: usize,
         should_stop: &'a (dyn Fn() -> bool + Sync),
     ) -> Self {
         Shrinker {
             runner,
-            check: check.to_owned(),
+            check: check.clone(),
             tries: 1,
             seeds: 1,
             workers: workers.max(1),

@@ -15,6 +15,7 @@ use serde_json::{Value as Json, json};
 
 use super::passes::{STEADY_TIMEOUTS, better};
 use super::shrinker::Shrinker;
+use crate::judge::signature::Signature;
 use crate::judge::{AVAILABILITY, ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 use crate::system::options::{Options, Values};
 
@@ -31,7 +32,7 @@ const NODES: u32 = 3;
 /// values that its options had; `kinds` are the faults that it had by then.
 pub fn scenarios(
     failed: &Resolved,
-    check: &str,
+    check: &Signature,
     kinds: &[String],
     options: &Options,
 ) -> Vec<Resolved> {
@@ -70,9 +71,9 @@ pub fn scenarios(
 /// How long runs that only look for a violation of `check` wait for progress after the last heal. A cluster
 /// that a bug has broken may never make any, and waiting for it takes longer than all the rest. A lack of
 /// progress itself shows after no less than the judge asks for.
-pub fn recovery_limit(scenario: &Resolved, check: &str) -> Span {
+pub fn recovery_limit(scenario: &Resolved, check: &Signature) -> Span {
     let timeout = Duration::from_millis(scenario.timing.election_timeout_ms_max);
-    let least = match check {
+    let least = match check.check() {
         // It is also the time that a node without `status` gets to catch up.
         AVAILABILITY => scenario.recovery_limit.0,
         LIVENESS => {
@@ -205,7 +206,7 @@ mod tests {
             ..Resolved::of_mode(Mode::Lockstep)
         };
         let kinds = ["kill-one".to_owned()];
-        let all = scenarios(&failed, "linearizable", &kinds, &options());
+        let all = scenarios(&failed, &"linearizable".into(), &kinds, &options());
         let (first, last) = (&all[0], &all[all.len() - 1]);
         assert_eq!((first.nodes, last.nodes), (3, 5));
         assert!(first.time_limit.0 < last.time_limit.0 && last.time_limit == failed.time_limit);

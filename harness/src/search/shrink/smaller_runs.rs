@@ -9,6 +9,7 @@ use results::{FaultOp, Resolved, RunDir};
 use super::find::find;
 use super::job::Job;
 use super::smaller;
+use crate::judge::signature::Signature;
 use crate::run::RunResult;
 use crate::search::launcher::Launcher;
 
@@ -18,7 +19,7 @@ const TURN_LEAST: u64 = 4;
 
 /// A search that can go on where it stopped.
 pub struct SmallerRuns {
-    check: String,
+    check: Signature,
     /// Each with its next seed.
     kinds: Vec<(Resolved, u64)>,
     next: usize,
@@ -32,7 +33,7 @@ impl SmallerRuns {
         job: &Job<'_>,
         run: &RunDir,
         manifest: &Manifest,
-        check: &str,
+        check: &Signature,
         found_at: Option<Duration>,
     ) -> Option<SmallerRuns> {
         let drawn = &manifest.scenario;
@@ -55,7 +56,7 @@ impl SmallerRuns {
         let first = manifest.seed.wrapping_add(1);
         let kinds = smaller::scenarios(&failed, check, &faults, options);
         let kinds = kinds.into_iter().map(|kind| (kind, first)).collect();
-        Some(SmallerRuns { check: check.to_owned(), kinds, next: 0, is_lowered: false })
+        Some(SmallerRuns { check: check.clone(), kinds, next: 0, is_lowered: false })
     }
 
     /// Sets what may be so to 1, if nodes serve with it.

@@ -14,6 +14,7 @@ use super::passes::shrink;
 use super::shrinker::{Runner, Shrinker};
 use super::trial::Tally;
 use super::{real_time, smaller};
+use crate::judge::signature::Signature;
 
 /// Fails when `needs` says so; counts how often it is asked.
 struct Fake<F> {
@@ -22,9 +23,9 @@ struct Fake<F> {
 }
 
 impl<F: Fn(&Resolved) -> bool + Sync> Runner for Fake<F> {
-    fn violates(&self, scenario: &Resolved, check: &str) -> Option<bool> {
+    fn violates(&self, scenario: &Resolved, check: &Signature) -> Option<bool> {
         self.asked.fetch_add(1, Ordering::Relaxed);
-        Some(check == "other" || (self.needs)(scenario))
+        Some(check.check() == "other" || (self.needs)(scenario))
     }
 }
 
@@ -76,7 +77,7 @@ fn large() -> Resolved {
 
 fn shrunk(needs: impl Fn(&Resolved) -> bool + Sync) -> (Resolved, u64) {
     let fake = Fake { needs, asked: AtomicU64::new(0) };
-    let shrinker = Shrinker::new(&fake, "wanted", 2, &|| false);
+    let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
     let least = shrink(&shrinker, large());
     assert!(shrinker.first_failing(std::slice::from_ref(&least)).is_some());
     (least, fake.asked.load(Ordering::Relaxed))
@@ -109,7 +110,7 @@ fn where_everything_changes_fewer_faults_fail_with_other_seeds() {
     };
     let with = |seeds: u64| {
         let fake = Fake { needs, asked: AtomicU64::new(0) };
-        let shrinker = Shrinker::new(&fake, "wanted", 2, &|| false).reseeding(seeds);
+        let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false).reseeding(seeds);
         let least = shrink(&shrinker, large());
         assert!(needs(&least));
         least.fault.len()
@@ -124,7 +125,7 @@ fn options_are_lowered_so_that_fewer_operations_do() {
     let needs = |one: &Resolved| one.op.len() >= entries(one) && one.options["chunk"] == 64;
     let fake = Fake { needs, asked: AtomicU64::new(0) };
     let names = ["chunk", "entries", "none"].map(str::to_owned);
-    let shrinker = Shrinker::new(&fake, "wanted", 2, &|| false).lowering(names.into());
+    let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false).lowering(names.into());
     let options = [("chunk".to_owned(), json!(64)), ("entries".to_owned(), json!(10))];
     let least = shrink(&shrinker, Resolved { options: options.into(), ..large() });
     assert_eq!((least.op.len(), entries(&least)), (1, 1));
@@ -138,7 +139,7 @@ fn choices_are_fixed_with_a_seed_that_fails_and_let_go_again() {
         _ => one.seed.unwrap() % 10 == 5,
     };
     let fake = Fake { needs, asked: AtomicU64::new(0) };
-    let shrinker = Shrinker::new(&fake, "wanted", 2, &|| false);
+    let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
     let quick = Resolved { recovery_limit: ms(900), ..large() };
     let steady = smaller::steadied(&shrinker, &quick, &options, 0).unwrap();
     assert_eq!((steady.draws, steady.seed, &steady.op), (Draws::ByTime, Some(30), &quick.op));
@@ -181,7 +182,7 @@ fn a_loss_on_one_link_becomes_single_messages() {
 #[test]
 fn the_same_scenario_is_not_run_twice_and_another_check_does_not_count() {
     let fake = Fake { needs: |_: &Resolved| false, asked: AtomicU64::new(0) };
-    let shrinker = Shrinker::new(&fake, "wanted", 2, &|| false);
+    let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
     for _ in 0..3 {
         assert!(shrinker.first_failing(&[large()]).is_none());
     }
@@ -192,7 +193,7 @@ fn the_same_scenario_is_not_run_twice_and_another_check_does_not_count() {
 fn an_interrupt_keeps_the_best_so_far() {
     let fake = Fake { needs: |s: &Resolved| s.op.len() >= 3, asked: AtomicU64::new(0) };
     let stop = || fake.asked.load(Ordering::Relaxed) >= 12;
-    let shrinker = Shrinker::new(&fake, "wanted", 1, &stop);
+    let shrinker = Shrinker::new(&fake, &"wanted".into(), 1, &stop);
     let least = shrink(&shrinker, large());
     assert!(least.op.len() >= 3 && least.fault.is_empty(), "{}", least.op.len());
 }
@@ -205,7 +206,7 @@ struct Moody<F> {
 }
 
 impl<F: Fn(&Resolved) -> u64 + Sync> Runner for Moody<F> {
-    fn violates(&self, scenario: &Resolved, _: &str) -> Option<bool> {
+    fn violates(&self, scenario: &Resolved, _: &Signature) -> Option<bool> {
         let run = self.runs.fetch_add(1, Ordering::Relaxed);
         let percent = (self.percent)(scenario) as f64;
         Some(Stream::new(7, "moody").at(run).chance(percent / 100.0))
@@ -231,7 +232,7 @@ fn in_real_time_the_cheapest_part_that_still_fails_is_gone_on_with() {
     let reproduced = |percent: &(dyn Fn(&Resolved) -> u64 + Sync), runs_max: u64| {
         let runner = Moody { percent, runs: AtomicU64::new(0) };
         let should_stop = || runner.runs.load(Ordering::Relaxed) >= runs_max;
-        real_time::reproduce(&cuts, &Shrinker::new(&runner, "wanted", 1, &should_stop))
+        real_time::reproduce(&cuts, &Shrinker::new(&runner, &"wanted".into(), 1, &should_stop))
     };
     assert_eq!(reproduced(&|_| 60, 1_000).unwrap().scenario, cuts[0]);
     // Only clients without a limit provoke it.
@@ -249,7 +250,8 @@ fn in_real_time_what_matters_is_kept() {
     let kept = Mutex::new(Vec::new());
     let keep = |best: &Resolved, tally: Tally| kept.lock().unwrap().push((best.clone(), tally));
     let tries = Tally { runs: 10, failed: 7 }.tries();
-    let shrinker = Shrinker::new(&runner, "wanted", 1, &|| false).trying(tries).kept_by(&keep);
+    let shrinker =
+        Shrinker::new(&runner, &"wanted".into(), 1, &|| false).trying(tries).kept_by(&keep);
     let least = real_time::shrink(&shrinker, whole);
     assert!(has(&least, 6) && has(&least, 15), "{:?}", least.fault);
     assert!(least.fault.len() <= 3 && least.clients < 5, "{least:?}");

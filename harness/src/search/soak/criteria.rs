@@ -42,6 +42,17 @@ impl Criteria {
         if let Some(version) = tally.versions.untested() {
             return Some(format!("the system changed, and version {version} has no decided run"));
         }
+        let calm = tally.cells.iter().filter(|cell| cell.lacks_faults()).count();
+        if calm > 0 {
+            let place = match tally.cells.len() {
+                1 => String::new(),
+                cells => format!(" in {calm} of {cells} combinations"),
+            };
+            return Some(format!(
+                "faults were asked for, but none took effect{place}: lower --fault-interval, select \
+                 faults that apply to this system, or say --faults none"
+            ));
+        }
         let (empty, cells) = (tally.cells_undecided(), tally.cells.len());
         (is_whole && self.undecided_max < 1.0 && empty > 0)
             .then(|| format!("{empty} of {cells} combinations have no decided run"))
@@ -69,6 +80,32 @@ pub mod tests {
 
     /// The defaults of the flags.
     pub const USUAL: Criteria = Criteria { undecided_max: 0.01, runs_min: 0 };
+
+    #[test]
+    fn a_cell_that_asks_for_faults_needs_an_effective_one() {
+        use super::super::log::tests::record;
+        use super::super::log::{FaultTally, Record};
+        use super::super::plan::{Shard, tests::plan};
+        use results::Overall::{Unknown, Valid};
+
+        let passes = |faults: &str, runs: &[(_, Option<u64>)]| {
+            let mut plan = plan(1, None, Shard::WHOLE);
+            plan.cells[0].scenario.faults = vec![faults.to_owned()];
+            let mut tally = Tally::of(&plan, Default::default());
+            for (run, (verdict, effective)) in (0..).zip(runs) {
+                let counts =
+                    |effective| ("kill-one".to_owned(), FaultTally { injected: 1, effective });
+                let faults = effective.map(|it| [counts(it)].into());
+                tally.add(&Record { faults, ..record(run, *verdict, &[]) }, "");
+            }
+            Criteria { undecided_max: 1.0, ..USUAL }.unmet(&tally, false).is_none()
+        };
+        assert!(passes("all", &[(Valid, Some(0)), (Valid, Some(1))]));
+        assert!(!passes("all", &[(Valid, Some(0)), (Valid, Some(0))]));
+        assert!(!passes("all", &[(Valid, Some(0)), (Unknown, Some(1))]));
+        assert!(passes("none", &[(Valid, Some(0))]));
+        assert!(passes("all", &[(Valid, None)]), "saved without fault counts");
+    }
 
     #[test]
     fn only_vacuous_branches_are_exempt_from_the_limit() {

@@ -63,6 +63,7 @@ impl Follower {
         let nothing = |problem: String| Followed {
             run: failure.run,
             violated: failure.violated.clone(),
+            signature: failure.signature.clone(),
             runs: 0,
             failed: 0,
             shrunk: None,
@@ -119,6 +120,7 @@ fn start(
         .arg(&failure.record)
         .args(["--format", "json", "--jobs", "1", "--budget"])
         .arg(results::Span(budget).to_string())
+        .args(failure.signature.iter().map(|it| format!("--check={}", it.recurrence())))
         .arg("--out")
         .arg(scenario)
         .stdin(Stdio::null())

@@ -3,10 +3,12 @@
 //! The elements are those that Jenkins and GitLab read: `testsuites`, `testsuite`, `testcase` with
 //! `failure`, `error` or `skipped`, and `properties`.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 
+use super::log::FaultTally;
 use super::summary::{CellSummary, CheckSummary, GroupSummary, State, Summary};
 
 /// The file's text.
@@ -14,8 +16,25 @@ pub fn xml(summary: &Summary) -> String {
     let mut report = Report::new("whitewater");
     for cell in &summary.cells {
         let cases = cell.checks.iter().map(|it| (it.name.as_str(), status(summary, cell, it)));
-        let mut suite = suite(&cell.name, cases);
+        let unchecked = cell.unchecked_properties.iter();
+        let unchecked = unchecked.map(|name| (name.as_str(), skipped("not checked in any run")));
+        let mut suite = suite(&cell.name, cases.chain(unchecked));
         suite.add_property(Property::new("runs", cell.runs.to_string()));
+        if let Some(faults) = &cell.faults {
+            let kinds = faults.iter().map(|(kind, counts)| (format!("faults.{kind}"), *counts));
+            for (name, counts) in
+                [("faults".to_owned(), FaultTally::total(faults))].into_iter().chain(kinds)
+            {
+                for (what, count) in
+                    [("injected", counts.injected), ("effective", counts.effective)]
+                {
+                    suite.add_property(Property::new(
+                        escaped(&format!("{name}.{what}")),
+                        count.to_string(),
+                    ));
+                }
+            }
+        }
         report.add_test_suite(suite);
     }
     let error = |why: &str| with_message(TestCaseStatus::non_success(NonSuccessKind::Error), why);
@@ -76,13 +95,16 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> TestCa
     let has = |group: &&GroupSummary| {
         group.checks.contains(&check.name) && group.cells.contains(&cell.name)
     };
-    let mut groups = summary.groups.iter().filter(has);
+    let groups: Vec<&GroupSummary> = summary.groups.iter().filter(has).collect();
     // Failures that are not accepted come first.
-    match groups.next() {
+    match groups.first() {
         Some(group) if group.counting > 0 => {
             let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
             status.set_type(if is_flaky(group) { "flaky" } else { "violation" });
-            status.set_description(escaped(&details(group)));
+            let counting = groups.iter().filter(|group| group.counting > 0);
+            status.set_description(escaped(
+                &Vec::from_iter(counting.map(|it| details(it))).join("\n"),
+            ));
             with_message(
                 status,
                 &format!("{} of {} runs{}", check.violations, cell.runs, flaky(group)),
@@ -91,9 +113,13 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> TestCa
         Some(group) if !group.is_known => {
             skipped(&format!("failed in {} runs of an earlier version; fixed", check.violations))
         }
-        Some(group) => {
-            let reasons = group.known.join("; ");
+        Some(_) => {
+            let reasons = BTreeSet::from_iter(groups.iter().flat_map(|it| it.known.clone()));
+            let reasons = Vec::from_iter(reasons).join("; ");
             skipped(&format!("known failure in {} runs: {reasons}", check.violations))
+        }
+        None if check.violations > 0 => {
+            skipped(&format!("known failure in {} runs that have a new one too", check.violations))
         }
         None if check.undecided > 0 => {
             let group = summary.undecided_groups.iter().find(|it| it.checks.contains(&check.name));
@@ -109,6 +135,9 @@ fn details(group: &GroupSummary) -> String {
     let first = &group.first;
     let mut text =
         format!("{}\nFirst seen with seed {} ({}).\n", first.reason, first.seed_text, first.cell);
+    if let Some(signature) = &group.signature {
+        let _ = writeln!(text, "Signature: {signature}");
+    }
     if let Some(path) = group.shrunk.as_ref().and_then(|it| it.shrunk.as_ref()) {
         let _ = writeln!(text, "Smallest scenario that fails: {}", path.display());
     }

@@ -1,57 +1,36 @@
-//! Failures that are known: a file that says which, why, and until when.
+//! Known failures: the entries of a `--known` file, and the open bugs that a system file lists.
 
 use std::path::Path;
 
-use checker::invariants::Invariant;
-use checker::transactions::Isolation;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
-use super::observe::Thresholds;
-use crate::judge::By;
+use super::log::{Cause, Record};
+use crate::judge::signature::{Signature, is_built_in};
+use crate::system::KnownBug;
 
-/// Checks that belong to no catalogue.
-const CHECKS: &[&str] = &[
-    "linearizable",
-    "liveness",
-    "assertions",
-    "availability",
-    "confidentiality",
-    "replicas",
-    "log-alarms",
-    "node-contract",
-    "unexpected-exit",
-    "completed",
-    "upgrade",
-    "vacuity",
-];
-
-/// Whether a run can have a built-in check of this name.
-pub fn is_built_in(name: &str) -> bool {
-    CHECKS.contains(&name)
-        || name == By::Revisioned.name()
-        || Thresholds::NAMES.contains(&name)
-        || Invariant::ALL.iter().any(|invariant| invariant.name() == name)
-        || checker::families::ALL.iter().flat_map(|it| it.properties()).any(|it| it.name == name)
-        || name.parse::<Isolation>().is_ok_and(|level| level.name() == name)
-        || matches!(name.parse(), Ok(By::Question(_)))
-}
-
-/// The content of the file.
+/// The known failures of a soak.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Known {
     /// The entries, in their order.
     #[serde(default)]
     pub failure: Vec<KnownFailure>,
+    /// Whether the system files' bugs are left out.
+    #[serde(skip)]
+    pub ignores_bugs: bool,
 }
 
 /// A failure that is known.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KnownFailure {
-    /// Checks that it violates: a failure that violates another one, too, is another failure.
+    /// Its signature. Without one, the entry accepts every failure of `checks`.
+    #[serde(default)]
+    pub signature: Option<Signature>,
+    /// Checks that it may violate: a failure that violates another one, too, is another failure.
+    #[serde(default)]
     pub checks: Vec<String>,
-    /// Text that the reason of the first violated check contains; empty: any.
+    /// Text in the reason of the finding with the signature, or else of the first finding.
     #[serde(default)]
     pub contains: String,
     /// Varied values that it needs, such as `nodes=3`; empty: any.
@@ -59,8 +38,53 @@ pub struct KnownFailure {
     pub only: String,
     /// Why it is accepted, such as a link to the bug report.
     pub reason: String,
-    /// The last day on which it is accepted.
-    pub until: Day,
+    /// The last day on which it is accepted. A system file's bug is limited by version instead.
+    #[serde(deserialize_with = "required")]
+    pub until: Option<Day>,
+    /// For a system file's bug: the names of the cells that test an affected version.
+    #[serde(skip)]
+    cells: Option<Vec<String>>,
+}
+
+fn required<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Day>, D::Error> {
+    Day::deserialize(deserializer).map(Some)
+}
+
+/// An open bug of a system, as `plan.json` keeps it for merges.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlannedBug {
+    pub bug: KnownBug,
+    /// The names of the cells that test an affected version.
+    pub cells: Vec<String>,
+}
+
+/// How the known failures treat a failed run.
+#[derive(Debug, Default, PartialEq)]
+pub struct Acceptance<'a> {
+    /// If all of the run is known: the entry that expires first.
+    pub entry: Option<usize>,
+    /// The entries that describe a part of it, and that part's signature if the record has any.
+    pub accepted: Vec<(usize, Option<&'a Signature>)>,
+    /// The causes that no entry describes.
+    pub open: Vec<&'a Cause>,
+}
+
+/// Whether `other` can be a consequence of the failure `cause`, and so be accepted with it. A message
+/// never is: it names a bug of its own.
+pub fn may_accompany(cause: &Signature, other: &Signature) -> bool {
+    !other.is_message() && other.check() != cause.check()
+}
+
+impl KnownFailure {
+    fn applies_to(&self, cell: &str) -> bool {
+        self.only.split_whitespace().all(|value| cell.split(' ').any(|it| it == value))
+            && self.cells.as_ref().is_none_or(|cells| cells.iter().any(|name| name == cell))
+    }
+
+    /// Orders entries by expiry.
+    fn lasts(&self) -> (bool, Option<Day>) {
+        (self.until.is_none(), self.until)
+    }
 }
 
 /// A day of the calendar (UTC), as TOML writes it: `2027-01-31`.
@@ -114,10 +138,12 @@ impl Known {
             .map_err(|error| format!("{}: {error}", results::shown(path)))?;
         let known: Known =
             results::scenario::parse_toml(&text, path).map_err(|error| error.to_string())?;
-        match known.failure.iter().find(|failure| failure.checks.is_empty()) {
+        match known.failure.iter().find(|it| {
+            it.checks.is_empty() && it.signature.as_ref().is_none_or(|it| it.check().is_empty())
+        }) {
             None => Ok(known),
             Some(failure) => Err(format!(
-                "{}: the failure with the reason {:?} names no checks",
+                "{}: the failure with the reason {:?} names no checks and no signature",
                 results::shown(path),
                 failure.reason
             )),
@@ -132,10 +158,12 @@ impl Known {
         own_checks: &[String],
     ) -> Vec<String> {
         let values: Vec<&str> = cells.flat_map(|name| name.split(' ')).collect();
-        let is_check = |name: &String| is_built_in(name) || own_checks.contains(name);
+        let is_check = |name: &str| is_built_in(name) || own_checks.iter().any(|own| own == name);
         let mut doubts = Vec::new();
         for known in &self.failure {
-            for check in known.checks.iter().filter(|check| !is_check(check)) {
+            let named = known.signature.iter().map(Signature::check);
+            let named = named.chain(known.checks.iter().map(String::as_str));
+            for check in named.filter(|check| !is_check(check)) {
                 doubts.push(format!(
                     "known failure \"{}\": no check is called `{check}`",
                     known.reason
@@ -148,19 +176,94 @@ impl Known {
         doubts
     }
 
+    /// Adds the bugs of the systems under test, unless they are switched off.
+    #[must_use]
+    pub fn with_bugs(mut self, bugs: &[PlannedBug]) -> Known {
+        let entry = |PlannedBug { bug, cells }: &PlannedBug| KnownFailure {
+            signature: Some(bug.signature.as_str().into()),
+            checks: bug.checks.clone(),
+            contains: bug.contains.clone(),
+            only: String::new(),
+            reason: bug.link.clone(),
+            until: None,
+            cells: Some(cells.clone()),
+        };
+        if !self.ignores_bugs {
+            self.failure.extend(bugs.iter().map(entry));
+        }
+        self
+    }
+
     /// The matching entry that expires last, so that an expired one does not shadow its renewal.
-    pub fn find(&self, violated: &[String], reason: &str, cell: &str) -> Option<usize> {
-        let matching = self.failure.iter().enumerate().filter(|(_, known)| {
-            violated.iter().all(|check| known.checks.contains(check))
-                && reason.contains(&known.contains)
-                && known.only.split_whitespace().all(|value| cell.split(' ').any(|it| it == value))
+    fn latest(&self, cell: &str, is_match: impl Fn(&KnownFailure) -> bool) -> Option<usize> {
+        let entries = self.failure.iter().enumerate();
+        let matching = entries.filter(|(_, known)| known.applies_to(cell) && is_match(known));
+        matching.rev().max_by_key(|(_, known)| known.lasts()).map(|(entry, _)| entry)
+    }
+
+    /// Compares a failed run of the cell with this name with the entries. Each cause needs an entry
+    /// with its signature, or one that lists its check beside the signature of another cause. What
+    /// remains must fit one entry without a signature.
+    pub fn accept<'a>(&self, record: &'a Record, cell: &str) -> Acceptance<'a> {
+        let shows = |known: &KnownFailure, cause: &Cause| {
+            known.signature.as_ref().is_some_and(|it| it.matches(&cause.signature))
+                && cause.reason.contains(&known.contains)
+        };
+        let (mut found, mut entries) = (Acceptance::default(), Vec::new());
+        for cause in &record.causes {
+            let accompanies = |known: &KnownFailure| {
+                let explains =
+                    |it: &Cause| shows(known, it) && may_accompany(&it.signature, &cause.signature);
+                known.checks.iter().any(|check| cause.signature.is_of(check))
+                    && record.causes.iter().any(explains)
+            };
+            if let Some(entry) = self.latest(cell, |known| shows(known, cause)) {
+                found.accepted.push((entry, Some(&cause.signature)));
+                entries.push(entry);
+            } else if let Some(entry) = self.latest(cell, accompanies) {
+                entries.push(entry);
+            } else {
+                found.open.push(cause);
+            }
+        }
+        let is_whole = !entries.is_empty() && found.open.is_empty();
+        let is_open = |check: &&String| {
+            entries.is_empty() || found.open.iter().any(|cause| cause.signature.is_of(check))
+        };
+        let rest: Vec<&String> = record.violated.iter().filter(is_open).collect();
+        let mut reasons = found.open.iter().map(|cause| &cause.reason);
+        let reason = reasons.next().filter(|_| !entries.is_empty());
+        let by_checks = self.latest(cell, |known| {
+            known.signature.is_none()
+                && rest.iter().all(|check| known.checks.contains(check))
+                && [Some(&record.reason), reason]
+                    .iter()
+                    .flatten()
+                    .any(|it| it.contains(&known.contains))
         });
-        matching.rev().max_by_key(|(_, known)| known.until).map(|(entry, _)| entry)
+        if let Some(entry) = by_checks.filter(|_| !is_whole) {
+            let open = std::mem::take(&mut found.open);
+            let mut signatures = open.iter().map(|cause| &cause.signature);
+            let first = signatures.next();
+            let others =
+                signatures.filter(|it| first.is_some_and(|first| !may_accompany(first, it)));
+            found
+                .accepted
+                .extend([first].into_iter().chain(others.map(Some)).map(|it| (entry, it)));
+            entries.push(entry);
+        }
+        if found.open.is_empty() {
+            found.entry = entries.into_iter().min_by_key(|entry| self.failure[*entry].lasts());
+        }
+        found
     }
 }
 
 #[cfg(test)]
 pub mod tests {
+    use results::Overall::Violation;
+
+    use super::super::log::tests::{failed, record};
     use super::*;
 
     /// What a file with this content says.
@@ -178,14 +281,58 @@ pub mod tests {
     fn a_failure_is_known_if_all_of_it_is() {
         let known = known(ENTRY).unwrap();
         let find = |checks: &[&str], reason: &str, cell: &str| {
-            let checks: Vec<String> = checks.iter().map(|check| (*check).to_owned()).collect();
-            known.find(&checks, reason, cell)
+            let record = Record { reason: reason.to_owned(), ..record(0, Violation, checks) };
+            known.accept(&record, cell).entry
         };
         assert_eq!(find(&["linearizable"], "a stale read", "nodes=3 faults=kill"), Some(0));
         assert_eq!(find(&["linearizable", "liveness"], "stale", "nodes=3"), Some(0));
         assert_eq!(find(&["linearizable", "log-matching"], "stale", "nodes=3"), None);
         assert_eq!(find(&["linearizable"], "a lost write", "nodes=3"), None);
         assert_eq!(find(&["linearizable"], "stale", "nodes=31"), None);
+    }
+
+    #[test]
+    fn each_cause_of_a_run_needs_an_entry() {
+        let entry = |keys: &str, year: u32| {
+            format!("[[failure]]\n{keys}\nreason = \"r\"\nuntil = {year}-01-31\n")
+        };
+        let known = known(
+            &[
+                entry("signature = 'crash: gap at 7'\nchecks = ['replicas', 'assertions', 'log-alarms']", 2030),
+                entry("signature = 'assertions: slow *'", 2029),
+                entry("checks = ['g-set']", 2028),
+            ]
+            .concat(),
+        )
+        .unwrap();
+        for (causes, entry, open) in [
+            (&["crash: gap at #"][..], Some(0), 0),
+            (&["crash: nil pointer"], None, 1),
+            (&["crash: gap at #", "crash: nil pointer"], None, 1),
+            (&["crash: gap at #", "replicas"], Some(0), 0),
+            (&["replicas"], None, 1),
+            (&["crash: gap at #", "linearizable: stale-read"], None, 1),
+            (&["crash: gap at #", "assertions: lost"], None, 1),
+            (&["crash: gap at #", "assertions: slow apply"], Some(1), 0),
+            (&["crash: gap at #", "g-set: lost-element"], Some(2), 0),
+            (&["crash: nil pointer", "g-set: lost-element"], None, 2),
+        ] {
+            let record = failed(0, causes);
+            let found = known.accept(&record, "default");
+            assert_eq!((found.entry, found.open.len()), (entry, open), "{causes:?}");
+        }
+    }
+
+    #[test]
+    fn a_bug_of_the_system_applies_to_its_cells_and_can_be_switched_off() {
+        let bug = toml::from_str("signature = 'crash: gap'\nlink = 'l'").unwrap();
+        let bugs = [PlannedBug { bug, cells: vec!["system=a".to_owned()] }];
+        let is_known = |ignores_bugs, cell| {
+            let known = Known { ignores_bugs, ..Known::default() }.with_bugs(&bugs);
+            known.accept(&failed(0, &["crash: gap"]), cell).entry.is_some()
+        };
+        assert!(is_known(false, "system=a"));
+        assert!(!is_known(false, "system=b") && !is_known(true, "system=a"));
     }
 
     #[test]
@@ -214,18 +361,19 @@ pub mod tests {
     #[test]
     fn an_expired_entry_does_not_shadow_its_renewal() {
         let known = known(&(ENTRY.replace("2027", "2020") + ENTRY)).unwrap();
-        assert_eq!(known.find(&["liveness".to_owned()], "stale", "nodes=3"), Some(1));
+        let record = Record { reason: "stale".to_owned(), ..record(0, Violation, &["liveness"]) };
+        assert_eq!(known.accept(&record, "nodes=3").entry, Some(1));
     }
 
     #[test]
     fn days_are_those_of_the_calendar() {
-        let until = known(ENTRY).unwrap().failure[0].until;
+        let until = known(ENTRY).unwrap().failure[0].until.unwrap();
         assert_eq!(until.to_string(), "2027-01-31");
         let noon_ms = 1_801_396_800_000;
         assert_eq!(Day::of(noon_ms), until);
         assert!(Day::of(noon_ms + 86_400_000) > until);
         let quoted = ENTRY.replace("2027-01-31", "\"2027-01-31\"");
-        assert_eq!(known(&quoted).unwrap().failure[0].until, until);
+        assert_eq!(known(&quoted).unwrap().failure[0].until, Some(until));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use super::criteria::Criteria;
 use super::follow::Follower;
 use super::guides::Guides;
-use super::known::Known;
+use super::known::{Known, PlannedBug};
 use super::markdown;
 use super::plan::{Cell, Plan};
 use super::store::{Finished, Interrupted, Store};
@@ -83,6 +83,20 @@ pub fn systems(cells: &[Cell], frontend: &dyn Frontend) -> Result<Vec<Prepared>,
     Ok(prepared)
 }
 
+/// The open bugs of the systems that these cells test.
+pub fn known_bugs(cells: &[Cell], prepared: &[Prepared]) -> Vec<PlannedBug> {
+    let mut all: Vec<PlannedBug> = Vec::new();
+    for (cell, prepared) in cells.iter().zip(prepared) {
+        for bug in prepared.known_bugs() {
+            match all.iter_mut().find(|planned| planned.bug == *bug) {
+                Some(planned) => planned.cells.push(cell.name.clone()),
+                None => all.push(PlannedBug { bug: bug.clone(), cells: vec![cell.name.clone()] }),
+            }
+        }
+    }
+    all
+}
+
 impl Soak {
     /// Runs the soak and returns its exit code. `display` creates the progress display from the
     /// deadline and the number of runs already done; `publish` receives the result.
@@ -102,7 +116,7 @@ impl Soak {
                 "this system supports --mode lockstep, which is deterministic and usually faster",
             );
         }
-        let tally = Tally::new(asked.cells.len(), known);
+        let tally = Tally::of(&asked, known);
         let mut interrupted = Store::interrupted(&out, &asked, &tally)
             .map_err(Error::msg)
             .context("cannot read earlier soaks")?;

@@ -3,7 +3,7 @@
 //! A line is written at once, when all that belongs to it is in place. Whatever ends the harness, runs
 //! with a whole line are finished, and all others are made again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use results::coverage::Coverage;
 use results::{Error, Overall};
 use serde::{Deserialize, Serialize};
 
+use crate::judge::signature::Signature;
 use crate::search::guide::Origin;
 
 /// Version of the `runs.jsonl` format; field `v` of every line.
@@ -34,6 +35,13 @@ pub enum Line {
         cell: usize,
         /// Their names.
         checks: Vec<String>,
+    },
+    /// The protocol properties that no run of a cell has checked: written when they become fewer.
+    Unchecked {
+        /// The cell.
+        cell: usize,
+        /// Their names.
+        properties: BTreeSet<String>,
     },
     /// What became of the first failure of its kind.
     Followed(Followed),
@@ -70,6 +78,9 @@ pub struct Record {
     /// Checks that were violated and thresholds that were crossed, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violated: Vec<String>,
+    /// Its distinct failures, the most specific first; empty from an older version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<Cause>,
     /// Checks that could not decide, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided: Vec<String>,
@@ -79,6 +90,12 @@ pub struct Record {
     /// Operations that succeeded.
     #[serde(default)]
     pub ok: u64,
+    /// Of those, the ones between the first effective fault and the last heal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ok_under_faults: Option<u64>,
+    /// The injected faults by kind; `None` from an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub faults: Option<Faults>,
     /// 99 of 100 successful operations took no longer, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p99_ms: Option<f64>,
@@ -98,6 +115,39 @@ pub struct Record {
     pub kept: Option<PathBuf>,
 }
 
+/// A failure of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Cause {
+    pub signature: Signature,
+    /// The reason of the check that found it.
+    pub reason: String,
+}
+
+/// Faults by kind.
+pub type Faults = BTreeMap<String, FaultTally>;
+
+/// The faults of one kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FaultTally {
+    pub injected: u64,
+    pub effective: u64,
+}
+
+impl FaultTally {
+    #[must_use]
+    pub fn and(self, other: FaultTally) -> FaultTally {
+        FaultTally {
+            injected: self.injected.saturating_add(other.injected),
+            effective: self.effective.saturating_add(other.effective),
+        }
+    }
+
+    /// The sum of all kinds.
+    pub fn total(faults: &Faults) -> FaultTally {
+        faults.values().copied().fold(FaultTally::default(), FaultTally::and)
+    }
+}
+
 /// What became of the first failure of its kind.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Followed {
@@ -105,6 +155,9 @@ pub struct Followed {
     pub run: u64,
     /// What it violated.
     pub violated: Vec<String>,
+    /// The signature of its group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<Signature>,
     /// Times that the result was run again, and how often it failed.
     pub runs: u64,
     /// Of those, the ones that failed.
@@ -267,9 +320,12 @@ pub mod tests {
             system: "1.0".to_owned(),
             verdict,
             violated: violated.iter().map(|name| (*name).to_owned()).collect(),
+            causes: Vec::new(),
             undecided: Vec::new(),
             reason: String::new(),
             ok: 300,
+            ok_under_faults: None,
+            faults: None,
             p99_ms: None,
             outage_ms: None,
             ok_per_second: None,
@@ -277,6 +333,16 @@ pub mod tests {
             exercised: None,
             kept: None,
         }
+    }
+
+    /// A run that failed with these signatures.
+    pub fn failed(run: u64, signatures: &[&str]) -> Record {
+        let cause =
+            |text: &&str| Cause { signature: (*text).into(), reason: format!("why {text}") };
+        let causes: Vec<Cause> = signatures.iter().map(cause).collect();
+        let checks = BTreeSet::from_iter(causes.iter().map(|cause| cause.signature.check()));
+        let record = record(run, Overall::Violation, &Vec::from_iter(checks));
+        Record { causes, ..record }
     }
 
     fn lines(path: &Path) -> (Vec<Line>, u64) {

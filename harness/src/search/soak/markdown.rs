@@ -1,5 +1,6 @@
 //! `summary.md`: what a soak came to, on a page for people.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
@@ -7,11 +8,14 @@ use std::time::Duration;
 use results::{RunId, Span};
 
 use super::junit::is_flaky;
-use super::known::Day;
-use super::log::Followed;
+use super::known::{Day, may_accompany};
+use super::log::{FaultTally, Followed};
 use super::observe::Thresholds;
-use super::summary::{GroupSummary, State, Summary};
+use super::summary::{GroupSummary, KnownSummary, State, Summary};
 use crate::host::shell::quoted;
+use crate::host::words::successes;
+use crate::judge::signature::Signature;
+use crate::judge::unchecked_text;
 
 /// Cells that are listed; `summary.json` has them all.
 const CELLS_MAX: usize = 100;
@@ -32,36 +36,38 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         let _ = write!(out, "\nUndecided: {}\n", escaped(why));
     }
     for group in &counting {
-        let _ = write!(
-            out,
-            "\n## {}\n\n{}",
-            escaped(&group.checks.join(", ")),
-            body(summary, group, folder)
-        );
+        let _ = write!(out, "\n## {}\n\n{}", escaped(&group.title), body(summary, group, folder));
     }
     if !counting.is_empty() {
         out += &accepting(summary, &counting);
     }
     for group in groups(|group| group.counting == 0 && !group.is_known) {
-        let checks = escaped(&group.checks.join(", "));
+        let checks = escaped(&group.title);
         let _ =
             write!(out, "\n## {checks}, of an earlier version\n\n{}", body(summary, group, folder));
     }
     if !summary.known_failures.is_empty() {
-        out += "\n## Known failures\n\n| checks | runs | until | reason |\n|---|---|---|---|\n";
+        out += "\n## Known failures\n\n| failure | runs | until | reason |\n|---|---|---|---|\n";
         for known in &summary.known_failures {
             let runs = match known.count {
-                0 => "none: does it still occur?".to_owned(),
+                0 if !known.is_upstream() => "none: does it still occur?".to_owned(),
                 count => count.to_string(),
             };
-            let until = if known.is_expired { " (past)" } else { "" };
+            let until = match known.is_expired {
+                true => " (past)",
+                false if known.is_upstream() => "open upstream",
+                false => "",
+            };
             let _ = writeln!(
                 out,
                 "| {} | {runs} | {}{until} | {} |",
-                escaped(&known.checks.join(", ")),
+                escaped(&known.title()),
                 known.until,
                 escaped(&known.reason)
             );
+        }
+        for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth) {
+            let _ = write!(out, "\nWarning: {}\n", escaped(&warning));
         }
     }
     if let Some(failure) = &summary.harness_failure {
@@ -88,6 +94,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             );
         }
     }
+    out += &tested(summary);
     if let Some(report) = &summary.exercised {
         out += "\n## Exercised\n\n";
         for line in [report.headline()].into_iter().chain(report.omissions()) {
@@ -107,15 +114,19 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         let cpu = Span(Duration::from_secs(cpu_ms.div_ceil(1_000)));
         let _ = write!(out, "CPU time up to the last run, including the nodes: {cpu}.\n\n");
     }
-    out += "| runs of | runs | violations | undecided |\n|---|---|---|---|\n";
+    out +=
+        "| runs of | runs | violations | undecided | effective faults |\n|---|---|---|---|---|\n";
     for cell in summary.cells.iter().take(CELLS_MAX) {
         let _ = writeln!(
             out,
-            "| {} | {} | {} | {} |",
+            "| {} | {} | {} | {} | {} |",
             escaped(&cell.name),
             cell.runs,
             cell.violations,
-            cell.undecided
+            cell.undecided,
+            cell.faults
+                .as_ref()
+                .map_or("-".to_owned(), |it| FaultTally::total(it).effective.to_string())
         );
     }
     if let Some(more) = summary.cells.len().checked_sub(CELLS_MAX).filter(|more| *more > 0) {
@@ -129,6 +140,45 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         }
     }
     out
+}
+
+/// The operations and faults of all runs, and the properties that they did not check.
+fn tested(summary: &Summary) -> String {
+    if summary.runs == 0 {
+        return String::new();
+    }
+    let operations = successes(summary.ok, summary.ok_under_faults);
+    let mut out =
+        format!("\n## Tested\n\n- Operations: {operations}\n- Faults: {}\n", faults(summary));
+    if let Some(text) = unchecked(summary) {
+        let _ = writeln!(out, "- Not checked {}", escaped(&text));
+    }
+    if let Some(faults) = summary.faults.as_ref().filter(|faults| !faults.is_empty()) {
+        out += "\n| fault | injected | effective |\n|---|---|---|\n";
+        for (kind, FaultTally { injected, effective }) in faults {
+            let _ = writeln!(out, "| {} | {injected} | {effective} |", escaped(kind));
+        }
+    }
+    out
+}
+
+/// How many faults there were.
+pub fn faults(summary: &Summary) -> String {
+    match summary.faults.as_ref().map(FaultTally::total) {
+        None => "not counted by the version that ran this soak".to_owned(),
+        Some(FaultTally { injected: 0, .. }) => "none injected".to_owned(),
+        Some(FaultTally { injected, effective }) => {
+            format!("{injected} injected, {effective} effective")
+        }
+    }
+}
+
+/// The protocol properties that were not checked, and where.
+pub fn unchecked(summary: &Summary) -> Option<String> {
+    let names = unchecked_text(&summary.unchecked_properties)?;
+    let mut run = summary.cells.iter().filter(|cell| cell.runs > 0);
+    let is_everywhere = run.all(|cell| cell.unchecked_properties == summary.unchecked_properties);
+    Some(format!("in {}: {names}", if is_everywhere { "any run" } else { "some combinations" }))
 }
 
 fn title(summary: &Summary) -> String {
@@ -273,8 +323,11 @@ pub fn versions(summary: &Summary, group: &GroupSummary) -> Option<String> {
 }
 
 /// What shrinks a failure that was not shrunk in the time that it had.
-pub fn longer(kept: &str) -> String {
-    format!("whitewater shrink --budget 10m {kept}")
+pub fn longer(group: &GroupSummary, kept: &str) -> String {
+    // The run may have other findings, and `shrink` would take the first.
+    let signature = group.signature.as_ref();
+    let check = signature.map(|it| format!(" --check {}", quoted(&it.recurrence().to_string())));
+    format!("whitewater shrink --budget 10m {kept}{}", check.unwrap_or_default())
 }
 
 /// How to accept the failures that are not known yet.
@@ -284,26 +337,51 @@ fn accepting(summary: &Summary, groups: &[&GroupSummary]) -> String {
         "\n## To accept them until they are fixed\n\nCopy the entries to accept into the \
          `--known` file:\n\n```toml\n"
             .to_owned();
-    for group in groups {
-        let mut checks = String::new();
-        for char in serde_json::to_string(&group.checks).expect("names are text").chars() {
-            match results::is_control(char) {
-                true => checks += &format!("\\u{:04x}", u32::from(char)),
-                false => checks.push(char),
-            }
+    let mut listed = BTreeSet::new();
+    let mut entry = |signature: Option<&Signature>, checks: Vec<&str>| {
+        let mut keys = signature.map_or(String::new(), |it| format!("signature = {}\n", toml(it)));
+        if !checks.is_empty() {
+            let _ = writeln!(keys, "checks = {}", toml(&checks));
         }
-        let _ = writeln!(
-            out,
-            "[[failure]]\nchecks = {checks}\nreason = \"where it is being fixed\"\nuntil = {until}\n"
-        );
+        if listed.insert(keys.clone()) {
+            let _ = writeln!(
+                out,
+                "[[failure]]\n{keys}reason = \"where it is being fixed\"\nuntil = {until}\n"
+            );
+        }
+    };
+    for group in groups {
+        let Some(first) = &group.signature else {
+            entry(None, group.checks.iter().map(String::as_str).collect());
+            continue;
+        };
+        let others = group.signatures.iter().filter(|other| *other != first);
+        let (companions, own): (Vec<_>, Vec<_>) = others.partition(|it| may_accompany(first, it));
+        let mut checks = Vec::from_iter(companions.iter().map(|it| it.check()));
+        checks.dedup();
+        entry(Some(first), checks);
+        own.into_iter().for_each(|signature| entry(Some(signature), Vec::new()));
     }
     out.trim_end().to_owned() + "\n```\n"
+}
+
+/// A string or a list of strings in TOML, on one line and without a character that ends a code block.
+fn toml(value: &impl serde::Serialize) -> String {
+    let json = serde_json::to_string(value).expect("names are text");
+    let escaped = |char: char| match results::is_control(char) || char == '`' {
+        true => format!("\\u{:04x}", u32::from(char)),
+        false => char.to_string(),
+    };
+    json.chars().map(escaped).collect()
 }
 
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
     let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), frequency(group));
     let _ = writeln!(out, "- first seen with seed {} ({})", first.seed_text, escaped(&first.cell));
+    if group.signature.is_some() {
+        let _ = writeln!(out, "- violates {}", escaped(&group.checks.join(", ")));
+    }
     if let Some(command) = summary.command(first, folder).filter(|_| summary.discovery.is_some()) {
         let _ = writeln!(out, "- repeat it: {}", code(&command));
     }
@@ -338,7 +416,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         && !is_shrunk(group)
         && !Thresholds::are_all(&group.checks)
     {
-        let _ = writeln!(out, "- next: {}", code(&longer(&typed(folder, kept))));
+        let _ = writeln!(out, "- next: {}", code(&longer(group, &typed(folder, kept))));
     }
     if let Some(kept) = &group.kept {
         let _ = writeln!(out, "- complete record: {}", code(&results::shown(&folder.join(kept))));

@@ -101,7 +101,9 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
         missing.push(format!("missing shard {}", absent.join(", ")));
     }
     let folders: Vec<&PathBuf> = plans.iter().map(|(folder, _)| *folder).collect();
-    let plan = Plan { shard: Shard::WHOLE, began_unix_ms: began, ..plan.clone() };
+    let mut plan = Plan { shard: Shard::WHOLE, began_unix_ms: began, ..plan.clone() };
+    plan.known_bugs.retain(|bug| plans.iter().all(|(_, own)| own.known_bugs.contains(bug)));
+    let tally = Tally::of(&plan, known);
     let mut worst: FxHashMap<u64, (u8, u64)> = FxHashMap::default();
     let mut damaged = 0;
     let mut finished = BTreeSet::new();
@@ -112,7 +114,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
                 && plan.has(&record)
             {
                 runs += 1;
-                let rank = rank(&record, &plan, &known);
+                let rank = rank(&record, &plan, tally.known());
                 let highest = worst.entry(record.run).or_insert(rank);
                 *highest = (*highest).max(rank);
             }
@@ -133,7 +135,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
             unfinished.map(|number| format!("shard {number} did not finish or has no runs")),
         );
     }
-    let tally = add_up(&plan, &folders, worst, known)?;
+    let tally = add_up(&plan, &folders, worst, tally)?;
     let made = tally.counts.runs;
     if let Some(runs) = plan.runs.filter(|runs| *runs > made) {
         missing.push(format!("{} of {runs} runs are missing", runs - made));
@@ -160,9 +162,8 @@ fn add_up(
     plan: &Plan,
     folders: &[&PathBuf],
     mut worst: FxHashMap<u64, (u8, u64)>,
-    known: Known,
+    mut tally: Tally,
 ) -> Result<Tally, String> {
-    let mut tally = Tally::new(plan.cells.len(), known);
     let mut reruns = BTreeMap::new();
     let mut followed = Vec::new();
     for folder in folders {
@@ -180,6 +181,7 @@ fn add_up(
                 reruns.insert((record.run, rank(&record, plan, tally.known())), record);
             }
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
+            Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
             Line::Followed(mut one) => {
                 one.shrunk = one.shrunk.map(|shrunk| folder.join(shrunk));
                 followed.push(one);
@@ -203,7 +205,7 @@ fn rank(record: &Record, plan: &Plan, known: &Known) -> (u8, u64) {
         Overall::HarnessFailure => 0,
         Overall::Unknown => 1,
         Overall::Valid => 2,
-        Overall::Violation if known.find(&record.violated, &record.reason, cell).is_some() => 3,
+        Overall::Violation if known.accept(record, cell).entry.is_some() => 3,
         Overall::Violation => 4,
     };
     let mut hasher = FxHasher::default();

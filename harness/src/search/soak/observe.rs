@@ -1,15 +1,21 @@
 //! What a soak notes of a run, and the limits that a user sets to its performance.
 
+use std::collections::BTreeSet;
+
 use results::coverage::Coverage;
 use results::{Check, CheckVerdict, Overall, RunVerdict, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::log::Record;
+use super::log::{Cause, FaultTally, Record};
+use crate::judge::{OK_UNDER_FAULTS, signature, unchecked_in};
 use crate::run::RunResult;
 
 /// What stands for nodes that never served, among the checks.
 const START: &str = "start";
+
+/// Bytes of a cause's reason that are logged. A run has at most a few hundred causes.
+const REASON_BYTES_MAX: usize = 2_000;
 
 /// The field of a verdict's `stats` with the threshold checks of a run that a soak kept.
 const NOTED: &str = "thresholds";
@@ -27,7 +33,7 @@ pub struct Thresholds {
 
 impl Thresholds {
     /// The names of the thresholds, as checks.
-    pub const NAMES: [&str; 3] = ["outage", "latency", "throughput"];
+    pub const NAMES: [&str; 3] = signature::THRESHOLDS;
 
     /// Whether all of these checks are thresholds. Such a failure cannot be shrunk.
     pub fn are_all(checks: &[String]) -> bool {
@@ -116,9 +122,12 @@ impl Place {
             system,
             verdict,
             violated: Vec::new(),
+            causes: Vec::new(),
             undecided: Vec::new(),
             reason,
             ok: 0,
+            ok_under_faults: None,
+            faults: Some(Default::default()),
             p99_ms: None,
             outage_ms: None,
             ok_per_second: None,
@@ -146,7 +155,19 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
         names
     };
     let number = |name: &str| verdict.stats.get("performance")?.get(name)?.as_f64();
+    let injected = verdict.faults.iter().filter(|it| it.injected > 0);
+    let faults = injected.map(|it| {
+        (it.fault.clone(), FaultTally { injected: it.injected, effective: it.effective })
+    });
+    let cause = |found: signature::Finding<'_>| {
+        let reason = &found.check.reason;
+        let reason = reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
+        Cause { signature: found.signature, reason }
+    };
     let mut record = Record {
+        causes: signature::causes(verdict).into_iter().map(cause).collect(),
+        faults: Some(faults.collect()),
+        ok_under_faults: verdict.stats.get(OK_UNDER_FAULTS).and_then(Json::as_u64),
         violated: names(CheckVerdict::Violation),
         undecided: names(CheckVerdict::Unknown),
         ok: verdict.stats.get("ok").and_then(Json::as_u64).unwrap_or(0),
@@ -159,6 +180,10 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
     // A run that was cut short, or in which the harness failed, says nothing of how fast it would have been.
     if record.verdict != Overall::HarnessFailure && !is_cut_short(result) {
         for check in thresholds.unmet(&record) {
+            if check.verdict == CheckVerdict::Violation {
+                let (signature, reason) = (check.name.as_str().into(), check.reason.clone());
+                record.causes.push(Cause { signature, reason });
+            }
             let (names, verdict) = match check.verdict {
                 CheckVerdict::Violation => (&mut record.violated, Overall::Violation),
                 _ => (&mut record.undecided, Overall::Unknown),
@@ -210,6 +235,12 @@ pub fn is_cut_short(result: &RunResult) -> bool {
 pub fn coverage(result: &RunResult) -> Option<Coverage> {
     let RunResult::Judged(verdict) = result else { return None };
     Coverage::of(verdict)
+}
+
+/// The protocol properties that a run did not check.
+pub fn unchecked(result: &RunResult) -> Option<BTreeSet<String>> {
+    let RunResult::Judged(verdict) = result else { return None };
+    unchecked_in(verdict)
 }
 
 /// Names of the checks that were made.

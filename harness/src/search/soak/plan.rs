@@ -11,6 +11,7 @@ use results::{Error, Resolved, Scenario, Span, write_atomically};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use super::known::PlannedBug;
 use super::log::Record;
 use super::observe::Thresholds;
 use crate::search::guide;
@@ -47,6 +48,9 @@ pub struct Plan {
     /// The cells that use the guided search.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guided: Vec<usize>,
+    /// The open bugs that the system files list for the tested versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known_bugs: Vec<PlannedBug>,
     /// Whether the user chose the search.
     #[serde(skip)]
     pub is_search_given: bool,
@@ -220,6 +224,7 @@ impl Plan {
             shard: Shard::WHOLE,
             limits: Thresholds::default(),
             guided: Vec::new(),
+            known_bugs: Vec::new(),
             is_search_given: false,
             began_unix_ms,
         }
@@ -364,6 +369,7 @@ pub mod tests {
             shard,
             limits: Thresholds::default(),
             guided: Vec::new(),
+            known_bugs: Vec::new(),
             is_search_given: false,
             began_unix_ms: 0,
         }

@@ -13,7 +13,7 @@
 //!            running/            runs under way
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
@@ -32,6 +32,7 @@ use super::tally::{Group, GroupKey, Tally};
 use super::versions::Current;
 use super::{junit, markdown};
 use crate::browse::page;
+use crate::judge::signature::Signature;
 
 /// A soak's folder, open for more runs.
 pub struct Store {
@@ -46,6 +47,8 @@ pub struct Store {
     kept_bytes: u64,
     /// Samples that are there already.
     sampled: BTreeSet<PathBuf>,
+    /// The folder of each kind of failure.
+    folders: BTreeMap<(Standing, Signature), PathBuf>,
     /// Whether a record was not kept for want of room.
     is_over_budget: bool,
 }
@@ -77,12 +80,14 @@ pub struct Finished {
 pub struct FirstFailure {
     pub run: u64,
     pub violated: Vec<String>,
+    /// The signature of its group.
+    pub signature: Option<Signature>,
     /// Its complete record.
     pub record: PathBuf,
 }
 
 /// How the known failures treat a failure.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
     New,
     Expired,
@@ -172,6 +177,7 @@ impl Store {
             keep_max: u64::MAX,
             kept_bytes: kept_bytes.iter().sum(),
             sampled: BTreeSet::new(),
+            folders: BTreeMap::new(),
             is_over_budget: false,
             folder,
         })
@@ -190,30 +196,35 @@ impl Store {
 
     fn read_log(&mut self) -> Result<Finished, String> {
         let mut ended = BTreeSet::new();
-        let (mut tally, mut sampled) = (self.tally.clone(), BTreeSet::new());
+        let (mut tally, mut kept) = (self.tally.clone(), Vec::new());
         let mut take = |line: Line| match line {
             Line::Run(record) => {
                 if self.plan.has(&record) && ended.insert(record.run) {
                     let name = self.plan.cells.get(record.cell).map_or("", |cell| &cell.name);
                     tally.add(&record, name);
-                    sampled
-                        .extend(record.kept.as_deref().and_then(Path::parent).map(Path::to_owned));
+                    kept.extend(record.kept.is_some().then_some(record));
                 }
             }
             Line::Rerun(record) => {
                 if self.plan.has(&record) && ended.contains(&record.run) {
                     tally.add_rerun(&record, &self.plan.cells[record.cell].name);
-                    sampled
-                        .extend(record.kept.as_deref().and_then(Path::parent).map(Path::to_owned));
+                    kept.extend(record.kept.is_some().then_some(record));
                 }
             }
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
+            Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
             Line::Followed(followed) => tally.add_followed(followed),
             Line::Coverage(coverage) => tally.add_coverage(coverage),
             Line::Unknown => {}
         };
         read(&self.folder.join("runs.jsonl"), &mut take)?;
-        (self.tally, self.sampled) = (tally, sampled);
+        self.tally = tally;
+        for record in kept {
+            let Some(folder) = record.kept.as_deref().and_then(Path::parent) else { continue };
+            let (standing, signature) = self.kind_of(&record);
+            self.folders.extend(signature.map(|it| ((standing, it), folder.to_owned())));
+            self.sampled.insert(folder.to_owned());
+        }
         let next = ended.last().map_or(0, |last| last + 1);
         let missing = (0..next).filter(|run| self.plan.is_ours(*run) && !ended.contains(run));
         Ok(Finished { missing: missing.collect(), next, count: ended.len() as u64 })
@@ -259,8 +270,9 @@ impl Store {
         let groups = self.tally.groups.iter().filter(is_open);
         let first = |(key, group): (&GroupKey, &Group)| {
             let (run, kept) = group.kept.clone()?;
-            let violated = key.violated.clone();
-            Some(FirstFailure { run, violated, record: self.folder.join(kept) })
+            let (violated, signature) =
+                (Vec::from_iter(group.checks.clone()), key.signature.clone());
+            Some(FirstFailure { run, violated, signature, record: self.folder.join(kept) })
         };
         groups.filter_map(first).collect()
     }
@@ -285,16 +297,8 @@ impl Store {
             self.log.add(&Line::Checks { cell, checks: new_checks.clone() })?;
             self.tally.add_checks(cell, new_checks);
         }
-        let name = self.plan.cells.get(cell).map_or("", |cell| &cell.name);
-        let known = self.tally.known().find(&record.violated, &record.reason, name);
-        let standing = match known {
-            None => Standing::New,
-            Some(entry) if self.tally.is_expired(entry, Day::of(record.ended_unix_ms)) => {
-                Standing::Expired
-            }
-            Some(_) => Standing::Accepted,
-        };
-        let folder = folder_of(&record, standing);
+        let (standing, signature) = self.kind_of(&record);
+        let folder = self.folder_for(&record, standing, signature.clone());
         let is_first = !self.sampled.contains(&folder);
         if let Some(run) = run {
             record.kept = match is_first {
@@ -319,8 +323,55 @@ impl Store {
         Ok(first.map(|kept| FirstFailure {
             run: record.run,
             violated: record.violated,
+            signature,
             record: self.folder.join(kept),
         }))
+    }
+
+    /// How the known failures treat a run, and the signature of its group.
+    fn kind_of(&self, record: &Record) -> (Standing, Option<Signature>) {
+        let name = self.plan.cells.get(record.cell).map_or("", |cell| &cell.name);
+        let acceptance = self.tally.known().accept(record, name);
+        let standing = match acceptance.entry {
+            None => Standing::New,
+            Some(entry) if self.tally.is_expired(entry, Day::of(record.ended_unix_ms)) => {
+                Standing::Expired
+            }
+            Some(_) => Standing::Accepted,
+        };
+        (standing, GroupKey::of(record, &acceptance).signature)
+    }
+
+    /// Folders are named after checks, and numbered if several signatures violate the same ones.
+    fn folder_for(
+        &mut self,
+        record: &Record,
+        standing: Standing,
+        signature: Option<Signature>,
+    ) -> PathBuf {
+        let plain = folder_of(record, standing);
+        let Some(signature) = signature else { return plain };
+        let folder = self.folders.entry((standing, signature)).or_insert_with(|| {
+            let numbered = (2..).map(|number| plain.with_added_extension(number.to_string()));
+            let mut folders = [plain.clone()].into_iter().chain(numbered);
+            folders.find(|folder| !self.sampled.contains(folder)).unwrap_or_default()
+        });
+        folder.clone()
+    }
+
+    /// Logs the protocol properties that a run did not check, if that is news.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub fn leave_unchecked(
+        &mut self,
+        cell: usize,
+        properties: BTreeSet<String>,
+    ) -> Result<(), Error> {
+        match self.tally.add_unchecked(cell, properties.clone()) {
+            true => self.log.add(&Line::Unchecked { cell, properties }),
+            false => Ok(()),
+        }
     }
 
     /// Logs the `sometimes` assertions and log patterns of a run, as far as they are new.
@@ -564,7 +615,7 @@ fn size_of(path: &Path) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::super::criteria::tests::USUAL;
-    use super::super::log::tests::record;
+    use super::super::log::tests::{failed, record};
     use super::super::plan::Shard;
     use super::super::plan::tests::plan;
     use super::*;
@@ -635,6 +686,25 @@ mod tests {
         store.report(&summary).unwrap();
         drop(store);
         assert!(resumed().is_none(), "it has ended");
+    }
+
+    #[test]
+    fn each_signature_has_a_folder_also_after_an_interruption() {
+        let out = tempfile::tempdir().unwrap();
+        let asked = plan(1, Some(9), Shard::WHOLE);
+        let take = |store: &mut Store, number: u64, signature| {
+            let run = run(store, number as u32);
+            let first =
+                store.take(failed(number, &[signature]), Vec::new(), Some(&run)).unwrap()?;
+            Some(first.record.parent()?.file_name()?.to_str()?.to_owned())
+        };
+        let mut store = Store::create(out.path(), 1, asked.clone(), empty()).unwrap();
+        assert_eq!(take(&mut store, 0, "crash: gap").unwrap(), "unexpected-exit");
+        assert_eq!(take(&mut store, 1, "crash: nil").unwrap(), "unexpected-exit.2");
+        drop(store);
+        let mut store = Store::interrupted(out.path(), &asked, &empty()).unwrap().remove(0).store;
+        assert_eq!(take(&mut store, 2, "crash: nil"), None);
+        assert_eq!(take(&mut store, 3, "crash: range").unwrap(), "unexpected-exit.3");
     }
 
     #[test]

@@ -199,7 +199,9 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             && let Some(failure) = self.failures.pop_front()
         {
             // A crossed threshold is not a check that shrinking could preserve.
-            if self.setup.follower.is_on() && !Thresholds::are_all(&failure.violated) {
+            let named = failure.signature.as_ref().map(|it| vec![it.check().to_owned()]);
+            let is_threshold = Thresholds::are_all(named.as_ref().unwrap_or(&failure.violated));
+            if self.setup.follower.is_on() && !is_threshold {
                 self.is_shrinking = true;
                 let backend = self.setup.prepared[plan.cell_of(failure.run)].backend();
                 return Some(Job::Shrink(failure, backend.is_deterministic()));
@@ -381,6 +383,10 @@ impl<D> Scheduler<'_, D> {
             let kinds = self.store.tally().groups.len();
             let coverage = finished.as_ref().and_then(|it| observe::coverage(&it.result));
             let covered = coverage.map_or(Ok(()), |coverage| self.store.cover(coverage));
+            let unchecked = finished.as_ref().and_then(|it| observe::unchecked(&it.result));
+            let covered = unchecked
+                .map_or(Ok(()), |properties| self.store.leave_unchecked(record.cell, properties))
+                .and(covered);
             let run_dir = finished.as_ref().map(|it| &it.run_dir);
             match covered.and_then(|()| self.store.take(record, checks, run_dir)) {
                 Ok(first) => self.failures.extend(first),

@@ -1,6 +1,6 @@
 //! `summary.json`: what a soak has come to so far, for programs. The pages for people say the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use results::coverage::{Coverage, Report};
@@ -10,11 +10,13 @@ use serde::Serialize;
 use super::criteria::Criteria;
 use super::discovery::Discovery;
 use super::known::{Day, Known};
+use super::log::Faults;
 use super::plan::Plan;
 use super::plan::Shard;
-use super::tally::{Alike, Group, GroupKey, Outcome, Tally};
+use super::tally::{Alike, Group, GroupKey, Outcome, Tally, add_faults};
 use crate::host::shell::quoted;
 use crate::host::words::shown;
+use crate::judge::signature::Signature;
 use crate::search::statistics::wilson;
 
 /// Version of the `summary.json` format.
@@ -68,7 +70,15 @@ pub struct Summary {
     pub harness_failures: u64,
     /// Why the harness failed first, if it did.
     pub harness_failure: Option<Example>,
-    /// Failures by the checks that were violated: new ones first, then the most frequent.
+    /// Successful operations.
+    pub ok: u64,
+    /// Those between a run's first effective fault and its last heal; null if no run counted them.
+    pub ok_under_faults: Option<u64>,
+    /// Faults by kind; null if no run counted them.
+    pub faults: Option<Faults>,
+    /// The protocol properties that no run of some cell checked.
+    pub unchecked_properties: BTreeSet<String>,
+    /// Failures by signature: new ones first, then the most frequent.
     pub groups: Vec<GroupSummary>,
     /// Undecided runs by the checks that could not decide.
     pub undecided_groups: Vec<UndecidedSummary>,
@@ -112,6 +122,14 @@ pub struct Example {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct GroupSummary {
+    /// Null for runs of a version without signatures, which are grouped by their checks.
+    pub signature: Option<Signature>,
+    /// All signatures of its runs.
+    pub signatures: BTreeSet<Signature>,
+    /// Its name in reports.
+    #[serde(skip)]
+    pub title: String,
+    /// The checks that its runs violated.
     pub checks: Vec<String>,
     /// Whether the known failures describe it.
     pub is_known: bool,
@@ -156,12 +174,42 @@ pub struct UndecidedSummary {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct KnownSummary {
+    pub signature: Option<Signature>,
     pub checks: Vec<String>,
     pub reason: String,
+    /// Empty for a bug that the system file lists.
     pub until: String,
     pub count: u64,
+    /// The runs that it accepted, by signature.
+    pub accepted: BTreeMap<Signature, u64>,
     /// Its day is past, so that its failures count.
     pub is_expired: bool,
+}
+
+impl KnownSummary {
+    /// Its name in reports.
+    pub fn title(&self) -> String {
+        self.signature.as_ref().map_or_else(|| self.checks.join(", "), Signature::to_string)
+    }
+
+    /// Whether it is a bug that the system file lists.
+    pub fn is_upstream(&self) -> bool {
+        self.until.is_empty()
+    }
+
+    /// A warning if it accepted several signatures: they may be different bugs.
+    pub fn breadth(&self) -> Option<String> {
+        let accepted = self.accepted.iter().take(LISTED_MAX);
+        let accepted = accepted.map(|(signature, runs)| format!("{signature} ({runs})"));
+        (self.accepted.len() > 1).then(|| {
+            format!(
+                "the known failure \"{}\" accepts {} signatures, which may be different bugs: {}",
+                self.reason,
+                self.accepted.len(),
+                accepted.collect::<Vec<_>>().join("; ")
+            )
+        })
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -173,6 +221,10 @@ pub struct CellSummary {
     pub violations: u64,
     pub undecided: u64,
     pub checks: Vec<CheckSummary>,
+    /// The protocol properties that none of its runs checked.
+    pub unchecked_properties: BTreeSet<String>,
+    /// Faults by kind; null if no run counted them.
+    pub faults: Option<Faults>,
 }
 
 /// What runs of a cell said about a check.
@@ -228,14 +280,29 @@ impl Summary {
         let known = |(entry, known): (usize, &super::known::KnownFailure)| KnownSummary {
             checks: known.checks.clone(),
             reason: known.reason.clone(),
-            until: known.until.to_string(),
-            count: tally.times_known(entry),
+            signature: known.signature.clone(),
+            until: known.until.map(|day| day.to_string()).unwrap_or_default(),
+            count: tally.accepted.get(&entry).map_or(0, |it| it.runs),
+            accepted: tally
+                .accepted
+                .get(&entry)
+                .map(|it| it.signatures.clone())
+                .unwrap_or_default(),
             is_expired: tally.is_expired(entry, today),
         };
         let systems = tally.systems.iter().map(|(system, counts)| {
             (system.clone(), SystemSummary { runs: counts.runs, violations: counts.failed })
         });
+        let mut faults: Option<Faults> = None;
+        for of_cell in tally.cells.iter().filter_map(|cell| cell.faults.as_ref()) {
+            add_faults(faults.get_or_insert_default(), of_cell);
+        }
+        let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
         Summary {
+            ok: tally.ok,
+            ok_under_faults: tally.ok_under_faults,
+            faults,
+            unchecked_properties: unchecked.flatten().collect(),
             format: SUMMARY_FORMAT,
             state,
             outcome: outcome.as_str(),
@@ -366,10 +433,13 @@ impl Names<'_> {
         patterns.sort_by_key(|pattern| u64::MAX - pattern.count);
         patterns.truncate(LISTED_MAX);
         let entries = tally.known().failure.iter().enumerate();
-        let known = entries.filter(|(entry, _)| group.known.contains_key(entry));
+        let known = entries.filter(|(entry, _)| group.known.contains(entry));
         let (unaccepted, versions) = (tally.unaccepted(group, today), &tally.versions);
         GroupSummary {
-            checks: key.violated.clone(),
+            signature: key.signature.clone(),
+            signatures: group.signatures.clone(),
+            title: key.title(),
+            checks: group.checks.iter().cloned().collect(),
             is_known: key.is_known,
             count: group.all.count,
             counting: tally.counting(group, today),
@@ -407,6 +477,8 @@ impl Names<'_> {
             violations: of.counts.failed,
             undecided: of.counts.undecided,
             checks: names.into_iter().map(check).collect(),
+            unchecked_properties: of.unchecked.clone().unwrap_or_default(),
+            faults: of.faults.clone(),
         }
     }
 }
@@ -452,6 +524,7 @@ pub mod tests {
         tally.add_followed(Followed {
             run: 7,
             violated: vec!["linearizable".to_owned()],
+            signature: None,
             runs: 3,
             failed: 3,
             shrunk: Some("failures/linearizable/shrunk.toml".into()),

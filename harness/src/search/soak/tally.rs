@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use results::coverage::Coverage;
 use results::{Overall, exit_code};
 
-use super::known::{Day, Known};
-use super::log::{Followed, Record};
+use super::known::{Acceptance, Day, Known};
+use super::log::{Cause, FaultTally, Faults, Followed, Record};
 use super::observe::Thresholds;
 use super::pattern;
+use super::plan::Plan;
 use super::versions::{Failure, Versions};
+use crate::judge::keep_unchecked;
+use crate::judge::signature::Signature;
+use crate::nemesis;
 use crate::search::guide::Origin;
 
 /// Runs by what they came to.
@@ -97,20 +101,50 @@ fn add_to<K: Ord>(all: &mut BTreeMap<K, Alike>, key: K, record: &Record) {
     }
 }
 
-/// What failures of a group have in common. A known failure must not take the place of a new one that
-/// violates the same checks.
+/// What failures of a group have in common. A known failure must not take the place of a new one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupKey {
-    /// Whether an entry of the known failures describes them.
+    /// Whether the known failures describe them.
     pub is_known: bool,
-    /// The checks that they violated.
-    pub violated: Vec<String>,
+    /// Their most specific signature, and of a new failure the most specific that is not known.
+    pub signature: Option<Signature>,
+    /// The violated checks, for records of versions without signatures.
+    violated: Vec<String>,
+}
+
+impl GroupKey {
+    pub fn of(record: &Record, acceptance: &Acceptance<'_>) -> GroupKey {
+        let signature = first_cause(record, acceptance).map(|cause| cause.signature.clone());
+        let violated = if signature.is_some() { Vec::new() } else { record.violated.clone() };
+        GroupKey { is_known: acceptance.entry.is_some(), signature, violated }
+    }
+
+    /// The group's name in reports.
+    pub fn title(&self) -> String {
+        self.signature.as_ref().map_or_else(|| self.violated.join(", "), Signature::to_string)
+    }
+}
+
+fn first_cause<'a>(record: &'a Record, acceptance: &Acceptance<'a>) -> Option<&'a Cause> {
+    acceptance.open.first().copied().or(record.causes.first())
+}
+
+/// The failures that an entry of the known failures describes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Accepted {
+    pub runs: u64,
+    /// Runs by signature.
+    pub signatures: BTreeMap<Signature, u64>,
 }
 
 /// Failures that have a [`GroupKey`] in common.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
     pub all: Alike,
+    /// The checks that they violated, apart from those of a known failure in the same run.
+    pub checks: BTreeSet<String>,
+    /// Their signatures, likewise.
+    pub signatures: BTreeSet<Signature>,
     /// By run number.
     pub failures: BTreeMap<u64, Failure>,
     /// By what their reasons have in common; of very many the first by the alphabet, which does not
@@ -120,8 +154,8 @@ pub struct Group {
     pub cells: BTreeMap<usize, u64>,
     /// And with each version of the system.
     pub systems: BTreeMap<String, u64>,
-    /// How many are described by each entry of the known failures.
-    pub known: BTreeMap<usize, u64>,
+    /// The entries of the known failures that describe them.
+    pub known: BTreeSet<usize>,
     /// What became of the first one.
     pub followed: Option<Followed>,
     /// The earliest run that was recorded completely, and where.
@@ -141,6 +175,39 @@ pub struct CellTally {
     pub violated: BTreeMap<String, (u64, u64)>,
     /// Runs in which a check could not decide.
     pub undecided: BTreeMap<String, u64>,
+    /// The protocol properties that no run checked.
+    pub unchecked: Option<BTreeSet<String>>,
+    /// Whether its scenario asks for faults.
+    wants_faults: bool,
+    /// `None` if no record has them.
+    pub faults: Option<Faults>,
+    /// Whether a decided run had an effective fault, or is from a version that did not count them.
+    may_have_had_fault: bool,
+}
+
+impl CellTally {
+    /// Whether it asks for faults, and all its decided runs were without an effective one.
+    pub fn lacks_faults(&self) -> bool {
+        let Counts { runs, undecided, harness_failed, .. } = self.counts;
+        self.wants_faults && !self.may_have_had_fault && runs > undecided + harness_failed
+    }
+
+    fn add_faults(&mut self, record: &Record) {
+        if let Some(faults) = &record.faults {
+            add_faults(self.faults.get_or_insert_default(), faults);
+        }
+        let had_fault = record.faults.as_ref().is_none_or(|it| FaultTally::total(it).effective > 0);
+        self.may_have_had_fault |=
+            had_fault && matches!(record.verdict, Overall::Valid | Overall::Violation);
+    }
+}
+
+/// Adds counts by kind.
+pub fn add_faults(all: &mut Faults, more: &Faults) {
+    for (kind, counts) in more {
+        let sum = all.entry(kind.clone()).or_default();
+        *sum = sum.and(*counts);
+    }
 }
 
 /// All runs.
@@ -148,6 +215,12 @@ pub struct CellTally {
 pub struct Tally {
     pub counts: Counts,
     pub cells: Vec<CellTally>,
+    /// Successful operations.
+    pub ok: u64,
+    /// Those between a run's first effective fault and its last heal; `None` if no record has them.
+    pub ok_under_faults: Option<u64>,
+    /// By entry of the known failures.
+    pub accepted: BTreeMap<usize, Accepted>,
     /// Runs that violated something.
     pub groups: BTreeMap<GroupKey, Group>,
     /// Runs that could not be decided, by the checks that could not.
@@ -222,11 +295,23 @@ impl Outcome {
 }
 
 impl Tally {
+    /// Of no runs of a plan yet.
+    pub fn of(plan: &Plan, known: Known) -> Tally {
+        let mut tally = Tally::new(plan.cells.len(), known.with_bugs(&plan.known_bugs));
+        for (tally, cell) in tally.cells.iter_mut().zip(&plan.cells) {
+            tally.wants_faults = nemesis::are_requested(&cell.scenario);
+        }
+        tally
+    }
+
     /// Of no runs yet, in so many cells.
     pub fn new(cells: usize, known: Known) -> Tally {
         Tally {
             counts: Counts::default(),
             cells: vec![CellTally::default(); cells],
+            ok: 0,
+            ok_under_faults: None,
+            accepted: BTreeMap::new(),
             groups: BTreeMap::new(),
             undecided: BTreeMap::new(),
             harness_failures: None,
@@ -255,6 +340,10 @@ impl Tally {
         self.versions.add(record);
         self.branches += u64::from(record.origin.is_some());
         self.add_cpu_time(record);
+        self.ok = self.ok.saturating_add(record.ok);
+        if let Some(ok) = record.ok_under_faults {
+            self.ok_under_faults = Some(self.ok_under_faults.unwrap_or(0).saturating_add(ok));
+        }
         if let Some(new) = record.new_states {
             let discoveries = self.discoveries.get_or_insert_default();
             if new > 0 {
@@ -269,6 +358,7 @@ impl Tally {
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
         if let Some(cell) = self.cells.get_mut(record.cell) {
             cell.counts.add(record.verdict);
+            cell.add_faults(record);
             for check in &record.undecided {
                 *cell.undecided.entry(check.clone()).or_default() += 1;
             }
@@ -276,9 +366,9 @@ impl Tally {
         match record.verdict {
             Overall::Valid => {}
             Overall::Violation => {
-                let known = self.known.find(&record.violated, &record.reason, cell_name);
-                self.add_failure(record, known);
-                if known.is_some() && leaves_checks_open(record) {
+                let acceptance = self.known.accept(record, cell_name);
+                self.add_failure(record, &acceptance);
+                if acceptance.entry.is_some() && leaves_checks_open(record) {
                     self.known_undecided += 1;
                     let reason = "undecided in a run with a known failure".to_owned();
                     let open = Record { reason, ..record.clone() };
@@ -301,13 +391,13 @@ impl Tally {
 
     /// Adds a rerun of a failed seed. It is not another run of the plan.
     pub fn add_rerun(&mut self, record: &Record, cell_name: &str) {
-        let known = self.known.find(&record.violated, &record.reason, cell_name);
-        self.versions.add_rerun(record, known.is_some());
+        let acceptance = self.known.accept(record, cell_name);
+        self.versions.add_rerun(record, acceptance.entry.is_some());
         self.add_cpu_time(record);
         self.systems.entry(record.system.clone()).or_default().add(record.verdict);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
         if record.verdict == Overall::Violation {
-            self.add_failure(record, known);
+            self.add_failure(record, &acceptance);
         }
     }
 
@@ -317,9 +407,9 @@ impl Tally {
         }
     }
 
-    fn add_failure(&mut self, record: &Record, known: Option<usize>) {
+    fn add_failure(&mut self, record: &Record, acceptance: &Acceptance<'_>) {
         self.failed_branches.extend(record.origin.clone().map(|it| (record.run, it)));
-        let key = GroupKey { is_known: known.is_some(), violated: record.violated.clone() };
+        let (key, known) = (GroupKey::of(record, acceptance), acceptance.entry);
         if let Some(group) = self.groups.get_mut(&key)
             && group.failures.contains_key(&record.run)
         {
@@ -327,20 +417,35 @@ impl Tally {
             *group.systems.entry(record.system.clone()).or_default() += 1;
             return;
         }
+        let entries = BTreeSet::from_iter(acceptance.accepted.iter().map(|(entry, _)| *entry));
+        entries.iter().for_each(|entry| self.accepted.entry(*entry).or_default().runs += 1);
+        for (entry, signature) in &acceptance.accepted {
+            let signatures = &mut self.accepted.entry(*entry).or_default().signatures;
+            signature.inspect(|it| *signatures.entry((*it).clone()).or_default() += 1);
+        }
+        let is_new = |check: &&String| {
+            acceptance.accepted.is_empty()
+                || acceptance.open.iter().any(|cause| cause.signature.is_of(check))
+        };
+        // The group is described by its own finding, which may not be the run's first.
+        let reason = first_cause(record, acceptance).map_or(&record.reason, |cause| &cause.reason);
+        let record = &Record { reason: reason.clone(), ..record.clone() };
         if let Some(cell) = self.cells.get_mut(record.cell) {
             for check in &record.violated {
                 let (all, are_known) = cell.violated.entry(check.clone()).or_default();
                 *all += 1;
-                *are_known += u64::from(known.is_some());
+                *are_known += u64::from(!is_new(&check));
             }
         }
         let group = self.groups.entry(key).or_insert_with(|| Group {
             all: Alike { count: 0, first: First::of(record) },
+            checks: BTreeSet::new(),
+            signatures: BTreeSet::new(),
             failures: BTreeMap::new(),
             patterns: BTreeMap::new(),
             cells: BTreeMap::new(),
             systems: BTreeMap::new(),
-            known: BTreeMap::new(),
+            known: BTreeSet::new(),
             followed: None,
             kept: None,
         });
@@ -353,8 +458,13 @@ impl Tally {
         }
         *group.cells.entry(record.cell).or_default() += 1;
         *group.systems.entry(record.system.clone()).or_default() += 1;
-        if let Some(known) = known {
-            *group.known.entry(known).or_default() += 1;
+        if known.is_some() {
+            group.known.extend(entries);
+            group.checks.extend(record.violated.iter().cloned());
+            group.signatures.extend(record.causes.iter().map(|cause| cause.signature.clone()));
+        } else {
+            group.checks.extend(record.violated.iter().filter(is_new).cloned());
+            group.signatures.extend(acceptance.open.iter().map(|cause| cause.signature.clone()));
         }
         if let Some(kept) = &record.kept
             && group.kept.as_ref().is_none_or(|(run, _)| record.run < *run)
@@ -375,17 +485,25 @@ impl Tally {
         }
     }
 
+    /// Adds the protocol properties that a run of a cell did not check; whether that is news.
+    pub fn add_unchecked(&mut self, cell: usize, properties: BTreeSet<String>) -> bool {
+        let Some(CellTally { unchecked, .. }) = self.cells.get_mut(cell) else { return false };
+        let before = unchecked.as_ref().map(BTreeSet::len);
+        keep_unchecked(unchecked, Some(properties));
+        before != unchecked.as_ref().map(BTreeSet::len)
+    }
+
     /// Adds what became of a failure; of several the smallest result counts. Its runs must have been
     /// added before.
     pub fn add_followed(&mut self, followed: Followed) {
         // The failure may have become known since it was shrunk.
-        let violated = &followed.violated;
-        let keys = [false, true].map(|is_known| GroupKey { is_known, violated: violated.clone() });
-        let has_run = |group: &Group| group.failures.contains_key(&followed.run);
-        let Some(key) = keys.iter().find(|key| self.groups.get(key).is_some_and(has_run)) else {
-            return;
+        let mut groups =
+            self.groups.iter_mut().filter(|(_, it)| it.failures.contains_key(&followed.run));
+        let is_own = |key: &GroupKey| match &key.signature {
+            Some(signature) => followed.signature.as_ref() == Some(signature),
+            None => key.violated == followed.violated,
         };
-        let Some(group) = self.groups.get_mut(key) else { return };
+        let Some((_, group)) = groups.find(|(key, _)| is_own(key)) else { return };
         let size = |it: &Followed| {
             (it.shrunk.is_none(), it.fault_events + it.operations, it.run, it.shrunk.clone())
         };
@@ -394,14 +512,13 @@ impl Tally {
         }
     }
 
-    /// How many failures an entry of the known ones describes.
-    pub fn times_known(&self, entry: usize) -> u64 {
-        self.groups.values().filter_map(|group| group.known.get(&entry)).sum()
-    }
-
     /// Whether an entry describes failures, but only until a day that is past.
     pub fn is_expired(&self, entry: usize, today: Day) -> bool {
-        self.known.failure.get(entry).is_some_and(|known| known.until < today)
+        self.known
+            .failure
+            .get(entry)
+            .and_then(|known| known.until)
+            .is_some_and(|until| until < today)
     }
 
     /// Failures of a group that the known failures do not accept today.
@@ -446,7 +563,7 @@ mod tests {
     use super::super::criteria::Criteria;
     use super::super::criteria::tests::USUAL;
     use super::super::known::tests::known;
-    use super::super::log::tests::record;
+    use super::super::log::tests::{failed, record};
     use super::super::versions::Current;
     use super::*;
 
@@ -548,6 +665,30 @@ mod tests {
             };
             assert_eq!(tally(&[run]).outcome(Day::of(0), USUAL, false), expected);
         }
+    }
+
+    #[test]
+    fn failures_are_grouped_by_their_most_specific_cause_that_is_not_known() {
+        let text = "[[failure]]\nsignature = 'crash: gap'\nreason = 'r'\nuntil = 2999-01-31\n\
+                    [[failure]]\nchecks = ['assertions']\nreason = 'r'\nuntil = 2999-01-31\n";
+        let mut tally = Tally::new(1, known(text).unwrap());
+        for (run, causes) in (0..).zip([
+            &["crash: nil"][..],
+            &["crash: nil", "replicas"],
+            &["crash: range"],
+            &["crash: gap"],
+            &["crash: gap", "replicas"],
+            &["assertions: one"],
+            &["assertions: other"],
+        ]) {
+            tally.add(&failed(run, causes), "default");
+        }
+        let new = tally.groups.iter().filter(|(key, _)| !key.is_known);
+        let new = Vec::from_iter(new.map(|(key, it)| (key.title(), it.all.count, it.checks.len())));
+        let expected = [("crash: nil", 2, 2), ("crash: range", 1, 1), ("replicas", 1, 1)];
+        assert_eq!(new, expected.map(|(title, runs, checks)| (title.to_owned(), runs, checks)));
+        let accepted = tally.accepted.values().map(|it| (it.runs, it.signatures.len()));
+        assert_eq!(Vec::from_iter(accepted), [(2, 1), (2, 2)]);
     }
 
     proptest! {

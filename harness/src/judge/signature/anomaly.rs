@@ -1,0 +1,178 @@
+//! Stable names for the ways in which a built-in check can fail.
+//!
+//! Transactions and `revisioned-kv` name their anomalies in the evidence. The other checkers' public
+//! types have only a sentence, so a table recognises each by a phrase. When a sentence is reworded,
+//! its phrase changes here, and the name stays.
+
+use results::Check;
+
+/// The name of a finding that its check does not classify.
+pub const OTHER: &str = "other";
+
+/// Per check: a phrase and the name of its anomaly. The first phrase that occurs decides. A check that
+/// is not listed has one kind of finding.
+const PHRASES: &[(&str, &[(&str, &str)])] = &[
+    (
+        "linearizable",
+        &[
+            ("Stale read", "stale-read"),
+            ("Lost write", "lost-write"),
+            ("Lost update", "lost-update"),
+            ("Read of an unwritten value", "unwritten-value"),
+        ],
+    ),
+    (
+        "election-safety",
+        &[
+            ("at most one leader", "two-leaders"),
+            ("they lead term", "two-leaders"),
+            ("one vote a term", "double-vote"),
+            ("a greater leader", "double-vote"),
+            ("no quorum", "no-quorum"),
+            ("never gave", "vote-not-granted"),
+        ],
+    ),
+    ("leader-append-only", &[(" removes index", "truncation"), (" overwrites index", "overwrite")]),
+    (
+        "log-matching",
+        &[("two different entries", "different-entries"), ("the index before", "different-prefix")],
+    ),
+    (
+        "leader-completeness",
+        &[("does not hold it", "missing-entry"), ("grants its vote", "vote-for-stale-log")],
+    ),
+    (
+        "state-machine-safety",
+        &[
+            ("with different entries", "different-entries"),
+            ("out of order", "out-of-order"),
+            ("after a hole", "skipped-entry"),
+        ],
+    ),
+    ("commit-safety", &[("no quorum", "no-quorum"), ("an entry of term", "older-term")]),
+    (
+        "monotonicity",
+        &[
+            ("vote of term", "vote"),
+            ("commit index", "commit-index"),
+            ("applies index", "applied-index"),
+            ("applied index", "applied-index"),
+            ("removes its log", "truncated-commit"),
+            ("term", "term"),
+        ],
+    ),
+    (
+        "durable-before-sent",
+        &[
+            ("grants its vote", "vote"),
+            ("counts itself", "leader-entry"),
+            (", counted ", "follower-entry"),
+            ("did not find it again", "lost-entry"),
+        ],
+    ),
+    (
+        "membership-safety",
+        &[
+            ("without a common node", "disjoint-quorums"),
+            ("before the change at", "overlapping-changes"),
+            ("by single servers", "change-before-commit"),
+            ("its snapshot covers", "stale-configuration"),
+        ],
+    ),
+    (
+        "snapshot-matching",
+        &[
+            ("holds the configuration", "configuration"),
+            ("different states", "state"),
+            ("has applied only", "beyond-applied"),
+            ("its log begins only", "gap"),
+            ("snapshot", "last-entry"),
+        ],
+    ),
+    (
+        "read-safety",
+        &[
+            ("no quorum", "no-quorum"),
+            ("has applied only", "beyond-applied"),
+            ("before it has committed", "stale-index"),
+            ("was committed by term", "stale-index"),
+        ],
+    ),
+    (
+        "liveness",
+        &[
+            ("no node says that it leads", "no-leader"),
+            ("could not be made all nodes", "membership"),
+            ("were served", "no-progress"),
+            ("was answered", "unanswered-operation"),
+            ("has applied up to", "lagging-replica"),
+            ("does not answer", "unresponsive-node"),
+        ],
+    ),
+    ("bank", BANK),
+    ("ledger", BANK),
+    (
+        "lock",
+        &[("at once", "two-holders"), ("do not rise", "token-order"), ("was refused", "refusal")],
+    ),
+    ("g-set", &[("still lacks", "lost-element"), (", which was ", "unexpected-element")]),
+    (
+        "set-full",
+        &[
+            ("lost elements", "lost-element"),
+            (" twice", "duplicate"),
+            (", which was ", "unexpected-element"),
+        ],
+    ),
+    ("total-queue", &[("lost elements", "lost-element"), (", which was ", "unexpected-element")]),
+    (
+        "watch",
+        &[
+            ("still lacks", "lost-change"),
+            ("never seen", "lost-change"),
+            ("got number", "gap"),
+            ("came twice", "duplicate"),
+            ("for one watcher", "divergence"),
+            ("seen after it", "reordering"),
+            ("was seen", "unexpected-change"),
+        ],
+    ),
+    (
+        "kafka",
+        &[
+            ("lost-write", "lost-write"),
+            ("unseen", "unseen"),
+            ("poll-skip", "poll-skip"),
+            ("nonmonotonic-send", "nonmonotonic-send"),
+            ("nonmonotonic-poll", "nonmonotonic-poll"),
+            ("uncommitted-offset", "uncommitted-offset"),
+            ("inconsistent-offsets", "inconsistent-offsets"),
+            ("garbage-read", "garbage-read"),
+            ("duplicate", "duplicate"),
+            ("G1a", "G1a"),
+            ("G1c", "G1c"),
+        ],
+    ),
+];
+
+const BANK: &[(&str, &str)] = &[
+    ("wrong total", "wrong-total"),
+    ("unexpected account", "unexpected-account"),
+    (" holds ", "wrong-balance"),
+];
+
+/// The anomalies of a violated check; none if the check has one kind of finding.
+pub fn names(check: &Check) -> Vec<&str> {
+    let evidence = &check.evidence;
+    let others = evidence["others"].as_array().into_iter().flatten();
+    let named = [&evidence["anomaly"], &evidence["guarantee"]].into_iter();
+    let named = named.chain(others.map(|other| &other["anomaly"]));
+    let named: Vec<&str> = named.filter_map(|name| name.as_str()).collect();
+    let phrases = PHRASES.iter().find(|(name, _)| *name == check.name);
+    let Some((_, phrases)) = phrases.filter(|_| named.is_empty()) else { return named };
+    let text = match evidence.get("unmet") {
+        Some(conditions) => &conditions.to_string(),
+        None => check.headline().unwrap_or(&check.reason),
+    };
+    vec![phrases.iter().find(|(phrase, _)| text.contains(phrase)).map_or(OTHER, |(_, name)| name)]
+}

@@ -1,0 +1,280 @@
+//! Failure signatures: the cause of a finding, without what differs from run to run.
+//!
+//! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name of
+//! an anomaly (`anomaly`). A crash has the signature `crash: MESSAGE`, whether it was seen as an exit,
+//! as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, and `*` any text.
+//!
+//! Soak groups, known failures, `score`, `shrink`, `[expect]` and `replay` all compare failures with
+//! [`Signature::matches`]. Users' files contain signatures, so anomaly names are stable.
+
+mod anomaly;
+pub(super) mod text;
+
+use std::fmt;
+
+use checker::invariants::Invariant;
+use checker::transactions::Isolation;
+use results::{Check, CheckVerdict, RunVerdict};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use super::run::alarms::LOG_ALARMS;
+use super::run::assertions::ASSERTIONS;
+use super::run::run_checks::UNEXPECTED_EXIT;
+use super::{AVAILABILITY, By, LIVENESS, REGRESSION};
+use crate::host::crash_log;
+
+/// Stands for the checks that show a crash.
+const CRASH: &str = "crash";
+
+/// The limits of a soak, as checks.
+pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
+
+/// Checks that belong to no catalogue.
+const CHECKS: &[&str] = &[
+    "linearizable",
+    LIVENESS,
+    ASSERTIONS,
+    AVAILABILITY,
+    "confidentiality",
+    "replicas",
+    LOG_ALARMS,
+    "node-contract",
+    UNEXPECTED_EXIT,
+    "completed",
+    "upgrade",
+    "vacuity",
+    REGRESSION,
+];
+
+/// Whether a run can have a built-in check of this name.
+pub fn is_built_in(name: &str) -> bool {
+    CHECKS.contains(&name)
+        || name == By::Revisioned.name()
+        || THRESHOLDS.contains(&name)
+        || is_property(name)
+        || is_level(name)
+        || matches!(name.parse(), Ok(By::Question(_)))
+}
+
+fn is_property(name: &str) -> bool {
+    Invariant::ALL.iter().any(|invariant| invariant.name() == name)
+        || checker::families::ALL.iter().flat_map(|it| it.properties()).any(|it| it.name == name)
+}
+
+fn is_level(name: &str) -> bool {
+    name.parse::<Isolation>().is_ok_and(|level| level.name() == name)
+}
+
+/// The signature of a finding, or a pattern of signatures.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub struct Signature {
+    check: String,
+    /// Empty for a check with one kind of finding, and in a pattern for every cause.
+    cause: String,
+}
+
+/// A violated check with one of its signatures.
+#[derive(Clone, Debug)]
+pub struct Finding<'a> {
+    pub signature: Signature,
+    pub check: &'a Check,
+}
+
+/// The findings of a verdict, in the order of its checks. A check may have several.
+pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
+    let violated = verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation);
+    let of_check =
+        |check| Signature::of(check).into_iter().map(move |signature| Finding { signature, check });
+    let mut all: Vec<Finding<'_>> = violated.flat_map(of_check).collect();
+    // The last line of a node that exited may also be an alarm.
+    let crashes = all.iter().filter(|it| it.signature.check == CRASH);
+    let crashes: Vec<String> = crashes.map(|it| it.signature.cause.clone()).collect();
+    for Finding { signature, .. } in &mut all {
+        if signature.check == LOG_ALARMS && crashes.contains(&signature.cause) {
+            CRASH.clone_into(&mut signature.check);
+        }
+    }
+    all
+}
+
+/// The distinct failures of a verdict, the most specific first. Consequences are omitted: implied
+/// checks, and a lack of progress in a run with a crash.
+pub fn causes(verdict: &RunVerdict) -> Vec<Finding<'_>> {
+    let mut all = findings(verdict);
+    let has_exited = all.iter().any(|it| it.check.name == UNEXPECTED_EXIT);
+    let mut seen = std::collections::BTreeSet::new();
+    all.retain(|Finding { signature, check }| {
+        let is_consequence = check.is_implied() || has_exited && signature.is_about_progress();
+        !is_consequence && seen.insert(signature.clone())
+    });
+    all.sort_by_cached_key(|it| it.signature.rank());
+    all
+}
+
+impl Signature {
+    fn new(check: &str, cause: impl Into<String>) -> Signature {
+        Signature { check: check.to_owned(), cause: cause.into() }
+    }
+
+    /// The signatures of a violated check: at least one.
+    fn of(check: &Check) -> Vec<Signature> {
+        let name = check.name.as_str();
+        let items = |list: &'_ Json| list.as_array().cloned().unwrap_or_default();
+        let mut all: Vec<Signature> = match name {
+            UNEXPECTED_EXIT => items(&check.evidence).iter().map(Signature::of_exit).collect(),
+            LOG_ALARMS => (items(&check.evidence).iter())
+                .map(|alarm| match alarm["signature"].as_str() {
+                    Some(signature) => signature.into(),
+                    None => Signature::of_alarm(&[string(&alarm["text"]).to_owned()]),
+                })
+                .collect(),
+            ASSERTIONS => (items(&check.evidence["failures"]).iter())
+                .map(|failure| Signature::new(name, text::of(string(&failure["message"]))))
+                .collect(),
+            _ if is_built_in(name) => {
+                anomaly::names(check).into_iter().map(|it| Signature::new(name, it)).collect()
+            }
+            _ => vec![Signature::new(name, text::of_verdict(check))],
+        };
+        let mut seen = std::collections::BTreeSet::new();
+        all.retain(|signature| seen.insert(signature.clone()));
+        if all.is_empty() {
+            all.push(Signature::new(name, ""));
+        }
+        all
+    }
+
+    fn of_exit(exit: &Json) -> Signature {
+        let log = Vec::<String>::deserialize(&exit["log_tail"]).unwrap_or_default();
+        let status = string(&exit["status"]).replace(" (core dumped)", "");
+        // A process that faults has no last words: its last line is arbitrary.
+        let is_fault =
+            ["SIGSEGV", "SIGBUS", "SIGILL", "SIGFPE"].iter().any(|it| status.contains(it));
+        let last = || crash_log::cause(&log).filter(|_| !is_fault);
+        let message = crash_log::identify(&log).or_else(last);
+        let cause = message.map(|it| text::of(&it)).filter(|it| !it.is_empty());
+        Signature::new(CRASH, cause.unwrap_or_else(|| text::of(&status)))
+    }
+
+    /// The signature of an alarm, given its line and those after it.
+    pub(super) fn of_alarm(lines: &[String]) -> Signature {
+        match crash_log::identify_first(lines) {
+            Some(message) => Signature::new(CRASH, text::of(&message)),
+            None => Signature::new(LOG_ALARMS, text::of(lines.first().map_or("", String::as_str))),
+        }
+    }
+
+    /// The name of its check.
+    pub fn check(&self) -> &str {
+        if self.check == CRASH { UNEXPECTED_EXIT } else { &self.check }
+    }
+
+    /// Its cause; empty if it has none.
+    pub fn cause(&self) -> &str {
+        &self.cause
+    }
+
+    /// Whether this check can report it.
+    pub fn is_of(&self, check: &str) -> bool {
+        self.check() == check || (self.check == CRASH && check == LOG_ALARMS)
+    }
+
+    /// Whether the cause is a message of the system, and so names a place in its code.
+    pub fn is_message(&self) -> bool {
+        [CRASH, UNEXPECTED_EXIT, LOG_ALARMS, ASSERTIONS].contains(&self.check.as_str())
+    }
+
+    fn is_about_progress(&self) -> bool {
+        [LIVENESS, AVAILABILITY].contains(&self.check.as_str())
+    }
+
+    /// A message says most about the cause, then a broken rule of the protocol, then what clients saw.
+    fn rank(&self) -> u8 {
+        match self.check.as_str() {
+            CRASH => 0,
+            _ if self.is_message() => 1,
+            name if is_property(name) => 2,
+            _ if self.is_about_progress() => 4,
+            _ => 3,
+        }
+    }
+
+    /// The pattern for "the same failure again". An anomaly without a name may get one in a smaller
+    /// or later run.
+    #[must_use]
+    pub fn recurrence(&self) -> Signature {
+        let is_unnamed = self.cause == anomaly::OTHER && !self.is_message();
+        if is_unnamed { Signature::new(&self.check, "") } else { self.clone() }
+    }
+
+    /// Whether this pattern describes a finding with the signature `found`.
+    pub fn matches(&self, found: &Signature) -> bool {
+        if self.cause.is_empty() {
+            return self.check == found.check || found.is_of(&self.check);
+        }
+        let is_logged = |check: &str| [CRASH, LOG_ALARMS].contains(&check);
+        // An anomaly such as G1c is the same at every level that forbids it.
+        let is_same_check = self.check == found.check
+            || (is_logged(&self.check) && is_logged(&found.check))
+            || (is_level(&self.check) && is_level(&found.check));
+        is_same_check && text::matches(&self.cause, &found.cause)
+    }
+
+    /// Whether it describes this finding. The name of a check stands for that check alone.
+    pub fn describes(&self, finding: &Finding<'_>) -> bool {
+        match self.cause.is_empty() && self.check != CRASH {
+            true => self.check == finding.check.name,
+            false => self.matches(&finding.signature),
+        }
+    }
+
+    /// The first violated check that it describes.
+    pub fn find<'a>(&self, verdict: &'a RunVerdict) -> Option<&'a Check> {
+        findings(verdict).iter().find(|finding| self.describes(finding)).map(|it| it.check)
+    }
+}
+
+fn string(value: &Json) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// A message may be pasted with its numbers.
+impl From<&str> for Signature {
+    fn from(written: &str) -> Signature {
+        let (check, cause) = written.split_once(": ").unwrap_or((written, ""));
+        let mut signature = Signature::new(check.trim(), cause.trim());
+        if signature.is_message() && !signature.cause.is_empty() {
+            signature.cause = text::of_pattern(&signature.cause);
+            if signature.check == UNEXPECTED_EXIT {
+                CRASH.clone_into(&mut signature.check);
+            }
+        }
+        signature
+    }
+}
+
+impl From<String> for Signature {
+    fn from(written: String) -> Signature {
+        written.as_str().into()
+    }
+}
+
+impl From<Signature> for String {
+    fn from(signature: Signature) -> String {
+        signature.to_string()
+    }
+}
+
+impl fmt::Display for Signature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cause.is_empty() {
+            true => f.write_str(&self.check),
+            false => write!(f, "{}: {}", self.check, self.cause),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,164 @@
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::*;
+
+fn violated(name: &str, reason: &str, evidence: Json) -> Check {
+    Check::new(name, CheckVerdict::Violation, reason).with_evidence(evidence)
+}
+
+fn lines(log: &str) -> Vec<String> {
+    log.lines().map(str::to_owned).collect()
+}
+
+fn exit(status: &str, log: &str) -> Check {
+    let exit = json!({ "status": status, "log_tail": crash_log::excerpt(log) });
+    violated(UNEXPECTED_EXIT, "", json!([exit]))
+}
+
+fn alarm(log: &str) -> Check {
+    violated(LOG_ALARMS, "", json!([{ "signature": Signature::of_alarm(&lines(log)) }]))
+}
+
+fn signatures(checks: Vec<Check>) -> Vec<String> {
+    let verdict = RunVerdict::new("x", checks, Vec::new());
+    causes(&verdict).iter().map(|it| it.signature.to_string()).collect()
+}
+
+#[test]
+fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
+    for (log, expected) in [
+        ("panic: stale snapshot at index 71 [recovered]", "stale snapshot at index #"),
+        (
+            "{\"level\":\"panic\",\"ts\":\"2023-11-14T22:13:20Z\",\"msg\":\"bad \\\"id\\\" 8e9e05c5\",\
+             \"error\":\"EOF\"}\npanic: bad \"id\" 8e9e05c5",
+            "bad \"id\" #",
+        ),
+        (
+            "{\"level\":\"fatal\",\"msg\":\"cannot open\",\"error\":\"open /runs/7/n1/db: EOF\"}",
+            "cannot open: open db: EOF",
+        ),
+        (
+            "panic: runtime error: index out of range [3] with length 3\n\ngoroutine 9 [running]:\n\
+             runtime.goPanicIndex(0x3)\n\t/go/panic.go:1 +0x1\nexample.org/raft.(*log).term(0xc0, 0x3)\n\t/a.go:5",
+            "runtime error: index out of range [] with length # in raft.(log).term",
+        ),
+        (
+            "thread 'worker-3' (71) panicked at /home/me/src/log.rs:12:5:\ngap after 9\nnote: run with",
+            "panicked at log.rs:#: gap after #",
+        ),
+        (
+            "Traceback (most recent call last):\n  File \"a.py\", line 9, in main\n    f()\n  \
+             File \"a.py\", line 1, in apply\n    assert x\nAssertionError",
+            "AssertionError in apply",
+        ),
+        (
+            "java.lang.NullPointerException\n\tat a.Log.append(Log.java:3)\n\tat a.B.run(B.java:3)",
+            "java.lang.NullPointerException in a.Log.append",
+        ),
+    ] {
+        let expected = [format!("crash: {expected}")];
+        let exit = || exit("exit code 2", &format!("serving 12 keys\n{log}"));
+        assert_eq!(signatures(vec![exit()]), expected);
+        assert_eq!(signatures(vec![alarm(log)]), expected);
+        let stuck = violated(LIVENESS, "", json!({ "unmet": ["no node says that it leads"] }));
+        assert_eq!(signatures(vec![exit(), stuck, alarm(log)]), expected);
+    }
+}
+
+#[test]
+fn an_exit_without_a_crash_message_has_its_last_line_or_its_signal() {
+    let of = |status, log| signatures(vec![exit(status, log)]).remove(0);
+    assert_eq!(of("exit code 1", "up\nerror: term 3 is gone"), "crash: error: term # is gone");
+    assert_eq!(of("SIGSEGV (core dumped)", "up\nserved a read"), "crash: SIGSEGV");
+    assert_eq!(of("exit code 3", ""), "crash: exit code #");
+    let both = vec![exit("exit code 1", "error: 3 is gone"), alarm("error: 3 is gone")];
+    assert_eq!(signatures(both), ["crash: error: # is gone"]);
+}
+
+#[test]
+fn an_alarm_does_not_take_the_signature_of_a_later_crash() {
+    let log = "ERROR slow disk\nTraceback (most recent call last):\n  File \"a.py\", line 1, in f\nKeyError";
+    assert_eq!(signatures(vec![alarm(log)]), ["log-alarms: ERROR slow disk"]);
+}
+
+#[test]
+fn values_vanish_and_words_stay() {
+    for (one, other, is_same) in [
+        ("voters [1 2 3] learners []", "voters [7] learners [4 5]", true),
+        ("n1, n2 and n3 after 1.5s", "n2 after 300ms", true),
+        ("peer 8e9e05c52164694d at 10.0.0.1:2380", "peer deadbeefcafe at 10.0.0.22:2380", true),
+        (
+            "id 123e4567-abcd-12d3-a456-426614174000",
+            "id 223e4567-1bcd-12d3-aaaa-426614174000",
+            true,
+        ),
+        ("1:M 14 Nov 2023 22:13:20.1 delta -3", "7:M 01 Dec 2024 02:00:00.9 delta 4", true),
+        ("group S-R3F-Xk3fQ9aa", "group S-R3F-pLmNoQr7", true),
+        ("md5 mismatch", "sha256 mismatch", false),
+        ("KeyError: 'term'", "KeyError: 'index'", false),
+        ("apply: panic: 1", "commit: panic: 1", false),
+    ] {
+        assert_eq!(text::of(one) == text::of(other), is_same, "{}", text::of(one));
+    }
+}
+
+#[test]
+fn the_most_specific_finding_comes_first_and_a_crash_hides_no_safety_violation() {
+    let checks = vec![
+        violated("linearizable", "", Json::Null).with_headline("Stale read on k1: …"),
+        violated("election-safety", "a term has at most one leader", Json::Null),
+        violated("agreement", "", Json::Null).implied(),
+        violated("serializable", "", json!({"anomaly": "G1c", "others": [{"anomaly": "G0"}]})),
+        violated("tickets", "ticket 7 was sold to \"ann\" twice", Json::Null),
+        exit("exit code 2", "panic: gap"),
+    ];
+    assert_eq!(
+        signatures(checks),
+        [
+            "crash: gap",
+            "election-safety: two-leaders",
+            "linearizable: stale-read",
+            "serializable: G1c",
+            "serializable: G0",
+            "tickets: ticket # was sold to # twice",
+        ]
+    );
+}
+
+#[test]
+fn patterns() {
+    for (pattern, found, expected) in [
+        ("linearizable", "linearizable: stale-read", true),
+        ("linearizable: lost-write", "linearizable: stale-read", false),
+        ("unexpected-exit", "crash: gap", true),
+        ("unexpected-exit: panic: gap at 17", "crash: gap at #", true),
+        ("crash: gap", "crash: gap at #", false),
+        ("crash: gap*", "crash: gap at #", true),
+        ("crash: a*b*b", "crash: ab", false),
+        ("crash: gap", "assertions: gap", false),
+        ("serializable: G1c", "strict-serializable: G1c", true),
+        ("serializable: G1c", "serializable: G0", false),
+        ("serializable", "strict-serializable: G1c", false),
+    ] {
+        assert_eq!(Signature::from(pattern).matches(&found.into()), expected, "{pattern}, {found}");
+    }
+    let verdict = RunVerdict::new("x", vec![alarm("panic: gap")], Vec::new());
+    let is_found = |pattern: &str| Signature::from(pattern).find(&verdict).is_some();
+    assert_eq!(["log-alarms", "crash: gap", "unexpected-exit"].map(is_found), [true, true, false]);
+}
+
+proptest! {
+    #[test]
+    fn a_signature_survives_its_file(
+        words in proptest::collection::vec(
+            r#"panic: |panicked at |\{"msg":"|"| \[recovered|/|[-#*\[\] .:\n]|[a-gA0-9]{1,9}|Nov|é{200}"#,
+            0..24,
+        ),
+    ) {
+        let signature = Signature::of_alarm(&[words.concat()]);
+        let read = Signature::from(signature.to_string());
+        prop_assert_eq!(&read, &signature);
+        prop_assert!(read.matches(&signature));
+    }
+}

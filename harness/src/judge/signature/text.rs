@@ -1,0 +1,138 @@
+//! Reduces a message to what two occurrences have in common.
+//!
+//! Numbers, identifiers and lists of them become `#`, and absolute paths their last component. Quoted
+//! words stay: two groups for one cause are a nuisance, but one group for two causes hides a bug.
+
+use std::sync::LazyLock;
+
+use regex_lite::{Captures, Regex};
+use results::Check;
+
+/// The start of a message tells failures apart.
+const CHARS_MAX: usize = 240;
+/// Input beyond this is not read.
+const INPUT_BYTES_MAX: usize = 4_096;
+/// In a pattern, matches any text. A message has none.
+const WILDCARD: char = '*';
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a constant pattern")
+}
+
+/// The cause in a message of the system under test.
+pub fn of(message: &str) -> String {
+    of_pattern(&message.replace(WILDCARD, ""))
+}
+
+/// The cause in the reason that a user's checker gave.
+pub fn of_verdict(check: &Check) -> String {
+    static VALUES: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*""#));
+    let own = check.reason.split_once("): ").filter(|_| check.outside_model);
+    let reason = own.map_or(check.reason.as_str(), |(_, reason)| reason);
+    of(&VALUES.replace_all(&reason[..reason.floor_char_boundary(INPUT_BYTES_MAX)], "#"))
+}
+
+/// The same as [`of`], but keeps wildcards. Applied to its own result, it changes nothing.
+pub fn of_pattern(message: &str) -> String {
+    let mut text = message[..message.floor_char_boundary(INPUT_BYTES_MAX)].to_owned();
+    // One step can expose work for another, as in `panic: panic: 1`. Each round shortens the text or
+    // removes digits, and real messages need two.
+    for _ in 0..CHARS_MAX {
+        let next = shortened(without_numbers(&without_envelope(&text)));
+        if next == text {
+            break;
+        }
+        text = next;
+    }
+    text
+}
+
+/// The message of a structured log record, or that after a runtime's prefix.
+fn without_envelope(line: &str) -> String {
+    static FIELD: LazyLock<Regex> =
+        LazyLock::new(|| regex(r#""(msg|message|error)": ?"((?:[^"\\]|\\.)*)"#));
+    let field = |names: &[&str]| {
+        let found = FIELD.captures_iter(line).find(|it| names.contains(&&it[1]))?;
+        // A runtime prints only the first line of a message after `panic: `.
+        let first = found[2].split("\\n").next().unwrap_or_default();
+        Some(first.replace("\\\"", "\"").replace("\\t", " ").replace("\\\\", "\\"))
+    };
+    if line.trim_start().starts_with('{')
+        && let Some(message) = field(&["msg", "message"])
+    {
+        // The panic that follows a record of this level repeats the message, but not the error.
+        return match field(&["error"]).filter(|_| !line.contains("\"panic\"")) {
+            Some(error) => format!("{message}: {error}"),
+            None => message,
+        };
+    }
+    let line = line.split(" [recovered").next().unwrap_or(line);
+    match (line.split_once("panic: "), line.find("panicked at ")) {
+        // The name of the thread precedes it.
+        (_, Some(at)) => line[at..].to_owned(),
+        (Some((before, message)), None) if !before.ends_with(char::is_alphanumeric) => {
+            let is_prefix = !before.contains(|it: char| it.is_ascii_lowercase());
+            if is_prefix { message } else { line }.to_owned()
+        }
+        _ => line.to_owned(),
+    }
+}
+
+fn without_numbers(text: &str) -> String {
+    static STEPS: LazyLock<[Regex; 4]> = LazyLock::new(|| {
+        [
+            r#"(^|[\s"'=(\[])/[^\s"']*/"#,
+            r"\b[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}\b",
+            r"[0-9A-Za-z]+",
+            r"(?:\B-)?#(?:(?:[-+.,:/ ]*| and )#)*",
+        ]
+        .map(regex)
+    });
+    let [directory, uuid, word, run] = &*STEPS;
+    let words = text.split(|it: char| it.is_whitespace() || results::is_control(it));
+    let text = words.filter(|it| !it.is_empty()).collect::<Vec<_>>().join(" ");
+    let text = directory.replace_all(&text, "$1");
+    let text = uuid.replace_all(&text, "#");
+    let text = word.replace_all(&text, |found: &Captures<'_>| of_word(&found[0]));
+    // An empty list is like any other.
+    run.replace_all(&text, "#").replace("[#]", "[]")
+}
+
+/// `sha256` is a word with a number; `0x1f`, `12ms`, `n3` and `Xk3fQ9aa` are values.
+fn of_word(word: &str) -> String {
+    const DATES: &str =
+        "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun";
+    const ID_CHARS_MIN: usize = 8;
+    let is_hex = word.chars().all(|it| it.is_ascii_hexdigit());
+    let stem = word.trim_end_matches(|it: char| it.is_ascii_digit());
+    let has_digit = word.contains(|it: char| it.is_ascii_digit());
+    let is_value = match has_digit {
+        false => (is_hex && word.len() >= ID_CHARS_MIN) || DATES.split(' ').any(|it| it == word),
+        true => {
+            let is_mixed = stem.chars().skip(1).any(char::is_uppercase)
+                && stem.chars().any(char::is_lowercase);
+            is_hex || stem.len() <= 1 || is_mixed || stem.contains(|it: char| it.is_ascii_digit())
+        }
+    };
+    match (is_value, has_digit) {
+        (true, _) => "#".to_owned(),
+        (false, true) => format!("{stem}#"),
+        (false, false) => word.to_owned(),
+    }
+}
+
+fn shortened(mut text: String) -> String {
+    if let Some((end, _)) = text.char_indices().nth(CHARS_MAX) {
+        text.truncate(end);
+    }
+    text
+}
+
+/// Whether `text` equals `pattern`, in which a wildcard stands for any text.
+pub fn matches(pattern: &str, text: &str) -> bool {
+    let Some((head, rest)) = pattern.split_once(WILDCARD) else { return pattern == text };
+    let (middle, tail) = rest.rsplit_once(WILDCARD).unwrap_or(("", rest));
+    let inner = text.strip_prefix(head).and_then(|text| text.strip_suffix(tail));
+    let after = |text, part| str::split_once(text, part).map(|(_, after)| after);
+    inner.and_then(|inner| middle.split(WILDCARD).try_fold(inner, after)).is_some()
+}

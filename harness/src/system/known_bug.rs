@@ -1,0 +1,95 @@
+//! `[[known_bug]]`: open upstream bugs, which a soak counts and accepts.
+
+use serde::{Deserialize, Serialize};
+
+use super::System;
+use super::versions::release;
+
+/// An open bug of the system.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KnownBug {
+    /// The signature of its failures.
+    pub signature: String,
+    /// Other checks that it may violate in the same run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<String>,
+    /// Text in the reason of the finding.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub contains: String,
+    /// The releases that have it; empty: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub versions: Vec<Releases>,
+    /// Its report.
+    pub link: String,
+}
+
+/// One release, or an inclusive range such as `3.6.0..=3.6.17`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Releases(String);
+
+impl Releases {
+    fn ends(&self) -> [&str; 2] {
+        self.0.split_once("..=").map_or([&self.0; 2], |(first, last)| [first, last])
+    }
+
+    fn contains(&self, version: &str) -> bool {
+        let [first, last] = self.ends().map(release);
+        (first..=last).contains(&release(version))
+    }
+}
+
+impl TryFrom<String> for Releases {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Releases, String> {
+        let releases = Releases(text);
+        let is_release = |end: &&str| end.split('.').all(|part| part.parse::<u64>().is_ok());
+        let ends = releases.ends();
+        match ends.iter().all(is_release) && release(ends[0]) <= release(ends[1]) {
+            true => Ok(releases),
+            false => Err("expected a release or a range, such as \"3.6.0..=3.6.17\"".to_owned()),
+        }
+    }
+}
+
+impl System {
+    /// The bugs that its version has.
+    pub fn known_bugs(&self) -> impl Iterator<Item = &KnownBug> {
+        self.known_bug.iter().filter(|bug| {
+            let has = |version: &str| bug.versions.iter().any(|it| it.contains(version));
+            bug.versions.is_empty() || self.version.as_deref().is_some_and(has)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judge::signature::{Signature, is_built_in};
+    use crate::system::built_in_names;
+
+    #[test]
+    fn a_range_includes_both_ends_and_no_later_release_or_branch() {
+        let range = Releases::try_from("3.6.0..=3.6.17".to_owned()).unwrap();
+        assert!(["3.6.0", "3.6.9", "v3.6.17"].iter().all(|it| range.contains(it)));
+        assert!(!["3.5.30", "3.6.18", "3.7.0", "main"].iter().any(|it| range.contains(it)));
+        for wrong in ["", "3.6..3.7", "3.7..=3.6", "3.x"] {
+            assert!(Releases::try_from(wrong.to_owned()).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn built_in_bugs_have_a_cause_versions_and_a_link() {
+        let systems = built_in_names().into_iter().map(|name| System::load(name).unwrap());
+        let bugs: Vec<KnownBug> = systems.flat_map(|system| system.known_bug).collect();
+        assert!(!bugs.is_empty());
+        for bug in bugs {
+            let signature = Signature::from(bug.signature.as_str());
+            assert!(is_built_in(signature.check()) && bug.checks.iter().all(|it| is_built_in(it)));
+            assert!(!signature.cause().is_empty() && !bug.versions.is_empty(), "{bug:?}");
+            assert!(bug.link.starts_with("https://"), "{bug:?}");
+        }
+    }
+}
