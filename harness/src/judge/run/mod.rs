@@ -131,7 +131,8 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let scanned = coverage::scan(run, &manifest);
     checks.extend(assertions::check(&scanned, &losses));
     checks.push(run_checks::unexpected_exits(&manifest));
-    checks.push(unserved::excuse_liveness(&unserved, run_checks::liveness(&manifest)));
+    let liveness = unserved::excuse_liveness(&unserved, run_checks::liveness(&manifest));
+    checks.push(unserved::quote_errors(run, &manifest, liveness));
     checks.extend(availability::check(run, &manifest, &faults, &losses));
     checks.extend(confidentiality::check(run, &faults, &losses));
     checks.extend(replicas::check(&manifest));

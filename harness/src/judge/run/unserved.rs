@@ -13,9 +13,16 @@ use serde_json::Value as Json;
 
 use super::parts;
 use crate::coordinator::REJECTIONS;
+use crate::judge::signature::text;
 
 /// A kind counts only if it was asked for so often.
 const ASKED_MIN: u64 = 20;
+
+/// Errors that are answers about the state.
+const OBSERVATIONS: [&str; 2] = ["precondition-failed", "key-does-not-exist"];
+
+/// Distinct errors that a violation of liveness quotes.
+const QUOTED_MAX: usize = 3;
 
 /// The model of the workloads `register` and `read-write`.
 const REGISTER: &str = "cas-register";
@@ -27,6 +34,8 @@ struct Line {
     f: String,
     #[serde(default)]
     error: Option<String>,
+    #[serde(default)]
+    time: u64,
 }
 
 #[derive(Default)]
@@ -49,7 +58,9 @@ pub fn kinds(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     };
     let mut kinds: BTreeMap<(usize, String), Kind> = BTreeMap::new();
     for line in BufReader::new(history).lines().map_while(Result::ok) {
-        let Ok(Line { process, r#type, f, error }) = serde_json::from_str(&line) else { continue };
+        let Ok(Line { process, r#type, f, error, .. }) = serde_json::from_str(&line) else {
+            continue;
+        };
         let Some(process) = process.as_i64() else { continue };
         if r#type == "invoke" {
             continue;
@@ -63,7 +74,7 @@ pub fn kinds(run: &RunDir, manifest: &Manifest) -> Vec<String> {
         let kind = kinds.entry((part, name)).or_default();
         kind.asked += 1;
         let error = error.unwrap_or_default();
-        let is_observed = ["precondition-failed", "key-does-not-exist"].contains(&error.as_str());
+        let is_observed = OBSERVATIONS.contains(&error.as_str());
         kind.answered += u64::from(r#type == "ok" || is_observed);
         if kind.error.is_empty() {
             kind.error = error;
@@ -86,6 +97,31 @@ pub fn untested(manifest: &Manifest) -> Vec<Check> {
         Check::new(f, CheckVerdict::Skipped, reason)
     };
     types.iter().map(String::as_str).map(skipped).collect()
+}
+
+/// Adds to a violation of liveness the errors that clients got most often after the last heal. They
+/// tell one stall from another.
+pub fn quote_errors(run: &RunDir, manifest: &Manifest, mut liveness: Check) -> Check {
+    let healed_at =
+        manifest.times.healed_at.filter(|_| liveness.verdict == CheckVerdict::Violation);
+    let Some(healed_at) = healed_at else { return liveness };
+    let Ok(history) = File::open(run.history()) else { return liveness };
+    let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+    for line in BufReader::new(history).lines().map_while(Result::ok) {
+        if let Ok(Line { error: Some(error), time, .. }) = serde_json::from_str(&line)
+            && time > healed_at
+            && !OBSERVATIONS.contains(&error.as_str())
+        {
+            *counts.entry(text::of(&error)).or_default() += 1;
+        }
+    }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, count)| u64::MAX - count);
+    let quoted = counts.iter().take(QUOTED_MAX).map(|(error, count)| format!("{error} ({count})"));
+    if !counts.is_empty() {
+        liveness.reason += &format!("; clients' errors: {}", quoted.collect::<Vec<_>>().join(", "));
+    }
+    liveness
 }
 
 /// A system cannot make progress on a workload that it does not implement. `kinds` is the result
@@ -138,5 +174,23 @@ mod tests {
         let stuck = || Check::new("liveness", CheckVerdict::Violation, "");
         assert_eq!(excuse_liveness(&sentences, stuck()).verdict, CheckVerdict::Unknown);
         assert_eq!(excuse_liveness(&sentences[1..], stuck()).verdict, CheckVerdict::Violation);
+    }
+
+    #[test]
+    fn a_stall_quotes_the_errors_after_the_last_heal() {
+        let temp = tempfile::tempdir().unwrap();
+        let run = RunDir::create(temp.path(), 0, || 1).unwrap();
+        let mut manifest = crate::testing::manifest();
+        manifest.times.healed_at = Some(5);
+        let line = |(time, error)| {
+            format!(r#"{{"time":{time},"process":0,"type":"fail","f":"cas","error":"{error}"}}"#)
+        };
+        let errors =
+            [(1, "down"), (6, "busy"), (7, "term 3"), (8, "term 4"), (9, "precondition-failed")];
+        std::fs::write(run.history(), errors.map(line).join("\n")).unwrap();
+        let reason =
+            |verdict| quote_errors(&run, &manifest, Check::new("liveness", verdict, "")).reason;
+        assert_eq!(reason(CheckVerdict::Violation), "; clients' errors: term # (2), busy (1)");
+        assert_eq!(reason(CheckVerdict::Valid), "");
     }
 }

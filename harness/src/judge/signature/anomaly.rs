@@ -102,8 +102,8 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
         "liveness",
         &[
             ("no node says that it leads", "no-leader"),
-            ("could not be made all nodes", "membership"),
             ("were served", "no-progress"),
+            ("could not be made all nodes", "membership"),
             ("was answered", "unanswered-operation"),
             ("has applied up to", "lagging-replica"),
             ("does not answer", "unresponsive-node"),
