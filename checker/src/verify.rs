@@ -515,6 +515,10 @@ fn transact(state: &[Value], steps: &[Value], answer: Option<&Value>) -> Option<
         let of_register = |pair: &Value| pair.as_list().is_some_and(|pair| pair[0] == *register);
         let found = after.iter().position(of_register);
         if matches!(kind.as_name(), Some("write" | "w")) {
+            let value = match answer.filter(|_| *value == Value::Null) {
+                Some(answer) => answer.as_list()?.get(place)?.as_list()?.get(2)?,
+                None => value,
+            };
             let pair = Value::list([register.clone(), value.clone()]);
             match found {
                 Some(found) => after[found] = pair,

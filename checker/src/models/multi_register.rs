@@ -51,6 +51,7 @@ fn writes(steps: &[Step], about: u32) -> bool {
 
 const TXN_SHAPE: &str =
     "a txn is a list of [\"read\", register, value or null] and [\"write\", register, value]";
+const ANSWER_SHAPE: &str = "a txn answers the steps it was invoked with, reads filled in";
 const INIT_SHAPE: &str = "it is an object of registers and their values";
 
 impl MultiRegister {
@@ -127,36 +128,35 @@ impl Model for MultiRegister {
             Outcome::Unknown => None,
             Outcome::Ok(value) => match value.as_list() {
                 Some(steps) if steps.len() == given.len() => Some((value, steps)),
-                _ => {
-                    let expected = "a txn answers the steps it was invoked with, reads filled in";
-                    return Err(wrong_answer(operation, value, expected));
-                }
+                _ => return Err(wrong_answer(operation, value, ANSWER_SHAPE)),
             },
         };
         let mut steps = Vec::with_capacity(given.len());
         for (place, step) in given.iter().enumerate() {
-            let (writes, register, value) =
+            let (writes, register, given) =
                 Self::step_parts(step).ok_or_else(|| wrong_input(operation, TXN_SHAPE))?;
             let register_number = self.registers.number(register);
-            if writes {
-                let value = self.values.number(value);
-                steps.push(Step::Write { register: register_number, value });
-            }
-            let Some((whole, answers)) = answer else { continue };
-            match Self::step_parts(&answers[place]) {
-                Some((answered_write, answered_register, value))
-                    if answered_write == writes && answered_register == register =>
-                {
-                    if !writes {
-                        let value = self.values.number(value);
-                        steps.push(Step::Read { register: register_number, value });
+            let value = match answer {
+                None if writes => given,
+                None => continue,
+                Some((whole, answers)) => {
+                    let wrong = || wrong_answer(operation, whole, ANSWER_SHAPE);
+                    let (_, _, answered) = Self::step_parts(&answers[place])
+                        .filter(|it| (it.0, it.1) == (writes, register))
+                        .ok_or_else(wrong)?;
+                    // The server may choose the value of a write that was invoked with null.
+                    match writes && *given != Value::Null {
+                        false => answered,
+                        true if answered == given || answered.is_acknowledgement() => given,
+                        true => return Err(wrong()),
                     }
                 }
-                _ => {
-                    let expected = "a txn answers the steps it was invoked with, reads filled in";
-                    return Err(wrong_answer(operation, whole, expected));
-                }
-            }
+            };
+            let (register, value) = (register_number, self.values.number(value));
+            steps.push(match writes {
+                true => Step::Write { register, value },
+                false => Step::Read { register, value },
+            });
         }
         Ok((!steps.is_empty()).then(|| steps.into()))
     }

@@ -9,6 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Answer, Asked, HasSettled, answered};
 use crate::history::{Operation, Outcome};
+use crate::transactions::mismatch;
 use crate::value::Value;
 
 /// What was read of a group of keys: of each whether it was written, and the first read that showed so much.
@@ -58,6 +59,10 @@ impl Asked for LongFork {
             }
             return;
         };
+        if let Some(how) = mismatch(&operation.input, value) {
+            self.odd.get_or_insert_with(|| format!("line {}: {how}", operation.invoked.line));
+            return;
+        }
         for &(_, key, value) in steps.iter().filter(|(.., value)| **value != Value::Null) {
             let entry = self.values.entry(key.clone());
             let (known, first) = entry.or_insert_with(|| (value.clone(), operation.clone()));

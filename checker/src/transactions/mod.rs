@@ -45,6 +45,7 @@ pub mod verify;
 mod versions;
 
 pub use findings::{Finding, Shown};
+pub(crate) use history::completion::mismatch;
 pub use history::initial::InitialState;
 pub use history::plain::{PLAIN_MAX, PlainEvents};
 pub use history::record::TransactionError;

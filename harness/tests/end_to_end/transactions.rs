@@ -97,3 +97,69 @@ fn a_question_is_answered_by_its_name() {
         assert!(listed.words().contains(name), "{listed}");
     }
 }
+
+/// One transaction, invoked and completed with these values.
+fn one_transaction(invoked: &str, completed: &str) -> String {
+    let event = |kind: &str, value: &str| {
+        format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"txn\",\"value\":{value}}}\n")
+    };
+    event("invoke", invoked) + &event("ok", completed)
+}
+
+#[test]
+fn a_completion_that_differs_from_its_invocation_is_never_valid() {
+    let scene = Scene::new("mismatch");
+    let invoked = r#"[["r",1,null],["w",2,5]]"#;
+    for completed in [
+        r#"[["r",1,null]]"#,
+        r#"[["r",1,null],["w",2,5],["w",3,6]]"#,
+        r#"[["w",2,5],["r",1,null]]"#,
+        r#"[["r",1,null],["w",2,6]]"#,
+        r#"[["r",3,null],["w",2,5]]"#,
+        r#"[["r",1,null],["r",2,null]]"#,
+    ] {
+        let registers = one_transaction(invoked, completed);
+        let lists = registers.replace("\"w\"", "\"append\"");
+        for (history, flags, code) in [
+            (&registers, "--consistency read-uncommitted", USAGE),
+            (&registers, "--model multi-register", USAGE),
+            (&registers, "--model long-fork", UNKNOWN),
+            (&lists, "--consistency serializable", USAGE),
+            // Only integer keys take the fast parser.
+            (&lists.replace(",2,", ",\"b\","), "--model list-append", USAGE),
+        ] {
+            let file = scene.file("history.jsonl", history);
+            let done = scene.whitewater(&format!("check {file} {flags}")).expect(code);
+            let said = ["in the invocation, but", "the steps it was invoked with"];
+            assert!(said.iter().any(|it| done.words().contains(it)), "{done}");
+        }
+    }
+}
+
+#[test]
+fn a_completion_may_fill_in_what_its_invocation_leaves_open() {
+    let scene = Scene::new("filled-in");
+    let read = one_transaction(r#"[["r",1,null]]"#, r#"[["read",1,5]]"#);
+    let history = one_transaction(r#"[["w",1,null]]"#, r#"[["write",1,5]]"#) + &read;
+    let file = scene.file("chosen.jsonl", history);
+    for model in ["rw-register", "multi-register", "long-fork"] {
+        scene.whitewater(&format!("check {file} --model {model} --verify")).expect(VALID);
+    }
+    let file = scene.file("null.jsonl", one_transaction("null", r#"[["w",1,5]]"#) + &read);
+    scene.whitewater(&format!("check {file} --model rw-register")).expect(VALID);
+}
+
+#[test]
+fn a_kafka_completion_must_have_the_invoked_sends() {
+    let scene = Scene::new("kafka-mismatch");
+    let poll = one_transaction(r#"[["poll"]]"#, r#"[["poll",{"a":[[0,7]]}]]"#);
+    for (completed, code) in [
+        (r#"[["send","a",[0,7]],["poll",{}]]"#, VALID),
+        (r#"[["send","a",[0,7]]]"#, UNKNOWN),
+        (r#"[["poll",{}],["send","a",[0,7]]]"#, UNKNOWN),
+    ] {
+        let history = one_transaction(r#"[["send","a",7],["poll"]]"#, completed) + &poll;
+        let file = scene.file("kafka.jsonl", history);
+        scene.whitewater(&format!("check {file} --model kafka")).expect(code);
+    }
+}

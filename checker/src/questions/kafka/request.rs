@@ -52,6 +52,22 @@ fn records(value: &Value) -> Option<Vec<(i64, Value)>> {
     }
 }
 
+/// Whether a completion has the invoked micro-operations, in order.
+fn completes(invoked: &[&[Value]], done: &[&[Value]]) -> bool {
+    let is_same = |(invoked, done): (&&[Value], &&[Value])| {
+        invoked[0].as_name() == done[0].as_name()
+            && match (&invoked[1..], &done[1..]) {
+                ([key, message], [done_key, sent]) => {
+                    let with_offset = sent.as_list().and_then(|pair| pair.get(1));
+                    key.as_label() == done_key.as_label()
+                        && (sent == message || with_offset == Some(message))
+                }
+                _ => true,
+            }
+    };
+    invoked.len() == done.len() && invoked.iter().zip(done).all(is_same)
+}
+
 impl Request {
     /// Parses an operation, given the value of its completion; `None` if it is malformed.
     pub fn parse(operation: Operation, result: &Value) -> Option<Request> {
@@ -73,7 +89,11 @@ impl Request {
                 let fallback = || (!request.is_ok()).then(|| invoked.clone());
                 let done =
                     micro_operations(result).filter(|it| !it.is_empty() || invoked.is_empty());
-                for (at, step) in done.or_else(fallback)?.into_iter().enumerate() {
+                let done = done.or_else(fallback)?;
+                if request.is_ok() && !completes(&invoked, &done) {
+                    return None;
+                }
+                for (at, step) in done.into_iter().enumerate() {
                     request.add(step, invoked.get(at).copied())?;
                 }
             }

@@ -7,6 +7,7 @@
 use rustc_hash::FxHashMap;
 
 use super::codes::{Code, Codes, of_integer};
+use super::completion::mismatch;
 use super::plain::{PlainEvent, PlainEvents, PlainStep};
 use crate::history::{Event, EventKind};
 use crate::transactions::graph::NODES_MAX;
@@ -144,7 +145,7 @@ pub enum TransactionError {
         /// The key.
         key: Value,
     },
-    /// A process does two things at once, or ends what it did not begin.
+    /// A process does two things at once, or completes something that it did not invoke.
     #[error("line {line}: process {process} {what}")]
     NotPaired {
         /// The event's line.
@@ -176,8 +177,37 @@ struct Open {
 #[derive(Debug)]
 enum Given {
     Value(Value),
-    /// Keys and values of what it appends.
-    Plain(Vec<(i64, i64)>),
+    Plain(Vec<Argument>),
+}
+
+/// The key of a plain step, and its value if it appends.
+type Argument = (i64, Option<i64>);
+
+fn argument(step: &PlainStep) -> Argument {
+    match *step {
+        PlainStep::Append { key, value } => (key, Some(value)),
+        PlainStep::Unread { key } | PlainStep::Read { key, .. } => (key, None),
+    }
+}
+
+fn as_value(steps: impl Iterator<Item = Argument>) -> Value {
+    Value::list(steps.map(|(key, value)| match value {
+        Some(value) => Value::list(["append".into(), key.into(), value.into()]),
+        None => Value::list(["r".into(), key.into(), Value::Null]),
+    }))
+}
+
+impl Open {
+    /// Checks that the `ok` on `line` completes this invocation.
+    fn expect(self, completed: &Value, line: u64, process: i64) -> Result<(), TransactionError> {
+        let invoked = match self.steps {
+            Given::Value(value) => value,
+            Given::Plain(steps) => as_value(steps.into_iter()),
+        };
+        let Some(how) = mismatch(&invoked, completed) else { return Ok(()) };
+        let what = format!("completes another transaction than it invoked on line {}: {how}", self.line);
+        Err(TransactionError::NotPaired { line, process, what })
+    }
 }
 
 /// What was seen of a history.
@@ -196,7 +226,7 @@ pub(crate) struct Record {
     open: FxHashMap<i64, Open>,
     positions: u32,
     /// Memory for the steps of the next transactions.
-    room: Vec<Vec<(i64, i64)>>,
+    room: Vec<Vec<Argument>>,
 }
 
 impl Record {
@@ -214,7 +244,8 @@ impl Record {
             return self.add_given(open.steps, open.line);
         }
         // What is answered is the whole transaction with what was read.
-        self.add(&value, line)
+        self.add(&value, line)?;
+        open.expect(&value, line, process)
     }
 
     /// Takes the next events.
@@ -224,20 +255,20 @@ impl Record {
             let steps = &events.steps[begin as usize..*end as usize];
             begin = *end;
             if *kind == EventKind::Invoke {
-                let mut appends = self.room.pop().unwrap_or_default();
-                appends.extend(steps.iter().filter_map(|step| match *step {
-                    PlainStep::Append { key, value } => Some((key, value)),
-                    PlainStep::Unread { .. } | PlainStep::Read { .. } => None,
-                }));
-                self.open(*line, *process, Given::Plain(appends))?;
+                let mut invoked = self.room.pop().unwrap_or_default();
+                invoked.extend(steps.iter().map(argument));
+                self.open(*line, *process, Given::Plain(invoked))?;
                 continue;
             }
             let open = self.close(*line, *process, *kind)?;
-            if *kind != EventKind::Ok {
-                self.add_given(open.steps, open.line)?;
-            } else if let Given::Plain(mut appends) = open.steps {
-                appends.clear();
-                self.room.push(appends);
+            let completed = || steps.iter().map(argument);
+            match open.steps {
+                _ if *kind != EventKind::Ok => self.add_given(open.steps, open.line)?,
+                Given::Plain(mut invoked) if completed().eq(invoked.iter().copied()) => {
+                    invoked.clear();
+                    self.room.push(invoked);
+                }
+                _ => open.expect(&as_value(completed()), *line, *process)?,
             }
             for step in steps {
                 let read = match *step {
@@ -324,12 +355,12 @@ impl Record {
     fn add_given(&mut self, steps: Given, line: u64) -> Result<(), TransactionError> {
         match steps {
             Given::Value(value) => self.add(&value, line),
-            Given::Plain(mut appends) => {
-                for (key, value) in appends.drain(..) {
+            Given::Plain(mut steps) => {
+                for (key, value) in steps.drain(..).filter_map(|(key, it)| Some((key, it?))) {
                     let key = self.key(of_integer(key));
                     self.append(key, of_integer(value));
                 }
-                self.room.push(appends);
+                self.room.push(steps);
                 Ok(())
             }
         }
