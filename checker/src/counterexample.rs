@@ -197,12 +197,14 @@ pub(crate) fn of_evidence(
     let ended_before = |pair: &[u32]| {
         format!("{} had ended before {} began", named(&pair[..1]), named(&pair[1..]))
     };
-    let left_by = |call: u32| match calls[call as usize].op {
+    let number_left_by = |call: u32| match calls[call as usize].op {
         RegisterOp::Read(value)
         | RegisterOp::NotEqual(value)
         | RegisterOp::Write(value)
-        | RegisterOp::Cas(_, value) => describe(register.value_text(value)),
+        | RegisterOp::Cas(_, value) => value,
     };
+    let text = |value: u32| describe(register.value_text(value));
+    let left_by = |call: u32| text(number_left_by(call));
     let why = match evidence.fault {
         Fault::NeverWritten => {
             let initial = describe(register.value_text(register.initial_number()));
@@ -277,7 +279,27 @@ pub(crate) fn of_evidence(
                 }
                 _ => String::new(),
             };
-            format!("{initial}{}; each value came only once", pairs.join("; but "))
+            // Each pair orders one block before the other. A block may have several values.
+            let about: Vec<u32> = evidence.about.iter().map(|&it| number_left_by(it)).collect();
+            let blocks = match about[..] {
+                [first, other_last, other_first, last] => {
+                    vec![[first, last], [other_first, other_last]]
+                }
+                [_, last] => vec![[register.initial_number(), last]],
+                _ => Vec::new(),
+            };
+            let link = |[one, two]: [u32; 2]| {
+                let (from, to, chain) = [(one, two), (two, one)].into_iter().find_map(|(from, to)| {
+                    Some((text(from), text(to), cas_chain(calls, &evidence.calls, from, to)?))
+                })?;
+                let by = match chain.len() {
+                    1..=CHAIN_NAMED_MAX => named(&chain),
+                    count => format!("a chain of {count} cas operations"),
+                };
+                Some(format!("; yet {by} led from {from} to {to} with no other write in between"))
+            };
+            let links: String = blocks.into_iter().filter_map(link).collect();
+            format!("{initial}{}{links}; each value came only once", pairs.join("; but "))
         }
         Fault::FailedInVain => format!(
             "{} failed because the value was not {value}, but it was there all the time: {}",
@@ -298,6 +320,26 @@ pub(crate) fn of_evidence(
                   bring the values they are about; leaving the other values, reads and failed \
                   cas out of a linearization of the whole would leave one of these";
     violation(chosen, why, implies, Method::UniqueValues)
+}
+
+/// Longer chains of cas operations are counted, not listed.
+const CHAIN_NAMED_MAX: usize = 3;
+
+/// The cas operations among `shown` that lead from one value to another, in order.
+fn cas_chain(calls: &[Call<RegisterOp>], shown: &[u32], from: u32, to: u32) -> Option<Vec<u32>> {
+    let link = |&call: &u32| match calls[call as usize].op {
+        RegisterOp::Cas(expected, new) => Some((new, (expected, call))),
+        _ => None,
+    };
+    let mut makers: BTreeMap<u32, (u32, u32)> = shown.iter().filter_map(link).collect();
+    let (mut chain, mut value) = (Vec::new(), to);
+    while value != from {
+        let (expected, call) = makers.remove(&value)?;
+        chain.push(call);
+        value = expected;
+    }
+    chain.reverse();
+    (!chain.is_empty()).then_some(chain)
 }
 
 /// A small counterexample from where a search was stuck. `model` and `calls` are not refined.

@@ -191,6 +191,38 @@ mod tests {
     }
 
     #[test]
+    fn an_explanation_names_the_cas_that_leaves_no_room_for_a_write() {
+        let write = |value, span| op(None, Some(value), span);
+        let read = |value, span| op(Some(value), None, span);
+        let cas = |old, new, span| op(Some(old), Some(new), span);
+        for (operations, expected) in [
+            (
+                vec![write(4, [0, 1]), cas(4, 2, [2, 5]), write(9, [3, 4]), read(2, [6, 7])],
+                "4 was there before 9; but write 9 (lines 4-5) had ended before read -> 2 \
+                 (lines 7-8) began, so 9 was there before 2; yet cas [4,2] (lines 3-6) led from 4 \
+                 to 2 with no other write in between",
+            ),
+            (
+                vec![cas(0, 2, [0, 3]), write(9, [1, 2]), read(2, [4, 5])],
+                "so 9 was there before 2; yet cas [null,2] (lines 1-4) led from null (absent) to 2",
+            ),
+            (
+                vec![
+                    write(4, [0, 1]),
+                    cas(4, 2, [2, 6]),
+                    cas(2, 3, [3, 7]),
+                    write(9, [4, 5]),
+                    read(3, [8, 9]),
+                ],
+                "cas [4,2] (lines 3-7) and cas [2,3] (lines 4-8) led from 4 to 3",
+            ),
+        ] {
+            let why = check(&operations).unwrap().why;
+            assert!(why.contains(expected), "{why}");
+        }
+    }
+
+    #[test]
     fn omitted_operations_do_not_refute_a_named_anomaly() {
         let mut state = 1_u64;
         let mut draw = |below: usize| {
