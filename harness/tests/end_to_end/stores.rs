@@ -215,3 +215,28 @@ fn names_cannot_write_to_the_terminal() {
         assert!(!said.contains(is_control), "{done}");
     }
 }
+
+#[test]
+fn a_jepsen_log_in_json_is_read() {
+    let scene = Scene::new("json-log");
+    let log = |read: &str| {
+        let entry = |message: &str| {
+            let entry = serde_json::json!({ "message": message, "logger_name": "jepsen.util" });
+            format!("{entry}\n")
+        };
+        let read = format!("1\t:ok\t:read\t{read}");
+        let write = ["0\t:invoke\t:write\t\"a\"", "0\t:ok\t:write\t\"a\""];
+        ["Running test:\n{:name 1}", write[0], write[1], "1\t:invoke\t:read\tnil", &read]
+            .map(entry)
+            .concat()
+    };
+    for (text, code) in [
+        (log("\"a\""), VALID),
+        (log("nil"), VIOLATION),
+        (log("\"a\"") + "{\"mess", VALID),
+        (log("\"a\"") + "{\"mess\n", USAGE),
+    ] {
+        let file = scene.file("jepsen.log", text);
+        scene.whitewater(&format!("check {file} --min-ok 2")).expect(code);
+    }
+}

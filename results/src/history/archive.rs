@@ -23,6 +23,7 @@ use super::limits::{
     TAR_HEADER_BYTES_MAX,
 };
 use super::source::HistorySource;
+use super::zip_times::Archive;
 use crate::Error;
 use crate::lines::{self, Opened};
 
@@ -126,8 +127,13 @@ struct Unpacking<'a> {
 impl Unpacking<'_> {
     fn zip(&mut self) -> Result<(), Error> {
         let path = self.path;
-        let file = BufReader::new(lines::open_raw(path)?);
-        let mut archive = zip::ZipArchive::new(file).map_err(|error| match error {
+        let open = |archive: Archive| zip::ZipArchive::new(BufReader::new(archive));
+        let mut opened = open(Archive::unchanged(lines::open_raw(path)?));
+        if opened.is_err() {
+            let archive = Archive::without_timestamps(lines::open_raw(path)?);
+            opened = open(archive.map_err(Error::io("read", path))?);
+        }
+        let mut archive = opened.map_err(|error| match error {
             ZipError::Io(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
                 Error::io("read", path)(error)
             }

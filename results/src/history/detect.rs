@@ -8,7 +8,8 @@ use super::{edn_event, json_records, operations, printed};
 type Recognise = fn(&[u8]) -> Option<Box<dyn Format>>;
 
 /// All formats. The first that recognises a file reads it.
-const FORMATS: [Recognise; 5] = [
+const FORMATS: [Recognise; 6] = [
+    printed::recognise_json,
     operations::recognise,
     pipeline::recognise,
     json_records::recognise,

@@ -32,6 +32,7 @@ mod file_part;
 mod form;
 mod format;
 mod intern;
+mod json_log;
 mod json_records;
 mod jsonl;
 mod keys;
@@ -54,6 +55,7 @@ mod steps;
 mod survey;
 mod value;
 mod writer;
+mod zip_times;
 
 pub use archive::{Folder, is_archive, unpack};
 pub use fields::{Timed, is_transaction};

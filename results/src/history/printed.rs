@@ -16,14 +16,20 @@ use super::edn_event::EventForm;
 use super::fields::Whose;
 use super::form::Form;
 use super::format::{Format, Source};
-use super::observed;
 use super::steps::{Step, Steps, Wrong};
+use super::{json_log, observed};
 use crate::lines::LINE_BYTES_MAX;
 
 /// Operations that are printed a line each.
 struct Text {
     /// Whether other lines lie between.
     is_log: bool,
+    is_json: bool,
+}
+
+/// A log whose lines are wrapped in JSON.
+pub(super) fn recognise_json(start: &[u8]) -> Option<Box<dyn Format>> {
+    json_log::is_log(start).then(|| Box::new(Text { is_log: true, is_json: true }) as _)
 }
 
 /// Jepsen's text, by the first line of a file, or a log that has such lines or Jepsen's name.
@@ -34,12 +40,12 @@ pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
     if is_log && !lines.any(|line| start_of(line, true).is_some() || is_logged(line)) {
         return None;
     }
-    Some(Box::new(Text { is_log }))
+    Some(Box::new(Text { is_log, is_json: false }))
 }
 
 impl Format for Text {
     fn steps(&self, source: Source) -> io::Result<Box<dyn Steps>> {
-        Ok(Box::new(Printed::new(source, self.is_log)))
+        Ok(Box::new(Printed { is_json: self.is_json, ..Printed::new(source, self.is_log) }))
     }
 
     fn are_pairs_keys(&self) -> bool {
@@ -53,6 +59,7 @@ struct Printed<R> {
     line: u64,
     /// Whether other lines lie between.
     is_log: bool,
+    is_json: bool,
     /// Whether the last event had an error, which goes on over lines that are no events.
     had_error: bool,
     /// Whether there was an event.
@@ -69,7 +76,7 @@ struct Line {
 impl<R: BufRead> Printed<R> {
     /// Of a file.
     pub fn new(source: R, is_log: bool) -> Printed<R> {
-        Printed { source, line: 0, is_log, had_error: false, has_any: false }
+        Printed { source, line: 0, is_log, is_json: false, had_error: false, has_any: false }
     }
 
     fn next_line(&mut self) -> Result<Option<Line>, Wrong> {
@@ -102,7 +109,18 @@ impl<R: BufRead + Send> Steps for Printed<R> {
                 }
                 return Ok(Step::End);
             };
-            let Some(start) = start_of(&line.text, self.is_log) else {
+            if self.is_json && line.text.starts_with(b"{") {
+                line.text = match json_log::message(&line.text) {
+                    Some(message) => message,
+                    None if !line.is_whole => return Ok(Step::Torn(line.number)),
+                    None => {
+                        let problem = "not a JSON log entry with a `message`";
+                        return Err(Wrong::At(line.number, problem.to_owned()));
+                    }
+                };
+            }
+            // An operation is a message of its own.
+            let Some(start) = start_of(&line.text, self.is_log && !self.is_json) else {
                 let is_blank = line.text.iter().all(u8::is_ascii_whitespace);
                 if self.is_log || self.had_error || is_blank || line.text.starts_with(b"#") {
                     continue;
@@ -123,6 +141,9 @@ impl<R: BufRead + Send> Steps for Printed<R> {
                         return Ok(Step::Event(number, event));
                     }
                     Err(Some(problem)) => return Err(Wrong::At(number, problem)),
+                    Err(None) if self.is_json => {
+                        return Err(Wrong::At(number, "the value is not closed".to_owned()));
+                    }
                     // A value that goes on in the next line, unless that is an event.
                     Err(None) => match self.next_line()? {
                         None if line.is_whole => {

@@ -11,7 +11,7 @@ use super::form::Form;
 use super::json_records::{self, Found, JsonRecords};
 use super::source::HistorySource;
 use super::steps::Wrong;
-use super::{edn_event, printed, survey};
+use super::{edn_event, json_log, printed, survey};
 use crate::Error;
 use crate::lines::{LINE_BYTES_MAX, ShouldStop};
 
@@ -27,7 +27,8 @@ pub fn for_each_record(
 ) -> Result<(), Error> {
     let failed = |error| Error::io("read", source.name())(error);
     let (start, mut bytes) = survey::peek(source.open(should_stop)?.source).map_err(failed)?;
-    if json_records::is_json(&start) {
+    let is_json_log = json_log::is_log(&start);
+    if !is_json_log && json_records::is_json(&start) {
         let mut records =
             JsonRecords::new(bytes, json_records::layout(&start).0).map_err(failed)?;
         loop {
@@ -40,7 +41,7 @@ pub fn for_each_record(
             }
         }
     }
-    if edn_event::recognise(&start).is_some() {
+    if !is_json_log && edn_event::recognise(&start).is_some() {
         let mut forms = EdnReader::new(BufReader::new(bytes), LINE_BYTES_MAX);
         loop {
             match forms.next_form() {
@@ -56,7 +57,10 @@ pub fn for_each_record(
         if limited.read_until(b'\n', &mut text).map_err(failed)? == 0 {
             break;
         }
-        let Some(start) = printed::start_of(&text, true) else { continue };
+        if is_json_log {
+            text = json_log::message(&text).unwrap_or_default();
+        }
+        let Some(start) = printed::start_of(&text, !is_json_log) else { continue };
         let (mut record, mut rest) = (json!({}), &text[start..]);
         for field in ["process", "type", "f", "value"] {
             let Ok((form, after)) = one_form(rest) else { break };

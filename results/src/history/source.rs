@@ -81,13 +81,14 @@ impl HistorySource {
         HistorySource { log: log.map(Arc::new), ..self }
     }
 
-    /// The first bytes of the attached `jepsen.log`, or else of the one beside the history.
+    /// The first bytes of the attached `jepsen.log`, or else of the one beside the history. Of a
+    /// log in JSON, only the messages.
     pub fn jepsen_log(&self, bytes_max: u64) -> Option<Vec<u8>> {
         let beside = HistorySource::path(&self.name.with_file_name("jepsen.log"));
         let log = Some(self.log.as_deref().unwrap_or(&beside)).filter(|log| log.is_lasting())?;
         let mut start = Vec::new();
         log.open_packed().ok()?.source.take(bytes_max).read_to_end(&mut start).ok()?;
-        Some(start)
+        Some(super::json_log::as_text(start))
     }
 
     /// For a line of joined files: the file, relative to the history's name, and the line in it.
