@@ -126,6 +126,11 @@ impl Value {
         self.as_name().map_or_else(|| self.to_string(), str::to_owned)
     }
 
+    /// The result of a counter's read: an integer, or 0 if the counter is absent.
+    pub(crate) fn as_count(&self) -> Option<i64> {
+        self.as_int().or_else(|| (*self == Value::Null || self.may_be_nothing()).then_some(0))
+    }
+
     /// Whether a reply such as `:empty` or `"not-found"` may mean that there was no value. It does
     /// unless an operation stored that very word.
     pub fn may_be_nothing(&self) -> bool {

@@ -461,6 +461,9 @@ fn apply(state: &[Value], operation: &Operation, kind: ModelKind) -> Option<Vec<
         }
         (ModelKind::Log, "read") => same(answer.is_none_or(|answer| listed(answer) == Some(state))),
         (ModelKind::KvAppend, "get") if answer == Some(&Value::Null) => same(state[0] == "".into()),
+        (ModelKind::Counter, "read") => {
+            same(answer.is_none_or(|answer| answer.as_count() == state[0].as_int()))
+        }
         (_, "read" | "get") => same(fits(&state[0])),
         (_, "write" | "put") => Some(vec![input.clone()]),
         (_, "cas") => {

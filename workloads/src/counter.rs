@@ -35,7 +35,10 @@ impl Object for Counter {
     fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
         match f {
             "add" => Some(value.clone()),
-            _ => body.get("value").filter(|value| value.is_i64()).cloned(),
+            _ => match body.get("value")? {
+                Json::Null => Self::nothing(f),
+                value => value.is_i64().then(|| value.clone()),
+            },
         }
     }
 

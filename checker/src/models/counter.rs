@@ -1,4 +1,4 @@
-//! `counter`: `add` changes it, `read` tells it.
+//! `counter`: `add` changes it, `read` tells it. A counter that is absent reads as 0.
 
 use super::lasting::Lasting;
 use super::shape::{unknown_operation, wrong_answer, wrong_input};
@@ -72,7 +72,7 @@ impl Model for Counter {
             ("read", Outcome::Ok(value)) => {
                 let expected = "a counter holds an integer";
                 let number =
-                    value.as_int().ok_or_else(|| wrong_answer(operation, value, expected))?;
+                    value.as_count().ok_or_else(|| wrong_answer(operation, value, expected))?;
                 Ok(Some(CounterOp::Read(number)))
             }
             _ => Err(unknown_operation(operation, ModelKind::Counter)),

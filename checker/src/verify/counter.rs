@@ -7,9 +7,9 @@ use crate::value::Value;
 /// Whether one of the last two reads is out of reach of the start, or each is of the other.
 pub(super) fn is_out_of_bounds(attempt: &Attempt<'_>, start: &Value) -> bool {
     let Some(start) = start.as_int() else { return false };
-    let reads = attempt.operations.iter().rev().filter_map(|&op| match op.outcome {
-        Outcome::Ok(Value::Int(value)) if &*op.f == "read" && attempt.must(op) => {
-            Some((op, i128::from(value)))
+    let reads = attempt.operations.iter().rev().filter_map(|&op| match &op.outcome {
+        Outcome::Ok(value) if &*op.f == "read" && attempt.must(op) => {
+            Some((op, i128::from(value.as_count()?)))
         }
         _ => None,
     });

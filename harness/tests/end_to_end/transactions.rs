@@ -163,3 +163,41 @@ fn a_kafka_completion_must_have_the_invoked_sends() {
         scene.whitewater(&format!("check {file} --model kafka")).expect(code);
     }
 }
+
+#[test]
+fn registers_with_one_initial_value_may_repeat_values() {
+    let scene = Scene::new("init-repeats");
+    let write = |value: u8| {
+        let steps = format!(r#"[["w","x",{value}]]"#);
+        one_transaction(&steps, &steps)
+    };
+    for (x, y, code) in [(2, 0, VALID), (1, 0, VIOLATION), (2, 1, VIOLATION)] {
+        let read = format!(r#"[["r","x",{x}],["r","y",{y}]]"#);
+        let read = one_transaction(r#"[["r","x",null],["r","y",null]]"#, &read);
+        let history = [2, 1, 2].map(write).concat() + &read;
+        let file = scene.file("repeats.jsonl", &history);
+        scene.whitewater(&format!("check {file} --init 0")).expect(code);
+        // Jepsen names a transaction after its only kind of micro-operation.
+        let named = history
+            .replace(r#""txn","value":[["w""#, r#""write","value":[["w""#)
+            .replace("txn", "read");
+        let file = scene.file("named.jsonl", named);
+        for init in ["0", r#"{"y":0} --verify"#] {
+            let args = format!("check {file} --model multi-register --init {init}");
+            scene.whitewater(&args).expect(code);
+        }
+    }
+}
+
+#[test]
+fn an_absent_counter_counts_as_zero() {
+    let scene = Scene::new("absent-counter");
+    let read = |value: &str| format!("0 :invoke :read nil\n0 :ok :read {value}\n");
+    let add = "0 :invoke :add 4\n0 :ok :add 4\n";
+    for (last, flags, code) in
+        [("4", "", VALID), ("4", "--verify", VALID), ("nil", "--model counter --verify", VIOLATION)]
+    {
+        let file = scene.file("history.txt", read("nil") + add + &read(last));
+        scene.whitewater(&format!("check {file} {flags}")).expect(code);
+    }
+}

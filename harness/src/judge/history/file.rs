@@ -5,6 +5,7 @@ use std::sync::Arc;
 use checker::model::ModelKind;
 use checker::questions::Question;
 use checker::transactions::{Level, Requirement};
+use checker::value::Value;
 use results::history::HistorySource;
 use results::{Check, CheckVerdict, RunVerdict};
 
@@ -49,6 +50,8 @@ pub fn history_file(
     };
     Ok(conclude(source, rules, judged, &watch))
 }
+
+const MULTI_REGISTER: Model = Model::Standard(ModelKind::MultiRegister);
 
 /// A history with the flags that apply to every model.
 #[derive(Clone, Copy)]
@@ -139,7 +142,13 @@ impl File<'_> {
             Some(Kind::Lists) => self.by(By::ListAppend),
             // Without a level, all of them must be linearizable.
             Some(Kind::Registers) if has_level => self.by(By::RwRegister),
-            Some(_) if self.init.is_some_and(Init::needs_rw_register) => self.by(By::RwRegister),
+            Some(_) if self.init.is_some_and(Init::needs_rw_register) => {
+                let judged = self.by(By::RwRegister)?;
+                // `rw-register` cannot attribute a value that is written twice.
+                let is_open = judged.is(CheckVerdict::Unknown) && self.init != Some(&Init::Unknown) && !judged.tally.lacks_invocations;
+                let second = is_open.then(|| self.as_object(Some(MULTI_REGISTER)).ok()).flatten();
+                Ok(second.filter(|it| !it.is(CheckVerdict::Unknown)).unwrap_or(judged))
+            }
             Some(Kind::Either) if has_level => self.by(By::ListAppend),
             None if has_level => {
                 let problem = match self.source.is_lasting() {
@@ -156,10 +165,21 @@ impl File<'_> {
     }
 
     fn as_object(self, model: Option<Model>) -> Result<HistoryJudged, JudgeError> {
+        let init = match self.init {
+            Some(init @ Init::Same(value))
+                if model == Some(MULTI_REGISTER)
+                    && init.needs_rw_register()
+                    && self.source.is_lasting() =>
+            {
+                let keys = transactions::keys(self.source, self.watch).into_iter();
+                Some(Init::Same(Value::list(keys.map(|key| Value::list([key, value.clone()])))))
+            }
+            init => init.cloned(),
+        };
         let question = object::Question {
             source: self.source,
             model,
-            init: self.init.cloned(),
+            init,
             faults: None,
             verify: self.verify,
             claim: None,

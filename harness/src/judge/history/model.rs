@@ -69,6 +69,10 @@ const fn aliases(kind: ModelKind) -> Aliases {
     }
 }
 
+/// Jepsen's tests call a transaction `read` or `write` if it does only that. These names are no
+/// evidence of `multi-register`, so they are not among its aliases.
+const TRANSACTION_NAMES: [&str; 6] = ["read", "write", "r", "w", "get", "put"];
+
 /// Whether the model has an operation of this name. Histories may also drain a queue, which is judged as
 /// the dequeues that it stands for.
 fn has_operation(kind: ModelKind, name: &str) -> bool {
@@ -79,6 +83,9 @@ fn has_operation(kind: ModelKind, name: &str) -> bool {
 pub fn renamed(kind: ModelKind, f: &Name) -> Option<Name> {
     if has_operation(kind, f) {
         return None;
+    }
+    if kind == ModelKind::MultiRegister && TRANSACTION_NAMES.contains(&&**f) {
+        return Some("txn".into());
     }
     aliases(kind).iter().find(|(other, _)| is_same(other, f)).map(|(_, name)| Name::from(*name))
 }
@@ -195,9 +202,10 @@ impl Guess {
     /// there are several.
     pub fn so_far(&self) -> Option<Result<ModelKind, String>> {
         if let Some((line, f)) = &self.transaction {
+            let rename = if TRANSACTION_NAMES.contains(&&**f) { "" } else { "call it txn and " };
             return Some(Err(format!(
                 "line {line}: {f} is invoked with a list of reads and writes, which is a \
-                 transaction, not a register operation; if it is atomic, use --model \
+                 transaction, not a register operation; if it is atomic, {rename}use --model \
                  multi-register"
             )));
         }

@@ -53,6 +53,17 @@ pub fn kind(source: &HistorySource, watch: &Arc<Watch>) -> Option<Kind> {
     has_any.then_some(Kind::Either)
 }
 
+/// The keys that the transactions of a history name.
+pub fn keys(source: &HistorySource, watch: &Arc<Watch>) -> BTreeSet<Value> {
+    let reader = HistoryReader::open_source(source, &watch.for_reader());
+    let mut keys = BTreeSet::new();
+    for event in reader.into_iter().flatten().map_while(Result::ok) {
+        let steps = event.value.as_list().filter(|_| event.kind == EventKind::Invoke);
+        keys.extend(steps.into_iter().flatten().filter_map(|it| it.as_list()?.get(1).cloned()));
+    }
+    keys
+}
+
 /// What a step says of the kind of transactions.
 fn shows(step: &Value, event: EventKind) -> Option<Kind> {
     let step = step.as_list()?;

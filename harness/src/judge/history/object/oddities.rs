@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use checker::history::{Event, EventKind};
 use checker::value::Value;
+use results::history::is_transaction;
 
 use super::names::Role;
 
@@ -40,7 +41,7 @@ impl Oddities {
             EventKind::Invoke => {
                 *(if event.key.is_some() { &mut self.has_key } else { &mut self.has_none }) = true;
                 self.has_drain |= role.drains;
-                self.has_given_read |= role.reads && event.value != Value::Null;
+                self.has_given_read |= role.reads && event.value != Value::Null && !is_transaction(&event.value);
                 if role.writes {
                     let puts_collection = is_collection();
                     self.puts_collection |= puts_collection;

@@ -8,7 +8,7 @@ use checker::history::{Event, EventKind, HistoryBuilder, HistoryError};
 use checker::model::{ModelKind, ModelSpec};
 use checker::stream::{StreamChecker, StreamError};
 use checker::value::Value;
-use results::history::HistoryReader;
+use results::history::{HistoryReader, is_transaction};
 
 use super::Question;
 use super::names::Names;
@@ -132,9 +132,9 @@ impl<'a> Reading<'a> {
 
 /// A key or register that an event names.
 fn named(event: &Event) -> Option<Value> {
-    event.key.clone().or_else(|| match &*event.f {
-        "txn" => event.value.as_list()?.first()?.as_list()?.get(1).cloned(),
-        _ => None,
+    event.key.clone().or_else(|| match is_transaction(&event.value) {
+        true => event.value.as_list()?.first()?.as_list()?.get(1).cloned(),
+        false => None,
     })
 }
 
