@@ -30,8 +30,6 @@ pub struct Client {
     pub queued: Vec<Operation>,
     /// In the end: whether the workload has nothing left for it.
     pub is_through: bool,
-    /// In the end: what it did last, and what came of it.
-    pub last_look: Option<(Operation, Outcome)>,
     /// The operation under way.
     pub current: Option<Current>,
 }
@@ -111,7 +109,6 @@ impl Client {
             target: None,
             queued: Vec::new(),
             is_through: false,
-            last_look: None,
             current: None,
         }
     }

@@ -25,6 +25,7 @@ use super::event::{Action, ClientIndex, Complete, Invoke, Nanos, nanos};
 use super::limits;
 use super::lulls::Lulls;
 use super::nodes::ms;
+use super::pacing::Pacing;
 use super::totals::Totals;
 
 /// How often a client picks any node at random instead of the one that served it last. Nodes that
@@ -64,6 +65,7 @@ pub struct Clients {
     /// What they begin next.
     agenda: Agenda,
     answers: Answers,
+    pacing: Pacing,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,6 +112,7 @@ impl Clients {
             totals: Totals::default(),
             agenda: Agenda::default(),
             answers: Answers::default(),
+            pacing: Pacing::default(),
         }
     }
 
@@ -273,6 +276,7 @@ impl Clients {
     /// or [`Clients::forget_queued`]. What ends without an answer is done again.
     pub fn finish(&mut self, now: Nanos, workload: &Behaviours) {
         self.mode = Mode::Finishing;
+        self.pacing = Pacing::after(self.totals.all());
         let looks = self.agenda.last_looks(workload);
         for client in &mut self.clients {
             client.due = now;
@@ -653,18 +657,12 @@ impl Clients {
         }
         let is_answered = matches!(outcome, Outcome::Ok(_));
         if current.is_final && self.mode == Mode::Finishing {
-            let look = (current.operation.clone(), outcome.clone());
-            if !is_answered {
-                if self.agenda.is_scripted() {
-                    client.queued.push(current.operation.clone());
-                }
-                let pause = client.next_draw().range(limits::RETRY_PAUSE_MS);
-                client.due = now.saturating_add(ms(pause));
-            } else if client.last_look.as_ref() == Some(&look) {
-                // What it waits for takes its time.
+            if !is_answered && self.agenda.is_scripted() {
+                client.queued.push(current.operation.clone());
+            }
+            if self.pacing.pauses(at, &current.operation, &outcome) {
                 client.due = now.saturating_add(nanos(limits::LOOK_PAUSE));
             }
-            client.last_look = Some(look);
         }
         out.push(Action::Complete(Complete {
             process,

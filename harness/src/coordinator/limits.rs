@@ -65,7 +65,7 @@ pub const BEFORE_CALM: u64 = 3;
 /// reads may be retried.
 pub const FINAL_READS: Duration = Duration::from_secs(10);
 
-/// Pause of a client that looks for something in the end and has found nothing new.
+/// The pause after a final operation that made no progress.
 pub const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Contract breaches noted of a run; more are of no further use.

@@ -23,6 +23,7 @@ mod lulls;
 mod nodes;
 mod op_script;
 mod operator;
+mod pacing;
 mod pending_fault;
 mod phases;
 mod recovery;
