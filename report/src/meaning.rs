@@ -174,6 +174,14 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::WholeRun,
     },
     Meaning {
+        name: "durability",
+        question: "whether acknowledged appends survive",
+        expected: "final reads show every acknowledged append",
+        violated: "Lost write: after faults were healed, reads still lacked an acknowledged \
+                   append at the recovery limit.",
+        remedy: Remedy::QuietMachine,
+    },
+    Meaning {
         name: "replicas",
         question: "whether the replicas converge",
         expected: "all replicas converge",

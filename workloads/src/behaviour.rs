@@ -61,6 +61,11 @@ pub trait Behaviour: Send {
     /// In the end every client looks at what is left, one operation after the other until there is none.
     fn last(&mut self, client: usize) -> Option<Operation>;
 
+    /// Whether this final read has yet to confirm acknowledged writes: it failed, or it lacks one.
+    fn is_unconfirmed(&self, _outcome: &Outcome) -> bool {
+        false
+    }
+
     /// An operation that shows what this one may have changed, if there is any.
     fn look(&self, operation: &Operation) -> Option<Operation>;
 
@@ -268,6 +273,11 @@ impl Behaviours {
     pub fn last(&mut self, client: usize) -> Option<Operation> {
         let (part, client) = self.part(client);
         part.last(client)
+    }
+
+    /// [`Behaviour::is_unconfirmed`].
+    pub fn is_unconfirmed(&self, client: usize, outcome: &Outcome) -> bool {
+        self.part_of(client).is_unconfirmed(outcome)
     }
 
     /// [`Behaviour::failure`].

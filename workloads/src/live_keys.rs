@@ -100,6 +100,11 @@ impl<T: Default> LiveKeys<T> {
         &self.live
     }
 
+    /// All keys so far, including retired ones.
+    pub fn all(&self) -> std::ops::Range<u64> {
+        0..self.next
+    }
+
     /// A key in use, each equally likely.
     pub fn draw(&self, draw: &mut Draw) -> u64 {
         self.live[draw.below(self.live.len() as u64) as usize]

@@ -2,6 +2,8 @@
 //!
 //! Each value is written once for a key, so that a read shows which write it saw.
 
+use std::collections::{HashMap, HashSet};
+
 use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Map, Value as Json, json};
 
@@ -13,6 +15,8 @@ use crate::{Meaning, Operation, Outcome, meaning};
 /// Most steps of a transaction.
 const STEPS_MAX: u64 = 4;
 const WRITE_SHARE: f64 = 0.5;
+/// Most keys of a final read.
+const FINAL_KEYS_MAX: usize = 8;
 
 /// Clients that do transactions.
 pub(crate) struct Transactions {
@@ -23,8 +27,10 @@ pub(crate) struct Transactions {
     clients: usize,
     keys: LiveKeys<()>,
     names: Names,
-    /// The keys that each client still reads in the end.
+    /// The keys that each client still reads in the end, the next ones last.
     last: Option<Vec<Vec<u64>>>,
+    /// The acknowledged appends by key, which a script may name freely.
+    appended: HashMap<Json, Vec<Json>>,
 }
 
 impl Transactions {
@@ -42,6 +48,7 @@ impl Transactions {
             keys: LiveKeys::new(settings, names),
             names,
             last: None,
+            appended: HashMap::new(),
         })
     }
 
@@ -77,6 +84,11 @@ pub(crate) fn interpret(asked: &Json, reply: &AnyReply) -> Meaning {
         is_whole.then(|| done.clone().into())
     };
     meaning::of_reply(reply, "txn_ok", steps)
+}
+
+/// The steps with this function.
+fn named<'a>(steps: &'a Json, name: &'a str) -> impl Iterator<Item = &'a Json> {
+    steps.as_array().into_iter().flatten().filter(move |step| step[0] == name)
 }
 
 /// The keys that a transaction touches, once each.
@@ -132,11 +144,21 @@ impl Behaviour for Transactions {
         if matches!(outcome, Outcome::Info(_)) {
             numbers.iter().for_each(|&key| self.keys.unknown(key));
         }
-        if let Some(last) = &mut self.last
-            && matches!(outcome, Outcome::Ok(_))
-        {
-            last[client].retain(|key| !numbers.contains(key));
+        let Outcome::Ok(steps) = outcome else { return };
+        for step in named(steps, "append") {
+            self.appended.entry(step[1].clone()).or_default().push(step[2].clone());
         }
+        if let Some(last) = &mut self.last {
+            while last[client].pop_if(|key| numbers.contains(key)).is_some() {}
+        }
+    }
+
+    fn is_unconfirmed(&self, outcome: &Outcome) -> bool {
+        let Outcome::Ok(steps) = outcome else { return !self.appended.is_empty() };
+        named(steps, "r").any(|read| {
+            let shown: HashSet<&Json> = read[2].as_array().into_iter().flatten().collect();
+            self.appended.get(&read[1]).into_iter().flatten().any(|it| !shown.contains(it))
+        })
     }
 
     fn probe(&self) -> AnyRequest {
@@ -148,10 +170,9 @@ impl Behaviour for Transactions {
     }
 
     fn last(&mut self, client: usize) -> Option<Operation> {
-        let live = self.keys.live().to_vec();
-        let last = self.last.get_or_insert_with(|| shares(live, self.clients));
-        let keys = last[client].clone();
-        (!keys.is_empty()).then(|| self.read_all(&keys))
+        let last = self.last.get_or_insert_with(|| shares(self.keys.all().collect(), self.clients));
+        let keys = last[client].rchunks(FINAL_KEYS_MAX).next()?.to_vec();
+        Some(self.read_all(&keys))
     }
 
     fn look(&self, operation: &Operation) -> Option<Operation> {

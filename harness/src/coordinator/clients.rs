@@ -66,6 +66,8 @@ pub struct Clients {
     agenda: Agenda,
     answers: Answers,
     pacing: Pacing,
+    /// Until when final reads that lack an acknowledged write are repeated, if they are.
+    confirm_until: Option<Nanos>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -113,6 +115,7 @@ impl Clients {
             agenda: Agenda::default(),
             answers: Answers::default(),
             pacing: Pacing::default(),
+            confirm_until: None,
         }
     }
 
@@ -273,8 +276,10 @@ impl Clients {
     }
 
     /// Lets clients look once more at everything that was touched, until there is nothing left to look at
-    /// or [`Clients::forget_queued`]. What ends without an answer is done again.
-    pub fn finish(&mut self, now: Nanos, workload: &Behaviours) {
+    /// or [`Clients::forget_queued`]. What ends without an answer is done again. So is a read that lacks
+    /// an acknowledged write, until one that was invoked at `confirm_until` or later.
+    pub fn finish(&mut self, now: Nanos, workload: &Behaviours, confirm_until: Option<Nanos>) {
+        self.confirm_until = confirm_until;
         self.mode = Mode::Finishing;
         self.pacing = Pacing::after(self.totals.all());
         let looks = self.agenda.last_looks(workload);
@@ -657,7 +662,10 @@ impl Clients {
         }
         let is_answered = matches!(outcome, Outcome::Ok(_));
         if current.is_final && self.mode == Mode::Finishing {
-            if !is_answered && self.agenda.is_scripted() {
+            let is_early = |until| !is_answered || current.invoked_at < until;
+            if !is_answered && self.agenda.is_scripted()
+                || self.confirm_until.is_some_and(is_early) && workload.is_unconfirmed(at, &outcome)
+            {
                 client.queued.push(current.operation.clone());
             }
             if self.pacing.pauses(at, &current.operation, &outcome) {

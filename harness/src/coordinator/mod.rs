@@ -123,6 +123,8 @@ pub struct Plan {
     pub start_limit: Duration,
     /// How long the healed cluster may take to make progress.
     pub recovery_limit: Duration,
+    /// How long final reads may lack an acknowledged append, if that is checked.
+    pub durable_within: Option<Duration>,
     /// Whether a node that ended by itself may be started again: its system promises that state
     /// survives. Where it does not, the harness would make it forget what it never vowed to keep.
     pub durable: bool,
@@ -170,6 +172,7 @@ pub struct Coordinator {
     heal_at: Nanos,
     start_limit: Duration,
     recovery_limit: Nanos,
+    durable_within: Option<Duration>,
     family: &'static Family,
     confirmation: Option<Confirmation>,
     durable: bool,
@@ -245,6 +248,7 @@ impl Coordinator {
             time_limit: nanos(plan.pace.length),
             start_limit: plan.start_limit,
             recovery_limit: nanos(plan.recovery_limit),
+            durable_within: plan.durable_within,
             family: plan.family,
             confirmation: plan.confirmation,
             durable: plan.durable,

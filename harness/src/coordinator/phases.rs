@@ -239,8 +239,10 @@ impl Coordinator {
             Phase::Settling { until } => (now >= *until).then(|| {
                 self.clients.exclude(|node| self.nodes.has_failed(node));
                 // Reads after everything else show a lost write even if no client read that key since.
-                self.clients.finish(now, &self.workload);
-                Phase::LastReads { until: now.saturating_add(nanos(limits::FINAL_READS)) }
+                let confirm_until = self.durable_within.map(|it| now.saturating_add(nanos(it)));
+                self.clients.finish(now, &self.workload, confirm_until);
+                let until = confirm_until.unwrap_or(now).saturating_add(nanos(limits::FINAL_READS));
+                Phase::LastReads { until }
             }),
             Phase::LastReads { until } => {
                 if now >= *until {

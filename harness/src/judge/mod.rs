@@ -20,6 +20,7 @@ use history::findings::Extent;
 use history::tally::Tally;
 
 pub use history::by::By;
+pub use history::durability::DURABILITY;
 pub use history::file::history_file;
 pub use history::init::Init;
 pub use run::availability::AVAILABILITY;

@@ -263,6 +263,7 @@ impl Prepared {
             },
             start_limit: scenario.start_limit.0,
             recovery_limit: self.recovery_limit(),
+            durable_within: self.workloads.durable_within(self.recovery_limit()),
             durable: self.system.model.durable,
             forwards: self.system.model.forwards && can.routes_messages,
             transient_errors: self.system.transient_errors.clone(),
@@ -283,7 +284,7 @@ impl Prepared {
         subnet: Option<String>,
         workload: &Behaviours,
     ) -> Manifest {
-        let parts = self.workloads.parts(workload);
+        let parts = self.workloads.parts(workload, self.recovery_limit());
         let first = &parts[0];
         let is_foreign = self.system.client.is_some();
         let traces = self.scenario.trace && self.system.writes_traces(self.describe.as_ref());

@@ -8,7 +8,7 @@ use checker::value::Value;
 use protocol::NodeId;
 use results::manifest::{Manifest, WorkloadModel};
 use results::script::OpScript;
-use results::{Resolved, RunDir};
+use results::{Resolved, RunDir, Span};
 use workloads::behaviour::{Behaviours, JudgedBy};
 use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
 use workloads::{Keys, Settings};
@@ -23,6 +23,8 @@ use crate::system::{Promises, Reads, System};
 pub struct Workloads {
     all: Vec<Chosen>,
     promises: Promises,
+    /// The system's `model.durable`.
+    is_durable: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -41,6 +43,10 @@ impl Chosen {
         }
     }
 
+    fn appends(&self) -> bool {
+        self.entry().is_some_and(|entry| entry.description.model == By::ListAppend.name())
+    }
+
     fn entry(&self) -> Option<&'static Entry> {
         match self {
             Chosen::Known(entry) => Some(entry),
@@ -48,6 +54,9 @@ impl Chosen {
         }
     }
 }
+
+/// The time in which replicas with eventual reads must converge.
+const CONVERGENCE: Duration = Duration::from_secs(10);
 
 /// Operations a second where copies are compared and no rate is given: each read shows everything, and nodes tell each
 /// other everything.
@@ -119,7 +128,7 @@ impl Workloads {
             let level = scenario.consistency.parse::<Isolation>();
             promises.transactions = Some(level.map_err(|error| UsageError(error.to_string()))?);
         }
-        Ok(Workloads { all, promises })
+        Ok(Workloads { all, promises, is_durable: system.model.durable })
     }
 
     /// Whether one is a user's own, so that operations may have any name.
@@ -174,8 +183,21 @@ impl Workloads {
         manifest.write(&run.manifest())
     }
 
+    /// How long final reads may lack an acknowledged append, if the check `durability` applies. From
+    /// strong snapshot isolation upwards, one such read is already an anomaly.
+    pub fn durable_within(&self, recovery_limit: Duration) -> Option<Duration> {
+        let staleness = match self.promises.reads {
+            Reads::Within(span) => span.0,
+            Reads::Eventual => CONVERGENCE,
+            Reads::Linearizable => Duration::ZERO,
+        };
+        let is_implied = self.promises.level().implies(Level::StrongSnapshotIsolation.into());
+        let appends = self.all.iter().any(Chosen::appends);
+        (self.is_durable && appends && !is_implied).then(|| recovery_limit.max(staleness))
+    }
+
     /// How the history of each is judged.
-    pub fn parts(&self, behaviours: &Behaviours) -> Vec<Part> {
+    pub fn parts(&self, behaviours: &Behaviours, recovery_limit: Duration) -> Vec<Part> {
         let part = |((name, judged_by), chosen): ((&str, JudgedBy), &Chosen)| {
             let WorkloadModel { name: model, init } = recorded(&judged_by);
             let mut part = Part {
@@ -184,6 +206,7 @@ impl Workloads {
                 init,
                 consistency: None,
                 reads_within: None,
+                durable_within: self.durable_within(recovery_limit).filter(|_| chosen.appends()).map(Span),
             };
             let need = chosen.entry().map(|entry| entry.need);
             match (need, self.promises.reads) {
@@ -287,7 +310,7 @@ mod tests {
             Workloads::new(&scenario, &system(promises)).map_err(|error| error.to_string())?;
         let settings =
             Settings { seed: 1, clients: 10, keys: 2, ops_per_key: 9, unknowns_per_key: 9 };
-        Ok(workloads.parts(&workloads.begin(&settings, Keys::Text, &[]).unwrap()))
+        Ok(workloads.parts(&workloads.begin(&settings, Keys::Text, &[]).unwrap(), scenario.recovery_limit.0))
     }
 
     #[test]
@@ -305,6 +328,20 @@ mod tests {
         assert_eq!(judged("list-append", "reads = \"5s\""), serializable);
         assert_eq!(judged("queue", "reads = \"eventual\""), ("queue".into(), None, None));
         assert_eq!(parts("register, set", "").unwrap().len(), 2);
+    }
+
+    #[test]
+    fn durability_is_checked_where_the_level_allows_stale_reads() {
+        for (workload, promises, seconds) in [
+            ("list-append", "", None),
+            ("list-append", "transactions = \"serializable\"", Some(30)),
+            ("list-append", "transactions = \"strong-read-committed\"", Some(30)),
+            ("list-append", "reads = \"50s\"", Some(50)),
+            ("rw-register", "transactions = \"serializable\"", None),
+        ] {
+            let within = parts(workload, promises).unwrap()[0].durable_within;
+            assert_eq!(within.map(|it| it.0.as_secs()), seconds, "{workload} {promises}");
+        }
     }
 
     #[test]

@@ -143,3 +143,39 @@ fn a_workload_can_be_two_programs() {
     let done = run(&file("[\"sh\", \"-c\", \"echo '{}'; echo too late >&2\"]", accuses), "dead");
     assert!(done.expect(HARNESS_FAILURE).words().contains("too late"));
 }
+
+/// The flags for a run of `fixtures/lists.py` with this habit.
+fn lists(scene: &Scene, habit: &str) -> String {
+    let program = scene.file("lists.py", include_str!("../fixtures/lists.py"));
+    let text = format!(
+        "name = \"lists\"\ncommand = [\"python3\", {program:?}, {habit:?}]\nmodes = [\"stdio\"]\n\
+         [promises]\ntransactions = \"serializable\"\n[model]\nfamily = \"none\"\ndurable = true\n\
+         retry_safe = false\npeer_delivery = \"lossy\"\n"
+    );
+    format!(
+        "--system {} --nodes 1 --clients 2 --faults none --seed 1 --rate 100 --time-limit 1s \
+         --min-ok 5 --start-limit 10m --format json",
+        scene.file("lists.toml", text)
+    )
+}
+
+#[test]
+fn an_append_that_nobody_read_is_lost_only_if_final_reads_keep_lacking_it() {
+    if !has_python("durability") {
+        return;
+    }
+    for (habit, limit, code, expected) in
+        [("lags", "10m", VALID, "valid"), ("loses", "1s", VIOLATION, "violation")]
+    {
+        let scene = Scene::new(&format!("durability-{habit}"));
+        // The key of the lost append has retired by the end.
+        let flags = format!("--workload list-append --ops-per-key 3 --recovery-limit {limit}");
+        let args = format!("run {} {flags} --out out", lists(&scene, habit));
+        let verdict = scene.decided(&args).expect(code).json();
+        assert_eq!(check(&verdict, "serializable")["verdict"], "valid", "{verdict}");
+        assert_eq!(check(&verdict, "durability")["verdict"], expected, "{verdict}");
+        let again = scene.whitewater("check out/latest --format json").expect(code).json();
+        assert_eq!(check(&again, "durability"), check(&verdict, "durability"));
+        scene.whitewater("check out/latest/history.jsonl --consistency serializable").expect(VALID);
+    }
+}

@@ -181,6 +181,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         },
         start_limit: seconds(60),
         recovery_limit: seconds(20),
+        durable_within: None,
         durable: true,
         forwards: false,
         transient_errors: Vec::new(),

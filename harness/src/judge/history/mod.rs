@@ -2,6 +2,7 @@
 
 pub(super) mod by;
 mod coverage;
+pub(super) mod durability;
 pub(super) mod events;
 pub(super) mod file;
 pub(super) mod findings;

@@ -35,7 +35,7 @@ use super::history::model::Model;
 use super::history::object::{self, Claim, Judged, Question};
 use super::history::tally::{FaultTimes, Origin};
 use super::history::transactions::{self, Kind};
-use super::history::{events, questions};
+use super::history::{durability, events, questions};
 use super::signature::causes;
 use super::watch::{Ended, Watch};
 use super::{By, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
@@ -229,7 +229,13 @@ fn judge_histories(
                     Some(level) => level.or(part.level(run)?),
                     None => Requirement::default().or(part.level(run)?),
                 };
-                transactions::judge(&source, kind, level, None, options.verify, origin, &watch())?
+                let mut judged =
+                    transactions::judge(&source, kind, level, None, options.verify, origin, &watch())?;
+                if let Some(within) = part.durable_within {
+                    let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
+                    judged.checks.push(durability::check(&source, healed_ns, within, &watch())?);
+                }
+                judged
             }
             By::Revisioned => {
                 super::history::revisioned::judge(&source, None, options.verify, origin, &watch())?

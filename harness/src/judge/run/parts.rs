@@ -40,6 +40,9 @@ pub struct Part {
     /// How old the state may be that reads show; absent: they show the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads_within: Option<Span>,
+    /// How long final reads may lack an acknowledged append; absent: `durability` is not checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub durable_within: Option<Span>,
 }
 
 impl Part {
@@ -68,7 +71,7 @@ impl Part {
 
     /// Whether `model` of `run.json` says it all.
     fn is_plain(&self) -> bool {
-        self.consistency.is_none() && self.reads_within.is_none()
+        self.consistency.is_none() && self.reads_within.is_none() && self.durable_within.is_none()
     }
 }
 
@@ -90,6 +93,7 @@ pub fn of(manifest: &Manifest) -> Vec<Part> {
             init: manifest.model.init.clone(),
             consistency: None,
             reads_within: None,
+            durable_within: None,
         }]
     })
 }

@@ -37,6 +37,7 @@ const CHECKS: &[&str] = &[
     ASSERTIONS,
     AVAILABILITY,
     "confidentiality",
+    "durability",
     "replicas",
     LOG_ALARMS,
     "node-contract",

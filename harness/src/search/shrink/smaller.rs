@@ -76,6 +76,8 @@ pub fn recovery_limit(scenario: &Resolved, check: &Signature) -> Span {
     let least = match check.check() {
         // It is also the time that a node without `status` gets to catch up.
         AVAILABILITY => scenario.recovery_limit.0,
+        // With less, a lagging replica would pass for a lost write.
+        crate::judge::DURABILITY => scenario.recovery_limit.0,
         LIVENESS => {
             (timeout * ELECTIONS_MIN).max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS_MIN))
         }
