@@ -93,6 +93,7 @@ macro_rules! scenario_keys {
             disk_model: Option<crate::power_loss::DiskModel>,
             availability: Option<bool>,
             gst: Option<Span>,
+            init: Option<Json>,
             byzantine: Option<ByzantineNodes>,
             twins: bool,
             binary: Option<String>,
@@ -114,6 +115,7 @@ macro_rules! scenario_keys {
                     timing: file.timing,
                     options: Overrides::new(file.binary, file.env)
                         .with_upgrade(file.upgrade_to, file.rollback).with_availability(file.availability).with_disk_model(file.disk_model)
+                        .with_init(file.init.map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned)))
                         .with_byzantine(file.byzantine, file.twins)
                         .over(branch::stored(Overrides::with_gst(file.options, file.gst), &file.branch, file.variants)),
                     fault: file.fault,

@@ -67,8 +67,10 @@ fn with_keys(scenario: &Resolved, comments: &[String], keys: &[&str]) -> String 
         availability,
         byzantine,
         twins,
+        init,
         ..
     } = scenario.overrides();
+    line(&mut out, "init", &init.into());
     line(&mut out, "availability", &availability.into());
     line(&mut out, "byzantine", &serde_json::json!(byzantine));
     line(&mut out, "twins", &twins.then_some(true).into());

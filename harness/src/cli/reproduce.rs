@@ -32,9 +32,6 @@ pub struct HistoryFlags {
     /// Model to check the history against [default: inferred from the operations].
     #[arg(long, help_heading = "History")]
     model: Option<By>,
-    /// Initial state of the history, as for `check`.
-    #[arg(long, value_name = "VALUE", allow_negative_numbers = true, help_heading = "History")]
-    init: Option<String>,
     /// First seed of the search [default: 1].
     #[arg(long, help_heading = "History")]
     seed: Option<u32>,
@@ -51,7 +48,7 @@ impl HistoryFlags {
             options: overrides.over(Default::default()),
             ..Scenario::default()
         };
-        let has_own = self.model.is_some() || self.init.is_some() || self.seed.is_some();
+        let has_own = self.model.is_some() || self.seed.is_some();
         if has_own || self.scenario.scenario() != allowed {
             return Err(usage(
                 "a run directory fixes its scenario: to change it, replay the run's history.jsonl",
@@ -61,7 +58,7 @@ impl HistoryFlags {
     }
 
     fn rules(&self) -> Result<HistoryRules, UsageError> {
-        let init = self.init.as_deref().map(Init::parse).transpose();
+        let init = self.scenario.init.as_deref().map(Init::parse).transpose();
         let level = self.scenario.scenario().consistency.map(|it| it.parse::<Isolation>());
         let level = level.transpose().map_err(usage)?;
         Ok(HistoryRules {
@@ -108,7 +105,8 @@ pub fn main(
     verbose: bool,
     format: Format,
 ) -> anyhow::Result<u8> {
-    let scenario = flags.scenario.scenario();
+    // `--init` describes the history; the system starts in its own initial state.
+    let scenario = flags.scenario.without_init();
     let budget = scenario.budget.map_or(BUDGET_DEFAULT, |budget| budget.time);
     let reproduction = Reproduction::open(source, flags.rules()?, scenario, &Terminal)?;
     if format == Format::Text {

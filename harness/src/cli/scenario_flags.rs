@@ -104,6 +104,11 @@ pub struct ScenarioFlags {
     /// Isolation level to check transactions against [default: the one the system declares].
     #[arg(long, value_name = "LEVEL", help_heading = "Workload")]
     consistency: Option<String>,
+    /// Initial state of the workload's objects, as for `check`; in `replay`, that of the history
+    /// [default: the model's initial state].
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true, help_heading = "Workload")]
+    #[arg(hide_short_help = true)]
+    pub init: Option<String>,
     /// Concurrent clients [default: 10, in lockstep 12].
     #[arg(long, help_heading = "Workload")]
     clients: Option<u32>,
@@ -176,6 +181,13 @@ pub struct ScenarioFlags {
 impl ScenarioFlags {
     /// The flags as a scenario; the seed is not part of it.
     pub fn scenario(&self) -> Scenario {
+        let mut scenario = self.without_init();
+        scenario.options = Overrides::default().with_init(self.init.clone()).over(scenario.options);
+        scenario
+    }
+
+    /// The same without `--init`.
+    pub fn without_init(&self) -> Scenario {
         Scenario {
             system: self.system.clone().or_else(|| self.node.clone()),
             nodes: self.nodes,

@@ -14,7 +14,7 @@ use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
 use workloads::{Keys, Settings};
 
 use super::UsageError;
-use crate::judge::{By, Part, history_part, note_answer};
+use crate::judge::{By, Init, Part, history_part, note_answer};
 use crate::programs::{self, Generator, OwnWorkload};
 use crate::system::{Promises, Reads, System};
 
@@ -123,6 +123,7 @@ impl Workloads {
                 scenario.nodes
             )));
         }
+        check_init(scenario, &all, &system.promises).map_err(UsageError)?;
         let mut promises = system.promises.clone();
         if !scenario.consistency.is_empty() {
             let level = scenario.consistency.parse::<Isolation>();
@@ -222,6 +223,20 @@ impl Workloads {
         };
         behaviours.judged_by().zip(&self.all).map(part).collect()
     }
+}
+
+/// Checks that the model of each workload can start from the scenario's `init`.
+fn check_init(scenario: &Resolved, all: &[Chosen], promises: &Promises) -> Result<(), String> {
+    let Some(init) = Init::of_scenario(scenario)? else { return Ok(()) };
+    all.iter().try_for_each(|chosen| {
+        let model = match chosen {
+            Chosen::Known(entry) if entry.need == Need::FreshReads && promises.reads == Reads::Eventual => None,
+            Chosen::Known(entry) => Some(entry.description.model),
+            Chosen::Own(own) => own.model.as_deref(),
+        };
+        let refusal = || format!("the checker of workload `{}` takes no --init", chosen.name());
+        init.check(model.ok_or_else(refusal)?.parse()?)
+    })
 }
 
 /// A user's own workload.

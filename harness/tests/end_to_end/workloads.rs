@@ -179,3 +179,21 @@ fn an_append_that_nobody_read_is_lost_only_if_final_reads_keep_lacking_it() {
         scene.whitewater("check out/latest/history.jsonl --consistency serializable").expect(VALID);
     }
 }
+
+#[test]
+fn a_run_is_judged_from_its_initial_state_also_later() {
+    if !has_python("run --init") {
+        return;
+    }
+    let scene = Scene::new("run-init");
+    let flags = format!("{} --workload rw-register --recovery-limit 10m", lists(&scene, "zero"));
+    scene.whitewater(&format!("run {flags} --out null")).expect(VIOLATION);
+    scene.decided(&format!("run {flags} --init 0 --out flag")).expect(VALID);
+    scene.whitewater("check flag/latest").expect(VALID);
+    let scenario = scene.file("zero.toml", "init = 0\n");
+    scene.decided(&format!("run {scenario} {flags} --out key")).expect(VALID);
+    for (workload, init) in [("list-append", "0"), ("counter", "[1]"), ("echo", "0"), ("set", "{")] {
+        let done = scene.whitewater(&format!("run --workload {workload} --init {init} --out none"));
+        assert!(done.expect(USAGE).words().contains("--init"), "{workload}");
+    }
+}

@@ -1,5 +1,5 @@
 //! The scenario keys `binary`, `[env]`, `upgrade_to`, `rollback`, `disk_model`, `availability`,
-//! `gst`, `byzantine` and `twins`.
+//! `gst`, `init`, `byzantine` and `twins`.
 //!
 //! [`Scenario`](super::Scenario) and [`Resolved`](super::Resolved) are exhaustive, so they keep
 //! these keys in `options`, under reserved names such as `@binary` and `@env.NAME`.
@@ -20,6 +20,7 @@ const BYZANTINE: &str = "@byzantine";
 const TWINS: &str = "@twins";
 const DISK_MODEL: &str = "@disk_model";
 const GST: &str = "@gst";
+const INIT: &str = "@init";
 const UPGRADE_TO: &str = "@upgrade_to";
 const ROLLBACK: &str = "@rollback";
 const ENV: &str = "@env.";
@@ -44,6 +45,8 @@ pub struct Overrides {
     pub byzantine: Option<ByzantineNodes>,
     /// Whether they have twins even if no fault `twins` is selected.
     pub twins: bool,
+    /// The initial state of the workload's objects, as `check --init` takes it.
+    pub init: Option<String>,
     /// Whether a replay may execute files from the run directory. Never stored or read from a file.
     pub trust_embedded: bool,
 }
@@ -58,6 +61,12 @@ impl Overrides {
     #[must_use]
     pub fn with_disk_model(self, disk_model: Option<DiskModel>) -> Overrides {
         Overrides { disk_model, ..self }
+    }
+
+    /// Sets `init`.
+    #[must_use]
+    pub fn with_init(self, init: Option<String>) -> Overrides {
+        Overrides { init, ..self }
     }
 
     /// Sets `trust_embedded`.
@@ -112,6 +121,7 @@ impl Overrides {
         Overrides::new(options.get(BINARY).map(text), options.iter().filter_map(variable).collect())
             .with_disk_model(options.get(DISK_MODEL).and_then(|it| it.as_str()?.parse().ok()))
             .with_upgrade(options.get(UPGRADE_TO).map(text), options.contains_key(ROLLBACK))
+            .with_init(options.get(INIT).map(text))
             .with_availability(options.get(AVAILABILITY).and_then(Json::as_bool))
             .with_byzantine(
                 options.get(BYZANTINE).and_then(|it| ByzantineNodes::deserialize(it).ok()),
@@ -123,6 +133,7 @@ impl Overrides {
     pub fn over(&self, mut options: BTreeMap<String, Json>) -> BTreeMap<String, Json> {
         options.extend(self.availability.map(|is_on| (AVAILABILITY.to_owned(), is_on.into())));
         options.extend(self.byzantine.as_ref().map(|it| (BYZANTINE.to_owned(), json!(it))));
+        options.extend(self.init.as_deref().map(|init| (INIT.to_owned(), init.into())));
         options.extend(self.twins.then(|| (TWINS.to_owned(), true.into())));
         options.extend(self.binary.as_deref().map(|path| (BINARY.to_owned(), path.into())));
         options.extend(self.upgrade_to.as_deref().map(|to| (UPGRADE_TO.to_owned(), to.into())));
@@ -138,7 +149,7 @@ impl Overrides {
     pub fn is_reserved(name: &str) -> bool {
         [AVAILABILITY, BINARY, DISK_MODEL, UPGRADE_TO, ROLLBACK, BRANCH, VARIANTS].contains(&name)
             || name == GST
-            || [BYZANTINE, TWINS, HEURISTICS].contains(&name)
+            || [BYZANTINE, TWINS, HEURISTICS, INIT].contains(&name)
             || name.starts_with(ENV)
     }
 

@@ -2,11 +2,17 @@
 
 use std::collections::HashMap;
 
+use checker::budget::Budget;
+use checker::history::History;
 use checker::model::{ModelKind, ModelSpec};
 use checker::transactions::InitialState;
 use checker::value::Value;
+use results::Resolved;
 use results::history::{json_to_value, parse_value};
 use serde_json::Value as Json;
+
+use super::by::By;
+use super::model::Model;
 
 /// An initial state as a user gives it.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,6 +47,44 @@ impl Init {
                 Init::Object { whole, entries: fields.into_iter().map(entry).collect() }
             }
             _ => Init::Same(whole),
+        })
+    }
+
+    /// The initial state that a scenario gives, if any.
+    ///
+    /// # Errors
+    /// It cannot be parsed.
+    pub fn of_scenario(scenario: &Resolved) -> Result<Option<Init>, String> {
+        let init = scenario.overrides().init;
+        init.as_deref().map(Init::parse).transpose().map_err(|error| format!("--init is {error}"))
+    }
+
+    /// Checks that a model can start from it.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    pub fn check(&self, model: By) -> Result<(), String> {
+        let kind = match model {
+            By::Object(Model::Standard(kind)) => kind,
+            By::ListAppend | By::RwRegister => {
+                let keys = match self {
+                    Init::Object { whole, .. } | Init::Same(whole) => whole.entries(),
+                    Init::Unknown => None,
+                };
+                let keys = keys.into_iter().flatten().map(|(key, _)| key);
+                return self.of_transactions(keys, model == By::ListAppend).map(drop);
+            }
+            By::Question(question) => return super::questions::opening(question, self).map(drop),
+            _ => return Err(format!("--init is not for runs of the model {model}")),
+        };
+        if *self == Init::Unknown && kind != ModelKind::CasRegister {
+            return Err(format!("--init unknown is for registers, not for {model}"));
+        }
+        let (spec, own) = self.resolve(kind, Some(&"key".into()));
+        let own = own.into_iter().map(|(_, init)| ModelSpec { kind, init: Some(init) });
+        own.chain([spec]).try_for_each(|spec| {
+            let checked = checker::check(&History::default(), &spec, &Budget::unlimited());
+            checked.map(drop).map_err(|error| format!("--init: {error}"))
         })
     }
 

@@ -85,7 +85,7 @@ pub fn judge(
 }
 
 /// The opening balances that `--init` gives.
-fn opening(question: Question, init: &Init) -> Result<Opening, String> {
+pub(super) fn opening(question: Question, init: &Init) -> Result<Opening, String> {
     if !matches!(question, Question::Bank | Question::Ledger) {
         return Err(format!(
             "--init is for objects, transactions, bank and ledger, not for {question}"

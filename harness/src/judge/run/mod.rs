@@ -200,6 +200,9 @@ fn judge_histories(
     let count = parts.len();
     let limits = BudgetLimits { time: limits.time / count as u32, ..limits };
     let origin = Origin::Run { faults, is_settled };
+    let init = Init::of_scenario(&manifest.scenario);
+    let init = init.map_err(|problem| JudgeError::History { path: run.manifest(), problem })?;
+    let init = init.as_ref();
     let mut judged = Vec::new();
     for (at, part) in parts.into_iter().enumerate() {
         let source = parts::source(run, manifest, at, count)?;
@@ -216,7 +219,15 @@ fn judge_histories(
         let of_part = match part.by(run)? {
             By::Object(model) => {
                 let (mut judged, watch) = judge_history_of(
-                    run, manifest, &source, &part, model, faults, limits, options,
+                    run,
+                    manifest,
+                    &source,
+                    &part,
+                    model,
+                    init,
+                    faults,
+                    limits,
+                    options,
                 )?;
                 judged.clients = Some(manifest.scenario.clients.into());
                 let (checks, failures) = judged.checks(&watch, &entries(run, manifest, &judged));
@@ -230,7 +241,7 @@ fn judge_histories(
                     None => Requirement::default().or(part.level(run)?),
                 };
                 let mut judged =
-                    transactions::judge(&source, kind, level, None, options.verify, origin, &watch())?;
+                    transactions::judge(&source, kind, level, init, options.verify, origin, &watch())?;
                 if let Some(within) = part.durable_within {
                     let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
                     judged.checks.push(durability::check(&source, healed_ns, within, &watch())?);
@@ -240,7 +251,7 @@ fn judge_histories(
             By::Revisioned => {
                 super::history::revisioned::judge(&source, None, options.verify, origin, &watch())?
             }
-            By::Question(question) => questions::judge(&source, question, None, origin, &watch())?,
+            By::Question(question) => questions::judge(&source, question, init, origin, &watch())?,
         };
         judged.push((part.workload, of_part));
     }
@@ -257,6 +268,7 @@ fn judge_history_of(
     source: &HistorySource,
     part: &Part,
     model: Model,
+    init: Option<&Init>,
     faults: Option<FaultTimes>,
     limits: BudgetLimits,
     options: Options,
@@ -265,10 +277,13 @@ fn judge_history_of(
     let claim = |history: &History| log_join::claimed(run, manifest, history).unwrap_or_default();
     // The log tells when reads were answered, and not which state they showed.
     let has_claim = manifest.traces && !options.verify && part.reads_within.is_none();
+    // An order is checked from a known state.
+    let has_claim = has_claim && init != Some(&Init::Unknown);
+    let of_workload = || part.init.as_ref().map(results::history::json_to_value).map(Init::Same);
     let question = Question {
         source,
         model: Some(model),
-        init: part.init.as_ref().map(results::history::json_to_value).map(Init::Same),
+        init: init.cloned().or_else(of_workload),
         faults,
         verify: options.verify,
         claim: has_claim.then_some(&claim as Claim<'_>),
