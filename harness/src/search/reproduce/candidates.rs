@@ -71,6 +71,8 @@ pub struct Candidates {
     pub nodes: Vec<NodeId>,
     /// The system's node for each name in the history.
     pub names: BTreeMap<String, NodeId>,
+    /// Clients are bound to the first so many nodes, those of the recorded cluster.
+    pub homes: usize,
     pub keys: Keys,
     pub options: Options,
 }
@@ -186,7 +188,7 @@ impl Candidates {
 
     /// Jepsen binds clients to nodes round-robin.
     fn home(&self, client: u32) -> &NodeId {
-        &self.nodes[client as usize % self.nodes.len()]
+        &self.nodes[client as usize % self.homes]
     }
 
     fn schedule(&self, window: &Window, choices: &mut Choices) -> Vec<FaultScript> {

@@ -2,21 +2,31 @@
 //!
 //! Jepsen records each nemesis operation twice, both times as `:info`: the request, then the result.
 //! The shapes are those of `jepsen.nemesis`, `jepsen.nemesis.combined` and `jepsen.nemesis.time`.
+//! Anything else that is translated is a guess, and is listed as such.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::EventKind;
 use protocol::NodeId;
-use results::history::edn_to_json;
 use results::script::Trigger;
 use serde_json::{Map, Value as Json, json};
 
-use super::recording::{NemesisEvent, Operation, Seconds};
+use super::recording::{NemesisEvent, Operation, Recording, Seconds};
+use super::reports::{Cluster, Effect, grudge, names};
 
 /// A pause in successful operations is an outage if it is this many times the mean.
 const GAP_FACTOR: f64 = 8.0;
 /// Shorter gaps are no outages, and closer outages are merged.
 const GAP_MIN: Seconds = 0.2;
+
+/// Words of an operation's name that end a fault.
+const ENDS: &[&str] = &["stop", "heal", "end", "recover"];
+/// Words that do not restrict a kill, pause or restart to a part of a node.
+const PLAIN_WORDS: &[&str] = &[
+    "kill", "crash", "pause", "resume", "unpause", "start", "restart", "and", "node", "nodes", "process",
+    "processes", "db", "server", "servers", "leader", "primary", "primaries", "follower", "one", "all",
+    "minority", "majority", "random",
+];
 
 /// A fault with the history's node names and times.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -51,25 +61,49 @@ pub struct Translation {
     pub untranslated: Untranslated,
     /// Indices of Jepsen's faults that are in effect.
     active: Vec<usize>,
+    /// The last operation of unknown effect that may still be in force.
+    unknown_start: Option<String>,
     /// Indices of our own faults.
     by_id: BTreeMap<u64, usize>,
 }
 
-pub fn translate(events: &[NemesisEvent]) -> Translation {
+/// A nemesis operation. If only one event was recorded, it is both request and result.
+struct Call<'a> {
+    request: &'a NemesisEvent,
+    result: &'a NemesisEvent,
+    cluster: &'a Cluster,
+}
+
+impl Call<'_> {
+    fn words(&self) -> impl Iterator<Item = &str> {
+        self.result.f.split(['-', '_'])
+    }
+
+    fn has(&self, words: &[&str]) -> bool {
+        self.words().any(|word| words.contains(&word))
+    }
+}
+
+pub fn translate(recording: &Recording) -> Translation {
     let mut translation = Translation::default();
-    let is_paired = events.chunks_exact(2).all(|pair| pair[0].f == pair[1].f);
-    let mut events = events.iter().peekable();
-    while let Some(event) = events.next() {
-        if let (Some(id), Some(op)) = (event.value["id"].as_u64(), event.value["op"].as_str()) {
-            translation.own(event, id, op);
+    let cluster = &Cluster::of(recording);
+    let mut events = recording.nemesis.iter().peekable();
+    while let Some(request) = events.next() {
+        if let (Some(id), Some(op)) = (request.value["id"].as_u64(), request.value["op"].as_str()) {
+            translation.own(request, id, op);
             continue;
         }
-        let is_request = is_paired || !event.value.is_object() && grudge(&event.value).is_none();
-        let result = events.next_if(|next| is_request && next.f == event.f).unwrap_or(event);
-        if translation.jepsen(&event.value, result).is_none() {
-            let what = format!("nemesis operation {:?}: unknown effect", event.f);
-            *translation.untranslated.entry(what).or_default() += 1;
-            translation.unknown.push((event.at, events.peek().map_or(f64::MAX, |next| next.at)));
+        let completes =
+            |next: &&NemesisEvent| next.f == request.f && cluster.may_pair(&request.value, &next.value);
+        let call = Call { request, result: events.next_if(completes).unwrap_or(request), cluster };
+        if !call.result.has_failed && translation.jepsen(&call).is_some() {
+            continue;
+        }
+        translation.list(&call, if call.result.has_failed { "it failed" } else { "unknown effect" });
+        let ended = translation.unknown_start.take_if(|it| it.replace("start", "stop") == request.f);
+        if ended.is_none() {
+            translation.unknown_start = Some(request.f.clone());
+            translation.unknown.push((request.at, events.peek().map_or(f64::MAX, |next| next.at)));
         }
     }
     translation
@@ -96,89 +130,186 @@ impl Translation {
         }
     }
 
-    fn jepsen(&mut self, request: &Json, result: &NemesisEvent) -> Option<()> {
-        let NemesisEvent { at, f, value } = result;
-        let has = |words: &[&str]| f.split(['-', '_']).any(|word| words.contains(&word));
-        // `node-start-stopper` reports `{node [:paused process]}`.
-        let reports = |word: &str| {
-            let mut results = value.as_object().into_iter().flat_map(Map::values);
-            results.any(|result| result == word || result[0] == word)
-        };
-        let (at, nodes, ends) = (*at, names(value), has(&["stop", "heal"]));
-        if let Some(grudge) = grudge(value).filter(|_| !ends) {
-            // A node drops the packets from those that it has a grudge against.
-            let inbound = |(to, from): (&String, &Json)| -> Vec<String> {
-                names(from).iter().map(|from| format!("{from}->{to}")).collect()
-            };
-            let links: Vec<String> = grudge.iter().flat_map(inbound).collect();
-            let most = grudge.values().map(|from| names(from).len()).max();
-            let cut_off = grudge.iter().filter(|(_, from)| Some(names(from).len()) == most);
-            let targets = cut_off.map(|(node, _)| node.clone()).collect();
-            if !links.is_empty() {
-                let params = json!({ "effect": "block", "links": links });
-                self.inject("partition-halves", at, targets, &params);
-            }
-        } else if value == "network-healed"
-            || value == "fully connected"
-            || ends && has(&["partition"])
-        {
-            self.heal("partition", at, &[]);
-        } else if has(&["partition"]) {
+    fn list(&mut self, call: &Call<'_>, problem: &str) {
+        let what = format!("nemesis operation {:?}: {problem}", call.result.f);
+        *self.untranslated.entry(what).or_default() += 1;
+    }
+
+    /// `None` if the effect is unknown.
+    fn jepsen(&mut self, call: &Call<'_>) -> Option<()> {
+        let NemesisEvent { at, f, value, .. } = call.result;
+        let is_healed = value == "network-healed" || value == "fully connected";
+        if Effect::of(value) == Effect::Spared || call.has(&["offsets"]) {
+            // Nothing was changed.
+        } else if is_healed || call.has(ENDS) && call.has(&["partition"]) {
+            self.heal("partition", *at, &[]);
+        } else if call.has(&["partition"]) || grudge(value).is_some() && !call.has(ENDS) {
+            self.partition(call)?;
+        } else if call.has(&["bump", "strobe"]) {
+            self.shift_clocks(call)?;
+        } else if f == "reset" || f == "reset-clock" {
+            let reports = call.cluster.reports(value).unwrap_or_default();
+            self.heal("clock", *at, &reports.into_keys().collect::<Vec<_>>());
+        } else {
+            self.processes(call)?;
+        }
+        Some(())
+    }
+
+    fn partition(&mut self, call: &Call<'_>) -> Option<()> {
+        let (at, request) = (call.result.at, &call.request.value);
+        let requested = || call.cluster.bare_grudge(request);
+        let Some(grudge) = grudge(&call.result.value).or_else(requested) else {
             let kind = match request.as_str() {
                 Some("one") => "partition-one",
                 Some("primaries") => "partition-leader",
                 Some("majorities-ring") => "partition-ring",
                 _ => "partition-halves",
             };
+            self.list(call, "its sides are drawn anew");
             self.inject(kind, at, Vec::new(), &Json::Null);
-        } else if reports("resumed") || has(&["resume"]) || ends && has(&["pause"]) {
-            self.heal("pause", at, &nodes);
-        } else if reports("paused") || has(&["pause"]) {
-            self.stop_nodes("pause", at, nodes, request);
-        } else if reports("restarted") || reports("started") || ends && has(&["kill"]) {
-            self.heal("kill", at, &nodes);
-        } else if reports("killed") || has(&["kill", "crash"]) {
-            self.stop_nodes("kill", at, nodes, request);
-        } else if has(&["bump"]) {
-            for (node, ms) in value.as_object()? {
-                let params = json!({ "offset_ns": (ms.as_f64()? * 1e6) as i64 });
-                self.inject("clock-jump", at, vec![node.clone()], &params);
-            }
-        } else if has(&["strobe"]) {
-            // One jump stands for the oscillation.
-            for (node, strobe) in value.as_object()? {
-                let params = json!({ "offset_ns": (strobe["delta"].as_f64()? * 1e6) as i64 });
-                let end = at + strobe["duration"].as_f64()?;
-                self.inject("clock-jump", at, vec![node.clone()], &params);
-                self.faults[self.active.pop()?].end = Some(end);
-            }
-        } else if f == "reset" || f == "reset-clock" {
-            self.heal("clock", at, &nodes);
-        } else if has(&["start", "restart"]) && !nodes.is_empty() && !has(&["packet"]) {
-            let restarted = self.heal("kill", at, &nodes);
-            return (restarted || request == "all").then_some(());
-        } else if f == "stop" || f == "heal" {
-            self.heal("", at, &[]);
-        } else if !has(&["offsets"]) {
+            return Some(());
+        };
+        if !call.cluster.may_have(grudge.keys().chain(grudge.values().flatten())) {
             return None;
+        }
+        // A node drops the packets from those that it has a grudge against.
+        let inbound = grudge.iter().flat_map(|(to, all)| all.iter().map(move |from| (from, to)));
+        let links: Vec<String> = inbound.map(|(from, to)| format!("{from}->{to}")).collect();
+        let most = grudge.values().map(Vec::len).max();
+        let cut_off = grudge.iter().filter(|(_, from)| Some(from.len()) == most);
+        let targets = cut_off.map(|(node, _)| node.clone()).collect();
+        if !links.is_empty() {
+            let params = json!({ "effect": "block", "links": links });
+            self.inject("partition-halves", at, targets, &params);
         }
         Some(())
     }
 
-    /// One fault per node, because nodes may return separately.
-    fn stop_nodes(&mut self, group: &str, at: Seconds, nodes: Vec<String>, request: &Json) {
-        if nodes.is_empty() {
-            let extent = match request.as_str() {
-                Some("all") if group == "kill" => "all",
-                Some("all" | "majority") => "majority",
-                Some("minority" | "minority-third") => "minority",
-                _ => "one",
+    fn shift_clocks(&mut self, call: &Call<'_>) -> Option<()> {
+        let (at, is_strobe) = (call.result.at, call.has(&["strobe"]));
+        let planned = call.request.value.as_object().or(call.result.value.as_object())?;
+        let shift = |(node, plan): (&String, &Json)| match is_strobe {
+            true => Some((node.clone(), plan["delta"].as_f64()?, Some(plan["duration"].as_f64()?))),
+            false => Some((node.clone(), plan.as_f64()?, None)),
+        };
+        let shifts: Vec<_> = planned.iter().map(shift).collect::<Option<_>>()?;
+        if !call.cluster.are_nodes(planned.keys()) {
+            return None;
+        }
+        for (node, ms, duration) in shifts {
+            self.inject("clock-jump", at, vec![node], &json!({ "offset_ns": (ms * 1e6) as i64 }));
+            if let Some(duration) = duration {
+                self.faults[self.active.pop()?].end = Some(at + duration);
+            }
+        }
+        if is_strobe {
+            self.list(call, "one jump stands for the oscillation");
+        }
+        Some(())
+    }
+
+    /// Kills, pauses and their ends.
+    fn processes(&mut self, call: &Call<'_>) -> Option<()> {
+        let (at, f) = (call.result.at, &*call.result.f);
+        let is_bare_end = ENDS.contains(&f);
+        let named = match (call.has(&["kill", "crash"]), call.has(&["pause"]), call.has(ENDS)) {
+            _ if call.has(&["restart"]) => Effect::Restarted,
+            _ if call.has(&["resume", "unpause"]) => Effect::Resumed,
+            (_, true, true) => Effect::Resumed,
+            (_, true, false) => Effect::Paused,
+            (true, _, true) => Effect::Started,
+            (true, _, false) => Effect::Killed,
+            _ if call.has(&["start"]) && !call.has(&["packet"]) => Effect::Started,
+            _ => Effect::Unknown,
+        };
+        let Some(reports) = call.cluster.outcome(&call.request.value, &call.result.value)? else {
+            return self.unnamed_nodes(call, named);
+        };
+        let is_whole = |word: &str| PLAIN_WORDS.contains(&word) || ENDS.contains(&word);
+        let before = (self.faults.len(), self.active.len());
+        let any_is_down = reports.keys().any(|node| self.is_under("kill", Some(node)));
+        // `jepsen.nemesis.combined` starts all nodes, whether or not they run.
+        let starts_all = call.request.value == "all" && named == Effect::Started;
+        let mut is_clear = true;
+        for (node, reported) in &reports {
+            let is_down = self.is_under("kill", Some(node));
+            let nodes = std::slice::from_ref(node);
+            // `node-start-stopper` names every fault `start`, so the result decides.
+            let effect = match (*reported, named) {
+                (Effect::Done, _) => named,
+                (Effect::Unknown, Effect::Started | Effect::Restarted) if is_down => named,
+                (Effect::Unknown, Effect::Resumed) => named,
+                (Effect::Started, Effect::Restarted) if !any_is_down => named,
+                (reported, _) => reported,
             };
-            self.inject(&format!("{group}-{extent}"), at, Vec::new(), &Json::Null);
+            is_clear &= *reported != Effect::Unknown;
+            match effect {
+                Effect::Killed if !is_down => {
+                    self.heal("pause", at, nodes);
+                    self.inject("kill-one", at, nodes.into(), &Json::Null);
+                }
+                Effect::Paused if !is_down && !self.is_under("pause", Some(node)) => {
+                    self.inject("pause-one", at, nodes.into(), &Json::Null);
+                }
+                Effect::Resumed => self.heal("pause", at, nodes),
+                Effect::Started | Effect::Restarted if is_down => self.heal("kill", at, nodes),
+                Effect::Restarted if *reported == Effect::Restarted || !any_is_down => {
+                    self.heal("pause", call.request.at, nodes);
+                    self.inject("kill-one", call.request.at, nodes.into(), &Json::Null);
+                    self.faults[self.active.pop()?].end = Some(at);
+                }
+                Effect::Started => is_clear &= starts_all || any_is_down,
+                Effect::Unknown if is_bare_end && self.is_under("", Some(node)) => {
+                    self.heal("", at, nodes);
+                }
+                Effect::Restarted | Effect::Unknown => is_clear = false,
+                Effect::Killed | Effect::Paused | Effect::Spared | Effect::Done => {}
+            }
         }
-        for node in nodes {
-            self.inject(&format!("{group}-one"), at, vec![node], &Json::Null);
+        let has_changed = before != (self.faults.len(), self.active.len());
+        if has_changed && !is_clear {
+            self.list(call, "unknown effect on some nodes");
+        } else if has_changed && !call.words().all(is_whole) {
+            self.list(call, "applied to whole nodes");
         }
+        (is_clear || has_changed).then_some(())
+    }
+
+    /// An operation that succeeded on nodes that neither of its events names.
+    fn unnamed_nodes(&mut self, call: &Call<'_>, effect: Effect) -> Option<()> {
+        let (at, request) = (call.result.at, call.request.value.as_str());
+        let group = match effect {
+            Effect::Killed => "kill",
+            Effect::Paused | Effect::Resumed => "pause",
+            Effect::Started | Effect::Restarted if self.is_under("kill", None) => "kill",
+            Effect::Started if request == Some("all") => "kill",
+            Effect::Unknown if ENDS.contains(&&*call.result.f) => "",
+            _ => return None,
+        };
+        if !matches!(effect, Effect::Killed | Effect::Paused) {
+            self.heal(group, at, &[]);
+            return Some(());
+        }
+        let extent = match request {
+            Some("all") if group == "kill" => "all",
+            Some("all" | "majority") => "majority",
+            Some("minority" | "minority-third") => "minority",
+            _ => "one",
+        };
+        if extent != "all" {
+            self.list(call, "its targets are drawn anew");
+        }
+        self.inject(&format!("{group}-{extent}"), at, Vec::new(), &Json::Null);
+        Some(())
+    }
+
+    /// Whether a fault of the group may be in effect on the node, or on any.
+    fn is_under(&self, group: &str, node: Option<&String>) -> bool {
+        self.active.iter().map(|index| &self.faults[*index]).any(|fault| {
+            fault.kind.starts_with(group)
+                && node.is_none_or(|it| fault.targets.is_empty() || fault.targets.contains(it))
+        })
     }
 
     fn inject(&mut self, kind: &str, start: Seconds, targets: Vec<String>, params: &Json) {
@@ -187,32 +318,14 @@ impl Translation {
         self.faults.push(Fault { kind, start, targets, params, ..Fault::default() });
     }
 
-    /// Ends a group's faults on `nodes`, or on all if there are none. Returns whether any ended.
-    fn heal(&mut self, group: &str, at: Seconds, nodes: &[String]) -> bool {
-        let before = self.active.len();
+    /// Ends a group's faults on `nodes`, or on all if there are none.
+    fn heal(&mut self, group: &str, at: Seconds, nodes: &[String]) {
         self.active.retain(|index| {
             let fault = &mut self.faults[*index];
             let is_named = nodes.is_empty() || fault.targets.iter().all(|it| nodes.contains(it));
             fault.end = (is_named && fault.kind.starts_with(group)).then_some(at);
             fault.end.is_none()
         });
-        self.active.len() < before
-    }
-}
-
-/// The map of `[:isolated grudge]` or `"Cut off grudge"`.
-fn grudge(value: &Json) -> Option<Map<String, Json>> {
-    match value.as_str() {
-        Some(text) => edn_to_json(text.strip_prefix("Cut off ")?)?.as_object().cloned(),
-        None => value[1].as_object().filter(|_| value[0] == "isolated").cloned(),
-    }
-}
-
-/// The strings of a list, or the keys of a map.
-fn names(value: &Json) -> Vec<String> {
-    match value {
-        Json::Object(fields) => fields.keys().cloned().collect(),
-        _ => serde_json::from_value(value.clone()).unwrap_or_default(),
     }
 }
 

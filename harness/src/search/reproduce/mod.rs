@@ -1,13 +1,15 @@
 //! Reproduces the anomaly of a history that has no run directory.
 //!
-//! `recording` reads the history; `faults` and `operations` translate it; this module fits the result
-//! to a system; `candidates` draws scenarios from it; and `strategy` runs them.
+//! `recording` reads the history, and `reports` the values of its nemesis events; `faults` and
+//! `operations` translate it; this module fits the result to a system; `candidates` draws scenarios
+//! from it; and `strategy` runs them.
 
 mod anomaly;
 mod candidates;
 mod faults;
 mod operations;
 mod recording;
+mod reports;
 mod strategy;
 #[cfg(test)]
 mod tests;
@@ -64,13 +66,18 @@ impl Reproduction {
         let violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
         let cited = violated.flat_map(|it| results::evidence::lines(&it.evidence)).flatten();
         let recording = Recording::read(source, &cited.collect()).map_err(usage)?;
-        let Translation { faults, unknown, untranslated, .. } =
-            faults::translate(&recording.nemesis);
+        let Translation { faults, unknown, mut untranslated, .. } =
+            faults::translate(&recording);
 
         let name = flags.system.clone().unwrap_or_else(|| Resolved::default().system);
         let system = System::load(&name).map_err(usage)?;
         let (numbers, is_complete) = nodes(&recording, &faults);
         let size = numbers.values().max().map(|last| *last as u32 + 1);
+        let is_numbered = |name: &String| name.strip_prefix('n').is_some_and(|it| it.parse::<u8>().is_ok());
+        if recording.logged_nodes.is_empty() && recording.nodes.is_empty() && !numbers.keys().all(is_numbered) {
+            let what = "the nodes of clients: guessed from the order of names, without a jepsen.log";
+            untranslated.insert(what.to_owned(), 1);
+        }
         flags.nodes =
             flags.nodes.or(size.filter(|it| is_complete || *it > Resolved::default().nodes));
         let inferred = |model: judge::By| operations::workload(model.name(), is_named, &recording);
@@ -87,6 +94,7 @@ impl Reproduction {
         let named = |(name, at): (String, usize)| Some((name, nodes.get(at)?.clone()));
         let candidates = Candidates {
             names: numbers.into_iter().filter_map(named).collect(),
+            homes: size.filter(|_| is_complete).map_or(nodes.len(), |it| nodes.len().min(it as usize)),
             keys: system.keys(),
             options: prepared.nodes_options().clone(),
             scriptable: 0,
@@ -224,6 +232,9 @@ fn check(
 
 /// The numbers of the history's nodes, and whether they are the whole cluster.
 fn nodes(recording: &Recording, faults: &[Fault]) -> (BTreeMap<String, usize>, bool) {
+    if !recording.logged_nodes.is_empty() {
+        return (recording.logged_nodes.iter().cloned().zip(0..).collect(), true);
+    }
     let mut names: BTreeSet<&str> = recording.nodes.iter().map(String::as_str).collect();
     names.extend(faults.iter().flat_map(Fault::linked));
     let is_complete = !names.is_empty();

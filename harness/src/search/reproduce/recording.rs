@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use checker::history::{Event, EventKind};
 use results::history::{HistoryReader, HistorySource, edn_to_json, for_each_record};
+use results::scenario;
 use serde_json::Value as Json;
 
 /// Operations kept, up to the end of the counterexample.
@@ -38,6 +39,8 @@ pub struct NemesisEvent {
     pub at: Seconds,
     pub f: String,
     pub value: Json,
+    /// Whether the nemesis recorded an error, such as an exception.
+    pub has_failed: bool,
 }
 
 #[derive(Default)]
@@ -45,8 +48,10 @@ pub struct Recording {
     /// In order of invocation.
     pub operations: Vec<Operation>,
     pub nemesis: Vec<NemesisEvent>,
-    /// The nodes of `jepsen.log`, or those that operations name.
+    /// The nodes that operations name.
     pub nodes: BTreeSet<String>,
+    /// The `:nodes` of `jepsen.log`, in the order in which Jepsen binds clients to them.
+    pub logged_nodes: Vec<String>,
     pub is_timed: bool,
     /// Operations and nemesis events beyond the limits.
     pub omitted: usize,
@@ -100,7 +105,12 @@ impl Recording {
                 node: None,
             });
         }
-        assign_clients(&mut recording.operations);
+        let log = source.jepsen_log(LOG_BYTES_MAX).unwrap_or_default();
+        let log = String::from_utf8_lossy(&log);
+        let nodes = test_option(&log, "nodes").and_then(|it| serde_json::from_value(it).ok());
+        recording.logged_nodes = nodes.unwrap_or_default();
+        let concurrency = test_option(&log, "concurrency").and_then(|it| it.as_i64());
+        assign_clients(&mut recording.operations, concurrency);
 
         let place =
             |(at, op): (usize, &Operation)| ((op.invocation.line, op.invocation.process), at);
@@ -120,12 +130,14 @@ impl Recording {
             } else if recording.nemesis.len() < NEMESIS_EVENTS_MAX {
                 let f = text(["f", "op"]).unwrap_or_default().trim_start_matches(':').to_owned();
                 let value = record["value"].clone();
-                recording.nemesis.push(NemesisEvent { at: seconds(now), f, value });
+                let has_failed = record["type"] == "fail"
+                    || !record["error"].is_null()
+                    || !record["exception"].is_null();
+                recording.nemesis.push(NemesisEvent { at: seconds(now), f, value, has_failed });
             } else {
                 recording.omitted += 1;
             }
         })?;
-        recording.nodes.extend(logged_nodes(source).unwrap_or_default());
         Ok(recording)
     }
 
@@ -142,25 +154,35 @@ impl Recording {
     }
 }
 
-fn logged_nodes(source: &HistorySource) -> Option<Vec<String>> {
-    let log = source.jepsen_log(LOG_BYTES_MAX)?;
-    let nodes = edn_to_json(String::from_utf8_lossy(&log).split_once("\n :nodes")?.1)?;
-    serde_json::from_value(nodes).ok()
+/// A top-level entry of the test map with which `jepsen.log` begins.
+fn test_option(log: &str, name: &str) -> Option<Json> {
+    let value = |before: &str| {
+        let key = format!("{before}:{name}");
+        let mut values = log.match_indices(&key).map(|(at, _)| &log[at + key.len()..]);
+        edn_to_json(values.find(|it| it.starts_with(char::is_whitespace))?)
+    };
+    value("\n ").or_else(|| value("\n{"))
 }
 
-/// Jepsen replaces a crashed process `p` by `p + concurrency`. The concurrency is taken to be the
-/// smallest modulus under which the lifetimes of a client's processes are disjoint.
-fn assign_clients(operations: &mut [Operation]) {
-    let fits = |clients: &i64| {
+/// Jepsen replaces a crashed process `p` by `p + concurrency`. Unless it was logged, the concurrency is
+/// taken to be the smallest modulus under which each of a client's processes follows a crashed one, or
+/// else under which their lifetimes are disjoint.
+fn assign_clients(operations: &mut [Operation], concurrency: Option<i64>) {
+    let fits = |clients: i64, needs_crash: bool| {
         let mut latest: HashMap<i64, &Operation> = HashMap::new();
         operations.iter().all(|op| {
             let process = op.invocation.process;
-            latest
-                .insert(process.rem_euclid(*clients), op)
-                .is_none_or(|before| before.invocation.process <= process && before.end <= op.start)
+            latest.insert(process.rem_euclid(clients), op).is_none_or(|before| {
+                let may_be_replaced = !needs_crash || before.outcome == EventKind::Info;
+                let is_replaced = may_be_replaced && before.invocation.process < process;
+                (is_replaced || before.invocation.process == process) && before.end <= op.start
+            })
         })
     };
-    let clients = (1..CLIENTS_MAX).find(fits).unwrap_or(CLIENTS_MAX);
+    let smallest = |needs_crash| (1..CLIENTS_MAX).find(|it| fits(*it, needs_crash));
+    let logged = concurrency.filter(|it| (1..=i64::from(scenario::CLIENTS_MAX)).contains(it));
+    let clients = logged.or_else(|| smallest(true)).or_else(|| smallest(false));
+    let clients = clients.unwrap_or(CLIENTS_MAX);
     for op in operations {
         op.client = op.invocation.process.rem_euclid(clients) as u32;
     }

@@ -28,7 +28,7 @@ fn faults(operations: &[(&str, &str, &str)]) -> Vec<String> {
             );
         }
     }
-    let translation = translate(&read(&text, &[]).nemesis);
+    let translation = translate(&read(&text, &[]));
     let faults = translation.faults.iter().map(|it| {
         let end = it.end.map_or(String::new(), |end| end.to_string());
         format!("{} {} {}..{end} {}", it.kind, it.targets.join(","), it.start, json!(it.params))
@@ -54,20 +54,88 @@ fn kills_pauses_and_clocks_end_separately_and_the_rest_is_listed() {
     let translated = faults(&[
         ("kill", ":majority", r#"{"a" "" "b" ""}"#),
         ("start", "nil", r#"{"c" [:paused "java"]}"#),
-        ("bump-clock", r#"{"a" -5}"#, r#"{"a" -5}"#),
+        ("bump-clock", r#"{"n4" -5}"#, r#"{"n4" -5}"#),
         ("start", ":one", r#"{"a" ""}"#),
         ("stop", "nil", r#"{"c" [:resumed "java"]}"#),
-        ("reset-clock", r#"["a"]"#, r#"["a"]"#),
+        ("reset-clock", r#"["n4"]"#, r#"["n4"]"#),
         ("bitflip", "nil", "nil"),
     ]);
     let expected = [
         "kill-one a 1..4 {}",
         "kill-one b 1.. {}",
         "pause-one c 2..5 {}",
-        r#"clock-jump a 3..6 {"offset_ns":-5000000}"#,
+        r#"clock-jump n4 3..6 {"offset_ns":-5000000}"#,
         r#"nemesis operation "bitflip": unknown effect"#,
     ];
     assert_eq!(translated, expected);
+}
+
+#[test]
+fn only_what_a_result_confirms_is_translated_silently() {
+    let unknown = |f: &str| format!("nemesis operation {f:?}: unknown effect");
+    let kill = ("kill", ":one", r#"{"n1" :killed}"#);
+    let cases: [(&[_], &[&str]); 15] = [
+        // Fields are no nodes.
+        (&[("kill", ":leader", r#"{:leader "n1" :term 4 :status :done}"#)], &[&unknown("kill")]),
+        (&[("pause", "nil", "{:status :paused}")], &[&unknown("pause")]),
+        (&[("bump", "{:delta 5}", "{:delta 5}")], &[&unknown("bump")]),
+        // Spared nodes.
+        (&[("kill", ":all", r#"{"n1" :killed "n2" :still-alive}"#)], &["kill-one n1 1.. {}"]),
+        (
+            &[("pause", ":all", r#"{"n1" "" "n2" :timeout}"#)],
+            &["pause-one n1 1.. {}", &(unknown("pause") + " on some nodes")],
+        ),
+        (&[("kill", ":primaries", "{}"), ("start", "nil", ":no-target")], &[]),
+        (
+            &[("kill", r#"["n1"]"#, r#"["n1"] :error "indeterminate: ssh""#)],
+            &[r#"nemesis operation "kill": it failed"#],
+        ),
+        // Only the request names the node.
+        (&[("kill", r#"["n2"]"#, ":done")], &["kill-one n2 1.. {}"]),
+        // Restarts.
+        (&[("restart", "nil", r#"{"n2" :restarted}"#)], &["kill-one n2 1..1 {}"]),
+        (&[("restart", r#"["n2"]"#, r#"["n3"]"#)], &["kill-one n2 1..1 {}", "kill-one n3 1..1 {}"]),
+        (
+            &[kill, ("start", ":all", r#"{"n1" :started "n2" :already-running}"#)],
+            &["kill-one n1 1..2 {}"],
+        ),
+        (&[kill, kill, ("stop", "nil", r#"{"n1" [:restarted "n1"]}"#)], &["kill-one n1 1..3 {}"]),
+        // `node-start-stopper` with functions that return nothing.
+        (&[("start", "nil", r#"{"n1" nil}"#)], &[&unknown("start")]),
+        // Guesses.
+        (
+            &[("kill-pd", "nil", r#"{"n1" ""}"#)],
+            &["kill-one n1 1.. {}", r#"nemesis operation "kill-pd": applied to whole nodes"#],
+        ),
+        (
+            &[("kill", "nil", "nil")],
+            &["kill-one  1.. {}", r#"nemesis operation "kill": its targets are drawn anew"#],
+        ),
+    ];
+    for (operations, expected) in cases {
+        assert_eq!(faults(operations), expected, "{operations:?}");
+    }
+}
+
+#[test]
+fn clients_and_nodes_are_numbered_as_in_the_log() {
+    let folder = tempfile::tempdir().unwrap();
+    let history = folder.path().join("history.txt");
+    let read = |process| format!("{process}\t:invoke\t:read\tnil\n{process}\t:ok\t:read\tnil\n");
+    std::fs::write(&history, [0, 1, 4].map(read).concat()).unwrap();
+    let recorded = || {
+        let recording = Recording::read(&HistorySource::path(&history), &BTreeSet::new()).unwrap();
+        let clients: Vec<u32> = recording.operations.iter().map(|op| op.client).collect();
+        (clients, super::nodes(&recording, &[]).0.get("db-c").copied())
+    };
+    // No process crashed, so none replaced another.
+    assert_eq!(recorded(), (vec![0, 1, 4], None));
+    let test = "Running test:\n{:concurrency 3\n :nodes-file nil\n :nodes\n [\"db-c\" \"db-a\"]}";
+    let in_json = json!({ "logger_name": "jepsen.core", "message": test }).to_string();
+    for log in [test, &in_json] {
+        std::fs::write(folder.path().join("jepsen.log"), log).unwrap();
+        assert_eq!(recorded(), (vec![0, 1, 1], Some(0)));
+    }
 }
 
 #[test]
@@ -102,12 +170,13 @@ fn scenarios_are_valid_bounded_and_write_no_value_twice() {
         let candidates = Candidates {
             base: Resolved::of_mode(results::scenario::Mode::Lockstep),
             scriptable: 300,
-            faults: translate(&recording.nemesis).faults,
+            faults: translate(&recording).faults,
             outages: outages(&recording.operations, &[]),
             guesses: GUESSES.into(),
             groups: Vec::new(),
             nodes: vec!["n1".into(), "n2".into(), "n3".into()],
             names: Default::default(),
+            homes: 3,
             keys: Keys::Text,
             options: Default::default(),
             recording,

@@ -1,0 +1,162 @@
+//! Reads the values of nemesis events: which nodes they name, and what they say of each.
+//!
+//! Jepsen's own nemeses return a map from nodes to whatever the test's `kill!` or `start!` returned.
+//! Other nemeses return records of any shape, whose fields must not be taken for nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use results::history::edn_to_json;
+use serde_json::Value as Json;
+
+use super::recording::Recording;
+
+/// Requests that select nodes without naming them (`jepsen.nemesis.combined/db-nodes`).
+const NODE_SPECS: &[&str] =
+    &["one", "minority", "minority-third", "majority", "primaries", "all", "leader", "primary"];
+/// Fields of records whose values may look like the result of a node.
+const FIELDS: &[&str] = &[
+    "status", "state", "result", "outcome", "action", "op", "type", "node", "target", "process",
+    "leader", "primary", "follower", "error", "out", "err", "exit",
+];
+
+/// For each node, those whose packets it drops.
+pub type Grudge = BTreeMap<String, Vec<String>>;
+pub type Reports = BTreeMap<String, Effect>;
+
+/// What a result says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Killed,
+    Paused,
+    Resumed,
+    Started,
+    Restarted,
+    /// Nothing was changed.
+    Spared,
+    /// The operation did what its name says, as with the empty output of a command.
+    Done,
+    Unknown,
+}
+
+impl Effect {
+    /// Of a word, or of a list that begins with one, such as `[:paused "java"]`.
+    pub fn of(result: &Json) -> Effect {
+        let word = match result.get(0).unwrap_or(result) {
+            Json::String(word) => word.to_lowercase().replace(['_', ' '], "-"),
+            Json::Null | Json::Bool(true) => return Effect::Done,
+            Json::Array(items) if items.is_empty() => return Effect::Done,
+            _ => return Effect::Unknown,
+        };
+        match &*word {
+            "killed" | "crashed" => Effect::Killed,
+            "paused" => Effect::Paused,
+            "resumed" | "unpaused" => Effect::Resumed,
+            "started" | "up" => Effect::Started,
+            "restarted" => Effect::Restarted,
+            "" | "ok" | "done" | "success" => Effect::Done,
+            "still-alive" | "spared" | "skipped" | "noop" | "no-op" | "no-target" | "not-started"
+            | "not-running" => Effect::Spared,
+            _ if word.trim_start_matches("nemesis-").starts_with("already-") => Effect::Spared,
+            _ => Effect::Unknown,
+        }
+    }
+}
+
+/// The names that are certainly nodes.
+pub struct Cluster {
+    known: BTreeSet<String>,
+    /// Whether there are no others.
+    is_complete: bool,
+}
+
+impl Cluster {
+    pub fn of(recording: &Recording) -> Cluster {
+        if !recording.logged_nodes.is_empty() {
+            let known = recording.logged_nodes.iter().cloned().collect();
+            return Cluster { known, is_complete: true };
+        }
+        let mut known = recording.nodes.clone();
+        for pair in recording.nemesis.windows(2) {
+            // A result's keys that its request lists.
+            let listed = names(&pair[0].value).into_iter();
+            known.extend(listed.filter(|name| pair[1].value.get(name).is_some()));
+        }
+        for (node, others) in recording.nemesis.iter().filter_map(|it| grudge(&it.value)).flatten() {
+            known.extend(others.into_iter().chain([node]));
+        }
+        Cluster { known, is_complete: false }
+    }
+
+    /// Whether nothing rules out that all of these are nodes.
+    pub fn may_have<'a>(&self, mut names: impl Iterator<Item = &'a String>) -> bool {
+        !self.is_complete || names.all(|name| self.known.contains(name))
+    }
+
+    /// Whether all are known as nodes, or look like numbered hosts or addresses.
+    pub fn are_nodes<'a>(&self, mut names: impl Iterator<Item = &'a String>) -> bool {
+        let is_host = |name: &str| {
+            name.contains(|it: char| it.is_ascii_digit())
+                && name.chars().all(|it| it.is_alphanumeric() || "-_.:".contains(it))
+        };
+        names.all(|name| self.known.contains(name) || !self.is_complete && is_host(name))
+    }
+
+    /// The effect on each node, if the value is a node, a list of nodes or a map from nodes to results.
+    pub fn reports(&self, value: &Json) -> Option<Reports> {
+        let Json::Object(results) = value else {
+            let listed = value.as_str().map_or_else(|| names(value), |name| vec![name.to_owned()]);
+            return (!listed.is_empty() && self.are_nodes(listed.iter()))
+                .then(|| listed.into_iter().map(|node| (node, Effect::Done)).collect());
+        };
+        let reports: Reports =
+            results.iter().map(|(node, result)| (node.clone(), Effect::of(result))).collect();
+        let is_report = |(name, effect): (&String, &Effect)| {
+            *effect != Effect::Unknown && !FIELDS.contains(&&**name)
+        };
+        let are_reports = !self.is_complete && reports.iter().all(is_report);
+        (are_reports || self.are_nodes(reports.keys())).then_some(reports)
+    }
+
+    /// What an operation did to each node: `Some(None)` if it succeeded without naming any, and `None`
+    /// if its result is not understood.
+    #[expect(clippy::option_option, reason = "callers propagate the outer one with `?`")]
+    pub fn outcome(&self, request: &Json, result: &Json) -> Option<Option<Reports>> {
+        if let Some(reports) = self.reports(result) {
+            return Some(Some(reports));
+        }
+        let is_spec = result.as_str().is_some_and(|it| NODE_SPECS.contains(&it));
+        let effect = if is_spec { Effect::Done } else { Effect::of(result) };
+        // `[:killed "n1"]` names its node, and `[:killed "java"]` does not.
+        let nodes = result.get(1).and_then(|it| self.reports(it)).or_else(|| self.reports(request));
+        let with_effect = |all: Reports| all.into_keys().map(|node| (node, effect)).collect();
+        (effect != Effect::Unknown).then(|| nodes.map(with_effect))
+    }
+
+    /// Whether two events of one name may be a request and its result. Some histories have only results.
+    pub fn may_pair(&self, request: &Json, result: &Json) -> bool {
+        let Some(asked) = self.reports(request) else { return grudge(request).is_none() };
+        let is_result = asked.values().any(|it| !matches!(it, Effect::Done | Effect::Unknown));
+        let answered = self.reports(result).unwrap_or_default();
+        !is_result && (asked.is_empty() || answered.keys().all(|node| asked.contains_key(node)))
+    }
+
+    /// A grudge as a request gives it.
+    pub fn bare_grudge(&self, value: &Json) -> Option<Grudge> {
+        let grudge: Grudge = serde_json::from_value(value.clone()).ok()?;
+        self.are_nodes(grudge.keys().chain(grudge.values().flatten())).then_some(grudge)
+    }
+}
+
+/// The map of `[:isolated grudge]` or `"Cut off grudge"`.
+pub fn grudge(value: &Json) -> Option<Grudge> {
+    let map = match value.as_str() {
+        Some(text) => edn_to_json(text.strip_prefix("Cut off ")?)?,
+        None => value.get(1).filter(|_| value[0] == "isolated")?.clone(),
+    };
+    serde_json::from_value(map).ok()
+}
+
+/// The strings of a list.
+pub fn names(value: &Json) -> Vec<String> {
+    serde_json::from_value(value.clone()).unwrap_or_default()
+}
