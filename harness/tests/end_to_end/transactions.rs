@@ -201,3 +201,16 @@ fn an_absent_counter_counts_as_zero() {
         scene.whitewater(&format!("check {file} {flags}")).expect(code);
     }
 }
+
+#[test]
+fn multi_registers_under_different_keys_are_independent() {
+    let scene = Scene::new("independent-stores");
+    for (key, read, code) in [(2, "nil", VALID), (2, "7", VIOLATION), (1, "nil", VIOLATION)] {
+        let history = format!(
+            "0 :invoke :write [1 [[:w 1 7]]]\n0 :ok :write [1 [[:w 1 7]]]\n\
+             0 :invoke :read [{key} [[:r 1 nil]]]\n0 :ok :read [{key} [[:r 1 {read}]]]\n"
+        );
+        let file = scene.file("history.txt", history);
+        scene.whitewater(&format!("check {file} --model multi-register")).expect(code);
+    }
+}

@@ -126,7 +126,10 @@ impl<'a> Reading<'a> {
             Sink::Stream(stream) => stream.other_answer().is_some(),
             Sink::Held(_) | Sink::Whole(_) => false,
         };
-        !self.question.is_of_run && (answers_otherwise || self.oddities.need_whole())
+        // The checker's `multi-register` ignores keys, so they are split beforehand.
+        let has_stores =
+            self.oddities.has_key && self.model == Some(Model::Standard(ModelKind::MultiRegister));
+        !self.question.is_of_run && (answers_otherwise || has_stores || self.oddities.need_whole())
     }
 }
 

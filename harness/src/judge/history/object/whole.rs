@@ -136,9 +136,8 @@ fn observes(operation: &Operation) -> bool {
 
 /// Why operations without a key, beside others that have one, leave it open whether a violation is
 /// one: they may have been on its key.
-fn unkeyed_doubt(operations: &[Operation], rules: &Rules<'_>, found: &Violation) -> Option<String> {
-    let splits = rules.model != Model::Standard(ModelKind::MultiRegister);
-    if !splits || operations.iter().all(|operation| operation.key.is_none()) {
+fn unkeyed_doubt(operations: &[Operation], found: &Violation) -> Option<String> {
+    if operations.iter().all(|operation| operation.key.is_none()) {
         return None;
     }
     let matters = |operation: &&Operation| {
@@ -434,7 +433,7 @@ impl Rules<'_> {
         let history = History::from_operations(operations.clone());
         let verdict = self.judge_history(&history)?;
         if let Verdict::Violation(found) = &verdict
-            && let Some(doubt) = unkeyed_doubt(&operations, self, found)
+            && let Some(doubt) = unkeyed_doubt(&operations, found)
         {
             return Err(doubt);
         }
@@ -462,7 +461,9 @@ impl Rules<'_> {
         let natural = (ModelSpec::natural(kind), Vec::new());
         let (spec, own) = self.init.map_or(natural, |init| init.resolve(kind, named.as_ref()));
         let is_unknown = self.init == Some(&Init::Unknown);
-        if own.is_empty() && !is_unknown {
+        let has_stores = kind == ModelKind::MultiRegister
+            && history.operations().iter().any(|operation| operation.key.is_some());
+        if own.is_empty() && !is_unknown && !has_stores {
             return checker::check(history, &spec, &self.budget).map_err(|error| error.to_string());
         }
         let mut keys: BTreeMap<&Option<Value>, Vec<Operation>> = BTreeMap::new();
@@ -518,11 +519,11 @@ impl Rules<'_> {
 
 /// A key or register of the history.
 pub fn named(operations: &[Operation]) -> Option<Value> {
-    let keyed = operations.iter().find_map(|operation| operation.key.clone());
-    keyed.or_else(|| {
+    let register = || {
         let steps = operations.iter().find(|operation| &*operation.f == "txn")?.input.as_list()?;
         steps.first()?.as_list()?.get(1).cloned()
-    })
+    };
+    register().or_else(|| operations.iter().find_map(|operation| operation.key.clone()))
 }
 
 fn no_unknown_init(model: Model) -> String {
