@@ -289,9 +289,10 @@ pub(crate) fn of_evidence(
                 _ => Vec::new(),
             };
             let link = |[one, two]: [u32; 2]| {
-                let (from, to, chain) = [(one, two), (two, one)].into_iter().find_map(|(from, to)| {
-                    Some((text(from), text(to), cas_chain(calls, &evidence.calls, from, to)?))
-                })?;
+                let (from, to, chain) =
+                    [(one, two), (two, one)].into_iter().find_map(|(from, to)| {
+                        Some((text(from), text(to), cas_chain(calls, &evidence.calls, from, to)?))
+                    })?;
                 let by = match chain.len() {
                     1..=CHAIN_NAMED_MAX => named(&chain),
                     count => format!("a chain of {count} cas operations"),

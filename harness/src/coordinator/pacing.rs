@@ -28,10 +28,16 @@ impl Pacing {
     }
 
     /// Records a final operation. Returns whether the client pauses before its next one.
-    pub fn pauses(&mut self, client: ClientIndex, operation: &Operation, outcome: &Outcome) -> bool {
+    pub fn pauses(
+        &mut self,
+        client: ClientIndex,
+        operation: &Operation,
+        outcome: &Outcome,
+    ) -> bool {
         let Outcome::Ok(result) = outcome else { return true };
         let seen = self.seen.entry(client).or_default();
-        let results = seen.entry(hash((operation.f, &operation.key, &operation.value))).or_default();
+        let results =
+            seen.entry(hash((operation.f, &operation.key, &operation.value))).or_default();
         if !results.insert(unordered_digest(result)) {
             return true;
         }

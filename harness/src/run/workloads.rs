@@ -207,7 +207,10 @@ impl Workloads {
                 init,
                 consistency: None,
                 reads_within: None,
-                durable_within: self.durable_within(recovery_limit).filter(|_| chosen.appends()).map(Span),
+                durable_within: self
+                    .durable_within(recovery_limit)
+                    .filter(|_| chosen.appends())
+                    .map(Span),
             };
             let need = chosen.entry().map(|entry| entry.need);
             match (need, self.promises.reads) {
@@ -230,7 +233,11 @@ fn check_init(scenario: &Resolved, all: &[Chosen], promises: &Promises) -> Resul
     let Some(init) = Init::of_scenario(scenario)? else { return Ok(()) };
     all.iter().try_for_each(|chosen| {
         let model = match chosen {
-            Chosen::Known(entry) if entry.need == Need::FreshReads && promises.reads == Reads::Eventual => None,
+            Chosen::Known(entry)
+                if entry.need == Need::FreshReads && promises.reads == Reads::Eventual =>
+            {
+                None
+            }
             Chosen::Known(entry) => Some(entry.description.model),
             Chosen::Own(own) => own.model.as_deref(),
         };
@@ -325,7 +332,10 @@ mod tests {
             Workloads::new(&scenario, &system(promises)).map_err(|error| error.to_string())?;
         let settings =
             Settings { seed: 1, clients: 10, keys: 2, ops_per_key: 9, unknowns_per_key: 9 };
-        Ok(workloads.parts(&workloads.begin(&settings, Keys::Text, &[]).unwrap(), scenario.recovery_limit.0))
+        Ok(workloads.parts(
+            &workloads.begin(&settings, Keys::Text, &[]).unwrap(),
+            scenario.recovery_limit.0,
+        ))
     }
 
     #[test]

@@ -192,7 +192,8 @@ fn a_run_is_judged_from_its_initial_state_also_later() {
     scene.whitewater("check flag/latest").expect(VALID);
     let scenario = scene.file("zero.toml", "init = 0\n");
     scene.decided(&format!("run {scenario} {flags} --out key")).expect(VALID);
-    for (workload, init) in [("list-append", "0"), ("counter", "[1]"), ("echo", "0"), ("set", "{")] {
+    for (workload, init) in [("list-append", "0"), ("counter", "[1]"), ("echo", "0"), ("set", "{")]
+    {
         let done = scene.whitewater(&format!("run --workload {workload} --init {init} --out none"));
         assert!(done.expect(USAGE).words().contains("--init"), "{workload}");
     }

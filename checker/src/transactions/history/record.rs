@@ -205,7 +205,8 @@ impl Open {
             Given::Plain(steps) => as_value(steps.into_iter()),
         };
         let Some(how) = mismatch(&invoked, completed) else { return Ok(()) };
-        let what = format!("completes another transaction than it invoked on line {}: {how}", self.line);
+        let what =
+            format!("completes another transaction than it invoked on line {}: {how}", self.line);
         Err(TransactionError::NotPaired { line, process, what })
     }
 }

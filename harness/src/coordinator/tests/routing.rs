@@ -231,7 +231,7 @@ fn last_operations_are_done_again_until_they_are_answered_or_forgotten() {
     bench.end(true);
     assert!(bench.clients.is_idle());
     let count = 2;
-    bench.clients.finish(bench.now, &bench.workload);
+    bench.clients.finish(bench.now, &bench.workload, None);
     bench.advance();
     bench.end(true);
     assert!(!bench.clients.is_idle(), "it is done again");
@@ -247,7 +247,7 @@ fn last_operations_are_done_again_until_they_are_answered_or_forgotten() {
     let mut bench = Bench::new(None);
     bench.clients.drain(bench.now, Duration::from_secs(1));
     bench.end(true);
-    bench.clients.finish(bench.now, &bench.workload);
+    bench.clients.finish(bench.now, &bench.workload, None);
     bench.advance();
     bench.clients.forget_queued();
     bench.end(true);

@@ -106,7 +106,9 @@ impl Lists {
         for (key, list) in self.by_key.iter().filter(|(_, list)| !list.acknowledged.is_empty()) {
             count += list.acknowledged.len();
             let read_since = |time_ns: Option<u64>| {
-                list.last_read.as_ref().filter(|read| time_ns.is_some_and(|it| read.invoked_ns >= it))
+                list.last_read
+                    .as_ref()
+                    .filter(|read| time_ns.is_some_and(|it| read.invoked_ns >= it))
             };
             let missing = list.missing();
             match (missing.first(), read_since(deadline_ns)) {
@@ -128,10 +130,14 @@ impl Lists {
                 format!("line {}-{}: append {value} to {key} -> ok", lines[0], lines[1]),
                 format!("line {}-{}: read of {key} lacks {value}", read.lines[0], read.lines[1]),
             ];
-            let mut evidence = evidence::of_operations(sentences, &[lines.into(), read.lines.into()]);
+            let mut evidence =
+                evidence::of_operations(sentences, &[lines.into(), read.lines.into()]);
             evidence["anomaly"] = "lost-append".into();
-            let on = key.as_text().map_or_else(|| format!("key {key}"), |it| it.escape_debug().to_string());
-            let headline = format!("Lost append on {on}: {value} was acknowledged, but is missing.");
+            let on = key
+                .as_text()
+                .map_or_else(|| format!("key {key}"), |it| it.escape_debug().to_string());
+            let headline =
+                format!("Lost append on {on}: {value} was acknowledged, but is missing.");
             let check = Check::new(DURABILITY, CheckVerdict::Violation, reason);
             return check.with_evidence(evidence).with_headline(&headline);
         }
@@ -142,7 +148,10 @@ impl Lists {
                     Some(_) => "no read of it succeeded at the recovery limit",
                     None => "the run ended early, or the host was too busy",
                 };
-                (CheckVerdict::Unknown, format!("no final read shows all appends to {key}, but {why}"))
+                (
+                    CheckVerdict::Unknown,
+                    format!("no final read shows all appends to {key}, but {why}"),
+                )
             }
         };
         Check::new(DURABILITY, verdict, reason)

@@ -145,7 +145,9 @@ impl File<'_> {
             Some(_) if self.init.is_some_and(Init::needs_rw_register) => {
                 let judged = self.by(By::RwRegister)?;
                 // `rw-register` cannot attribute a value that is written twice.
-                let is_open = judged.is(CheckVerdict::Unknown) && self.init != Some(&Init::Unknown) && !judged.tally.lacks_invocations;
+                let is_open = judged.is(CheckVerdict::Unknown)
+                    && self.init != Some(&Init::Unknown)
+                    && !judged.tally.lacks_invocations;
                 let second = is_open.then(|| self.as_object(Some(MULTI_REGISTER)).ok()).flatten();
                 Ok(second.filter(|it| !it.is(CheckVerdict::Unknown)).unwrap_or(judged))
             }

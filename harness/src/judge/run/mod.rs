@@ -240,8 +240,15 @@ fn judge_histories(
                     Some(level) => level.or(part.level(run)?),
                     None => Requirement::default().or(part.level(run)?),
                 };
-                let mut judged =
-                    transactions::judge(&source, kind, level, init, options.verify, origin, &watch())?;
+                let mut judged = transactions::judge(
+                    &source,
+                    kind,
+                    level,
+                    init,
+                    options.verify,
+                    origin,
+                    &watch(),
+                )?;
                 if let Some(within) = part.durable_within {
                     let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
                     judged.checks.push(durability::check(&source, healed_ns, within, &watch())?);

@@ -23,9 +23,30 @@ const GAP_MIN: Seconds = 0.2;
 const ENDS: &[&str] = &["stop", "heal", "end", "recover"];
 /// Words that do not restrict a kill, pause or restart to a part of a node.
 const PLAIN_WORDS: &[&str] = &[
-    "kill", "crash", "pause", "resume", "unpause", "start", "restart", "and", "node", "nodes", "process",
-    "processes", "db", "server", "servers", "leader", "primary", "primaries", "follower", "one", "all",
-    "minority", "majority", "random",
+    "kill",
+    "crash",
+    "pause",
+    "resume",
+    "unpause",
+    "start",
+    "restart",
+    "and",
+    "node",
+    "nodes",
+    "process",
+    "processes",
+    "db",
+    "server",
+    "servers",
+    "leader",
+    "primary",
+    "primaries",
+    "follower",
+    "one",
+    "all",
+    "minority",
+    "majority",
+    "random",
 ];
 
 /// A fault with the history's node names and times.
@@ -93,14 +114,17 @@ pub fn translate(recording: &Recording) -> Translation {
             translation.own(request, id, op);
             continue;
         }
-        let completes =
-            |next: &&NemesisEvent| next.f == request.f && cluster.may_pair(&request.value, &next.value);
+        let completes = |next: &&NemesisEvent| {
+            next.f == request.f && cluster.may_pair(&request.value, &next.value)
+        };
         let call = Call { request, result: events.next_if(completes).unwrap_or(request), cluster };
         if !call.result.has_failed && translation.jepsen(&call).is_some() {
             continue;
         }
-        translation.list(&call, if call.result.has_failed { "it failed" } else { "unknown effect" });
-        let ended = translation.unknown_start.take_if(|it| it.replace("start", "stop") == request.f);
+        translation
+            .list(&call, if call.result.has_failed { "it failed" } else { "unknown effect" });
+        let ended =
+            translation.unknown_start.take_if(|it| it.replace("start", "stop") == request.f);
         if ended.is_none() {
             translation.unknown_start = Some(request.f.clone());
             translation.unknown.push((request.at, events.peek().map_or(f64::MAX, |next| next.at)));

@@ -66,16 +66,20 @@ impl Reproduction {
         let violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
         let cited = violated.flat_map(|it| results::evidence::lines(&it.evidence)).flatten();
         let recording = Recording::read(source, &cited.collect()).map_err(usage)?;
-        let Translation { faults, unknown, mut untranslated, .. } =
-            faults::translate(&recording);
+        let Translation { faults, unknown, mut untranslated, .. } = faults::translate(&recording);
 
         let name = flags.system.clone().unwrap_or_else(|| Resolved::default().system);
         let system = System::load(&name).map_err(usage)?;
         let (numbers, is_complete) = nodes(&recording, &faults);
         let size = numbers.values().max().map(|last| *last as u32 + 1);
-        let is_numbered = |name: &String| name.strip_prefix('n').is_some_and(|it| it.parse::<u8>().is_ok());
-        if recording.logged_nodes.is_empty() && recording.nodes.is_empty() && !numbers.keys().all(is_numbered) {
-            let what = "the nodes of clients: guessed from the order of names, without a jepsen.log";
+        let is_numbered =
+            |name: &String| name.strip_prefix('n').is_some_and(|it| it.parse::<u8>().is_ok());
+        if recording.logged_nodes.is_empty()
+            && recording.nodes.is_empty()
+            && !numbers.keys().all(is_numbered)
+        {
+            let what =
+                "the nodes of clients: guessed from the order of names, without a jepsen.log";
             untranslated.insert(what.to_owned(), 1);
         }
         flags.nodes =
@@ -94,7 +98,9 @@ impl Reproduction {
         let named = |(name, at): (String, usize)| Some((name, nodes.get(at)?.clone()));
         let candidates = Candidates {
             names: numbers.into_iter().filter_map(named).collect(),
-            homes: size.filter(|_| is_complete).map_or(nodes.len(), |it| nodes.len().min(it as usize)),
+            homes: size
+                .filter(|_| is_complete)
+                .map_or(nodes.len(), |it| nodes.len().min(it as usize)),
             keys: system.keys(),
             options: prepared.nodes_options().clone(),
             scriptable: 0,

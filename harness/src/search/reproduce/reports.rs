@@ -54,8 +54,8 @@ impl Effect {
             "started" | "up" => Effect::Started,
             "restarted" => Effect::Restarted,
             "" | "ok" | "done" | "success" => Effect::Done,
-            "still-alive" | "spared" | "skipped" | "noop" | "no-op" | "no-target" | "not-started"
-            | "not-running" => Effect::Spared,
+            "still-alive" | "spared" | "skipped" | "noop" | "no-op" | "no-target"
+            | "not-started" | "not-running" => Effect::Spared,
             _ if word.trim_start_matches("nemesis-").starts_with("already-") => Effect::Spared,
             _ => Effect::Unknown,
         }
@@ -81,7 +81,8 @@ impl Cluster {
             let listed = names(&pair[0].value).into_iter();
             known.extend(listed.filter(|name| pair[1].value.get(name).is_some()));
         }
-        for (node, others) in recording.nemesis.iter().filter_map(|it| grudge(&it.value)).flatten() {
+        for (node, others) in recording.nemesis.iter().filter_map(|it| grudge(&it.value)).flatten()
+        {
             known.extend(others.into_iter().chain([node]));
         }
         Cluster { known, is_complete: false }

@@ -41,7 +41,8 @@ impl Oddities {
             EventKind::Invoke => {
                 *(if event.key.is_some() { &mut self.has_key } else { &mut self.has_none }) = true;
                 self.has_drain |= role.drains;
-                self.has_given_read |= role.reads && event.value != Value::Null && !is_transaction(&event.value);
+                self.has_given_read |=
+                    role.reads && event.value != Value::Null && !is_transaction(&event.value);
                 if role.writes {
                     let puts_collection = is_collection();
                     self.puts_collection |= puts_collection;
