@@ -12,6 +12,9 @@ use workloads::{Operation, Outcome};
 
 use super::event::ClientIndex;
 
+/// A smaller workload counts as this many operations.
+const WORKLOAD_SIZE_MIN: u64 = 10;
+
 #[derive(Default)]
 pub struct Pacing {
     /// The number of operations before the final ones.
@@ -24,7 +27,7 @@ pub struct Pacing {
 
 impl Pacing {
     pub fn after(workload_size: u64) -> Pacing {
-        Pacing { workload_size, ..Pacing::default() }
+        Pacing { workload_size: workload_size.max(WORKLOAD_SIZE_MIN), ..Pacing::default() }
     }
 
     /// Records a final operation. Returns whether the client pauses before its next one.
