@@ -240,14 +240,14 @@ fn a_zip_needs_no_modification_times() {
     // The central directory has only the flags of an extended timestamp without that time.
     for flags in [2, 4, 6] {
         let mut options = zip::write::FullFileOptions::default();
-        options.add_extra_data(0xcafe, [flags], true).unwrap();
+        options.add_extra_data(0xbeef, [flags], true).unwrap();
         let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
         for name in ["a.jsonl", "b.jsonl"] {
             zip.start_file(name, options.clone()).unwrap();
             zip.write_all(EVENT.as_bytes()).unwrap();
         }
         let mut bytes = zip.finish().unwrap().into_inner();
-        let ids: Vec<usize> = memchr::memmem::find_iter(&bytes, b"\xfe\xca\x01\0").collect();
+        let ids: Vec<usize> = memchr::memmem::find_iter(&bytes, b"\xef\xbe\x01\0").collect();
         assert_eq!(ids.len(), 2);
         ids.into_iter().for_each(|at| bytes[at..at + 2].copy_from_slice(b"UT"));
         let file = tempfile::NamedTempFile::new().unwrap();

@@ -120,7 +120,6 @@ impl Cluster {
 
     /// What an operation did to each node: `Some(None)` if it succeeded without naming any, and `None`
     /// if its result is not understood.
-    #[expect(clippy::option_option, reason = "callers propagate the outer one with `?`")]
     pub fn outcome(&self, request: &Json, result: &Json) -> Option<Option<Reports>> {
         if let Some(reports) = self.reports(result) {
             return Some(Some(reports));
