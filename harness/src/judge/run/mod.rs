@@ -219,15 +219,7 @@ fn judge_histories(
         let of_part = match part.by(run)? {
             By::Object(model) => {
                 let (mut judged, watch) = judge_history_of(
-                    run,
-                    manifest,
-                    &source,
-                    &part,
-                    model,
-                    init,
-                    faults,
-                    limits,
-                    options,
+                    run, manifest, &source, &part, model, init, faults, limits, options,
                 )?;
                 judged.clients = Some(manifest.scenario.clients.into());
                 let (checks, failures) = judged.checks(&watch, &entries(run, manifest, &judged));

@@ -13,7 +13,7 @@ use super::real_time::{Reproduced, cuts, reproduce, shrink as least_of};
 use super::shrinker::Shrinker;
 use super::trial::Tally;
 use crate::judge::signature::Signature;
-use crate::judge::{AVAILABILITY, LIVENESS};
+use crate::judge::{AVAILABILITY, DURABILITY, LIVENESS};
 use crate::search::capacity::Machine;
 use crate::search::launcher::Launcher;
 use crate::search::{executor, frontend::usage};
@@ -35,7 +35,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Found> {
     let display = (job.display)(check.check(), job.began, job.budget());
     // What cannot be had again by then would not be shrunk in the rest either.
     let is_given_up = || job.is_over(job.budget() / 2);
-    let is_timed = [LIVENESS, AVAILABILITY].contains(&check.check());
+    let is_timed = [LIVENESS, AVAILABILITY, DURABILITY].contains(&check.check());
     let recovery_max = (!is_timed).then_some(RECOVERY_MAX);
     let job = &Job { launcher: Launcher { recovery_max, ..job.launcher }, ..*job };
     let launcher = Launcher { should_stop: &is_given_up, ..job.launcher };
