@@ -219,6 +219,14 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::Protocol,
     },
     Meaning {
+        name: "outside-files",
+        question: "how the system behaves on separate machines: a node keeps state outside its \
+                   directory",
+        expected: "",
+        violated: "",
+        remedy: Remedy::Protocol,
+    },
+    Meaning {
         name: "upgrade",
         question: "whether the upgrade is safe: not every node was switched",
         expected: "",

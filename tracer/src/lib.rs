@@ -73,6 +73,7 @@ pub use {
     error::TraceError,
     fs::faults::DiskFaultHit,
     fs::loss::{FileLoss, PowerLoss},
+    fs::outside::{AccessKind, OutsideAccess},
     fs::watch::{CrashPoint, FileEvent, FileFilter, FileOp},
     kernel::{caveat::Caveat, journal::Journal},
     launch::{helper::run_if_asked, spawn::spawn},

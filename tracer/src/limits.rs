@@ -53,3 +53,5 @@ pub const ENTRY_CHANGES_MAX: usize = 200;
 pub const HASHED_BYTES_MAX: usize = 64 << 10;
 /// Distinct caveats per machine that may break determinism, and as many others.
 pub const CAVEATS_MAX: usize = 100;
+/// Files outside its directories that are reported per host and kind of access.
+pub const OUTSIDE_PATHS_MAX: usize = 8;

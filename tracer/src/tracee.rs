@@ -24,6 +24,8 @@ const PAGE_BYTES: u64 = 4_096;
 pub(crate) enum Stop {
     /// Entry of an intercepted syscall.
     Seccomp,
+    /// Entry of an `mmap` that is only recorded, and that the scheduler does not see.
+    Mapping,
     /// Also a syscall-entry-stop, while syscalls are logged.
     SyscallExit,
     /// It created this thread or process.

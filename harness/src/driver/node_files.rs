@@ -273,6 +273,20 @@ impl Launcher {
         Ok(places)
     }
 
+    /// The system file's `outside_paths`, filled in for every node.
+    pub fn outside_paths(&self) -> BTreeSet<PathBuf> {
+        let mut paths = BTreeSet::new();
+        for node in &self.nodes {
+            let config = self.config(node, 0, PathBuf::new());
+            let mut places = self.node_places(node, &config, Path::new(""), "tcp");
+            // `check_launch` has accepted the placeholders.
+            let _ = self.system.set_node_places(&mut places, node, &self.nodes, &self.byzantine);
+            let filled = self.system.outside_paths.iter().filter_map(|it| fill(it, &places).ok());
+            paths.extend(filled.map(PathBuf::from).filter(|it| it.is_absolute()));
+        }
+        paths
+    }
+
     /// The health check of a node; `probe` is the workload's readiness request.
     pub(super) fn health_check(&self, node: &NodeId, probe: &AnyRequest) -> HealthCheck {
         let check = HealthCheck::new(node.clone(), self.system.extensions(), probe.clone());

@@ -179,6 +179,9 @@ pub struct System {
     /// Files in a node's folder, by their paths.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, FileTemplate>,
+    /// Files and directories outside a node's directory that nodes may share, or keep over power loss.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outside_paths: Vec<String>,
     /// Lists of all nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub join: BTreeMap<String, Join>,
@@ -267,6 +270,11 @@ pub fn split_version(name: &str) -> (&str, Option<&str>) {
 fn is_program(path: &Path) -> bool {
     let is_toml = path.extension().is_some_and(|ending| ending == "toml");
     !is_toml && std::fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & 0o111 != 0)
+}
+
+fn is_outside_path(path: &str) -> bool {
+    let is_own = path.contains("{data_dir}") || path.contains("{node_dir}");
+    path.starts_with(['/', '{']) && !path.contains('*') && !is_own
 }
 
 /// The files that belong to a built-in system.
@@ -369,6 +377,7 @@ impl System {
             scenario_env: BTreeMap::new(),
             upgrade: None,
             files: BTreeMap::new(),
+            outside_paths: Vec::new(),
             join: BTreeMap::new(),
             observer: observer::Observers::default(),
             membership: None,
@@ -425,6 +434,10 @@ impl System {
             _ if !system.trace_events.is_empty() && system.is_observed() => {
                 Some("`trace_events` is for nodes that write traces; observers declare their own")
             }
+            _ if system.outside_paths.iter().any(|it| !is_outside_path(it)) => Some(
+                "`outside_paths` are absolute paths without `*`, such as \"/var/cache/db\" or \
+                 \"{system_dir}/shared\"; a directory covers all files below it",
+            ),
             Some(_) if system.ports.is_empty() => {
                 Some("`client` needs `ports`, the ports that nodes listen on")
             }

@@ -192,6 +192,7 @@ impl System {
         for command in self.node_commands().iter().chain(self.restart.values().map(|it| &it.args)) {
             places.fill_all(command)?;
         }
+        places.fill_all(&self.outside_paths)?;
         for spec in self.node_specs() {
             self.filled_files(&spec, &places)?;
         }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use nix::sys::signal::{Signal, kill, killpg};
-use results::exit_code::VALID;
+use results::exit_code::{UNKNOWN, VALID};
 use serde_json::Value as Json;
 
 use crate::own_networks::{allows_with, raft};
@@ -136,6 +136,39 @@ fn an_unsupported_syscall_is_named_whenever_the_run_is_judged() {
 }
 
 #[test]
+fn state_outside_a_nodes_directory_is_named_unless_it_is_declared() {
+    let scene = Scene::new("unmodified-outside");
+    if !allows_with(&scene, "traced-programs", None) {
+        return;
+    }
+    let kill =
+        "faults = []\n[[fault]]\nkind = 'kill-one'\nat = '300ms'\nfor = '100ms'\ntargets = ['n2']";
+    let kill = scene.file("kill.toml", kill);
+    let run = |script: &str, keys: &str, code| {
+        let shared = scene.path("shared");
+        let _ = std::fs::remove_dir_all(&shared);
+        std::fs::create_dir(&shared).unwrap();
+        let command = format!("['sh', '-c', 'cd {}; {script}; exec sleep 1000']", shared.display());
+        let system = raft(&scene, &format!("processes.side.command = {command}\n{keys}"));
+        let flags =
+            "--mode lockstep --nodes 3 --time-limit 2s --min-ok 1 --disk-model posix --seed 1";
+        let ran = scene.whitewater(&format!("run {kill} --system {system} {flags} --out out"));
+        (ran.expect(code).words(), scene.whitewater("check out/latest").expect(code).words())
+    };
+    let (own, common) = ("cat {id}; echo x >> {id}", "cat all; echo x >> all");
+    for (script, code, says) in [
+        (own, UNKNOWN, "shared/n2 after a power loss"),
+        (common, UNKNOWN, "shared/all, which n1 wrote"),
+        ("echo x >> log", VALID, "n1, n2, n3 wrote /"),
+    ] {
+        let (ran, checked) = run(script, "", code);
+        assert!(ran.contains(says) && checked.contains(says), "{ran}{checked}");
+    }
+    let (ran, _) = run(own, "outside_paths = ['{system_dir}/shared/{id}']", VALID);
+    assert!(!ran.contains("outside"), "{ran}");
+}
+
+#[test]
 fn nothing_outlives_a_harness_that_is_killed() {
     let scene = Scene::new("unmodified-killed");
     let Some(system) = system(&scene) else { return };
@@ -169,6 +202,6 @@ fn a_signal_to_the_whole_group_ends_runs_side_by_side_in_order() {
 fn a_process_whose_tracer_has_ended_does_not_wait_for_it() {
     let scene = Scene::new("unmodified-orphan");
     // No test is started by the first process of the machine.
-    let orphan = scene.whitewater("__traced 1 1000 - - 10.77.0.1 n1 /dev/null /dev/null / -- true");
+    let orphan = scene.whitewater("__traced 1 1000 - 10.77.0.1 n1 /dev/null /dev/null / -- true");
     assert_eq!(orphan.code, Some(126), "{orphan}");
 }

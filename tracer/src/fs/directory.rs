@@ -174,14 +174,24 @@ impl Change {
 
     /// The files that gained or lost a name through the completed operation.
     pub(crate) fn targets(&self) -> impl Iterator<Item = Inode> {
-        let unlinked = match self {
-            Change::Removed(_, Saved::File(file)) | Change::Renamed(_, Saved::File(file)) => {
-                inode_of(file).ok()
-            }
-            _ => None,
-        };
+        let unlinked = self.unlinked().and_then(|file| inode_of(file).ok());
         let named = self.entries().iter().filter_map(|entry| entry.stat().ok()?);
         named.map(|stat| (stat.st_dev, stat.st_ino)).chain(unlinked)
+    }
+
+    /// The regular file that lost its last name through the completed operation.
+    pub(crate) fn deleted(&self) -> Option<Inode> {
+        let stat = rustix::fs::fstat(self.unlinked()?).ok()?;
+        (stat.st_nlink == 0).then_some((stat.st_dev, stat.st_ino))
+    }
+
+    fn unlinked(&self) -> Option<&File> {
+        match self {
+            Change::Removed(_, Saved::File(file)) | Change::Renamed(_, Saved::File(file)) => {
+                Some(file)
+            }
+            _ => None,
+        }
     }
 
     fn entries(&self) -> &[DirEntry] {

@@ -238,7 +238,7 @@ impl Disk {
     }
 }
 
-fn mount_of(descriptor: &OwnedFd) -> Option<u64> {
+pub(crate) fn mount_of(descriptor: &OwnedFd) -> Option<u64> {
     let stat = statx(descriptor, c"", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID).ok()?;
     (stat.stx_mask & StatxFlags::MNT_ID.bits() != 0).then_some(stat.stx_mnt_id)
 }

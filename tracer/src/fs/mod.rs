@@ -9,6 +9,7 @@ pub(crate) mod inodes;
 mod journal;
 pub(crate) mod loss;
 pub(crate) mod mappings;
+pub(crate) mod outside;
 pub(crate) mod procfs;
 pub(crate) mod unsynced;
 pub(crate) mod watch;

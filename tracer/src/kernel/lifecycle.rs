@@ -147,6 +147,7 @@ impl Kernel {
         // Keeps the mounts attached, so that the paths of lost files still resolve.
         let mut namespaces = Vec::new();
         if let Some(disk) = self.programs[program].disk() {
+            self.outside.lose_power(program);
             for process in self.processes.live(program) {
                 let id = self.processes[process].id;
                 namespaces.extend(std::fs::File::open(format!("/proc/{id}/ns/mnt")));

@@ -202,7 +202,7 @@ impl Kernel {
                     self.note_signal(at, signal);
                     return Ok(Stop::Signal(signal));
                 }
-                Stop::Signal(_) | Stop::Group | Stop::Interrupt => {}
+                Stop::Signal(_) | Stop::Group | Stop::Interrupt | Stop::Mapping => {}
                 stop => return Ok(stop),
             }
         }

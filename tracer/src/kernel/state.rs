@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use nix::libc;
 use nix::unistd::Pid;
 
 use crate::arch::registers::{Registers, SyscallAbi as _, below_stack};
@@ -16,6 +17,7 @@ use crate::fs::disk::Disk;
 use crate::fs::faults::DiskFaults;
 use crate::fs::in_flight::InFlight;
 use crate::fs::inodes::{Inodes, Timestamp, timestamp};
+use crate::fs::outside::{Actor, Outside};
 use crate::fs::watch::{CrashPoint, FileEvent, FileOp, Watch};
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::{Digest, hash};
@@ -57,6 +59,7 @@ pub(crate) struct Kernel {
     /// In the order of their creation.
     pub(crate) timers: Vec<Timer>,
     pub(crate) inodes: Inodes,
+    pub(crate) outside: Outside,
     /// Directories, and prefixes of the names that their listings omit.
     pub(crate) hidden: Vec<(PathBuf, String)>,
     /// The number of the thread that read from `/proc` last, the path, and the normalized text.
@@ -96,6 +99,7 @@ impl Kernel {
             in_flight: InFlight::default(),
             timers: Vec::new(),
             inodes: Inodes::new()?,
+            outside: Outside::default(),
             hidden: Vec::new(),
             proc_text: None,
             has_fifos: false,
@@ -119,6 +123,11 @@ impl Kernel {
 
     pub(crate) fn host(&self, thread: usize) -> &HostState {
         &self.hosts[self.scheduler[thread].host]
+    }
+
+    pub(crate) fn actor(&self, at: usize) -> Actor {
+        let Process { host, program, .. } = *self.process(at);
+        Actor { host, program, process: self.scheduler[at].process }
     }
 
     /// The power-loss model of the thread's program, if enabled.
@@ -229,8 +238,11 @@ impl Kernel {
         if stop == Stop::Signal(INTERRUPT) && std::mem::take(&mut thread.has_interrupt) {
             stop = Stop::Interrupt;
         }
-        let is_step = thread.is_stepping && stop == Stop::Signal(nix::libc::SIGTRAP);
+        let is_step = thread.is_stepping && stop == Stop::Signal(libc::SIGTRAP);
         self.account_patched_calls(at);
+        if stop == Stop::Seccomp && self.record_mapping(at)? {
+            return Ok(Stop::Mapping);
+        }
         match stop {
             Stop::Exited(_) if let Some(state) = self.watchdog.killed_in() => {
                 return Err(self.stuck(at, state));
@@ -241,6 +253,20 @@ impl Kernel {
             _ => self.account_clock_reads(at),
         }
         Ok(stop)
+    }
+
+    /// Records a pending `mmap` of a file. Returns whether it needs no handler.
+    fn record_mapping(&mut self, at: usize) -> Result<bool, TraceError> {
+        let r = self.scheduler[at].registers()?;
+        let (protection, flags) = (r.arg(2) as i32, r.arg(3) as i32);
+        if r.number() != libc::SYS_mmap || flags & libc::MAP_ANONYMOUS != 0 {
+            return Ok(false);
+        }
+        if let Some(file) = self.process(at).dup_fd(r.arg(4)) {
+            self.outside.map(self.actor(at), &file, protection, flags);
+        }
+        let is_modelled = self.programs[self.process(at).program].traces_mappings;
+        Ok(protection & libc::PROT_EXEC == 0 && !(is_modelled && flags & libc::MAP_SHARED != 0))
     }
 
     /// Publishes the host's clocks and the syscall budget in the shared page.

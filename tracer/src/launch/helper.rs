@@ -38,9 +38,6 @@ use crate::tracee::{CloneKind, Stop, Until};
 /// The hidden subcommand of the helper.
 const SUBCOMMAND: &str = "__traced";
 
-/// The helper argument that intercepts directory operations.
-const FORGETS: &str = "forgets";
-
 /// The helper argument that routes UDP.
 const DATAGRAMS: &str = "datagrams";
 
@@ -67,7 +64,6 @@ pub(crate) fn launch(
     folder: &Path,
     root: &Path,
     program: Program,
-    traces_paths: bool,
 ) -> Result<Launched, TraceError> {
     let name = program.command.first().cloned().unwrap_or_default();
     let failed = |why: String| TraceError::Start { program: name.clone(), why };
@@ -79,7 +75,6 @@ pub(crate) fn launch(
     let mut helper = Command::new("/proc/self/exe");
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
     helper.arg(open_files::raise().to_string());
-    helper.arg(if traces_paths { FORGETS } else { ABSENT });
     helper.arg(if program.datagrams { DATAGRAMS } else { ABSENT });
     helper.arg(address.to_string()).arg(hostname).arg(folder).arg(root).arg(&program.directory);
     for (from, to) in &program.folders {
@@ -192,8 +187,6 @@ struct HelperArgs<'a> {
     tracer: &'a CString,
     /// `RLIMIT_NOFILE`.
     open_files: &'a CString,
-    /// [`FORGETS`] or [`ABSENT`].
-    forgets: &'a CString,
     /// [`DATAGRAMS`] or [`ABSENT`].
     datagrams: &'a CString,
     address: &'a CString,
@@ -212,7 +205,6 @@ impl<'a> HelperArgs<'a> {
         Some(HelperArgs {
             tracer: args.next()?,
             open_files: args.next()?,
-            forgets: args.next()?,
             datagrams: args.next()?,
             address: args.next()?,
             host: args.next()?,
@@ -269,7 +261,7 @@ fn exec_in_namespaces(
     // SAFETY: the call only makes rdtsc raise SIGSEGV in this thread.
     let done = unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };
     Errno::result(done).map_err(failed("trap rdtsc"))?;
-    install_filter(args.forgets.as_bytes() == FORGETS.as_bytes())?;
+    install_filter()?;
     if routes_udp {
         udp::open().map_err(failed("open raw sockets for UDP injection"))?;
     }

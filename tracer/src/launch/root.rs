@@ -19,7 +19,7 @@ pub(crate) const MACHINE: &str = "/.whitewater/machine";
 /// The name of `/etc/hosts` in that folder.
 pub(crate) const HOSTS: &str = "hosts";
 /// Where tracees see the real `/tmp`.
-const REAL_TMP: &str = "/.whitewater/tmp";
+pub(crate) const REAL_TMP: &str = "/.whitewater/tmp";
 const TMP: &str = "/tmp";
 /// The top mount on `/`. A process keeps its old root until chroot(2), but `..` crosses mounts.
 const NEW_ROOT: &str = "/..";

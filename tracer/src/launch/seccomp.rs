@@ -13,18 +13,18 @@ use crate::arch::syscall_table::{
 };
 use crate::arch::trampoline;
 
-/// Installs the filter in this process. `forgets` adds shared file mappings.
-pub(crate) fn install_filter(forgets: bool) -> Result<(), String> {
+/// Installs the filter in this process.
+pub(crate) fn install_filter() -> Result<(), String> {
     let filter =
-        compile(forgets).map_err(|error| format!("cannot compile the seccomp filter: {error}"))?;
+        compile().map_err(|error| format!("cannot compile the seccomp filter: {error}"))?;
     seccompiler::apply_filter(&filter)
         .map_err(|error| format!("cannot install the seccomp filter: {error}"))
 }
 
-fn compile(forgets: bool) -> Result<BpfProgram, BackendError> {
+fn compile() -> Result<BpfProgram, BackendError> {
     let mut rules = BTreeMap::new();
     for call in (0..first_unlisted()).filter(|call| class_of(*call) != Class::Native) {
-        rules.insert(call, rules_of(call, forgets)?);
+        rules.insert(call, rules_of(call)?);
     }
     // The tracer ignores SECCOMP_RET_DATA.
     let filter = SeccompFilter::new(
@@ -39,7 +39,7 @@ fn compile(forgets: bool) -> Result<BpfProgram, BackendError> {
 }
 
 /// No rule means that the syscall always stops.
-fn rules_of(call: i64, forgets: bool) -> Result<Vec<SeccompRule>, BackendError> {
+fn rules_of(call: i64) -> Result<Vec<SeccompRule>, BackendError> {
     let condition = |argument, comparison, value: u32| {
         SeccompCondition::new(argument, SeccompCmpArgLen::Dword, comparison, value.into())
     };
@@ -51,7 +51,7 @@ fn rules_of(call: i64, forgets: bool) -> Result<Vec<SeccompRule>, BackendError> 
     };
     let rule =
         |all: Vec<Test>| SeccompRule::new(all.into_iter().map(test).collect::<Result<_, _>>()?);
-    stops_only_if(call, forgets).into_iter().flatten().map(rule).collect()
+    stops_only_if(call).into_iter().flatten().map(rule).collect()
 }
 
 /// Stops at syscalls that are newer than the table, and at those of the x32 ABI.

@@ -11,10 +11,11 @@ use nix::unistd::Pid;
 use crate::clock::host::HostClock;
 use crate::disk_fault::DiskFault;
 use crate::error::TraceError;
-use crate::fs::directory::{open_dir_in, root_of};
-use crate::fs::disk::Disk;
+use crate::fs::directory::{inode_of, open_dir_in, root_of};
+use crate::fs::disk::{Disk, mount_of};
 use crate::fs::faults::DiskFaultHit;
 use crate::fs::loss::PowerLoss;
+use crate::fs::outside::{Layout, OutsideAccess};
 use crate::fs::procfs::mounted_devices;
 use crate::fs::watch::{CrashPoint, FileEvent, FileFilter, Watch};
 use crate::inspect::{Hit, Request};
@@ -104,6 +105,16 @@ impl Machine {
         }
     }
 
+    /// Omits a file or directory, named without symbolic links, from [`Machine::outside_accesses`].
+    pub fn allow_outside(&mut self, path: PathBuf) {
+        self.kernel.outside.allowed.push(path);
+    }
+
+    /// The first accesses to state outside [`Program::folders`], of the programs that have some.
+    pub fn outside_accesses(&self) -> &[OutsideAccess] {
+        &self.kernel.outside.accesses
+    }
+
     /// Omits the names with this prefix from listings of `dir`, as programs see it. That is for
     /// files which the caller creates there in real time.
     pub fn hide_entries(&mut self, dir: PathBuf, prefix: &str) {
@@ -127,9 +138,10 @@ impl Machine {
         folders.retain(|folder| !self.exempt.contains(folder));
         let forgets = program.forgets;
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
-        let traces_paths = forgets || self.kernel.watch.is_some();
+        let own: Vec<PathBuf> = program.folders.iter().map(|(_, seen)| seen.clone()).collect();
+        let streams = program.descriptors.iter().filter_map(|it| inode_of(it).ok()).collect();
         let root = self.roots.join(host.to_string());
-        let launched = launch(hostname, *address, &self.folder, &root, program, traces_paths)?;
+        let launched = launch(hostname, *address, &self.folder, &root, program)?;
         let inherited = mounted_devices("self");
         for device in mounted_devices(&launched.program.to_string()) {
             if !inherited.contains(&device) {
@@ -139,6 +151,13 @@ impl Machine {
         let disk = forgets.then(|| open_folders(launched.program, &folders)).transpose()?;
         let disk = disk.map(|folders| Disk::new(&folders, self.exempt.clone(), self.is_posix));
         let id = self.kernel.programs.len();
+        if !own.is_empty() {
+            let mount =
+                |path: &str| mount_of(&open_folders(launched.program, &[path.into()]).ok()?[0]);
+            let (root, shm) = (mount("/"), mount("/dev/shm"));
+            let layout = Layout { host, folders: own, streams, root, shm };
+            self.kernel.outside.layouts.insert(id, layout);
+        }
         // Seeded by host and process count, independently of other hosts.
         let starts = self.kernel.processes.on_host(host).count() as u64;
         let random =
@@ -150,6 +169,7 @@ impl Machine {
             disk,
             random,
         ));
+        self.kernel.programs[id].traces_mappings = forgets || self.kernel.watch.is_some();
         let process = self.kernel.processes.add(Process::new(launched.program, host, id, None));
         let at = self.kernel.add_thread(launched.program, process);
         self.kernel.on_exec(at)?;

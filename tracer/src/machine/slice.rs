@@ -98,7 +98,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             kernel.note_signal(at, signal);
             Ok(true)
         }
-        Stop::SyscallExit | Stop::VforkDone | Stop::Group => Ok(true),
+        Stop::SyscallExit | Stop::VforkDone | Stop::Group | Stop::Mapping => Ok(true),
         Stop::Exited(status) => {
             kernel.on_thread_exit(at, status)?;
             Ok(false)
@@ -214,7 +214,7 @@ fn single_step(kernel: &mut Kernel, at: usize) -> Result<Result<Snapshot, Stop>,
         kernel.scheduler[at].resume(Until::Step, 0)?;
         return match kernel.wait(at)? {
             Stop::Signal(libc::SIGTRAP) => Ok(Ok(kernel.scheduler[at].registers()?.snapshot())),
-            Stop::Interrupt => continue,
+            Stop::Interrupt | Stop::Mapping => continue,
             stop => Ok(Err(stop)),
         };
     }

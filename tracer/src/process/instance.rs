@@ -24,6 +24,8 @@ pub(crate) struct Instance {
     /// Present if a kill simulates power loss.
     disk: Option<Disk>,
     power_loss: Option<PowerLoss>,
+    /// Whether its shared file mappings go to the `mmap` handler.
+    pub(crate) traces_mappings: bool,
     random: Random,
 }
 
@@ -45,6 +47,7 @@ impl Instance {
             unread,
             disk,
             power_loss: None,
+            traces_mappings: false,
             random,
         }
     }

@@ -26,7 +26,7 @@ use crate::process::table::ProcessIndex;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::disk_faults::{self, Outcome};
-use crate::syscalls::files::{MAX_RW_COUNT, OpenFile, record};
+use crate::syscalls::files::{MAX_RW_COUNT, OpenFile, record, record_read};
 use crate::syscalls::sync;
 use crate::syscalls::time::{read_duration, relative_deadline};
 use crate::syscalls::watch::watched_path;
@@ -227,6 +227,7 @@ fn perform(
     let padding = buffer.as_ptr().align_offset(PAGE as usize);
     let bytes = &mut buffer[padding..][..length as usize];
     if iocb.is_read() {
+        record_read(kernel, at, fd);
         let result = pread(fd, bytes, iocb.offset.cast_signed()).and_then(|read| {
             iocb.each_buffer(&mut bytes[..read], |to, part| tracee::write(id, to, part))?;
             Ok(read)

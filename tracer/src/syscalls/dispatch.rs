@@ -215,6 +215,12 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
             // Closing a file releases its locks.
             kernel.scheduler.wake_contenders();
             invalidate_fds(kernel, at, &r);
+            let (by, [from, to]) = (kernel.actor(at), [0, 1].map(|index| r.arg(index) as i32));
+            match r.number() {
+                libc::SYS_close => kernel.outside.close(by, from),
+                libc::SYS_dup2 | libc::SYS_dup3 => kernel.outside.duplicate(by, from, to),
+                _ => {}
+            }
             Action::Passthrough
         }
         _ => system_info(kernel, at, &r),

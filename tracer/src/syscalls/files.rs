@@ -84,8 +84,17 @@ pub(super) fn record(
         return Ok(());
     }
     let now = kernel.file_time(at);
-    kernel.inodes.modify(inode_of(file).map_err(untrackable)?, now);
+    let inode = inode_of(file).map_err(untrackable)?;
+    kernel.inodes.modify(inode, now);
+    kernel.outside.write(kernel.actor(at), file, inode, Some(&edit));
     kernel.disk_of(at).map_or(Ok(()), |disk| disk.before(file, edit)).map_err(untrackable)
+}
+
+/// Records a pending read from a descriptor of any type.
+pub(super) fn record_read(kernel: &mut Kernel, at: usize, file: &OwnedFd) {
+    if let Ok(stat) = fstat(file) {
+        kernel.outside.read(kernel.actor(at), file, &stat);
+    }
 }
 
 pub(super) fn leave_intact(
@@ -141,8 +150,9 @@ pub(super) fn sys_copy(
         libc::SYS_sendfile => [r.arg(1), r.arg(2), r.arg(0), 0, r.arg(3)],
         _ => std::array::from_fn(|index| r.arg(index)),
     };
-    let source = kernel.process(at).dup_fd(from).and_then(|it| fstat(&it).ok());
-    if source.is_some_and(|it| RANDOM_DEVICES.contains(&it.st_rdev)) {
+    let source = kernel.process(at).dup_fd(from).inspect(|it| record_read(kernel, at, it));
+    if source.and_then(|it| fstat(&it).ok()).is_some_and(|it| RANDOM_DEVICES.contains(&it.st_rdev))
+    {
         // Callers then fall back to read(2), which is emulated.
         return Ok(Action::error(nix::errno::Errno::EINVAL));
     }

@@ -191,8 +191,11 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
         && !matches!(r.number(), libc::SYS_link | libc::SYS_linkat)
     {
         change.targets().for_each(|file| kernel.inodes.create(file, now));
+        let opens = open_arguments(&r).is_some() || r.number() == libc::SYS_creat;
+        kernel.outside.create(kernel.actor(at), &change, opens.then_some(done as i32));
     } else {
         change.targets().for_each(|file| kernel.inodes.times(file, None, now).change = now);
+        kernel.outside.relink(kernel.actor(at), &change);
     }
     kernel.has_fifos |= matches!(r.number(), libc::SYS_mknod | libc::SYS_mknodat);
     if let Some(disk) = kernel.disk_of(at).filter(|_| is_undoable == Some(true)) {

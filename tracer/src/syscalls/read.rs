@@ -67,6 +67,7 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
     match kind {
         SFlag::S_IFREG => {
+            kernel.outside.read(kernel.actor(at), &descriptor, &file);
             // Files of procfs have size 0.
             let emulated = (file.st_size == 0).then(|| read_proc(kernel, at, &r, &descriptor));
             emulated.flatten().map_or_else(|| read_file(kernel, at, &r), Ok)

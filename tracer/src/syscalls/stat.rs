@@ -1,5 +1,7 @@
 //! Syscalls that read or set inode numbers and file times.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
@@ -7,7 +9,7 @@ use nix::libc;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
-use crate::fs::directory::inode_of;
+use crate::fs::directory::{Inode, inode_of};
 use crate::fs::inodes::{Times, Timestamp};
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
@@ -58,8 +60,10 @@ pub(super) fn sys_stat(
     let (id, layout) = (kernel.scheduler[at].id, if is_statx { STATX } else { STAT });
     let mut bytes = vec![0; if result == 0 { layout.bytes } else { 0 }];
     if result == 0 && tracee::read_into(id, address, &mut bytes) {
-        virtualize(kernel, at, &mut bytes, &layout, is_statx);
+        let inode = virtualize(kernel, at, &mut bytes, &layout, is_statx);
         tracee::write(id, address, &bytes);
+        let named = || tracee::read_path(id, path).filter(|it| !it.as_os_str().is_empty());
+        kernel.outside.see(kernel.actor(at), inode, named);
     }
     kernel.note_input(at, &bytes, || {
         let named = tracee::read_path(id, path).filter(|it| !it.as_os_str().is_empty());
@@ -68,7 +72,14 @@ pub(super) fn sys_stat(
     Ok(Action::Done)
 }
 
-fn virtualize(kernel: &mut Kernel, at: usize, bytes: &mut [u8], layout: &Layout, is_statx: bool) {
+/// Returns the real inode.
+fn virtualize(
+    kernel: &mut Kernel,
+    at: usize,
+    bytes: &mut [u8],
+    layout: &Layout,
+    is_statx: bool,
+) -> Inode {
     let device = match is_statx {
         true => {
             let both = word(bytes, STATX_DEVICE);
@@ -103,6 +114,7 @@ fn virtualize(kernel: &mut Kernel, at: usize, bytes: &mut [u8], layout: &Layout,
     } else {
         put(bytes, 0, device);
     }
+    inode
 }
 
 /// Handles `getdents` and `getdents64`.
@@ -150,6 +162,10 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
                 kernel.inodes.identify_entry(dir.unwrap_or_default(), name, word(record, 0));
             visible.extend(number.to_le_bytes().iter().chain(&record[8..]));
             names.extend(name);
+            let inode = (dir.unwrap_or_default().0, word(record, 0));
+            kernel
+                .outside
+                .see(kernel.actor(at), inode, || Some(path.join(OsStr::from_bytes(name))));
         }
     }
     kernel.note_input(at, &names, || ("listing", path));

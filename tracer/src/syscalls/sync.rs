@@ -46,6 +46,7 @@ pub(super) fn sys_sync(
     if r.number() == libc::SYS_syncfs && kernel.process(at).dup_fd(r.arg(0)).is_none() {
         return Ok(Action::Passthrough);
     }
+    kernel.outside.sync(kernel.actor(at));
     let barrier = kernel.disk_of(at).map(|disk| disk.begin_sync(None, false));
     let event = kernel.watch.is_some().then(|| (PathBuf::new(), FileOp::SyncAll));
     let barrier = barrier.transpose().map_err(untrackable)?;

@@ -47,7 +47,9 @@ pub(super) fn sys_write(
     // stdout and stderr are logs, not data files.
     if kind == SFlag::S_IFREG && r.arg(0) <= 2 {
         let now = kernel.file_time(at);
-        kernel.inodes.modify((file.st_dev, file.st_ino), now);
+        let inode = (file.st_dev, file.st_ino);
+        kernel.inodes.modify(inode, now);
+        kernel.outside.write(kernel.actor(at), &descriptor, inode, None);
         files::leave_intact(kernel, at, &descriptor, "written through stdout or stderr")?;
         return Ok(Action::Passthrough);
     }
@@ -169,6 +171,7 @@ pub(super) fn sys_splice(
     };
     let Some(output) = kernel.process(at).dup_fd(to) else { return Ok(Action::Passthrough) };
     let input = from.and_then(|from| kernel.process(at).dup_fd(from));
+    input.iter().for_each(|input| files::record_read(kernel, at, input));
     if let Some(input) = &input
         && let Some(next) = pending_error(kernel, at, input, Timeout::Recv)
     {

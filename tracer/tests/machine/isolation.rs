@@ -3,18 +3,25 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
+use std::os::fd::AsRawFd as _;
+use std::path::Path;
 
+use nix::libc;
 use tempfile::TempDir;
-use whitewater_tracer::{Exit, Host, Machine, Output, Program};
+use whitewater_tracer::{AccessKind, Exit, Host, Machine, Output, Program};
 
 use super::programs::SUBCOMMAND;
 use super::run::SECOND;
 
-pub const TESTS: [(&str, fn()); 5] = [
+pub const TESTS: [(&str, fn()); 9] = [
     ("shm_is_per_start_and_tmp_per_host", shm_is_per_start_and_tmp_per_host),
     ("users_files_stay_visible_and_writable", users_files_stay_visible_and_writable),
     ("the_machines_folder_has_a_fixed_path", the_machines_folder_has_a_fixed_path),
     ("power_loss_ignores_shm_and_tmp", power_loss_ignores_shm_and_tmp),
+    ("outside_files_are_read_back", outside_files_are_read_back),
+    ("outside_files_are_shared", outside_files_are_shared),
+    ("outside_files_are_left_over", outside_files_are_left_over),
+    ("outside_files_without_state_are_quiet", outside_files_without_state_are_quiet),
     ("hosts_have_their_address_on_eth0", hosts_have_their_address_on_eth0),
 ];
 
@@ -108,6 +115,106 @@ fn power_loss_ignores_shm_and_tmp() {
     let loss = hosts.machine.take_power_loss(program).unwrap();
     assert!(loss.files.is_empty() && loss.operations.is_empty(), "{loss:?}");
     assert_eq!(hosts.sh(0, "cat /tmp/lost-?"), "x\n".repeat(8));
+}
+
+/// Runs scripts on their hosts, each up to a power loss. `$d` is a shared directory with the file
+/// `old`, and `$map` maps a file. Returns the accesses, with paths relative to `$d`.
+fn outside(scripts: &[(usize, &str)]) -> Vec<(usize, AccessKind, String)> {
+    let (mut hosts, shared) = (Hosts::new(), tempfile::tempdir().unwrap());
+    let dir = shared.path().canonicalize().unwrap();
+    fs::write(dir.join("old"), "old\n").unwrap();
+    hosts.machine.allow_outside(dir.join("allowed"));
+    let own = std::env::current_exe().unwrap();
+    for (host, script) in scripts {
+        let (dir, own) = (dir.display(), own.display());
+        let script = format!("d={dir}; map='{own} {SUBCOMMAND} map'; {script}; sleep 9");
+        let program = hosts.start(*host, &["/bin/sh", "-ec", &script]);
+        let outputs = hosts.machine.run(hosts.machine.now() + SECOND).unwrap();
+        assert_eq!(outputs, [], "{script}: {}", hosts.log());
+        hosts.machine.kill(program).unwrap();
+    }
+    let accesses = hosts.machine.outside_accesses().iter();
+    let name = |path: &Path| path.strip_prefix(&dir).unwrap_or(path).display().to_string();
+    accesses.map(|it| (it.host, it.kind, name(&it.path))).collect()
+}
+
+fn outside_reads(scripts: &[(usize, &str)]) -> Vec<(usize, AccessKind, String)> {
+    outside(scripts).into_iter().filter(|it| it.1 != AccessKind::Write).collect()
+}
+
+/// Ways to store state in `$d/f`, and to load it.
+const STORES: [(&str, &str); 9] = [
+    ("echo x >> $d/f", "echo y >> $d/f; cat $d/f"),
+    ("echo x | dd of=$d/f conv=fsync", "read line < $d/f"),
+    ("echo x > $d/new; mv $d/new $d/f", "cp $d/f copy"),
+    ("echo x > $d/new; ln $d/new $d/f; rm $d/new", "head $d/f"),
+    ("ln -s $d/f link; echo x > link; rm link; sync", "cd $d; cat ../${d##*/}/f"),
+    ("truncate -s 8 $d/f; $map shared $d/f", "$map private $d/f"),
+    ("echo x > $d/f", "$map shared $d/f"),
+    ("touch $d/f", "test -f $d/f"),
+    ("touch $d/f", "ls $d"),
+];
+
+fn outside_files_are_read_back() {
+    let read_back = |path: &str| [(0, AccessKind::ReadAfterPowerLoss, path.to_owned())];
+    for (store, load) in STORES {
+        assert_eq!(outside_reads(&[(0, store), (0, load)]), read_back("f"), "{store}");
+    }
+    let journal = "/tmp/journal-of-an-outside-test";
+    let scripts = [format!("echo x > {journal}"), format!("cat {journal}")];
+    assert_eq!(outside(&[(0, &scripts[0]), (0, &scripts[1])]), read_back(journal));
+}
+
+fn outside_files_are_shared() {
+    for (store, load) in STORES {
+        let found = outside_reads(&[(0, store), (1, load)]);
+        assert_eq!(found[0], (1, AccessKind::ReadFrom(0), "f".to_owned()), "{store}");
+    }
+}
+
+fn outside_files_are_left_over() {
+    for script in [
+        "cat $d/old; echo x >> $d/old",
+        "echo x >> $d/old; cat $d/old",
+        "cat $d/old; echo x > $d/old",
+        "cat $d/old > $d/new; mv $d/new $d/old",
+        "$map shared $d/old",
+    ] {
+        let expected = [(0, AccessKind::ReadLeftover, "old".to_owned())];
+        assert_eq!(outside_reads(&[(0, script)]), expected, "{script}");
+    }
+}
+
+fn outside_files_without_state_are_quiet() {
+    let thrice = |script| outside(&[(0, script), (0, script), (1, script)]);
+    for script in [
+        "echo x >> own; cat own $d/old; echo x > /dev/null; echo x > /proc/self/comm; echo x >> /dev/stderr",
+        "echo x >> /dev/shm/f; cat /dev/shm/f; echo x > /tmp/scratch-$$; cat /tmp/scratch-$$",
+        "test -f /tmp/synced-$$ || { echo x > /tmp/synced-$$; sync; }; cat /tmp/synced-$$",
+        "for n in allowed __pycache__ hsperfdata_x; do mkdir -p $d/$n; echo x >> $d/$n/f; cat $d/$n/f; done",
+    ] {
+        assert_eq!(thrice(script), [], "{script}");
+    }
+    for (script, path) in [
+        ("exec 3<> $d/log; echo x >> $d/log; test -s $d/log; ls $d", "log"),
+        ("ls $d; exec 2> $d/empty", "empty"),
+        ("echo x > $d/old; cat $d/old", "old"),
+    ] {
+        assert_eq!(thrice(script), [0, 1].map(|host| (host, AccessKind::Write, path.to_owned())));
+    }
+}
+
+/// The program that reads a file through a private mapping, or writes through a shared one.
+pub fn map(kind: &str, path: &str) {
+    let file = File::options().read(true).write(true).open(path).unwrap();
+    let flags = if kind == "shared" { libc::MAP_SHARED } else { libc::MAP_PRIVATE };
+    let protection = libc::PROT_READ | libc::PROT_WRITE;
+    // SAFETY: the mapping is new, and the file has at least one byte.
+    unsafe {
+        let byte = libc::mmap(std::ptr::null_mut(), 1, protection, flags, file.as_raw_fd(), 0);
+        assert_ne!(byte, libc::MAP_FAILED);
+        *byte.cast::<u8>() += 1;
+    }
 }
 
 fn hosts_have_their_address_on_eth0() {

@@ -39,6 +39,7 @@ pub fn run_if_asked() -> Option<ExitCode> {
         ("threads", []) => threads(),
         ("proc", []) => proc(),
         ("interfaces", []) => super::isolation::interfaces(),
+        ("map", [kind, path]) => super::isolation::map(kind, path),
         ("hung-up", []) => hung_up(),
         ("look", []) => look(),
         ("sync-itself", []) => sync_itself(),

@@ -8,6 +8,7 @@ mod family;
 mod gst;
 mod log_join;
 mod messages;
+pub(super) mod outside_files;
 pub(super) mod parts;
 mod power_loss;
 pub(super) mod regression;
@@ -151,10 +152,12 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     {
         manifest.outside_model.push("promises.confirmations".to_owned());
     }
+    let mut caveats = outside_files::judge(&manifest, &mut checks);
+    caveats.extend(manifest.get(results::manifest::CAVEATS).unwrap_or_default());
     mark_outside_model(&manifest, &mut checks);
     let mut verdict = RunVerdict::new(run.id(), checks, failures);
     verdict.stats = stats;
-    if let Some(caveats) = manifest.get(results::manifest::CAVEATS) {
+    if !caveats.is_empty() {
         verdict.stats.insert(RunVerdict::CAVEATS.to_owned(), caveats.into());
     }
     if let Some(names) = unchecked {

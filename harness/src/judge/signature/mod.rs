@@ -41,6 +41,7 @@ const CHECKS: &[&str] = &[
     "replicas",
     LOG_ALARMS,
     "node-contract",
+    "outside-files",
     UNEXPECTED_EXIT,
     "completed",
     "upgrade",

@@ -238,12 +238,9 @@ pub(crate) const LOCK_COMMANDS: [i32; 4] =
 /// `SIOCOUTQ` and `SIOCOUTQNSD`.
 pub(crate) const OUTQ_REQUESTS: [i32; 2] = [libc::TIOCOUTQ as i32, libc::SIOCOUTQNSD as i32];
 
-/// The syscalls that stop only if all tests of one alternative hold. `forgets`: power loss is
-/// simulated.
-pub(crate) fn stops_only_if(call: i64, forgets: bool) -> Option<Vec<Vec<Test>>> {
+/// The syscalls that stop only if all tests of one alternative hold.
+pub(crate) fn stops_only_if(call: i64) -> Option<Vec<Vec<Test>>> {
     let is = |argument, value: i32| vec![(argument, u32::MAX, value.cast_unsigned())];
-    let [exec, shared, anonymous] =
-        [libc::PROT_EXEC, libc::MAP_SHARED, libc::MAP_ANONYMOUS].map(i32::cast_unsigned);
     Some(match call {
         libc::SYS_ioctl => {
             OUTQ_REQUESTS.into_iter().chain([libc::FIONBIO as i32]).map(|it| is(1, it)).collect()
@@ -251,11 +248,7 @@ pub(crate) fn stops_only_if(call: i64, forgets: bool) -> Option<Vec<Vec<Test>>> 
         libc::SYS_fcntl => {
             LOCK_COMMANDS.into_iter().chain([libc::F_SETFL]).map(|it| is(1, it)).collect()
         }
-        libc::SYS_mmap => {
-            let code = vec![(2, exec, exec), (3, anonymous, 0)];
-            let data = forgets.then(|| vec![(3, shared | anonymous, shared)]);
-            [code].into_iter().chain(data).collect()
-        }
+        libc::SYS_mmap => vec![vec![(3, libc::MAP_ANONYMOUS.cast_unsigned(), 0)]],
         _ => return None,
     })
 }

@@ -17,10 +17,10 @@ use tracer::{
 
 use super::client::{Asked, ClientProgram};
 use super::limits;
-use super::power_loss;
 use super::sightings::Sightings;
 use super::tap::{Frame, Tap};
 use super::wire::{Hosts, Wire};
+use super::{outside, power_loss};
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Event, Nanos, client_name};
 use crate::driver::client_program::CLIENT_PROGRAM;
@@ -37,6 +37,7 @@ use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
 use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
+use crate::judge::OUTSIDE_FILES;
 use crate::nemesis::heuristics::Heuristic;
 use crate::net::netns;
 use crate::net::{
@@ -182,6 +183,9 @@ impl Traced {
         let roots = Scratch::new_unless("roots", |_| true).map_err(DriveError::Scratch)?;
         machine.keep_roots_in(roots.path().to_owned());
         machine.begin_at(launcher.begins_ns);
+        for path in launcher.outside_paths() {
+            outside::spellings(&path).for_each(|path| machine.allow_outside(path));
+        }
         if transcript.is_some() {
             machine.keep_journal();
         }
@@ -533,12 +537,16 @@ impl Traced {
             self.sim.records.write(|_| results::sightings::write(run, &sightings.noted));
         }
         let caveats = super::caveats::sentences(self.machine.caveats());
+        let outside = outside::records(self.machine.outside_accesses(), &self.sim.launcher.nodes);
         let cpu_ms = self.machine.cpu_time().as_millis() as u64;
         self.sim.records.write(|recorder| {
             recorder.update(|manifest| {
                 manifest.set(TRACED_CPU_MS, cpu_ms);
                 if !caveats.is_empty() {
                     manifest.set(CAVEATS, caveats);
+                }
+                if !outside.is_empty() {
+                    manifest.set(OUTSIDE_FILES, outside);
                 }
             })
         });

@@ -15,6 +15,7 @@ mod disk_faults;
 mod limits;
 mod machine;
 mod observe;
+mod outside;
 mod power_loss;
 mod sightings;
 mod supervisors;

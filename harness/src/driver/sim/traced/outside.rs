@@ -1,0 +1,30 @@
+//! Files outside the nodes' directories: the declared ones, and the tracer's findings.
+
+use std::path::{Path, PathBuf};
+
+use protocol::NodeId;
+use tracer::{AccessKind, OutsideAccess};
+
+use crate::judge::{Access, OutsideFile};
+
+/// A declared path as it is written, and with its existing symbolic links resolved. A private `/tmp`
+/// may lack the latter's links.
+pub(super) fn spellings(path: &Path) -> impl Iterator<Item = PathBuf> {
+    let resolve = |base: &Path| Some(base.canonicalize().ok()?.join(path.strip_prefix(base).ok()?));
+    [path.to_owned()].into_iter().chain(path.ancestors().find_map(resolve))
+}
+
+/// The accesses for the manifest. `nodes` are the first hosts, and the only ones with directories.
+pub(super) fn records(accesses: &[OutsideAccess], nodes: &[NodeId]) -> Vec<OutsideFile> {
+    let record = |it: &OutsideAccess| OutsideFile {
+        node: nodes[it.host].clone(),
+        path: it.path.display().to_string(),
+        access: match it.kind {
+            AccessKind::Write => Access::Write,
+            AccessKind::ReadAfterPowerLoss => Access::ReadAfterPowerLoss,
+            AccessKind::ReadFrom(host) => Access::ReadShared { writer: nodes[host].clone() },
+            AccessKind::ReadLeftover => Access::ReadLeftover,
+        },
+    };
+    accesses.iter().map(record).collect()
+}
