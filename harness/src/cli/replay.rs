@@ -160,7 +160,10 @@ fn tell(
     let Some(found) = difference else {
         let (label, text) = match digest_holds {
             Some(true) => (same, "identical: the digests match"),
-            Some(false) => (other, "diverged: the digests differ, but the records match"),
+            Some(false) => (
+                other,
+                "diverged: the digests differ, but the history, faults, message log and node traces match",
+            ),
             None => (same, "identical up to the end of the recording"),
         };
         page.item(0, label, TEXT_AT, text);

@@ -26,6 +26,6 @@ mod watcher;
 pub use drive_error::DriveError;
 pub use node_files::{Launcher, log_tail};
 pub use real_time::{RealTime, RealTransport, Setup};
-pub use record::digest::DIGEST_FORMAT;
+pub use record::digest::{DIGEST_FORMAT, digest_format};
 pub use record::recorder::Recorder;
 pub use watcher::Watcher;

@@ -116,6 +116,7 @@ impl Prepared {
                     can_halt: self.can_halt(),
                     transcript: repeatable.transcript.take(),
                     stops: self.stops.clone(),
+                    digest_format: self.digest_format,
                 };
                 let driven = match backend.is_traced() {
                     #[cfg(target_arch = "x86_64")]

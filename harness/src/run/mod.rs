@@ -11,7 +11,7 @@ mod prepared;
 mod wall_limit;
 mod workloads;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -275,7 +275,6 @@ impl Prepared {
         // One that ended early has no digest.
         let whole: Vec<&Finished> = runs.iter().filter(|run| !run.digest.is_empty()).collect();
         let differing = whole.iter().skip(1).find(|run| run.digest != whole[0].digest);
-        let is_alike = whole.len() == times as usize && differing.is_none();
         let difference = differing.map(|run| {
             let parts = whole[0].digest.iter().filter(|(part, digest)| {
                 part.as_str() != "run" && run.digest.get(*part) != Some(digest)
@@ -291,8 +290,31 @@ impl Prepared {
                 parts.join(", ")
             )
         });
+        let difference = difference.or_else(|| {
+            let checks = |run: &Finished| differing_verdicts(&whole[0].result, &run.result);
+            let (run, checks) = whole.iter().find_map(|run| Some((run, checks(run)?)))?;
+            Some(format!(
+                "seed {seed} is not deterministic: runs {} and {} have the same digest, but \
+                 differ in {checks}; a checker or an observer may be at fault, or --budget too low",
+                whole[0].run_dir.id(),
+                run.run_dir.id(),
+            ))
+        });
+        let is_alike = whole.len() == times as usize && difference.is_none();
         Ok(Repeated { runs, difference, is_alike })
     }
+}
+
+/// Names the verdicts in which two results differ, if any.
+fn differing_verdicts(one: &RunResult, other: &RunResult) -> Option<String> {
+    let verdicts = |result: &RunResult| -> BTreeSet<(String, String)> {
+        let RunResult::Judged(verdict) = result else { return BTreeSet::new() };
+        let checks = verdict.checks.iter().map(|it| (it.name.clone(), format!("{:?}", it.verdict)));
+        checks.chain([("the verdict".to_owned(), verdict.verdict.as_str().to_owned())]).collect()
+    };
+    let (one, other) = (verdicts(one), verdicts(other));
+    let names: BTreeSet<&str> = one.symmetric_difference(&other).map(|it| &*it.0).collect();
+    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }
 
 /// Why no further run can be recorded under `out`, if that is what failed this one. `None` stands for a
@@ -356,6 +378,20 @@ fn failure(during: &str, reason: String) -> HarnessFailure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn repeats_differ_if_any_check_does() {
+        use results::Check;
+        use results::CheckVerdict::{Unknown, Valid, Violation};
+        let judged = |[history, own]: [_; 2]| {
+            let checks = vec![Check::new("linearizable", history, ""), Check::new("own", own, "")];
+            RunResult::Judged(Box::new(RunVerdict::new("x", checks, Vec::new())))
+        };
+        let differing = |one, other| differing_verdicts(&judged(one), &judged(other));
+        assert_eq!(differing([Valid, Unknown], [Valid, Unknown]), None);
+        assert_eq!(differing([Valid, Valid], [Valid, Unknown]).unwrap(), "own, the verdict");
+        assert_eq!(differing([Violation, Valid], [Violation, Violation]).unwrap(), "own");
+    }
 
     #[test]
     fn the_only_mode_of_a_system_need_not_be_said() {

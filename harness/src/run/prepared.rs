@@ -20,6 +20,7 @@ use super::byzantine::Quota;
 use super::faults::{self, Faults};
 use super::inputs::{Digests, Snapshot};
 use super::workloads::Workloads;
+use crate::driver::{DIGEST_FORMAT, digest_format};
 use crate::host::command::Watch;
 use crate::host::machine;
 use crate::judge::ELECTIONS_MIN;
@@ -64,6 +65,8 @@ pub struct Prepared {
     links: Links,
     /// After which turns a run in lockstep is to end early.
     pub(super) stops: Vec<u64>,
+    /// The latest digest format that its runs use.
+    pub(super) digest_format: u32,
 }
 
 /// Which runs `latest` links to while they go on.
@@ -140,6 +143,7 @@ impl Prepared {
             hooks: super::Hooks::default(),
             links: Links::default(),
             stops: Vec::new(),
+            digest_format: DIGEST_FORMAT,
         })
     }
 
@@ -188,6 +192,7 @@ impl Prepared {
             hooks: super::Hooks::default(),
             links: Links::default(),
             stops: self.stops.clone(),
+            digest_format: self.digest_format,
         })
     }
 
@@ -265,6 +270,12 @@ impl Prepared {
         let stops = recorded.get(STOPS);
         self.stops = stops.unwrap_or_default();
         self
+    }
+
+    /// The same, but its digests are comparable with that of a recorded run.
+    #[must_use]
+    pub fn with_digest_format_of(self, recorded: &Manifest) -> Prepared {
+        Prepared { digest_format: digest_format(recorded), ..self }
     }
 
     /// The same, but runs are not ended early.

@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use results::exit_code::{UNKNOWN, USAGE};
+use results::exit_code::{UNKNOWN, USAGE, VALID};
 use serde_json::Value as Json;
 
 use crate::backends::python;
 use crate::own_networks::allows_with;
-use crate::scene::{Scene, check};
+use crate::scene::{Scene, check, read_json};
 
 const LEADER: &str = "[[observer.log]]\nevent = 'leader'\nregex = 'leading term (?<term>\\d+)'\n";
 /// The mode that the node offers, and the mode of the run.
@@ -139,4 +139,36 @@ fn a_wrong_observer_is_refused_with_its_cause() {
         let refused = scene.whitewater(&format!("run --system {system}")).expect(USAGE);
         assert!(refused.words().contains(why), "{refused}");
     }
+}
+
+#[test]
+fn the_digest_covers_observed_events_and_older_runs_keep_their_format() {
+    let Some(scene) = scene() else { return };
+    let repeat = |observers: &str, code| {
+        let system = system(&scene, TRACED, observers);
+        let run = format!("run --system {system} --time-limit 500ms --repeat 2 --out out");
+        scene.whitewater(&run).expect(code).words()
+    };
+    let random = repeat(&decoder("random"), UNKNOWN);
+    assert!(
+        random.contains("differ in events") && !random.contains("was deterministic"),
+        "{random}"
+    );
+    assert!(repeat(&(decoder("") + LEADER), VALID).contains("every seed was deterministic"));
+
+    // The manifest of the same run in format 1.
+    let path = scene.path("out/latest/run.json");
+    let mut manifest = read_json(&path);
+    assert_eq!(manifest.as_object_mut().unwrap().remove("digest_format").unwrap(), 2);
+    manifest["digest"].as_object_mut().unwrap().remove("events").unwrap();
+    let mut whole = blake3::Hasher::new();
+    whole.update(&1_u32.to_le_bytes());
+    for part in ["faults", "history", "messages", "traces"] {
+        let hex = manifest["digest"][part].as_str().unwrap();
+        whole.update(blake3::Hash::from_hex(hex).unwrap().as_bytes());
+    }
+    manifest["digest"]["run"] = whole.finalize().to_hex().as_str().into();
+    std::fs::write(&path, manifest.to_string()).unwrap();
+    let replayed = scene.whitewater("replay out/latest --out again").expect(VALID);
+    assert!(replayed.words().contains("identical: the digests match"), "{replayed}");
 }

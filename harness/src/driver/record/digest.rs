@@ -1,19 +1,34 @@
 //! A run's digest: equal for two runs in which the same happened.
 //!
-//! BLAKE3 over declared fields, in the order in which they were recorded; four parts, so that one
+//! BLAKE3 over declared fields, in the order in which they were recorded; several parts, so that one
 //! sees in which the first difference lies, and one over them. docs/LOCKSTEP.md lists the fields.
 //! What depends on the machine is in none of them: pids, paths, addresses, real time, versions,
 //! the run's id. Each field is preceded by its length, so that no two sequences of fields hash
 //! alike.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader};
+use std::path::Path;
 
+use results::assertions::Assertion;
 use results::fault_log::FaultEvent;
+use results::manifest::{Field, Manifest};
+use serde_json::{Value as Json, json};
 
 use crate::coordinator::event::{Complete, Invoke, Nanos, client_name};
 
-/// Version of the digest's definition.
-pub const DIGEST_FORMAT: u32 = 1;
+/// The latest version of the digest's definition. Format 2 adds [`Part::Events`]; a run without
+/// event files has format 1.
+pub const DIGEST_FORMAT: u32 = 2;
+
+/// The field of `run.json` with the digest's format.
+pub const FORMAT: Field<u32> = Field::new("digest_format");
+
+/// The format of a recorded run's digest.
+pub fn digest_format(manifest: &Manifest) -> u32 {
+    manifest.get(FORMAT).unwrap_or(1)
+}
 
 /// A part of the digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,8 +39,10 @@ pub enum Part {
     History,
     /// Messages and their fates.
     Messages,
-    /// Trace events.
+    /// In-band trace events.
     Traces,
+    /// Events in files: the traces of observers and of traced nodes, and SDK assertions.
+    Events,
 }
 
 impl Part {
@@ -36,6 +53,7 @@ impl Part {
             Part::History => "history",
             Part::Messages => "messages",
             Part::Traces => "traces",
+            Part::Events => "events",
         }
     }
 }
@@ -43,7 +61,8 @@ impl Part {
 /// Hashes a run as it is recorded.
 #[derive(Clone, Debug, Default)]
 pub struct Digest {
-    parts: [blake3::Hasher; 4],
+    parts: [blake3::Hasher; 5],
+    has_events: bool,
 }
 
 impl Digest {
@@ -88,12 +107,36 @@ impl Digest {
         self.add(part, &number.to_le_bytes());
     }
 
+    /// Adds a file of events, by its path below `run`. A missing file is empty.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn events(&mut self, run: &Path, path: &Path) -> io::Result<()> {
+        self.has_events = true;
+        let file = match File::open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            file => BufReader::new(file?),
+        };
+        let name = path.strip_prefix(run).unwrap_or(path);
+        self.add(Part::Events, name.as_os_str().as_encoded_bytes());
+        for line in file.split(b'\n') {
+            let line = line?;
+            self.add(Part::Events, portable(&line).as_ref().map_or(&line, String::as_bytes));
+        }
+        Ok(())
+    }
+
+    pub fn format(&self) -> u32 {
+        if self.has_events { DIGEST_FORMAT } else { 1 }
+    }
+
     /// Each part's digest by its name, and that of all as `run`, in hexadecimal.
     pub fn finish(&self) -> BTreeMap<String, String> {
         let mut whole = blake3::Hasher::new();
-        whole.update(&DIGEST_FORMAT.to_le_bytes());
+        whole.update(&self.format().to_le_bytes());
         let mut digests = BTreeMap::new();
-        for part in [Part::Faults, Part::History, Part::Messages, Part::Traces] {
+        let parts = [Part::Faults, Part::History, Part::Messages, Part::Traces];
+        for part in parts.into_iter().chain(self.has_events.then_some(Part::Events)) {
             let hash = self.parts[part as usize].finalize();
             whole.update(hash.as_bytes());
             digests.insert(part.name().to_owned(), hash.to_hex().to_string());
@@ -103,9 +146,46 @@ impl Digest {
     }
 }
 
+/// An event without the parts that may hold paths, pids or real time: the log line of a pattern,
+/// and all of an SDK record but the assertion's kind, message and outcome. `None` if it has none.
+fn portable(line: &[u8]) -> Option<String> {
+    let text = str::from_utf8(line).ok()?;
+    let is_sdk = text.contains("\"antithesis_");
+    let event = (is_sdk || text.contains("\"line\":")).then(|| serde_json::from_str(text));
+    let mut event: Json = event?.ok()?;
+    if is_sdk && event.get("ev").is_none() {
+        let assertion = Assertion::of_sdk(&event).ok()?;
+        return Some(json!(assertion.map(|it| (it.kind, it.message, it.holds))).to_string());
+    }
+    event.as_object_mut()?.remove("line");
+    Some(event.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn events_count_without_log_lines_and_locations() {
+        let digest = |event: Json| {
+            let run = tempfile::tempdir().unwrap();
+            let (path, mut digest) = (run.path().join("events"), Digest::default());
+            std::fs::write(&path, format!("{event}\n")).unwrap();
+            digest.events(run.path(), &path).unwrap();
+            digest.finish().remove("run")
+        };
+        let logged = |term, line| digest(json!({ "ev": "leader", "term": term, "line": line }));
+        assert_eq!(logged(1, "pid 7"), logged(1, "pid 8"));
+        assert_ne!(logged(1, "pid 7"), logged(2, "pid 7"));
+        let asserted = |holds, file| {
+            digest(json!({ "antithesis_assert": {
+                "assert_type": "always", "message": "m", "hit": true, "condition": holds,
+                "location": { "file": file },
+            } }))
+        };
+        assert_eq!(asserted(true, "/a/x.py"), asserted(true, "/b/x.py"));
+        assert_ne!(asserted(true, "/a/x.py"), asserted(false, "/a/x.py"));
+    }
 
     #[test]
     fn fields_and_parts_do_not_run_into_each_other() {

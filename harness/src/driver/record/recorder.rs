@@ -275,6 +275,11 @@ impl Recorder {
         self.traces.extend(paths.into_iter().map(|path| (path, true)));
     }
 
+    /// How often a node was started.
+    pub fn incarnations(&self, node: &NodeId) -> u32 {
+        self.manifest.incarnations.get(node).map_or(0, |all| all.len() as u32)
+    }
+
     /// The end of the log of the node's latest incarnation.
     pub fn log_tail(&self, node: &NodeId) -> Vec<String> {
         log_tail_from(&self.run_dir.node_log(node), self.logs.get(node).map_or(0, |log| log.start))

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::launch::Disk;
+use results::assertions::sdk_files;
 use results::fault_log::FaultEvent;
 use results::power_loss::{self, DiskModel, PowerLoss};
 use results::scenario::{Branch, Draws};
@@ -20,6 +21,7 @@ use super::timers::TimerQueue;
 use super::transcript::Transcript;
 use crate::coordinator::event::{Ending, Event, Nanos, nanos};
 use crate::coordinator::{Coordinator, Plan};
+use crate::driver::record::digest;
 use crate::driver::record::kept_data::keep_data;
 use crate::driver::record::records::Records;
 use crate::driver::{DriveError, Launcher, Recorder, storage};
@@ -56,6 +58,8 @@ pub struct LockstepSetup {
     pub transcript: Option<Transcript>,
     /// After how many turns the run ends early, as it did when it was recorded.
     pub stops: Vec<u64>,
+    /// The latest digest format to use: a replay is compared by that of its recording.
+    pub digest_format: u32,
 }
 
 /// Performance counters of a run.
@@ -129,6 +133,7 @@ pub(super) struct Sim<T> {
     pub stops: Vec<u64>,
     /// Turns after which this run was interrupted; `None` if that happened mid-turn.
     pub stopped: Option<Vec<u64>>,
+    digest_format: u32,
     observer: Option<Observer>,
     pub(super) excuses: Excuses,
     /// Corruptions per node, oldest first.
@@ -168,6 +173,7 @@ impl<T> Sim<T> {
             stats: Stats::default(),
             turns: 0,
             stops: setup.stops,
+            digest_format: setup.digest_format,
             stopped: Some(Vec::new()),
             damages: BTreeMap::new(),
             excuses: Excuses::default(),
@@ -338,24 +344,55 @@ impl<T> Sim<T> {
         self.records.panic().into_iter().chain(self.records.take_failure()).collect()
     }
 
+    /// The files to which the nodes themselves write events.
+    fn event_files(&self, writes_traces: bool) -> Vec<PathBuf> {
+        let Launcher { run_dir, nodes, system, .. } = &self.launcher;
+        let mut paths = Vec::new();
+        for node in nodes {
+            for incarnation in 0..self.records.recorder.incarnations(node) {
+                paths.extend(writes_traces.then(|| run_dir.node_trace(node, incarnation)));
+                if system.antithesis {
+                    paths.extend(sdk_files(&run_dir.node_dir(node), incarnation));
+                }
+            }
+        }
+        paths
+    }
+
     /// Saves the nodes' data and closes the records. All nodes must have exited.
-    pub fn finish(mut self) -> Driven {
+    /// `writes_traces`: the nodes' traces are files, which the digest has not seen.
+    pub fn finish(mut self, writes_traces: bool) -> Driven {
         for node in &self.launcher.nodes {
             let kept = self.launcher.run_dir.node_data(node);
             if let Err(error) = keep_data(&self.scratch.path().join(node.as_str()), &kept) {
                 tracing::warn!(%node, %error, "cannot save the node's data");
             }
         }
+        let mut events = self.event_files(writes_traces);
         if let Some(mut observer) = self.observer.take() {
-            self.records
-                .write(|recorder| observer.finish().map(|paths| recorder.add_traces(paths)));
+            self.records.write(|recorder| {
+                let paths = observer.finish()?;
+                events.extend_from_slice(&paths);
+                recorder.add_traces(paths);
+                Ok(())
+            });
             self.message_batch.extend(observer.take_messages());
             self.flush_messages();
         }
         drop(self.message_log);
-        let digest = std::mem::take(&mut self.records.digest).finish();
+        let mut digest = std::mem::take(&mut self.records.digest);
+        for path in events.iter().filter(|_| self.digest_format > 1) {
+            if let Err(error) = digest.events(self.launcher.run_dir.path(), path) {
+                self.records.fail(format!("cannot read {}: {error}", path.display()));
+            }
+        }
+        let (format, digest) = (digest.format(), digest.finish());
         let (ending, mut recorder) = self.records.finish(self.ending);
-        if let Err(error) = recorder.update(|manifest| manifest.digest.clone_from(&digest)) {
+        let recorded = recorder.update(|manifest| {
+            manifest.digest.clone_from(&digest);
+            manifest.set(digest::FORMAT, format);
+        });
+        if let Err(error) = recorded {
             tracing::error!(%error, "cannot record the digest");
         }
         let Sim { stats, transcript, stopped, .. } = self;

@@ -48,8 +48,18 @@ pub fn first_difference(
     let logged = messages(recorded)?;
     // Traced runs logged no messages before manifests named their backend.
     let predates_log = || Manifest::read(&recorded.manifest()).is_ok_and(|it| !it.has(BACKEND));
-    if !logged.is_empty() || !predates_log() {
-        compare("messages".into(), recorded.messages(), logged, messages(now)?);
+    let again = messages(now)?;
+    // Decoded messages join the log at each flush, and real time decides when that is.
+    let sorted = |lines: &[String]| {
+        let mut lines = lines.to_vec();
+        lines.sort_unstable();
+        lines
+    };
+    if (!logged.is_empty() || !predates_log())
+        && logged != again
+        && sorted(&logged) != sorted(&again)
+    {
+        compare("messages".into(), recorded.messages(), logged, again);
     }
     // Either run may have an incarnation that the other has not.
     let all: BTreeMap<_, _> = traces(recorded)?.into_iter().chain(traces(now)?).collect();

@@ -19,6 +19,7 @@ use super::executor;
 use super::frontend::{Frontend, usage};
 use super::launcher::Launcher;
 use super::shrink::explicit;
+use crate::driver::{DIGEST_FORMAT, digest_format};
 use crate::judge;
 use crate::run::{Finished, Prepared, UsageError};
 use crate::system::{System, split_version};
@@ -53,6 +54,11 @@ impl Replay {
         };
         let prepared = frontend.prepare(scenario.clone())?;
         let prepared = prepared.with_keys_of(&manifest).with_stops_of(&manifest);
+        let prepared = prepared.with_digest_format_of(&manifest);
+        if digest_format(&manifest) > DIGEST_FORMAT {
+            frontend.note("the run's digest has a newer format, and is ignored");
+            manifest.digest.clear();
+        }
         compare_programs(&manifest, &prepared, frontend);
         let changes = changes(&manifest, prepared.backend().is_deterministic());
         changes.into_iter().chain(filled_in(&recorded)).for_each(|note| frontend.note(&note));

@@ -189,7 +189,7 @@ impl Lockstep {
         }
         self.sim.stats.pipes = self.nodes.iter().map(|node| node.in_pipes).sum();
         self.traces.clear();
-        self.sim.finish()
+        self.sim.finish(false)
     }
 }
 

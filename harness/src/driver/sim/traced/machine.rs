@@ -555,7 +555,8 @@ impl Traced {
             self.nodes.iter().any(|node| node.id == *id && node.senders.contains(&incarnation))
         });
         self.sim.stats.steps = self.machine.calls();
-        self.sim.finish()
+        let writes_traces = self.sim.launcher.trace;
+        self.sim.finish(writes_traces)
     }
 }
 
