@@ -39,12 +39,15 @@ mod verdict_text;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use results::exit_code;
 
 use crate::host::{logging, panics};
 use crate::run::UsageError;
 use crate::search::shrink::job::NotReproduced;
+
+/// The flag of all commands that build a system. It applies to the whole process.
+const REBUILD: &str = "rebuild";
 
 /// Fault-injection testing for Raft and other replicated systems.
 #[derive(Parser)]
@@ -112,13 +115,25 @@ enum Format {
 
 /// The command line as clap knows it, for a terminal of so many columns.
 fn command(columns: usize) -> clap::Command {
-    Arguments::command().term_width(columns)
+    let rebuild = Arg::new(REBUILD).long(REBUILD).action(ArgAction::SetTrue).help_heading("System");
+    let rebuild = rebuild.help("Run the system's `build` even if its output is cached");
+    let builds = ["run", "soak", "score", "replay", "shrink", "debug", "explain", "conform"];
+    let add = |command: clap::Command| match builds.contains(&command.get_name()) {
+        true => command.arg(rebuild.clone().hide_short_help(true)),
+        false => command,
+    };
+    Arguments::command().term_width(columns).mut_subcommands(add)
 }
 
 /// Reads the command line and does what it says.
 pub fn main() -> ExitCode {
     panics::remember();
     let matches = command(text::columns_of_stdout()).try_get_matches();
+    if let Ok(Some((_, flags))) = matches.as_ref().map(clap::ArgMatches::subcommand)
+        && matches!(flags.try_get_one(REBUILD), Ok(Some(true)))
+    {
+        crate::system::force_rebuilds();
+    }
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         // Help and version are no errors.

@@ -1,16 +1,31 @@
 //! Brings a system's program up to date before a run.
 
-use std::collections::BTreeMap;
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
-use super::{Places, System, SystemError, fill};
+use results::shown;
+
+use super::stamp::{self, Stamp};
+use super::{Places, System, SystemError, cache, fill};
 use crate::host::command::{Watch, finish_watched};
+
+/// Whether `--rebuild` was given.
+static REBUILD: AtomicBool = AtomicBool::new(false);
+/// The cached outputs that this process has used.
+static SEEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+
+/// Makes this process renew each cached build once.
+pub fn force_rebuilds() {
+    REBUILD.store(true, Ordering::Relaxed);
+}
 
 /// Runs the system's `build` command, if it has one that applies here: a command that needs the
 /// harness's source tree is passed over where there is none (the program must then lie ready), and so is one whose
-/// program is there. `watch` sees how far it is.
+/// `builds` is up to date. `watch` sees how far it is.
 ///
 /// # Errors
 /// The command cannot be run, fails or takes longer than `build_limit`; what it printed on standard error is quoted.
@@ -20,7 +35,7 @@ pub fn build(system: &System, places: &Places, watch: Watch) -> Result<(), Syste
         return Ok(());
     }
     if !system.builds.is_empty() {
-        return build_once(system, places, watch);
+        return build_cached(system, places, watch);
     }
     let argv = places.fill_all(&system.build)?;
     run(system, places, &argv, None, watch)
@@ -69,39 +84,56 @@ fn run(
     Ok(())
 }
 
-/// Builds a program that is kept, in the folder where it is to lie.
-fn build_once(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
-    let program = PathBuf::from(fill(&system.builds, places)?);
-    if program.exists() {
-        return Ok(());
-    }
-    let argv = places.fill_all(&system.build)?;
-    let folder = program.parent().unwrap_or(Path::new("."));
-    let lock = || -> std::io::Result<File> {
-        std::fs::create_dir_all(folder)?;
-        let lock = File::create(folder.join("lock"))?;
-        if lock.try_lock().is_err() {
-            anstream::eprintln!("waiting for another run to build {}", program.display());
-            lock.lock()?;
-        }
-        Ok(lock)
-    };
+/// Builds `builds` in its parent directory, unless it is up to date.
+fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
+    let output = PathBuf::from(fill(&system.builds, places)?);
+    let folder = output.parent().unwrap_or(Path::new("."));
+    let is_first = SEEN.lock().unwrap_or_else(PoisonError::into_inner).insert(output.clone());
+    let is_forced = is_first && REBUILD.load(Ordering::Relaxed);
+    let stamp = Stamp::new(system, places, &output)?;
+    let reason = || if is_forced { Some("--rebuild") } else { stamp.why_outdated() };
     let cannot = |source| SystemError::Cache { path: folder.to_owned(), source };
-    // Held until it is built: another run may want the same program.
-    let _lock = lock().map_err(cannot)?;
-    if program.exists() {
+    // Held until it is built: another run may want the same output.
+    let lock = reason().map(|_| lock(folder, &output)).transpose().map_err(cannot)?;
+    let Some(reason) = lock.as_ref().and_then(|_| reason()) else {
+        stamp.adopt();
+        if is_first {
+            let hint = match system.build_inputs.is_empty() && system.version.is_none() {
+                true => "--rebuild renews it, and `build_inputs` names the sources to watch",
+                false => "--rebuild renews it",
+            };
+            anstream::eprintln!("using the cached build {}; {hint}", shown(&output));
+        }
         return Ok(());
+    };
+    let argv = places.fill_all(&system.build)?;
+    let name = [&system.name].into_iter().chain(&system.version).map(String::as_str);
+    let name = name.collect::<Vec<_>>().join(" ");
+    anstream::eprintln!("building {name} in {} ({reason})", shown(folder));
+    stamp.invalidate().map_err(cannot)?;
+    // A build may expect its output to be missing. Only the cache is ours to delete from.
+    if cache::holds(&output) {
+        let remove = if output.is_dir() { fs::remove_dir_all } else { fs::remove_file };
+        output.exists().then(|| remove(output.as_path())).transpose().map_err(cannot)?;
     }
-    let version = system.version.as_deref().unwrap_or_default();
-    anstream::eprintln!("building {} {version} in {}, once", system.name, folder.display());
     run(system, places, &argv, Some(folder), watch)?;
-    match program.exists() {
-        true => Ok(()),
+    match output.exists() {
+        true => stamp.record().map_err(cannot),
         false => Err(SystemError::Command {
             role: "build",
             system: system.name.clone(),
             command: argv.join(" "),
-            why: format!("it exited without creating {}", program.display()),
+            why: format!("it exited without creating {}", output.display()),
         }),
     }
+}
+
+fn lock(folder: &Path, output: &Path) -> std::io::Result<File> {
+    fs::create_dir_all(folder)?;
+    let lock = File::create(folder.join(stamp::LOCK))?;
+    if lock.try_lock().is_err() {
+        anstream::eprintln!("waiting for another run to build {}", shown(output));
+        lock.lock()?;
+    }
+    Ok(lock)
 }

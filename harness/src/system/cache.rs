@@ -1,6 +1,6 @@
 //! What is kept between runs: the programs of systems that were built, and the files of built-in systems.
 
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use super::{SystemError, files_of};
 
@@ -19,6 +19,13 @@ pub fn folder(system: &str, version: &str) -> PathBuf {
     let plain =
         |name: &str| name.replace(|one: char| !one.is_alphanumeric() && !"._-".contains(one), "_");
     root().join(format!("{}-{}", plain(system), plain(version)))
+}
+
+/// Whether a path lies inside the directory of one system.
+pub(super) fn holds(path: &Path) -> bool {
+    let is_name = |part| matches!(part, Component::Normal(_));
+    let inside = path.strip_prefix(root());
+    inside.is_ok_and(|it| it.components().count() > 1 && it.components().all(is_name))
 }
 
 /// The local counterpart of a built-in system's file in another machine's cache.

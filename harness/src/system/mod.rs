@@ -24,6 +24,7 @@ mod ports;
 mod promises;
 mod requires;
 mod roles;
+mod stamp;
 mod templates;
 mod timing;
 mod upgrade;
@@ -49,7 +50,7 @@ use workloads::Keys;
 use crate::host::command::run_within;
 
 pub use backend::Backend;
-pub use build::{build, build_decoder};
+pub use build::{build, build_decoder, force_rebuilds};
 use built_in::{BUILT_IN, File};
 pub use byzantine::Byzantine;
 pub use client::{Action, Client};
@@ -97,9 +98,12 @@ pub struct System {
     /// Brings the program up to date before a run.
     #[serde(default)]
     pub build: Vec<String>,
-    /// The program that this makes. Where it lies, nothing is built.
+    /// The output of `build`, which is cached.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub builds: String,
+    /// The files and directories whose change renews `builds`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub build_inputs: Vec<String>,
     /// The part of `command` that `--binary` replaces. Default: `builds`, else the program.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub binary: String,
@@ -372,6 +376,7 @@ impl System {
             defaults: None,
             version: None,
             builds: String::new(),
+            build_inputs: Vec::new(),
             binary: String::new(),
             antithesis: false,
             scenario_env: BTreeMap::new(),
@@ -433,6 +438,9 @@ impl System {
             ),
             _ if !system.trace_events.is_empty() && system.is_observed() => {
                 Some("`trace_events` is for nodes that write traces; observers declare their own")
+            }
+            _ if system.builds.is_empty() && !system.build_inputs.is_empty() => {
+                Some("`build_inputs` needs `builds`: without it, `build` runs every time")
             }
             _ if system.outside_paths.iter().any(|it| !is_outside_path(it)) => Some(
                 "`outside_paths` are absolute paths without `*`, such as \"/var/cache/db\" or \

@@ -67,7 +67,7 @@ impl System {
 }
 
 /// The paths that match a pattern with at most one `*`, highest version first.
-fn expand(pattern: &str) -> Vec<PathBuf> {
+pub(super) fn expand(pattern: &str) -> Vec<PathBuf> {
     let Some((before, after)) = pattern.split_once('*') else { return vec![pattern.into()] };
     let (parent, prefix) = before.split_at(before.rfind('/').map_or(0, |at| at + 1));
     let (suffix, rest) = after.split_once('/').unwrap_or((after, ""));

@@ -240,3 +240,43 @@ fn a_private_shm_keeps_what_init_and_files_name() {
         }
     }
 }
+
+#[test]
+fn a_cached_build_is_renewed_when_its_inputs_change() {
+    let scene = Scene::new("system-files-cached-build");
+    let script = "cd \"${0%/*}\"; echo >> count; mkdir \"$OLDPWD/out\"; test ! -e src/broken\n";
+    scene.file("build.sh", script);
+    scene.file("src/deep/a.c", "1");
+    std::os::unix::fs::symlink(scene.path("src"), scene.path("src/deep/cycle")).unwrap();
+    let system = |inputs: &str| {
+        let text = format!(
+            "name = 'cached'\ncommand = ['true']\nbuild = ['sh', '-e', '{{system_dir}}/build.sh']\n\
+             builds = '{{cache_dir}}/out'\nbuild_inputs = [{inputs}]\n[model]\nfamily = 'none'\n\
+             durable = true\nretry_safe = false\npeer_delivery = 'fifo'\n"
+        );
+        scene.file("cached.toml", text);
+    };
+    let cache = scene.path("cache").display().to_string();
+    // The unknown bug ends each command after its build.
+    let run = |flags: &str, builds: usize, says: &str| {
+        let args = format!("{flags} --system cached.toml --bug none-such");
+        let done = scene.start_with(&args, &[("WHITEWATER_CACHE", &cache)]).finish().expect(USAGE);
+        assert!(done.words().contains(says), "{done}");
+        assert_eq!(std::fs::read(scene.path("count")).unwrap().len(), builds, "{done}");
+    };
+    system("'{system_dir}/src'");
+    run("run", 1, "its output is missing");
+    scene.file("src/deep/a.c", "1");
+    run("run", 1, "using the cached build");
+    scene.file("src/deep/a.c", "2");
+    run("run", 2, "its inputs have changed");
+    scene.file("build.sh", format!("{script}# edited\n"));
+    run("run", 3, "its inputs have changed");
+    run("run --rebuild", 4, "(--rebuild)");
+    run("soak --runs 1 --rebuild", 5, "(--rebuild)");
+    scene.file("src/broken", "");
+    run("run", 6, "exit status: 1");
+    run("run", 7, "the last build did not finish");
+    system("'{system_dir}/*.go'");
+    run("run", 7, "*.go: no such file");
+}

@@ -1,0 +1,118 @@
+//! Decides whether a cached build is up to date, by a digest of its inputs in a file beside it.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use results::manifest::file_digest;
+
+use super::requires::expand;
+use super::{Places, System, SystemError, fill};
+
+/// The lock file in the directory of a build's output.
+pub(super) const LOCK: &str = "lock";
+
+/// The state of a build's inputs.
+pub(super) struct Stamp<'a> {
+    system: &'a System,
+    places: &'a Places,
+    output: &'a Path,
+    path: PathBuf,
+    /// The digest of `build_inputs` before the build, so that an edit during it is noticed.
+    declared: blake3::Hash,
+}
+
+impl<'a> Stamp<'a> {
+    /// Reads `build_inputs`.
+    ///
+    /// # Errors
+    /// One of them is missing or unreadable.
+    pub(super) fn new(
+        system: &'a System,
+        places: &'a Places,
+        output: &'a Path,
+    ) -> Result<Stamp<'a>, SystemError> {
+        let name = output.file_name().unwrap_or_default().to_string_lossy();
+        let path = output.with_file_name(format!(".{name}.inputs"));
+        let own = [output, &path, &output.with_file_name(LOCK)];
+        let mut seen = own.iter().filter_map(|it| it.canonicalize().ok()).collect();
+        let mut hasher = blake3::Hasher::new();
+        for pattern in places.fill_all(&system.build_inputs)? {
+            let failed = |why: &dyn std::fmt::Display| {
+                SystemError::Malformed(format!("`build_inputs`: {pattern}: {why}"))
+            };
+            let inputs: Vec<_> = expand(&pattern).into_iter().filter(|it| it.exists()).collect();
+            if inputs.is_empty() {
+                return Err(failed(&"no such file or directory"));
+            }
+            for input in inputs {
+                hash(&input, &mut hasher, &mut seen).map_err(|error| failed(&error))?;
+            }
+        }
+        Ok(Stamp { system, places, output, path, declared: hasher.finalize() })
+    }
+
+    /// Why the output must be built; `None` if it is up to date.
+    pub(super) fn why_outdated(&self) -> Option<&'static str> {
+        match fs::read_to_string(&self.path) {
+            _ if !self.output.exists() => Some("its output is missing"),
+            Ok(text) if text == self.text() => None,
+            Ok(text) if text.is_empty() => Some("the last build did not finish"),
+            Ok(_) => Some("its inputs have changed"),
+            Err(_) if self.system.build_inputs.is_empty() => None,
+            Err(_) => Some("its inputs were not recorded"),
+        }
+    }
+
+    /// Starts to watch an output that has no stamp. A read-only cache stays usable without one.
+    pub(super) fn adopt(&self) {
+        if !self.path.exists() {
+            let _ = self.record();
+        }
+    }
+
+    /// Keeps the output of a failed build from being used.
+    pub(super) fn invalidate(&self) -> io::Result<()> {
+        fs::write(&self.path, "")
+    }
+
+    pub(super) fn record(&self) -> io::Result<()> {
+        results::write_atomically(&self.path, self.text().as_bytes()).map_err(io::Error::other)
+    }
+
+    /// Adds the command and the files that it names in `{system_dir}`. These are read after a
+    /// build, because some may be its outputs.
+    fn text(&self) -> String {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(self.declared.as_bytes());
+        for part in &self.system.build {
+            hasher.update(part.as_bytes()).update(&[0]);
+            let words = part.split(|it: char| it.is_whitespace() || "=;\"'".contains(it));
+            let named = words.chain([&**part]).filter(|it| it.starts_with("{system_dir}/"));
+            let paths = named.filter_map(|it| fill(it, self.places).ok()).map(PathBuf::from);
+            for path in paths.filter(|it| it.is_file() && it != self.output) {
+                hasher.update(file_digest(&path).unwrap_or_default().as_bytes());
+            }
+        }
+        format!("{}\n", hasher.finalize())
+    }
+}
+
+/// Hashes the names and contents of a file or tree, except `.git` and the paths in `seen`.
+fn hash(path: &Path, hasher: &mut blake3::Hasher, seen: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+    let name = path.file_name().unwrap_or_default();
+    // Editors leave dangling links, and links may form cycles.
+    if name == ".git" || !path.canonicalize().is_ok_and(|real| seen.insert(real)) {
+        return Ok(());
+    }
+    hasher.update(name.as_encoded_bytes()).update(&[0]);
+    if path.is_file() {
+        hasher.update(file_digest(path).map_err(io::Error::other)?.as_bytes());
+    } else if path.is_dir() {
+        let entries = fs::read_dir(path)?.map(|entry| entry.map(|it| it.path()));
+        let entries: BTreeSet<PathBuf> = entries.collect::<io::Result<_>>()?;
+        entries.iter().try_for_each(|entry| hash(entry, hasher, seen))?;
+    }
+    hasher.update(&[0]);
+    Ok(())
+}
