@@ -3,33 +3,77 @@
 //! While one of the two links is blocked, the kernel drops what arrives at the listener, so that a node that
 //! dials hears nothing, as in a network that is cut.
 
-use std::net::SocketAddrV4;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
 use nix::libc;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
 
 use super::counters::LiveCounters;
 use super::limits;
 use super::netns::World;
 use super::proxy::Proxy;
 
-/// Stands in for one port of a node.
-pub(super) struct Door {
-    pub(super) proxy: Arc<Proxy>,
+/// Stands in for all TCP ports of one node.
+pub(super) struct Doors {
+    /// The proxy to a port of that node.
+    pub(super) proxy: Box<dyn Fn(u16) -> Proxy + Send>,
     /// The network of the node that dials.
     pub(super) world: Arc<World>,
     /// The address that it dials.
-    pub(super) address: SocketAddrV4,
+    pub(super) address: Ipv4Addr,
     /// The ports on which the node listens that it means to reach.
-    pub(super) ports: watch::Receiver<std::collections::BTreeSet<u16>>,
+    pub(super) ports: watch::Receiver<BTreeSet<u16>>,
+    /// The ports of the system file.
+    pub(super) declared: BTreeSet<u16>,
+}
+
+impl Doors {
+    /// Keeps a door for each declared port, and for any other while the node listens on it.
+    pub(super) async fn keep(mut self) {
+        let (mut tasks, mut open) = (JoinSet::new(), BTreeMap::<u16, AbortHandle>::new());
+        loop {
+            let mut wanted = self.declared.clone();
+            // Without sock_diag, all ports count as open.
+            let is_known = |ports: &&BTreeSet<u16>| ports.len() < usize::from(u16::MAX);
+            wanted.extend(
+                Some(&*self.ports.borrow_and_update()).filter(is_known).into_iter().flatten(),
+            );
+            open.extract_if(.., |port, _| !wanted.contains(port)).for_each(|(_, it)| it.abort());
+            for port in wanted {
+                open.entry(port).or_insert_with(|| {
+                    let door = Door {
+                        proxy: Arc::new((self.proxy)(port)),
+                        world: Arc::clone(&self.world),
+                        address: SocketAddrV4::new(self.address, port),
+                        ports: self.ports.clone(),
+                    };
+                    tasks.spawn(door.keep())
+                });
+            }
+            while tasks.try_join_next().is_some() {}
+            if self.ports.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Stands in for one port of a node.
+struct Door {
+    proxy: Arc<Proxy>,
+    world: Arc<World>,
+    address: SocketAddrV4,
+    ports: watch::Receiver<BTreeSet<u16>>,
 }
 
 impl Door {
     /// Opens and closes for ever.
-    pub(super) async fn keep(mut self) {
+    async fn keep(mut self) {
         let port = self.address.port();
         loop {
             if self.ports.wait_for(|ports| ports.contains(&port)).await.is_err() {

@@ -1,7 +1,6 @@
 //! The network of a run: started once, ruled by tables, read by counters.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddrV4;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -16,7 +15,7 @@ use super::carriers::Carriers;
 use super::client_link::{self, ClientConnection, ConnectError};
 use super::counters::{CounterBook, FaultCounters, LiveCounters};
 use super::datagrams::Datagrams;
-use super::door::Door;
+use super::door::Doors;
 use super::effect::{Delivery, FaultId, Link};
 use super::netns::{CLIENTS, World};
 use super::proxy::Proxy;
@@ -217,25 +216,22 @@ impl Network {
         for (from, world) in worlds.nodes.iter().chain(clients) {
             for (to, target) in worlds.nodes.iter().filter(|(to, _)| *to != from) {
                 let Some((forth, back)) = self.shared.pair(from, to) else { continue };
-                for port in worlds.ports.of(Protocol::Tcp) {
-                    let door = Door {
-                        proxy: Arc::new(Proxy {
-                            shared: Arc::clone(&self.shared),
-                            forth: Arc::clone(&forth),
-                            back: Arc::clone(&back),
-                            target: Route::World {
-                                world: Arc::clone(target),
-                                from: world.address,
-                                port,
-                            },
-                            alive: alive.clone(),
-                        }),
-                        world: Arc::clone(world),
-                        address: SocketAddrV4::new(target.address, port),
-                        ports: target.ports(),
-                    };
-                    self.acceptors.push(tokio::spawn(door.keep()));
-                }
+                let (shared, alive) = (Arc::clone(&self.shared), alive.clone());
+                let (from, far) = (world.address, Arc::clone(target));
+                let doors = Doors {
+                    proxy: Box::new(move |port| Proxy {
+                        shared: Arc::clone(&shared),
+                        forth: Arc::clone(&forth),
+                        back: Arc::clone(&back),
+                        target: Route::World { world: Arc::clone(&far), from, port },
+                        alive: alive.clone(),
+                    }),
+                    world: Arc::clone(world),
+                    address: target.address,
+                    ports: target.ports(),
+                    declared: worlds.ports.of(Protocol::Tcp).collect(),
+                };
+                self.acceptors.push(tokio::spawn(doors.keep()));
             }
         }
     }

@@ -164,3 +164,23 @@ fn a_dropped_syn_is_evidence_of_a_partition() {
     let events = faults(&scene.only_run("out"));
     assert!(events.iter().any(|it| it["evidence"]["dials_held"].as_u64() > Some(0)), "{events:?}");
 }
+
+#[test]
+fn a_port_that_the_system_file_omits_is_reached() {
+    let scene = Scene::new("own-undeclared");
+    if !allows(&scene, Some("python3")) {
+        return;
+    }
+    // No node starts before it has reached the other's port 81, and has been reached there.
+    let meet = scene.file(
+        "meet.py",
+        "import socket, sys, time\n\
+         own = socket.create_server(('', 81))\n\
+         while socket.socket().connect_ex(('n2' if sys.argv[1] == 'n1' else 'n1', 81)): time.sleep(0.05)\n\
+         own.accept()\n",
+    );
+    let system = raft(&scene, &format!("init = ['python3', '-S', '{meet}', '{{id}}']"));
+    let flags = "--nodes 2 --faults none --time-limit 1s --rate 50 --min-ok 1 --start-limit 30s";
+    scene.decided(&format!("run --system {system} {flags} --out out")).expect(VALID);
+    scene.wait_nothing_left();
+}

@@ -589,7 +589,7 @@ impl RealTime {
         }
         for breach in self.transport.breaches() {
             let what = format!(
-                "{} on the link {} (does `peer_framing` in the system file match?)",
+                "{} on the link {} (does `peer_framing` in the system file match, and `[ports]` list every port?)",
                 breach.problem, breach.link
             );
             // A wrong `peer_framing` prevents startup, and has no other symptom.

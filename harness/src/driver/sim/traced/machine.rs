@@ -425,7 +425,7 @@ impl Traced {
         }
         let frames = self.tap.frames(&packet).unwrap_or_else(|error| {
             let node = self.router.name(from as Endpoint).clone();
-            let what = format!("{node}: {error} (does `peer_framing` in the system file match?)");
+            let what = format!("{node}: {error} (does `peer_framing` in the system file match, and `[ports]` list every port?)");
             self.dispatch(Event::Breached { node, what });
             Vec::new()
         });
