@@ -5,12 +5,15 @@
 //! they run. A client program that offers `setup` first receives it once per node. Plain Maelstrom
 //! nodes receive only the probe, because many exit on an unknown message type.
 
+use std::time::Duration;
+
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::lockstep::quoted;
 use protocol::message::{Reply, Request};
 use protocol::{NodeId, PROTOCOL_VERSION, error_code};
 use serde_json::Value as Json;
 
+use super::limits;
 use super::reply::Expected;
 use crate::coordinator::event::{Event, Report};
 use crate::system::Extensions;
@@ -29,6 +32,8 @@ pub struct HealthCheck {
     asked: Asked,
     /// Whether there is nothing to prepare, or it was done.
     is_set_up: bool,
+    /// How often `setup` was sent.
+    setups: u32,
     /// The incarnation that was greeted last.
     greeted: Option<u32>,
     /// Whether it has ever answered `status`.
@@ -69,6 +74,7 @@ impl HealthCheck {
             has_clients: true,
             asked: Asked::Probe,
             is_set_up: !extensions.setup,
+            setups: 0,
             greeted: None,
             has_status: false,
             reads_next: false,
@@ -98,6 +104,7 @@ impl HealthCheck {
         }
         if !self.is_set_up {
             self.asked = Asked::Setup;
+            self.setups = self.setups.saturating_add(1);
             return Question::Ask(AnyRequest::new("setup", Json::Null));
         }
         let greets = self.extensions.hello && self.greeted != Some(incarnation);
@@ -179,6 +186,15 @@ impl HealthCheck {
     /// Whether the node has ever answered `status`.
     pub fn has_status(&self) -> bool {
         self.has_status
+    }
+
+    /// The pause before the next check in real time. A failing `setup` backs off exponentially.
+    pub fn pause(&self) -> Duration {
+        if !self.is_set_up {
+            let factor = 2_u32.saturating_pow(self.setups.saturating_sub(1));
+            return limits::POLL.saturating_mul(factor).min(limits::POLL_SETUP_MAX);
+        }
+        if self.has_status { limits::POLL_STATUS } else { limits::POLL }
     }
 
     /// The type of the last request.
@@ -288,6 +304,25 @@ fn said(reply: &AnyReply) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failing_setup_backs_off_until_it_succeeds() {
+        let extensions = Extensions { hello: false, status: true, setup: true };
+        let probe = AnyRequest::new("read", Json::Null);
+        let mut check = HealthCheck::new("n1".into(), extensions, probe).with_status();
+        let mut pause_after = |body: &str| {
+            check.question(0);
+            check.answered(
+                0,
+                format!(r#"{{"src":"n1","dest":"c1","body":{{{body},"in_reply_to":1}}}}"#)
+                    .as_bytes(),
+            );
+            check.pause().as_millis()
+        };
+        let pauses: Vec<_> = (0..40).map(|_| pause_after(r#""type":"error","code":11"#)).collect();
+        assert_eq!((&pauses[..5], pauses[39]), (&[100, 200, 400, 800, 1_000][..], 1_000));
+        assert_eq!(pause_after(r#""type":"setup_ok""#), limits::POLL_STATUS.as_millis());
+    }
 
     const ALL: Extensions = Extensions { hello: true, status: true, ..Extensions::NONE };
     const HELLO_OK: &str = r#""type":"hello_ok","version":1"#;

@@ -30,6 +30,9 @@ pub const POLL: Duration = Duration::from_millis(100);
 /// message.
 pub const POLL_STATUS: Duration = Duration::from_millis(20);
 
+/// The longest pause between two `setup` requests to a node.
+pub const POLL_SETUP_MAX: Duration = Duration::from_secs(1);
+
 /// Timeout of a health check.
 pub const POLL_ANSWER: Duration = Duration::from_millis(1_000);
 

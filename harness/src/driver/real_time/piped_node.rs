@@ -199,7 +199,7 @@ impl PipedNode {
         if self.asked.is_some() || now < self.next_poll {
             return events;
         }
-        let pause = if self.health.has_status() { limits::POLL_STATUS } else { limits::POLL };
+        let pause = self.health.pause();
         self.next_poll = now + nanos(pause);
         match self.health.question(incarnation) {
             Question::Known(report) => {

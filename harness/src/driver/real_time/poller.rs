@@ -80,7 +80,7 @@ impl Poller {
                     break;
                 }
             }
-            sleep(if self.check.has_status() { limits::POLL_STATUS } else { limits::POLL }).await;
+            sleep(self.check.pause()).await;
         }
     }
 
