@@ -8,8 +8,12 @@ use rand::rngs::SysRng;
 use results::manifest::Machine;
 
 /// Environment variables that change what a run does.
-const RELEVANT: [&str; 3] =
-    [super::guardian::MODE_VARIABLE, super::logging::FILTER_VARIABLE, "PATH"];
+const RELEVANT: [&str; 4] = [
+    super::environment::PASS_VARIABLE,
+    super::guardian::MODE_VARIABLE,
+    super::logging::FILTER_VARIABLE,
+    "PATH",
+];
 
 pub fn describe() -> Machine {
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

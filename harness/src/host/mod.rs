@@ -3,6 +3,7 @@
 pub(crate) mod command;
 pub(crate) mod crash_log;
 pub mod doctor;
+pub(crate) mod environment;
 pub mod guardian;
 pub(crate) mod logging;
 pub(crate) mod machine;

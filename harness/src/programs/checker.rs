@@ -1,7 +1,7 @@
 //! A program that judges a history.
 
 use std::fs::File;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use checker::history::Operation;
@@ -9,6 +9,7 @@ use results::{Check, CheckVerdict, evidence};
 use serde::{Deserialize, Serialize};
 
 use crate::host::command::{end_with_us, finish_alone_within};
+use crate::host::environment;
 
 /// What such a program prints: one JSON object.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -51,7 +52,7 @@ impl Answer {
 
 /// Has a program judge a history, which it reads from standard input.
 pub fn ask(argv: &[String], history: File, limit: Duration) -> Answer {
-    let mut command = Command::new(&argv[0]);
+    let mut command = environment::command(&argv[0]);
     command.args(&argv[1..]).stdin(Stdio::from(history));
     end_with_us(&mut command);
     let output = match finish_alone_within(command, limit) {

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value as Json;
 
 use crate::host::command::{Printed, end_with_us};
+use crate::host::environment;
 use crate::host::guardian::kill_tree;
 
 /// How long an answer may take.
@@ -40,7 +41,7 @@ impl Conversation {
     /// # Errors
     /// It cannot be started.
     pub fn start(argv: &[String]) -> Result<Conversation, String> {
-        Conversation::spawn(argv, Command::new(&argv[0]).stderr(Stdio::piped()))
+        Conversation::spawn(argv, environment::command(&argv[0]).stderr(Stdio::piped()))
     }
 
     /// Starts a program that outlives Ctrl-C, with its standard error in a file.
@@ -48,7 +49,7 @@ impl Conversation {
     /// # Errors
     /// It cannot be started.
     pub fn start_logged(argv: &[String], log: File) -> Result<Conversation, String> {
-        Conversation::spawn(argv, Command::new(&argv[0]).stderr(log).process_group(0))
+        Conversation::spawn(argv, environment::command(&argv[0]).stderr(log).process_group(0))
     }
 
     fn spawn(argv: &[String], command: &mut Command) -> Result<Conversation, String> {

@@ -131,7 +131,7 @@ pub struct System {
     /// How peers frame their messages on TCP.
     #[serde(default)]
     pub peer_framing: Framing,
-    /// Environment variables of nodes, beside `PATH`, `HOME` and `TMPDIR`.
+    /// Environment variables of nodes, beside the inherited ones.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
     /// Additions to `env` from a version on. [`System::load`] applies and removes them.

@@ -280,3 +280,18 @@ fn a_cached_build_is_renewed_when_its_inputs_change() {
     system("'{system_dir}/*.go'");
     run("run", 7, "*.go: no such file");
 }
+
+#[test]
+fn only_named_variables_are_inherited_on_request() {
+    let scene = Scene::new("system-files-environment");
+    let system = scene.system("env", "sh", &["-c", "echo $WANTED $SECRET $GIVEN; command -v sh"]);
+    let log = |pass: &[(&str, &str)]| {
+        let env = [&[("WANTED", "wanted"), ("SECRET", "secret")], pass].concat();
+        let run = format!("run --system {system} --nodes 1 --env GIVEN=given --out out");
+        scene.start_with(&run, &env).finish().expect(USAGE);
+        std::fs::read_to_string(scene.path("out/latest/nodes/n1/log")).unwrap()
+    };
+    assert!(log(&[]).starts_with("wanted secret given\n/"));
+    assert!(log(&[("WHITEWATER_PASS_ENV", "UNSET, WANTED")]).starts_with("wanted given\n/"));
+    assert!(log(&[("WHITEWATER_PASS_ENV", "")]).starts_with("given\n/"));
+}

@@ -60,7 +60,7 @@ pub struct StartNode {
     pub program: PathBuf,
     /// Its arguments, without the program itself.
     pub args: Vec<String>,
-    /// Added to the harness's environment.
+    /// Added to the inherited environment.
     pub env: BTreeMap<String, String>,
     /// Its working directory.
     pub cwd: PathBuf,

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use nix::errno::Errno;
 use nix::sys::prctl;
@@ -20,6 +20,7 @@ use super::fds;
 use super::isolation::Isolation;
 use super::message::StartNode;
 use super::{MODE_VARIABLE, NODE_VARIABLE};
+use crate::host::environment;
 
 /// Starts a node and returns its pid. The node leads a session and a process group of its own;
 /// `tag` marks it and its descendants in their environment. `pipes` become its standard input and
@@ -48,7 +49,7 @@ pub(super) fn spawn(
         }
     };
 
-    let mut command = Command::new(&start.program);
+    let mut command = environment::command(&start.program);
     command
         .args(&start.args)
         .env_remove(MODE_VARIABLE)

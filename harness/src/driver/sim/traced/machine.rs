@@ -35,6 +35,7 @@ use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
 use crate::driver::supervised::Control;
 use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
+use crate::host::environment::BASIC;
 use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
 use crate::judge::OUTSIDE_FILES;
@@ -599,9 +600,8 @@ pub(super) fn open_log(path: &Path) -> std::io::Result<File> {
 
 /// The environment of a program: little of ours, and nothing that differs from run to run.
 pub(super) fn environment(own: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let inherited = ["PATH", "HOME", "JAVA_HOME", "LD_LIBRARY_PATH", "LANG"];
     let inherited =
-        inherited.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)));
+        BASIC.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)));
     let fixed = [
         // Cached bytecode would make runs differ.
         ("PYTHONDONTWRITEBYTECODE".to_owned(), "1".to_owned()),

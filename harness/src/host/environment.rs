@@ -1,0 +1,21 @@
+//! The part of the harness's environment that the programs of a run inherit.
+
+use std::process::Command;
+
+/// If set, programs inherit only [`BASIC`], `TMPDIR` and the variables that it lists.
+pub const PASS_VARIABLE: &str = "WHITEWATER_PASS_ENV";
+
+/// The variables that every program inherits, also under the tracer.
+pub const BASIC: [&str; 5] = ["PATH", "HOME", "JAVA_HOME", "LD_LIBRARY_PATH", "LANG"];
+
+/// A command whose output may end up in a run directory.
+pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new(program);
+    if let Some(listed) = std::env::var_os(PASS_VARIABLE) {
+        let listed = listed.to_string_lossy();
+        let listed = listed.split(|it: char| it == ',' || it.is_whitespace());
+        let names = listed.chain(BASIC).chain(["TMPDIR"]);
+        command.env_clear().envs(names.filter_map(|name| Some((name, std::env::var_os(name)?))));
+    }
+    command
+}
