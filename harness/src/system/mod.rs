@@ -11,6 +11,7 @@ mod built_in;
 mod byzantine;
 pub(crate) mod cache;
 mod client;
+mod describe;
 mod error;
 mod http;
 pub(crate) mod kit;
@@ -34,7 +35,6 @@ mod versions;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use checker::families::{self, Family};
@@ -46,8 +46,6 @@ use results::manifest::{Manifest, PeerDelivery, SystemModel};
 use results::scenario::{Mode, Scenario};
 use serde::{Deserialize, Serialize};
 use workloads::Keys;
-
-use crate::host::command::run_within;
 
 pub use backend::Backend;
 pub use build::{build, build_decoder, force_rebuilds};
@@ -205,15 +203,6 @@ pub struct System {
     pub model: SystemModel,
 }
 
-/// What a system's `describe` command says.
-#[derive(Clone, Debug)]
-pub struct Description {
-    /// What every version of the node contract has.
-    pub describe: Describe,
-    /// The election timeouts that nodes have whatever they are asked for.
-    pub timing: Option<ElectionTimeouts>,
-}
-
 /// How many leaders a term may have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -250,9 +239,6 @@ pub fn node_names(system: &str, count: u32) -> Vec<NodeId> {
 fn names(first: u32, count: u32) -> Vec<NodeId> {
     (first..first + count).map(|node| NodeId::new(format!("n{node}"))).collect()
 }
-
-/// How long `describe` may take.
-const DESCRIBE_LIMIT: Duration = Duration::from_mins(1);
 
 fn half_an_hour() -> Span {
     Span(Duration::from_mins(30))
@@ -583,47 +569,6 @@ impl System {
             [only] => only.parse().ok(),
             _ => None,
         }
-    }
-
-    /// What the system says of itself; `None` if it has no `describe` command.
-    ///
-    /// # Errors
-    /// The command cannot be run, fails, or prints something else.
-    pub fn describe(&self, places: &Places) -> Result<Option<Describe>, SystemError> {
-        Ok(self.description(places)?.map(|description| description.describe))
-    }
-
-    /// The same, with what is not part of [`Describe`].
-    ///
-    /// # Errors
-    /// The command cannot be run, fails, or prints something else.
-    pub fn description(&self, places: &Places) -> Result<Option<Description>, SystemError> {
-        if self.describe.is_empty() {
-            return Ok(None);
-        }
-        let mut argv = places.fill_all(&self.describe)?;
-        if let Some(program) = self.find_program(&argv[0], places).filter(|_| !self.path.is_empty())
-        {
-            argv[0] = program.display().to_string();
-        }
-        let failed = |why: String| SystemError::Command {
-            role: "describe",
-            system: self.name.clone(),
-            command: argv.join(" "),
-            why,
-        };
-        let output = run_within(&argv, Stdio::null(), DESCRIBE_LIMIT).map_err(failed)?;
-        if !output.status.success() {
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            return Err(failed(format!("{}: {}", output.status, stderr.trim())));
-        }
-        let describe = serde_json::from_slice(&output.stdout)
-            .map_err(|error| failed(format!("it did not print a describe object: {error}")))?;
-        // A system may always have described something of its own under this name.
-        let timing = serde_json::from_slice::<serde_json::Value>(&output.stdout)
-            .ok()
-            .and_then(|mut all| serde_json::from_value(all["timing"].take()).ok());
-        Ok(Some(Description { describe, timing }))
     }
 }
 
