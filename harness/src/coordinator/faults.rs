@@ -7,7 +7,7 @@ mod stages;
 mod storage;
 mod tolerance;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use checker::families::Confirmation;
 use protocol::NodeId;
@@ -102,6 +102,8 @@ pub struct Faults {
     is_closed: bool,
     /// Healed, but evidence may still come.
     healed: VecDeque<(FaultId, &'static FaultKind)>,
+    /// The groups of which a fault has taken effect.
+    effective: BTreeSet<&'static str>,
 }
 
 struct InForce {
@@ -170,6 +172,7 @@ impl Faults {
             in_force: BTreeMap::new(),
             is_closed: false,
             healed: VecDeque::new(),
+            effective: BTreeSet::new(),
         }
     }
 
@@ -300,6 +303,12 @@ impl Faults {
             return true;
         }
         self.operator.liars.count(id);
+        // A group without any effect makes the run vacuous, so the cluster gets time to recover.
+        let patience = match self.effective.contains(fault.kind.group_name()) {
+            true => 0,
+            false => self.operator.patience.saturating_mul(limits::FIRST_EFFECT_FACTOR),
+        };
+        let patience = patience.max(nanos(limits::EFFECT_PATIENCE));
         let last = match fault.shown {
             Shown::Yes => return false,
             _ if fault.stage_end.is_some() => return false,
@@ -308,7 +317,7 @@ impl Faults {
                 fault.until = now.saturating_add(nanos(limits::EFFECT_POLL));
                 return true;
             }
-            Shown::Unasked | Shown::Unhit => now.saturating_add(nanos(limits::EFFECT_PATIENCE)),
+            Shown::Unasked | Shown::Unhit => now.saturating_add(patience),
             Shown::NotBefore(last) => last,
         };
         let longest = self.source.confirmation.map(nemesis::episodes::extended_max);
@@ -325,7 +334,7 @@ impl Faults {
     }
 
     /// Lets nothing more come. What is in force is due to be healed, and [`Faults::advance`] does
-    /// so, within [`limits::EFFECT_PATIENCE`] at most.
+    /// so, except while a fault is given more time to take effect.
     pub fn close(&mut self, now: Nanos, out: &mut Vec<Action>) {
         for pending in self.agenda.clear() {
             skip(&pending, now, Skip::TOO_LATE, out);

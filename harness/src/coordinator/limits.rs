@@ -47,6 +47,10 @@ pub const BORROWED_TURNS: Duration = Duration::from_secs(2);
 /// up to this long.
 pub const EFFECT_PATIENCE: Duration = Duration::from_secs(5);
 
+/// Until a fault of its group has taken effect, it stays up to this many request timeouts of the
+/// operator (8 election timeouts), if that is longer: enough for a restart and several elections.
+pub const FIRST_EFFECT_FACTOR: u64 = 4;
+
 /// How often such a fault is asked for what it did.
 pub const EFFECT_POLL: Duration = Duration::from_millis(50);
 

@@ -31,7 +31,7 @@ pub struct Operator {
     client: ClientIndex,
     nodes: Vec<NodeId>,
     /// How long an answer is waited for.
-    patience: Nanos,
+    pub patience: Nanos,
     next_msg_id: u64,
     /// Errands of the faults in force, oldest first.
     errands: Vec<Errand>,

@@ -169,6 +169,9 @@ impl Faults {
         let healed = || self.healed.iter().rev().find(|it| it.0 == id).map(|it| it.1);
         let kind = self.in_force.get(&id).map(|fault| fault.kind).or_else(healed);
         if let Some(kind) = kind {
+            if evidence["effective"] == true {
+                self.effective.insert(kind.group_name());
+            }
             out.push(record(id, now, FaultOp::Evidence, kind, vec![], Json::Null, evidence));
         }
     }

@@ -30,15 +30,23 @@ fn partition() -> (Faults, Nodes) {
 }
 
 fn in_force(script: Json) -> (Faults, Nodes) {
-    let script: FaultScript = serde_json::from_value(script).unwrap();
-    let kind = crate::nemesis::by_name(&script.kind).unwrap();
+    all_in_force(&[script], &Timing::default())
+}
+
+/// The faults of these scripts, before the workload begins.
+pub(super) fn scripted(scripts: &[Json], timing: &Timing) -> Faults {
+    let with_kind = |script: &Json| {
+        let script: FaultScript = serde_json::from_value(script.clone()).unwrap();
+        let kind = crate::nemesis::by_name(&script.kind).unwrap();
+        (script, kind)
+    };
     let day = Duration::from_hours(24);
-    let mut faults = Faults::new(Setup {
+    Faults::new(Setup {
         seed: 1,
         kinds: Vec::new(),
         pace: Pace { length: day, interval: day, duration: day },
         moments: Vec::new(),
-        script: vec![(script, kind)],
+        script: scripts.iter().map(with_kind).collect(),
         nodes: 2,
         clients: 1,
         is_focused: false,
@@ -49,8 +57,12 @@ fn in_force(script: Json) -> (Faults, Nodes) {
         clock_errors_max: BTreeMap::new(),
         can_halt: false,
         is_exact: true,
-        operator: Operator::new(1, ["n1", "n2"].map(NodeId::new).to_vec(), &Timing::default()),
-    });
+        operator: Operator::new(1, ["n1", "n2"].map(NodeId::new).to_vec(), timing),
+    })
+}
+
+fn all_in_force(scripts: &[Json], timing: &Timing) -> (Faults, Nodes) {
+    let mut faults = scripted(scripts, timing);
     let mut nodes = Nodes::new(&[NodeId::new("n1"), NodeId::new("n2")]);
     faults.begin(0);
     let mut out = Vec::new();
@@ -120,4 +132,24 @@ fn a_request_stands_until_it_is_granted_and_a_little_longer_than_the_time_for_fa
     faults.close(late, &mut out);
     assert_eq!(advance(&mut faults, &mut nodes, late), (0, 0));
     assert_eq!(advance(&mut faults, &mut nodes, late + nanos(EFFECT_PATIENCE)), (0, 1));
+}
+
+#[test]
+fn a_group_without_an_effect_outlasts_the_elections_of_a_slow_cluster() {
+    let transfer = |id: u32| json!({ "id": id, "kind": "transfer-leader", "at": "0s", "for": "10ms", "targets": ["n2"] });
+    let timing = Timing { election_timeout_ms_max: 9_000, ..Timing::default() };
+    for (is_one_granted, last) in [(false, 72_000 * MS), (true, nanos(EFFECT_PATIENCE))] {
+        let (mut faults, mut nodes) = all_in_force(&[transfer(1), transfer(2)], &timing);
+        if is_one_granted {
+            faults.operator.advance(0, Some(0), &mut Vec::new());
+            let evidence = faults.operator.answered(0, 1, &Reply::TransferLeaderOk {});
+            faults.operated(evidence, 0, &mut Vec::new());
+        }
+        faults.close(0, &mut Vec::new());
+        advance(&mut faults, &mut nodes, 0);
+        advance(&mut faults, &mut nodes, last - 1);
+        assert!(!faults.is_healed());
+        advance(&mut faults, &mut nodes, last);
+        assert!(faults.is_healed());
+    }
 }
