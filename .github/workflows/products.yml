@@ -23,9 +23,20 @@ jobs:
       - run: rustup default stable
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - name: Install the products that whitewater does not build
+        if: matrix.part == 'adapters'
+        run: |
+          sudo apt-get update
+          sudo apt-get install -y rabbitmq-server go-dqlite postgresql
+          sudo systemctl stop rabbitmq-server postgresql
+          "$CONDA/bin/conda" create -y -p "$RUNNER_TEMP/mongodb" --override-channels -c conda-forge mongodb
+          sudo ln -s "$RUNNER_TEMP/mongodb" /opt/mongodb
       - run: .ci/products ${{ matrix.part }}
+      # upload-artifact rejects file names with a colon, and dqlite names a directory IP:PORT.
+      - if: failure()
+        run: mkdir -p target/ci-runs && tar -czf ci-runs.tar.gz -C target ci-runs
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: runs-${{ matrix.part }}
-          path: target/ci-runs
+          path: ci-runs.tar.gz
