@@ -19,12 +19,12 @@ Json = dict[str, typing.Any]
 
 # Magic, command, payload length, checksum.
 FRAME = struct.Struct("<4s12sI4s")
-REGTEST_MAGIC = bytes.fromhex("fabfb5da")
+SIMNET_MAGIC = bytes.fromhex("161c1412")
 PAYLOAD_MAX = 32 << 20
 # Version, parent, Merkle root, time, target, nonce.
 HEADER = struct.Struct("<4x32s32x4xI4x")
-# Regtest never retargets, and a block with this target takes two hashes on average.
-REGTEST_BITS = 0x207FFFFF
+# The target of the first 4032 blocks. Such a block takes two hashes on average.
+SIMNET_BITS = 0x207FFFFF
 BLOCK_WORK = 2
 # Beyond this number btcd evicts orphans, without a log line.
 ORPHANS_MAX = 100
@@ -38,7 +38,7 @@ LINES = {
     "accepted": re.compile(f"CHAN: Accepted block {HASH}"),
     "mined": re.compile(rf"CPU miner accepted \(hash {HASH}"),
 }
-GENESIS = "0f9188f13cb7b2c71f2a335e3a4fc328bf5beb436012afca590b1a11466e2206"
+GENESIS = "683e86bd5c6d110d91b94b97137ba6bfe02dbbdb8e3dff722a669b5d69d77af6"
 EVENTS = ("propose", "decide", "revert", "tip", "reorg")
 
 
@@ -106,8 +106,8 @@ class Decoder:
     def read_messages(self, stream: bytearray) -> None:
         while len(stream) >= FRAME.size:
             magic, command, length, _ = FRAME.unpack_from(stream)
-            if magic != REGTEST_MAGIC or length > PAYLOAD_MAX:
-                raise Undecodable("a peer connection does not carry plaintext regtest messages")
+            if magic != SIMNET_MAGIC or length > PAYLOAD_MAX:
+                raise Undecodable("a peer connection does not carry plaintext simnet messages")
             if len(stream) < FRAME.size + length:
                 return
             kind = command.rstrip(b"\0").decode("ascii", "replace")
@@ -120,8 +120,8 @@ class Decoder:
         if len(header) < HEADER.size:
             raise Undecodable("a block is shorter than its header")
         parent, bits = HEADER.unpack(header)
-        if bits != REGTEST_BITS:
-            raise Undecodable(f"a block has the target {bits:#x}, not that of regtest")
+        if bits != SIMNET_BITS:
+            raise Undecodable(f"a block has the target {bits:#x}, not the initial one of simnet")
         block = hashlib.sha256(hashlib.sha256(header).digest()).digest()
         self.link(block[::-1].hex(), parent[::-1].hex())
 

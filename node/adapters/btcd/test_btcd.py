@@ -15,7 +15,7 @@ from decoder import GENESIS
 
 
 def frame(command: bytes, payload: bytes) -> bytes:
-    return decoder.FRAME.pack(decoder.REGTEST_MAGIC, command, len(payload), b"") + payload
+    return decoder.FRAME.pack(decoder.SIMNET_MAGIC, command, len(payload), b"") + payload
 
 
 class Network:
