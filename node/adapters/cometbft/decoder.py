@@ -1,7 +1,10 @@
-"""Derives the events of the family `tendermint` from the debug log of CometBFT 0.38 (consensus/state.go).
+"""Derives the events of the family `tendermint` from the debug log of CometBFT 0.38 to 1.0 (consensus/state.go).
 
 One goroutine writes all these lines but `Receive`, and logs a vote or proposal after signing it and before sending
-it. So a crash loses no line of anything that a peer has seen. No node's events depend on another node's log.
+it. So a crash loses no line of anything that a peer has seen.
+
+The signer renames its state file without syncing the directory. So a power loss can undo a signature until the WAL is
+synced, which precedes counting and sending it. With power loss, a signature is therefore traced once a node counts it.
 """
 
 import collections
@@ -26,16 +29,18 @@ PROPOSAL = re.compile(r"Proposal\{(?P<height>\d+)/(?P<round>\d+) \((?P<block>\w{
 # The majority that a vote set has found: `<nil>` for none, and a block ID without a hash for nil.
 MAJORITY = re.compile(r"\+2/3:(?:<nil>|(?P<block>\w*):)")
 
+SIGNED = ("propose", "prevote", "precommit")
 SUPPLIES = {
     "type": "supplies",
     "events": {
-        # The signer's state file is synced first.
-        **dict.fromkeys(["propose", "prevote", "precommit"], "durable"),
+        **dict.fromkeys(SIGNED, "durable"),
         **dict.fromkeys(["polka", "decide", "round", "unlock", "replay", "replay_failed"], "early"),
     },
     "not_covered": {"agreement": "blocks that a node obtains by block sync"},
 }
-UNSUPPORTED = {"type": "supplies", "events": {}, "not_covered": {"observers": "the log of versions other than 0.38"}}
+# The releases whose source was compared with this program.
+VERSIONS = ("0.38.", "0.39.", "0.40.", "1.0.")
+UNSUPPORTED = {"type": "supplies", "events": {}, "not_covered": {"observers": "the log of versions other than 0.38 to 1.0"}}
 
 
 class Vote(typing.NamedTuple):
@@ -68,6 +73,8 @@ class Node:
 
     def __init__(self, validators: dict[str, str]) -> None:
         self.validators = validators
+        # The votes that its latest line has counted.
+        self.just_counted: list[Vote] = []
         # The blocks of all precommits that it signed or received, by height, round, validator and timestamp. The
         # line that counts a precommit omits the block, and after a restart it may count one from the WAL.
         self.precommits: dict[tuple[int, int, str, str], set[str]] = collections.defaultdict(set)
@@ -88,6 +95,7 @@ class Node:
         if vote.validator not in self.validators:
             raise ValueError(f"{vote.validator} is no validator of the genesis file")
         self.counted[vote.type, vote.height, vote.round, vote.block].add(vote.validator)
+        self.just_counted.append(vote)
 
     def know(self, vote: Vote) -> None:
         if vote.type == "precommit":
@@ -112,8 +120,9 @@ class Node:
 
     def logged(self, line: Json) -> "Json | None":
         """The event of a line. The `logs` key of system.toml must select these messages."""
-        message = line["_msg"]
-        if message == "Receive" and "msg" in line:
+        self.just_counted = []
+        message = str(line["_msg"]).lower()  # 1.0 capitalises the messages.
+        if message == "receive" and "msg" in line:
             self.know(parse_vote(line["msg"]))
         elif message == "signed and pushed vote":
             vote = parse_vote(line["vote"])
@@ -134,9 +143,9 @@ class Node:
         elif message == "entering new round":
             self.height, self.round = line["height"], line["round"]
             return event("round", self.height, self.round) if self.round else None
-        elif message in ("unlocking because of POL", "precommit step; +2/3 prevoted for nil; unlocking"):
+        elif message in ("unlocking because of pol", "precommit step; +2/3 prevoted for nil; unlocking"):
             return event("unlock", self.height, self.round)
-        elif message == "Catchup by replaying consensus messages":
+        elif message == "catchup by replaying consensus messages":
             return event("replay", line["height"], 0)
         elif message == "error on catchup replay; proceeding to start state anyway":
             height = re.search(r"cannot replay height (\d+)", line["err"])
@@ -149,25 +158,38 @@ class Node:
 class Decoder:
     def __init__(self) -> None:
         self.nodes: dict[str, Node] = {}
+        self.has_power_loss = False
+        # The events of signatures that nobody has counted yet: by vote, or for a proposal by height, round and block.
+        self.held: dict[tuple[object, ...], list[Json]] = {}
+
+    def events(self, name: str, line: Json) -> list[Json]:
+        node = self.nodes[name]
+        found = node.logged(line)
+        events = [{"type": "event", "node": name, **found}] if found else []
+        if found and self.has_power_loss and found["ev"] in SIGNED:
+            key = (found["slot"], found["term"], found["value"]) if found["ev"] == "propose" else parse_vote(line["vote"])
+            self.held.setdefault(key, []).extend(events)
+            return []
+        keys = [key for vote in node.just_counted for key in ((vote.height, vote.round, vote.block), vote)]
+        return [it for key in keys for it in self.held.pop(key, [])] + events
 
     def answer(self, record: Json) -> list[Json]:
         if record["type"] == "init":
-            if not (record.get("version") or "0.38.").startswith("0.38."):
+            if not (record.get("version") or "0.38.").startswith(VERSIONS):
                 return [UNSUPPORTED]
             members = [it["id"] for it in record["nodes"] if it.get("identity", it["id"]) == it["id"]]
             validators = {Key("validator", at + 1).address[:SHORT]: node for at, node in enumerate(members)}
             self.nodes = {it["id"]: Node(validators) for it in record["nodes"]}
+            self.has_power_loss = bool(record.get("traced") and record.get("power_loss"))
             return [SUPPLIES]
         node = self.nodes.get(record.get("node", ""))
         if node and record["type"] == "start":
             node.start()
         elif node and record["type"] == "log":
             try:
-                found = node.logged(json.loads(record["line"]))
+                return self.events(record["node"], json.loads(record["line"]))
             except (ValueError, KeyError, TypeError) as error:
                 return [{"type": "error", "what": f"{record['node']}: {error!r} in {record['line']:.300}"}]
-            if found:
-                return [{"type": "event", "node": record["node"], **found}]
         return []
 
 

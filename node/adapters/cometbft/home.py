@@ -93,6 +93,10 @@ def create(path: str, text: str) -> None:
             file.flush()
             os.fsync(file.fileno())
         os.rename(path + ".new", path)
+        for directory in (os.path.dirname(path), os.path.dirname(os.path.dirname(path))):
+            descriptor = os.open(directory, os.O_RDONLY)
+            os.fsync(descriptor)
+            os.close(descriptor)
 
 
 def main(home: str, number: str, validator: str, count: str, peers: str, timeout_propose: str, timeout_vote: str) -> None:

@@ -18,6 +18,7 @@ ADDRESSES = {number: home.Key("validator", number).address for number in range(1
 NODES = [{"id": f"n{number}", "identity": f"n{min(number, 4)}"} for number in range(1, 6)]
 INIT = {"type": "init", "version": "0.38.27", "nodes": NODES}
 START = {"type": "start", "node": "n1"}
+LOGS = re.compile((HERE / "system.toml").read_text().split("logs = '''")[1].split("'''")[0])
 
 
 def log(message: str, **fields: object) -> dict:
@@ -57,9 +58,9 @@ SIMPLE = {
 }
 
 
-def outputs(*records: dict) -> list[dict]:
+def outputs(*records: dict, **init: object) -> list[dict]:
     it = decoder.Decoder()
-    return [output for record in [INIT, START, *records] for output in it.answer(record)][1:]
+    return [output for record in [{**INIT, **init}, START, *records] for output in it.answer(record)][1:]
 
 
 class Decoding(unittest.TestCase):
@@ -73,10 +74,9 @@ class Decoding(unittest.TestCase):
         self.assertEqual(votes, [(2, A[:12]), (2, A[:12]), (2, None)])
 
     def test_the_system_file_selects_the_lines(self) -> None:
-        logs = re.compile((HERE / "system.toml").read_text().split("logs = '''")[1].split("'''")[0])
         rare = [log("updates to validators"), log("precommit step; +2/3 prevoted for nil; unlocking")]
         for record in [*SIMPLE.values(), *COMMIT, *rare, received(2, A), counted(2), prevoted(2, A)]:
-            self.assertRegex(record["line"], logs)
+            self.assertRegex(record["line"], LOGS)
 
     def test_a_polka_is_the_products_claim_with_the_prevotes_for_its_block(self) -> None:
         for block, other in [(A, NIL), (NIL, A)]:
@@ -93,6 +93,16 @@ class Decoding(unittest.TestCase):
         [decide] = outputs(received(2, A), received(3, A), counted(2), counted(3), START, counted(3), *COMMIT)
         self.assertEqual(decide["signers"], ["n3"])
 
+    def test_with_power_loss_a_signature_is_traced_once_some_node_counts_it(self) -> None:
+        def traced(*records: dict) -> list[tuple[str, str]]:
+            return [(it["node"], it["ev"]) for it in outputs(*records, traced=True, power_loss=True)]
+
+        signed = [SIMPLE[name] for name in ("propose", "prevote", "precommit")]
+        self.assertEqual(traced(*signed, START, prevoted(2, B)), [])
+        self.assertEqual(traced(*signed, START, counted(1)), [("n1", "precommit")])
+        at_peer = {**prevoted(1, A, A), "node": "n2"}
+        self.assertEqual(traced(*signed, at_peer, prevoted(1, A)), [("n1", "propose"), ("n1", "prevote"), ("n2", "polka")])
+
     def test_input_that_cannot_be_interpreted_is_an_error(self) -> None:
         reworded = log("signed and pushed vote", vote="Vote{}")
         for record in [counted(2), COMMIT[1], prevoted(5, A), reworded, log("updates to validators")]:
@@ -100,8 +110,16 @@ class Decoding(unittest.TestCase):
 
     def test_other_versions_supply_nothing(self) -> None:
         it = decoder.Decoder()
-        self.assertEqual(it.answer({**INIT, "version": "1.0.1"})[0]["events"], {})
+        self.assertEqual(it.answer({**INIT, "version": "0.37.4"})[0]["events"], {})
         self.assertEqual(it.answer(SIMPLE["prevote"]), [])
+
+    def test_the_capitalised_messages_of_1_0_give_the_same_events(self) -> None:
+        records = [*SIMPLE.values(), prevoted(2, A, A), received(2, A), counted(2), *COMMIT]
+        lines = [re.sub('(?<="_msg":").', lambda it: it[0].upper(), record["line"]) for record in records]
+        for line in lines:
+            self.assertRegex(line, LOGS)
+        capitalised = [{**record, "line": line} for record, line in zip(records, lines)]
+        self.assertEqual(outputs(*capitalised, version="1.0.1"), outputs(*records))
 
     def test_damaged_lines_raise_no_exception(self) -> None:
         draw, it = random.Random(1), decoder.Decoder()
