@@ -175,23 +175,13 @@ class Clients(unittest.TestCase):
 
 
 class Etcd(unittest.TestCase):
-    def test_the_action_compact_keeps_events_that_the_history_may_lack(self) -> None:
+    def test_the_action_compact_stops_where_the_workload_says(self) -> None:
         etcd = runpy.run_path(str(HERE / "etcd" / "revisioned.py"))["answer"].__globals__
-        etcd.update(call=mock.Mock(), replica=lambda *_: 9)
-
-        def compacted() -> int:
+        etcd.update(call=mock.Mock(return_value={"header": {}}), replica=lambda *_: 9)
+        for hint, expected in [({}, 9), ({"compactable": 4}, 4), ({}, 4), ({"compactable": 10}, 9)]:
+            etcd["answer"]("n1", {"type": "range", "key": "k", **hint})
             etcd["answer"]("n1", {"type": "compact"})
-            return int(etcd["call"].call_args.kwargs["revision"])
-
-        self.assertEqual(compacted(), 9)
-        ours, theirs = socket.socketpair()
-        with ours, theirs, mock.patch("socket.create_connection", return_value=ours):
-            events = [{"type": "DELETE", "kv": {"mod_revision": revision}} for revision in (3, 4)]
-            for result in [{"created": True, "header": {"revision": 9}}, {"events": events}]:
-                theirs.sendall(json.dumps({"result": result}).encode() + b"\n")
-            for expected in (3, 5, 5):
-                etcd["answer"]("n1", {"type": "watch", "key": "", "prefix": True, "revision": 3, "stream": 1})
-                self.assertEqual(compacted(), expected)
+            etcd["call"].assert_called_with("n1", "kv/compaction", revision=expected)
 
 
 if __name__ == "__main__":

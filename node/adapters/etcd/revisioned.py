@@ -48,10 +48,8 @@ STEPS = {"put": "put", "delete": "delete_range", "range": "range"}
 
 # The revisions of the action `compact`, which the history does not record.
 EXTERNAL_COMPACTIONS: list[int] = []
-# The streams with which the workload watches all keys without a gap.
-TAILS = (0, 1)
-# By tail: the first revision whose events the history may still lack.
-UNRECORDED: dict[int, int] = {}
+# The field `compactable` of the latest request that had it.
+COMPACTABLE: dict[str, int] = {}
 
 
 class EtcdError(OSError):
@@ -163,7 +161,6 @@ class Watch:
         self.node, self.request = node, request
         self.number = next(Watch.numbers)
         self.polls = 0
-        self.undelivered = request.get("revision", 0)
         self.buffer = b""
         create = {
             **span(request),
@@ -199,8 +196,6 @@ class Watch:
                 if line.startswith(b"{"):
                     self.add(json.loads(line).get("result"), reply)
         self.polls += 1
-        revisions = [it["mod_revision"] for response in reply["responses"] for it in response.get("events", [])]
-        self.undelivered = max(revisions, default=self.undelivered - 1) + 1
         return reply
 
     def patience(self, reply: Json) -> float:
@@ -236,9 +231,6 @@ def watch(node: str, request: Json) -> Json:
     stream = STREAMS.pop(name, None)
     if stream is None or (stream.node, stream.request) != (node, request):
         stream = Watch(node, request)
-    if name in TAILS:
-        # This request acknowledges the earlier replies. Its own may still be lost.
-        UNRECORDED[name] = stream.undelivered
     reply = stream.poll()
     if reply["poll"] == 0 and "created" not in reply:
         return refusal(11, "the node did not create the watch")
@@ -263,9 +255,8 @@ def execute(node: str, request: Json) -> Json:
     if kind == "compact":
         at = request.get("revision")
         if at is None:
-            # Only events show which indeterminate write made a revision. Without them the check is exponential.
             at = replica(node, "revision")
-            at = min(at, max(UNRECORDED.values(), default=at))
+            at = min(at, COMPACTABLE.get("revision", at))
             EXTERNAL_COMPACTIONS.append(at)
         call(node, "kv/compaction", revision=at)
         return {}
@@ -280,6 +271,8 @@ def execute(node: str, request: Json) -> Json:
 
 def answer(node: str, request: Json) -> Json:
     """Executes a request. The refusal of its revision is an observation, not an error."""
+    if "compactable" in request:
+        COMPACTABLE["revision"] = request["compactable"]
     try:
         return execute(node, request)
     except EtcdError as error:

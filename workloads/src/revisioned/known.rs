@@ -72,9 +72,15 @@ impl Known {
         }
     }
 
-    /// A compaction that keeps the events of indeterminate writes until a watch has seen them.
+    /// The highest compaction that keeps the events of indeterminate writes until a watch has seen
+    /// them. Without those events, the checker's search is exponential.
+    pub fn compactable(&self) -> u64 {
+        self.explained.saturating_add(1)
+    }
+
+    /// The revision of a compaction.
     pub fn compaction(&self, draw: &mut Draw) -> u64 {
-        self.any_revision(draw).min(self.explained.saturating_add(1))
+        self.any_revision(draw).min(self.compactable())
     }
 
     /// The oldest revision that is worth requesting.

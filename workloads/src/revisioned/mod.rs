@@ -127,10 +127,14 @@ impl Behaviour for Revisioned {
     }
 
     fn request(&self, _: usize, operation: &Operation) -> AnyRequest {
-        let fields = match &operation.key {
+        let mut fields = match &operation.key {
             Some(key) => json!({ "key": key, "value": operation.value }),
             None => operation.value.clone(),
         };
+        // For the action `compact`. The polls of a watch must stay identical.
+        if let Some(fields) = fields.as_object_mut().filter(|_| operation.f != "watch") {
+            fields.insert("compactable".to_owned(), self.known.compactable().into());
+        }
         AnyRequest::new(operation.f, fields)
     }
 

@@ -77,3 +77,16 @@ fn compactions_wait_until_a_gap_has_been_watched() {
         assert_eq!((0..200).map(|_| known.compaction(&mut draw)).max(), Some(highest));
     }
 }
+
+#[test]
+fn requests_tell_the_client_program_how_far_it_may_compact() {
+    let mut workload = workload(1);
+    let put = operation("put", json!({ "key": "k", "value": 1 }));
+    for revision in [2, 3, 5] {
+        workload.completed(0, &put, &Outcome::Ok(json!({ "revision": revision })));
+    }
+    let expected = AnyRequest::new("put", with(put.value.clone(), "compactable", 4));
+    assert_eq!(workload.request(0, &put), expected);
+    let watch = operation("watch", everything());
+    assert_eq!(workload.request(0, &watch), AnyRequest::new("watch", everything()));
+}
