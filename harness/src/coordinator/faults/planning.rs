@@ -1,6 +1,8 @@
 //! Turns a due fault into a plan for the cluster's current state.
 
 use protocol::NodeId;
+use results::link::Link;
+use serde_json::Value as Json;
 
 use super::Faults;
 use crate::coordinator::nodes::Nodes;
@@ -10,6 +12,9 @@ use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::{
     self, FaultAction, NodeView, Plan, Restart, Skip, View, flap, process, twins,
 };
+
+/// Parameters that only describe the `links` of a fault.
+const LINK_DESCRIPTIONS: [&str; 6] = ["sides", "bridge", "blocked", "ring", "zones", "spared"];
 
 impl Faults {
     /// What the fault does to this cluster: what its script says, and what that leaves open as it
@@ -79,9 +84,17 @@ impl Faults {
         let mut merged = drawn.params.clone();
         merged.extend(params.clone());
         let is_link_fault = matches!(drawn.action, FaultAction::Links(_));
-        let targets = match targets.is_empty() || is_link_fault {
-            true => drawn.targets,
-            false => targets.clone(),
+        let links = params.get("links").filter(|_| is_link_fault);
+        // The record must describe the links that are cut, whether they were scripted or drawn.
+        let described = if links.is_some() { params } else { &drawn.params };
+        for key in LINK_DESCRIPTIONS {
+            merged.remove(key);
+            merged.extend(described.get(key).map(|value| (key.to_owned(), value.clone())));
+        }
+        let targets = match links {
+            Some(links) if targets.is_empty() => ends(links, nodes).unwrap_or(drawn.targets),
+            None if targets.is_empty() || is_link_fault => drawn.targets,
+            _ => targets.clone(),
         };
         let plan = nemesis::plan_from_params(kind, &targets, &merged).map_err(Skip)?;
         able(plan.ok_or_else(|| Skip("its script leaves its choices open".into()))?, nodes)
@@ -97,6 +110,17 @@ impl Faults {
         plan.targets.clone_from(liars);
         Ok(plan)
     }
+}
+
+/// The targets of scripted links: the nodes that are an end of all of them, or else of any.
+fn ends(links: &Json, nodes: &[NodeView]) -> Option<Vec<NodeId>> {
+    let links: Vec<Link> =
+        links.as_array()?.iter().filter_map(|it| Link::parse(it.as_str()?)).collect();
+    let degree = |id: &NodeId| links.iter().filter(|it| it.from == *id || it.to == *id).count();
+    [links.len().max(1), 1].into_iter().find_map(|least| {
+        let ids = nodes.iter().map(|node| node.id.clone()).filter(|id| degree(id) >= least);
+        Some(Vec::from_iter(ids)).filter(|ids| !ids.is_empty())
+    })
 }
 
 /// The plan for as many of its nodes as it can be carried out on now.

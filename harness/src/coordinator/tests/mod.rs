@@ -9,6 +9,7 @@ mod more_time;
 mod overlap;
 mod recovery;
 mod routing;
+mod scripted_links;
 mod simulation;
 mod world;
 
