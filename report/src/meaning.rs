@@ -191,7 +191,7 @@ const MEANINGS: &[Meaning] = &[
     },
     Meaning {
         name: "assertions",
-        question: "whether the system's own assertions held",
+        question: "whether the assertions held",
         expected: "no `always` assertion fails, and no `unreachable` one is reached",
         violated: "Assertion failure: a node reported that one of its own assertions failed.",
         remedy: Remedy::WholeRun,

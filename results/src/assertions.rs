@@ -1,4 +1,4 @@
-//! A system's own assertions: `assert` trace events, and the Antithesis SDK's local output.
+//! Assertions of nodes and observers: `assert` trace events, and the Antithesis SDK's local output.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -111,8 +111,11 @@ fn field<'a, T: Deserialize<'a>>(body: &'a Json, name: &str) -> Result<T, String
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Failure {
-    /// The node that reported it.
+    /// The node that reported it, or that an observer reported it about.
     pub node: NodeId,
+    /// `decoder` or `log pattern`, if the assertion is not the node's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observer: Option<&'static str>,
     /// Its incarnation.
     pub incarnation: u32,
     /// The Raft group, if the trace has one.
@@ -150,7 +153,7 @@ impl Assertions {
             && self.failures.iter().all(|it| it.assertion.message != assertion.message)
         {
             let (node, group) = (node.clone(), group.map(str::to_owned));
-            self.failures.push(Failure { node, incarnation, group, assertion });
+            self.failures.push(Failure { node, observer: None, incarnation, group, assertion });
         }
     }
 }

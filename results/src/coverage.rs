@@ -115,9 +115,14 @@ impl Coverage {
         let missed = |all: &BTreeMap<String, bool>| {
             all.iter().filter(|(_, happened)| !**happened).map(|(name, _)| name.clone()).collect()
         };
+        let mut never: Vec<String> = kinds(Some(&0));
+        // A leader may build a snapshot just to send it, without a `take` event.
+        if self.counts.get(SNAPSHOTS_INSTALLED) > Some(&0) {
+            never.retain(|kind| kind != SNAPSHOTS_TAKEN);
+        }
         Report {
             coverage: self.clone(),
-            never: kinds(Some(&0)),
+            never,
             not_observable: kinds(None),
             sometimes_never: missed(&self.sometimes),
             patterns_never: missed(&self.patterns),
@@ -145,5 +150,21 @@ impl Report {
         let sometimes =
             self.sometimes_never.iter().map(|it| format!("never happened: sometimes \"{it}\""));
         sometimes.chain(self.patterns_never.iter().map(|it| format!("never matched: {it}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_installed_snapshot_was_taken() {
+        let never = |installed| {
+            let counts = [(SNAPSHOTS_TAKEN, 0), (SNAPSHOTS_INSTALLED, installed), (TRUNCATIONS, 0)];
+            let counts = counts.map(|(kind, count)| (kind.to_owned(), count)).into();
+            Coverage { counts, ..Coverage::default() }.report().never
+        };
+        assert_eq!(never(0), [TRUNCATIONS, SNAPSHOTS_TAKEN, SNAPSHOTS_INSTALLED]);
+        assert_eq!(never(1), [TRUNCATIONS]);
     }
 }

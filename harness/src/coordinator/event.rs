@@ -377,6 +377,11 @@ pub enum Note {
     Replicas(Json),
 }
 
+/// How a condition in [`Recovery::unmet`] continues after the id of a node that lags.
+pub const LAGS: &str = " has applied up to ";
+/// The same for a node that is silent.
+pub const IS_SILENT: &str = " does not answer `status`";
+
 /// Whether the cluster made progress after the last heal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recovery {

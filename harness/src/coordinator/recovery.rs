@@ -15,7 +15,7 @@ use protocol::message::Status;
 
 use super::answers::Answers;
 use super::clients::Served;
-use super::event::{Nanos, Recovery, Report};
+use super::event::{IS_SILENT, LAGS, Nanos, Recovery, Report};
 use super::limits;
 use super::nodes::{Nodes, Process, highest_commit};
 
@@ -251,10 +251,10 @@ impl Wait {
                 Report::Plain { .. } => {}
                 Report::Status(_) if self.catches_up(now, &node.id) => unmet.catching_up = true,
                 Report::Status(status) => unmet.stuck.push(format!(
-                    "{} has applied up to {}, but {} was committed before the last heal",
+                    "{}{LAGS}{}, but {} was committed before the last heal",
                     node.id, status.applied, self.commit
                 )),
-                _ => unmet.stuck.push(format!("{} does not answer `status`", node.id)),
+                _ => unmet.stuck.push(format!("{}{IS_SILENT}", node.id)),
             }
         }
         unmet

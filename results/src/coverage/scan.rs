@@ -17,7 +17,7 @@ use crate::assertions::{ANTITHESIS, Assertion, Assertions, sdk_files};
 use crate::checkpoints::name_within;
 use crate::excused::EXCUSED;
 use crate::lines::{self, Lines};
-use crate::observers::Observed;
+use crate::observers::{Observed, PatternMatches};
 use crate::run_dir::incarnation_of;
 use crate::trace_file::{TRACE_LINE_BYTES_MAX, family_of};
 use crate::{Error, Manifest, RunDir, compressed};
@@ -49,6 +49,15 @@ pub fn scan(run: &RunDir, manifest: &Manifest) -> Scanned {
             scanned.read_group(run, manifest, None);
             for (at, name) in observed.groups.iter().enumerate() {
                 scanned.read_group(&run.of_group(at), manifest, Some(name));
+            }
+            // Observers write all traces of such a run.
+            for failure in &mut scanned.assertions.failures {
+                let is_its = |it: &&PatternMatches| {
+                    let name = it.fields.get("name");
+                    it.event == "assert" && name.is_none_or(|it| *it == failure.assertion.message)
+                };
+                let pattern = observed.patterns.iter().find(is_its);
+                failure.observer = Some(pattern.map_or("decoder", |_| "log pattern"));
             }
         }
         Ok(None) if manifest.traces => {
@@ -324,5 +333,6 @@ mod tests {
         );
         assert_eq!(report.patterns_never, ["snap /saved/"]);
         assert_eq!(found.assertions.failures[0].group.as_deref(), Some("meta"));
+        assert_eq!(found.assertions.failures[0].observer, Some("decoder"));
     }
 }

@@ -1,4 +1,4 @@
-//! `assertions`: the system's own `always` and `unreachable` assertions.
+//! `assertions`: the `always` and `unreachable` assertions of nodes and observers.
 
 use results::assertions::{Failure, Kind};
 use results::coverage::Scanned;
@@ -22,7 +22,15 @@ pub fn check(scanned: &Scanned, losses: &Losses) -> Option<Check> {
     Some(match (scanned.gap.as_deref().or_else(lost), scanned.assertions.known.len()) {
         _ if !failures.is_empty() => {
             let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
-            check(CheckVerdict::Violation, &reason).with_evidence(json!({ "failures": failures }))
+            let evidence = json!({ "failures": failures });
+            let check = check(CheckVerdict::Violation, &reason).with_evidence(evidence);
+            let Failure { node, observer: Some(observer), .. } = &failures[0] else {
+                return Some(check);
+            };
+            check.with_headline(&format!(
+                "Assertion failure: an assertion of the {observer} about {node} failed. It is not \
+                 one of the node's own."
+            ))
         }
         (Some(gap), _) => check(CheckVerdict::Unknown, gap),
         (None, 0) => check(
@@ -33,9 +41,10 @@ pub fn check(scanned: &Scanned, losses: &Losses) -> Option<Check> {
     })
 }
 
-fn describe(Failure { node, group, assertion, .. }: &Failure) -> String {
+fn describe(Failure { node, observer, group, assertion, .. }: &Failure) -> String {
     let what = if assertion.kind == Kind::Always { "failed always" } else { "reached unreachable" };
     let group = group.as_ref().map_or(String::new(), |group| format!(" in group {group}"));
     let place = assertion.location.as_ref().map_or(String::new(), |place| format!(" at {place}"));
-    format!("{node} {what} \"{}\"{group}{place}", assertion.message)
+    let by = observer.map_or(String::new(), |observer| format!(" (asserted by the {observer})"));
+    format!("{node} {what} \"{}\"{group}{place}{by}", assertion.message)
 }

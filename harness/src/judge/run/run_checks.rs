@@ -14,6 +14,7 @@ use results::{
 use serde_json::json;
 
 use super::under_faults;
+use crate::coordinator::event::{IS_SILENT, LAGS};
 use crate::host::{crash_log, standstill};
 use crate::judge::JudgeError;
 use crate::judge::history::findings::Extent;
@@ -220,8 +221,10 @@ pub fn liveness(manifest: &Manifest) -> Check {
     let unmet = recovery.unmet.join("; ");
     let timeout_s = manifest.election_timeout_ms_max() as f64 / 1e3;
     let timeouts = waited_s / timeout_s;
+    let laggards = laggards(recovery);
+    let who = laggards.as_ref().map_or(String::new(), |it| format!("{} made ", it.join(" and ")));
     let what = format!(
-        "no progress within {waited_s:.1} s ({timeouts:.0} election timeouts) of the last heal"
+        "{who}no progress within {waited_s:.1} s ({timeouts:.0} election timeouts) of the last heal"
     );
     let (verdict, reason) = match why_undecided(manifest, recovery) {
         None => {
@@ -239,7 +242,19 @@ pub fn liveness(manifest: &Manifest) -> Check {
                                    nodes with --byzantine."
             .into();
     }
-    check
+    let Some(nodes) = laggards.filter(|_| verdict == CheckVerdict::Violation) else { return check };
+    check.evidence["nodes"] = json!(nodes);
+    check.with_headline(&format!(
+        "Lagging replica: after the last heal the cluster served clients, but by `status` {} did \
+         not catch up.",
+        nodes.join(" and ")
+    ))
+}
+
+/// The nodes that did not catch up, if every other condition of recovery held.
+fn laggards(recovery: &Recovery) -> Option<Vec<&str>> {
+    let all = recovery.unmet.iter();
+    all.map(|it| it.split_once(LAGS).map(|(node, _)| node).or(it.strip_suffix(IS_SILENT))).collect()
 }
 
 /// Whether the system had its time after the last heal, on a machine that let it use that.
@@ -392,6 +407,21 @@ mod tests {
             assert_eq!(check.verdict, verdict, "{recovery:?}");
             assert!(check.reason.contains(why), "{}", check.reason);
         }
+    }
+
+    #[test]
+    fn a_lagging_replica_is_not_called_a_cluster_without_progress() {
+        let check = |unmet: &[&str]| {
+            liveness(&Manifest { recovery: Some(recovery(unmet, 30, 600, 0)), ..manifest() })
+        };
+        let lags = "n3 has applied up to 39, but 40 was committed before the last heal";
+        let one = check(&[lags]);
+        assert!(one.headline().unwrap().contains("n3 did not catch up"), "{one:?}");
+        assert!(one.detail().starts_with("n3 made no progress within"), "{one:?}");
+        let two = check(&["n2 does not answer `status`", lags]);
+        assert_eq!(two.evidence["nodes"], json!(["n2", "n3"]));
+        let all = check(&["no node says that it leads", lags]);
+        assert!(all.reason.starts_with("no progress within"), "{all:?}");
     }
 
     #[test]

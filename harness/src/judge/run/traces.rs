@@ -194,10 +194,32 @@ fn add_samples(run: &RunDir, manifest: &Manifest, losses: &Losses, checks: &mut 
         let name = finding.invariant.name();
         let found = checks.iter_mut().find(|check| check.name == name);
         if let Some(check) = found.filter(|check| check.verdict != CheckVerdict::Violation) {
-            *check = of_finding(&finding, &[]);
-            check.evidence["basis"] = "sampled".into();
+            *check = of_samples(&finding);
         }
     }
+}
+
+/// A finding whose witnesses are `status` samples. It cites no places, because those are in traces.
+fn of_samples(finding: &Finding) -> Check {
+    let Outcome::Violation { why, events, .. } = &finding.outcome else {
+        return of_finding(finding, &[]);
+    };
+    let sentence = |Witness { node, incarnation, seq, what, .. }: &Witness| {
+        format!("{node} (incarnation {incarnation}, `status` sample {seq}): {what}")
+    };
+    let mut evidence = evidence::of_events(events.iter().map(sentence).collect(), &[]);
+    evidence["basis"] = "sampled".into();
+    evidence["nodes"] = events.iter().map(|it| it.node.as_str()).collect();
+    let headline = match finding.invariant {
+        Invariant::ElectionSafety => "Several leaders of one term in `status` samples.",
+        _ => "A term or an index decreased in `status` samples.",
+    };
+    let reason = format!(
+        "{why}. The only evidence is these replies (status.jsonl), so the bug may also be in how \
+         the status is reported"
+    );
+    let check = Check::new(finding.invariant.name(), CheckVerdict::Violation, reason);
+    check.with_evidence(evidence).with_headline(headline)
 }
 
 fn places(events: &[Witness]) -> Vec<EventPlace> {
@@ -237,5 +259,37 @@ pub(super) fn of_outcome(name: &str, outcome: &Outcome, story: &[Witness]) -> Ch
             Check::new(name, CheckVerdict::Unknown, reason).with_evidence(json!({ "gaps": gaps }))
         }
         Outcome::Skipped { why } => Check::new(name, CheckVerdict::Skipped, why.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use checker::invariants::Sample;
+
+    use super::*;
+
+    #[test]
+    fn a_finding_in_samples_says_so_and_cites_no_trace_event() {
+        let mut samples = Samples::default();
+        for (node, commit) in [("n1", 9), ("n3", 9), ("n1", 9), ("n3", 8), ("n3", 8)] {
+            let node = node.into();
+            samples.push(&Sample {
+                node,
+                incarnation: 0,
+                leads: true,
+                term: 2,
+                commit,
+                applied: 0,
+            });
+        }
+        let checks: Vec<Check> = samples.findings().iter().map(of_samples).collect();
+        let nodes: Json = checks.iter().map(|it| it.evidence["nodes"].clone()).collect();
+        assert_eq!(nodes, json!([["n1", "n3"], ["n3"]]));
+        assert!(checks[0].reason.contains("n1 and n3 each say that they lead term 2"));
+        for check in checks {
+            assert!(check.headline().unwrap().contains("`status` samples"), "{check:?}");
+            assert_eq!(evidence::places(&check.evidence), []);
+            assert_eq!(evidence::place_in(check.evidence["events"][0].as_str().unwrap()), None);
+        }
     }
 }
