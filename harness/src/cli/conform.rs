@@ -12,7 +12,8 @@ use super::output::{self, BOLD, DIM, GREEN, RED, YELLOW};
 use super::scenario_flags::{self, OverrideFlags};
 use super::terminal::Terminal;
 use super::{help, runtime};
-use crate::conform::{self, Report, Request, Status};
+use crate::conform::{self, Report, Request, Row, Status};
+use crate::driver::storage;
 use crate::search::interrupts::Interrupts;
 
 /// Column of the text beside a status.
@@ -90,9 +91,18 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         interrupts: &interrupts,
     };
     let (suite, rows) = match arguments.raft {
-        true => ("raft", conform::raft::check(&request, &arguments.case)?),
-        false => ("contract", conform::check(&request, arguments.rule.as_deref())?),
+        true => ("raft", conform::raft::check(&request, &arguments.case)),
+        false => ("contract", conform::check(&request, arguments.rule.as_deref())),
     };
+    // Nodes fail in many ways on a full disk, and no rule is to be blamed for that.
+    let is_suspect = |row: &Row| matches!(row.status, Status::Fail | Status::NotReached);
+    let places = [arguments.out.clone(), std::env::temp_dir()];
+    if rows.as_ref().map_or(true, |rows| rows.iter().any(is_suspect))
+        && let Some(problem) = places.iter().find_map(|place| storage::problem_above(place))
+    {
+        anyhow::bail!(problem);
+    }
+    let rows = rows?;
     let report = Report { system: arguments.system.clone(), suite, seed: arguments.seed, rows };
     match arguments.format {
         Format::Text => print(&report),

@@ -13,6 +13,8 @@ use crate::host::guardian::ExitStatus;
 /// The explanation of EFBIG.
 pub const FILE_SIZE_LIMIT: &str = "a file has reached the size limit (ulimit -f)";
 
+const DISK_UNDER: &str = "the disk under";
+
 /// Storage errnos and their explanations.
 const TROUBLES: [(Errno, &str); 6] = [
     (Errno::ENOSPC, "the disk is full"),
@@ -70,10 +72,16 @@ pub fn explain(error: &results::Error) -> String {
     cause.map_or_else(|| error.to_string(), |cause| format!("{cause}: {error}"))
 }
 
+/// Whether the reason of a harness failure is a lack of space, in the words of this module or of libc.
+pub fn is_lack_of_space(reason: &str) -> bool {
+    let mut words = TROUBLES[..3].iter().flat_map(|(errno, words)| [errno.desc(), *words]);
+    reason.contains(DISK_UNDER) || words.any(|it| reason.contains(it))
+}
+
 /// Why this directory is unwritable, ignoring permissions.
 pub fn problem(path: &Path) -> Option<String> {
     if let Some(free) = free_bytes(path).filter(|free| *free < limits::DISK_FREE_BYTES_MIN) {
-        return Some(format!("the disk under {} is full ({free} bytes are free)", path.display()));
+        return Some(format!("{DISK_UNDER} {} is full ({free} bytes are free)", path.display()));
     }
     // Only a write reveals a quota or a read-only remount.
     let written = tempfile::tempfile_in(path).and_then(|mut file| file.write_all(&[0; 4096]));

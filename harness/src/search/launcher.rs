@@ -10,10 +10,10 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::coordinator::Snapshot;
-use crate::driver::Watcher;
+use crate::driver::{Watcher, storage};
 use crate::host::{doctor, panics};
 use crate::judge::signature::{Signature, findings};
-use crate::run::{Finished, Prepared, Repeated, UsageError};
+use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
 
 /// A run is stopped at most so long after it is no longer wanted.
 const LOOK: Duration = Duration::from_millis(100);
@@ -44,6 +44,25 @@ impl<'a> Launcher<'a> {
     /// A launcher whose runs are never stopped early.
     pub fn new(prepared: &'a Prepared, out: &'a Path, runtime: &'a Handle) -> Self {
         Launcher { prepared, out, runtime, should_stop: &|| false, recovery_max: None }
+    }
+
+    /// Like [`Launcher::run`], for callers that must not take a full disk for a result.
+    ///
+    /// # Errors
+    /// The run failed because of its storage. The error names the disk.
+    pub fn run_on_sound_disk(&self, scenario: &Resolved) -> anyhow::Result<Option<Finished>> {
+        let finished = self.run(scenario);
+        let failures = match finished.as_ref().map(|it| &it.result) {
+            Some(RunResult::Judged(it)) if it.harness_failures.is_empty() => return Ok(finished),
+            Some(RunResult::Judged(verdict)) => &verdict.harness_failures[..],
+            _ => &[],
+        };
+        // The run may have freed the space since.
+        let failure = failures.iter().find(|it| storage::is_lack_of_space(&it.reason));
+        match storage::problem_above(self.out).or(failure.map(|it| it.reason.clone())) {
+            Some(problem) => Err(anyhow::anyhow!(problem)),
+            None => Ok(finished),
+        }
     }
 
     /// Runs a scenario once, with its seed; `None` if it cannot be run.

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::Command;
 
-use results::exit_code::HARNESS_FAILURE;
+use results::exit_code::{HARNESS_FAILURE, VIOLATION};
 
 use crate::scene::Scene;
 use crate::support::whitewater;
@@ -96,4 +96,26 @@ fn a_full_disk_is_the_harnesss_failure_and_what_was_recorded_is_readable() {
     assert!(!done.stdout.contains("violation"), "{done}");
     assert!(!done.stderr.contains("panicked"), "{done}");
     scene.wait_nothing_left();
+}
+
+#[test]
+fn explain_and_conform_name_a_full_disk() {
+    let scene = Scene::new("full-disk-commands");
+    if !can_mount(&scene) {
+        return;
+    }
+    let run = "run --mode lockstep --nodes 3 --bug ack-before-write --faults kill --time-limit 2s";
+    scene.whitewater(&format!("{run} --seed 1..9 --until violation --out out")).expect(VIOLATION);
+    let program = whitewater().display();
+    // One disk is full from the start, the other fills up during the replay.
+    for (place, bytes, command) in [
+        ("/dev/shm", 8 << 10, "explain out/latest"),
+        ("/dev/shm", (1 << 20) + (16 << 10), "explain out/latest"),
+        ("disk", 4 << 10, "conform raft --mode tcp --rule E5"),
+    ] {
+        let body = format!("TMPDIR={place} exec '{program}' {command}");
+        let done = scene.spawn(with_a_tiny_disk(place, bytes, &body), command, &[]).finish();
+        let done = done.expect(HARNESS_FAILURE);
+        assert!(done.words().contains("the disk under"), "{done}");
+    }
 }

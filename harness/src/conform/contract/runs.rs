@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::ledger::{self, Ledger};
 use super::subject::patience;
 use super::{Findings, Rule, Subject, history, records, traces};
+use crate::driver::storage;
 use crate::judge::ELECTIONS_MIN;
 use crate::run::{Backend, Finished, Hooks, RunResult};
 use crate::search::launcher::Unwatched;
@@ -43,7 +44,13 @@ impl Run {
             bail!("run {}: {excuse}", finished.run_dir.path().display());
         }
         let checks = match finished.result {
-            RunResult::Judged(verdict) => verdict.checks,
+            RunResult::Judged(verdict) => {
+                let mut reasons = verdict.harness_failures.iter().map(|it| &it.reason);
+                if let Some(reason) = reasons.find(|it| storage::is_lack_of_space(it)) {
+                    bail!("run {}: {reason}", finished.run_dir.path().display());
+                }
+                verdict.checks
+            }
             RunResult::NeverServed(_) | RunResult::Unsupported(_) => Vec::new(),
         };
         Ok(Run { dir: finished.run_dir, manifest, checks })

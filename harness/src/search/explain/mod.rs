@@ -4,6 +4,7 @@ mod bisect;
 
 use std::time::Duration;
 
+use anyhow::Context as _;
 use results::manifest::Manifest;
 use results::scenario::Branch;
 use results::timeline::{self, Step};
@@ -50,13 +51,16 @@ pub fn explain(
     frontend: &dyn Frontend,
 ) -> anyhow::Result<Explanation> {
     let base = &replay.scenario;
-    let replayed = launcher.run(base).ok_or_else(|| usage("cannot create a run directory"))?;
+    let replayed = launcher.run_on_sound_disk(base)?.context("cannot create a run directory")?;
     let verdict = match &replayed.result {
         RunResult::Judged(verdict) if says(verdict, check) == Some(true) => verdict,
         _ if (launcher.should_stop)() => {
             return Err(NotReproduced("stopped during the replay: raise --budget".into()).into());
         }
-        RunResult::Judged(_) => {
+        RunResult::Judged(verdict) => {
+            if let Some(failure) = verdict.harness_failures.first() {
+                anyhow::bail!("the replay failed while {}: {}", failure.during, failure.reason);
+            }
             let why = format!("the replay does not violate {check}: `whitewater replay` says why");
             return Err(NotReproduced(why).into());
         }
@@ -69,10 +73,11 @@ pub fn explain(
     let end = Manifest::read(&run.manifest())?.times.end.unwrap_or(0);
     let found_at = found_at(run, verdict, check).map(|time| time.min(end));
     let heal_at = found_at.map(|time| Duration::from_nanos(time) + base.op_timeout.0 + MARGIN);
-    let mut incomplete = None;
+    let (mut incomplete, mut failure) = (None, None);
     let last = heal_at.map_or(end, |time| end.min(time.as_nanos() as u64));
     let probes = bisect::bisect(last, |time| {
         let rate = measure(base, time, heal_at, check, samples, launcher);
+        let rate = rate.map_err(|error| failure = Some(error)).ok()?;
         if rate.runs <= samples / 2 {
             incomplete = Some(match (launcher.should_stop)() {
                 true => "it was interrupted, or --budget ran out",
@@ -85,6 +90,9 @@ pub fn explain(
             .step(&format!("branches at {seconds:.3} s: {} of {} fail", rate.failed, rate.runs));
         Some(rate)
     });
+    if let Some(error) = failure {
+        return Err(error);
+    }
     let rise = bisect::rise(&probes);
     let (mut before, mut events, mut after) = (Vec::new(), Vec::new(), Vec::new());
     if let Some((from, to)) = rise {
@@ -116,25 +124,28 @@ fn measure(
     check: &Signature,
     samples: u32,
     launcher: &Launcher<'_>,
-) -> Rate {
+) -> anyhow::Result<Rate> {
     let seeds = Stream::new(base.seed.unwrap_or(0), "explain");
-    let fails = |number: u32| {
+    let fails = |number: u32| -> anyhow::Result<Option<bool>> {
         let seed = seeds.at(number.into()).bits();
         let mut branch = Branch::new(Span(Duration::from_nanos(time)), seed);
         branch.heal_at = heal_at.map(Span);
-        let finished = launcher.run(&base.branched(branch))?;
+        let Some(finished) = launcher.run_on_sound_disk(&base.branched(branch))? else {
+            return Ok(None);
+        };
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
-        let RunResult::Judged(verdict) = finished.result else { return None };
+        let RunResult::Judged(verdict) = finished.result else { return Ok(None) };
         let is_undecided = |it: &results::Check| {
             check.is_of(&it.name) && it.verdict == results::CheckVerdict::Unknown
         };
-        says(&verdict, check).filter(|_| !verdict.checks.iter().any(is_undecided))
+        Ok(says(&verdict, check).filter(|_| !verdict.checks.iter().any(is_undecided)))
     };
     let numbers = (0..samples).take_while(|_| !(launcher.should_stop)());
     let mut rate = Rate::default();
-    executor::map(numbers, executor::processors(), fails)
-        .into_iter()
-        .flatten()
-        .for_each(|it| rate.add(it));
-    rate
+    for fails in executor::map(numbers, executor::processors(), fails) {
+        if let Some(fails) = fails? {
+            rate.add(fails);
+        }
+    }
+    Ok(rate)
 }
