@@ -172,7 +172,7 @@ pub fn names(check: &Check) -> Vec<&str> {
     let Some((_, phrases)) = phrases.filter(|_| named.is_empty()) else { return named };
     let text = match evidence.get("unmet") {
         Some(conditions) => &conditions.to_string(),
-        None => check.headline().unwrap_or(&check.reason),
+        None => &check.reason,
     };
     vec![phrases.iter().find(|(phrase, _)| text.contains(phrase)).map_or(OTHER, |(_, name)| name)]
 }
