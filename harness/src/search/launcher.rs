@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use results::{CheckVerdict, Resolved, RunVerdict, Span};
@@ -31,6 +32,8 @@ pub struct Launcher<'a> {
     /// Progress after the last heal is waited for no longer than this, whatever scenarios say: a
     /// cluster that a bug has broken may never make any, and most findings do not turn on it.
     pub recovery_max: Option<Duration>,
+    /// Receives the first storage problem of any run, for searches that discard their runs.
+    pub storage_problem: Option<&'a OnceLock<String>>,
 }
 
 /// Shows no progress.
@@ -43,7 +46,14 @@ impl Watcher for Unwatched {
 impl<'a> Launcher<'a> {
     /// A launcher whose runs are never stopped early.
     pub fn new(prepared: &'a Prepared, out: &'a Path, runtime: &'a Handle) -> Self {
-        Launcher { prepared, out, runtime, should_stop: &|| false, recovery_max: None }
+        Launcher {
+            prepared,
+            out,
+            runtime,
+            should_stop: &|| false,
+            recovery_max: None,
+            storage_problem: None,
+        }
     }
 
     /// Like [`Launcher::run`], for callers that must not take a full disk for a result.
@@ -52,21 +62,35 @@ impl<'a> Launcher<'a> {
     /// The run failed because of its storage. The error names the disk.
     pub fn run_on_sound_disk(&self, scenario: &Resolved) -> anyhow::Result<Option<Finished>> {
         let finished = self.run(scenario);
-        let failures = match finished.as_ref().map(|it| &it.result) {
-            Some(RunResult::Judged(it)) if it.harness_failures.is_empty() => return Ok(finished),
-            Some(RunResult::Judged(verdict)) => &verdict.harness_failures[..],
-            _ => &[],
-        };
-        // The run may have freed the space since.
-        let failure = failures.iter().find(|it| storage::is_lack_of_space(&it.reason));
-        match storage::problem_above(self.out).or(failure.map(|it| it.reason.clone())) {
+        match self.storage_problem_of(finished.as_ref()) {
             Some(problem) => Err(anyhow::anyhow!(problem)),
             None => Ok(finished),
         }
     }
 
+    fn storage_problem_of(&self, finished: Option<&Finished>) -> Option<String> {
+        let failures = match finished.map(|it| &it.result) {
+            Some(RunResult::Judged(it)) if it.harness_failures.is_empty() => return None,
+            Some(RunResult::Judged(verdict)) => &verdict.harness_failures[..],
+            _ => &[],
+        };
+        // The run may have freed the space since.
+        let failure = failures.iter().find(|it| storage::is_lack_of_space(&it.reason));
+        storage::problem_above(self.out).or(failure.map(|it| it.reason.clone()))
+    }
+
     /// Runs a scenario once, with its seed; `None` if it cannot be run.
     pub fn run(&self, scenario: &Resolved) -> Option<Finished> {
+        let finished = self.launch(scenario);
+        if let Some(first) = self.storage_problem
+            && let Some(problem) = self.storage_problem_of(finished.as_ref())
+        {
+            first.get_or_init(|| problem);
+        }
+        finished
+    }
+
+    fn launch(&self, scenario: &Resolved) -> Option<Finished> {
         let mut scenario = scenario.clone();
         if let Some(most) = self.recovery_max {
             scenario.recovery_limit = Span(scenario.recovery_limit.0.min(most));

@@ -99,7 +99,7 @@ fn a_full_disk_is_the_harnesss_failure_and_what_was_recorded_is_readable() {
 }
 
 #[test]
-fn explain_and_conform_name_a_full_disk() {
+fn commands_that_make_runs_name_a_full_disk() {
     let scene = Scene::new("full-disk-commands");
     if !can_mount(&scene) {
         return;
@@ -111,6 +111,8 @@ fn explain_and_conform_name_a_full_disk() {
     for (place, bytes, command) in [
         ("/dev/shm", 8 << 10, "explain out/latest"),
         ("/dev/shm", (1 << 20) + (16 << 10), "explain out/latest"),
+        ("/dev/shm", (1 << 20) + (16 << 10), "shrink out/latest"),
+        ("disk", 8 << 10, "replay out/latest --out disk/again"),
         ("disk", 4 << 10, "conform raft --mode tcp --rule E5"),
     ] {
         let body = format!("TMPDIR={place} exec '{program}' {command}");

@@ -51,8 +51,8 @@ fn tell(page: &mut Page, found: &Found, size: &str, how_often: &str) {
     page.item(0, (RED, "violation"), TEXT_AT, &check.to_string());
     let check = found.violated();
     page.gap();
-    if let Some(meaning) = report::meaning::meaning(check).filter(|it| !it.violated.is_empty()) {
-        page.paragraph(0, meaning.violated);
+    if let Some(headline) = confirmed.violated.as_ref().and_then(report::meaning::headline) {
+        page.paragraph(0, headline);
         page.gap();
     }
     for step in &confirmed.steps {

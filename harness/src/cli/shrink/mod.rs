@@ -4,6 +4,7 @@ mod conclude;
 mod display;
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -96,6 +97,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let runtime = runtime()?;
     let scratch = Scratch::new("shrink").context("cannot create a temporary directory")?;
     let stop = listen(&runtime);
+    let storage_problem = OnceLock::new();
     let found = minimize(&Job {
         frontend: &Terminal,
         display: |check, began, budget| {
@@ -107,14 +109,21 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         jobs: arguments.jobs,
         target: &target,
         prepared: &prepared,
-        launcher: Launcher::new(&prepared, scratch.path(), runtime.handle()),
+        launcher: Launcher {
+            storage_problem: Some(&storage_problem),
+            ..Launcher::new(&prepared, scratch.path(), runtime.handle())
+        },
         out: &out,
         mark: arguments.mark,
         began: Instant::now(),
         budget: arguments.budget.map(|budget| budget.0),
-        is_interrupted: &|| stop.load(Ordering::Relaxed),
-    })?;
-    Ok(conclude::conclude(&found, arguments.format))
+        is_interrupted: &|| stop.load(Ordering::Relaxed) || storage_problem.get().is_some(),
+    });
+    // A run that could not be recorded does not show that its scenario passes.
+    if let Some(problem) = storage_problem.get() {
+        anyhow::bail!("{problem}");
+    }
+    Ok(conclude::conclude(&found?, arguments.format))
 }
 
 /// Where the result goes by default.

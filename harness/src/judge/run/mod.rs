@@ -77,7 +77,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let mut checks = Vec::new();
     let mut stats = Default::default();
     let mut vacuity = None;
-    let fault_times = under_faults::times(&manifest.scenario, &faults);
+    let fault_times = under_faults::times(&manifest, &faults);
     let losses = Losses::of(run, &manifest);
     let lost_history = losses.of_file(&run.history());
     // A truncated history may lack the final reads.

@@ -100,7 +100,7 @@ pub fn vacuity(
     }
     let refused = refused_faults(&manifest.scenario.faults, faults);
     // Without any success after the first effect, the general rule says so.
-    let starved = under_faults::starved(&manifest.scenario, faults, tally.ok_under_faults)
+    let starved = under_faults::starved(manifest, faults, tally.ok_under_faults)
         .filter(|_| tally.ok_invoked_after_first_effect > 0);
     let mut faults = vacuity::count_faults(faults);
     if are_silent {

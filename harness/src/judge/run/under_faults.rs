@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use results::manifest::Manifest;
 use results::script::SCRIPT_IDS;
 use results::{FaultEvent, FaultOp, Resolved, Span};
 
@@ -21,15 +22,16 @@ pub fn scripted_ids(scenario: &Resolved) -> impl Iterator<Item = u64> {
 
 /// When the faults of a run acted; `None` if none took effect. The span is that of the drawn faults,
 /// or of the scripted ones if no drawn fault took effect.
-pub fn times(scenario: &Resolved, faults: &[FaultEvent]) -> Option<FaultTimes> {
+pub fn times(manifest: &Manifest, faults: &[FaultEvent]) -> Option<FaultTimes> {
     let first_effect_ns = results::vacuity::first_effect_ns(faults)?;
-    let (from_ns, to_ns) = drawn_span(scenario, faults).or_else(|| span(faults.iter()))?;
+    let (from_ns, to_ns) =
+        drawn_span(manifest, faults).or_else(|| span(manifest, faults.iter()))?;
     Some(FaultTimes { first_effect_ns, from_ns, to_ns })
 }
 
 /// Why the run is vacuous, given the number of operations that succeeded within [`times`].
-pub fn starved(scenario: &Resolved, faults: &[FaultEvent], ok: u64) -> Option<String> {
-    let (from_ns, to_ns) = drawn_span(scenario, faults)?;
+pub fn starved(manifest: &Manifest, faults: &[FaultEvent], ok: u64) -> Option<String> {
+    let (from_ns, to_ns) = drawn_span(manifest, faults)?;
     let length = Duration::from_millis(to_ns.saturating_sub(from_ns) / 1_000_000);
     (ok == 0 && length >= SPAN_MIN).then(|| {
         format!(
@@ -39,16 +41,22 @@ pub fn starved(scenario: &Resolved, faults: &[FaultEvent], ok: u64) -> Option<St
     })
 }
 
-fn drawn_span(scenario: &Resolved, faults: &[FaultEvent]) -> Option<(u64, u64)> {
-    let scripted: BTreeSet<u64> = scripted_ids(scenario).collect();
-    span(faults.iter().filter(|event| !scripted.contains(&event.id)))
+fn drawn_span(manifest: &Manifest, faults: &[FaultEvent]) -> Option<(u64, u64)> {
+    let scripted: BTreeSet<u64> = scripted_ids(&manifest.scenario).collect();
+    span(manifest, faults.iter().filter(|event| !scripted.contains(&event.id)))
 }
 
-/// From the first effect to the last heal. In a run that was cut short, the last fault has no heal.
-fn span<'a>(events: impl Iterator<Item = &'a FaultEvent> + Clone) -> Option<(u64, u64)> {
+/// From the first effect to the last heal, or to the last injection in a run that was cut short. A
+/// fault that is healed after the time limit was waiting for its effect in an otherwise healed cluster.
+fn span<'a>(
+    manifest: &Manifest,
+    events: impl Iterator<Item = &'a FaultEvent> + Clone,
+) -> Option<(u64, u64)> {
     let from_ns = results::vacuity::first_effect_ns(events.clone())?;
+    let length_ns = u64::try_from(manifest.scenario.time_limit.0.as_nanos()).unwrap_or(u64::MAX);
+    let limit_ns = manifest.times.ready.map_or(u64::MAX, |ready| ready.saturating_add(length_ns));
     let changes = events.filter(|event| matches!(event.op, FaultOp::Inject | FaultOp::Heal));
-    Some((from_ns, changes.map(|event| event.time).fold(from_ns, u64::max)))
+    Some((from_ns, changes.map(|event| event.time.min(limit_ns)).fold(from_ns, u64::max)))
 }
 
 #[cfg(test)]
@@ -70,20 +78,23 @@ mod tests {
     fn only_drawn_faults_that_span_ten_seconds_demand_a_success() {
         let script = serde_json::from_value(json!({ "kind": "kill-one" })).unwrap();
         let scenario = Resolved { fault: vec![script], ..Resolved::default() };
+        let mut manifest = Manifest { scenario, ..crate::testing::manifest() };
+        manifest.times.ready = Some(SECOND);
         let scripted = u64::from(SCRIPT_IDS);
         for (faults, span_s, is_demanded) in [
             (vec![fault(0, 1, 3, true), fault(1, 9, 11, true)], Some((1, 11)), true),
             (vec![fault(0, 1, 3, false), fault(1, 9, 11, true)], Some((9, 11)), false),
+            (vec![fault(0, 55, 90, true)], Some((55, 61)), false),
             (vec![fault(0, 1, 30, false)], None, false),
             (vec![fault(scripted, 1, 30, true)], Some((1, 30)), false),
             (vec![fault(scripted, 1, 30, true), fault(0, 5, 20, true)], Some((5, 20)), true),
         ] {
             let faults = faults.concat();
             let found =
-                times(&scenario, &faults).map(|it| (it.from_ns / SECOND, it.to_ns / SECOND));
+                times(&manifest, &faults).map(|it| (it.from_ns / SECOND, it.to_ns / SECOND));
             assert_eq!(found, span_s);
-            assert_eq!(starved(&scenario, &faults, 0).is_some(), is_demanded, "{span_s:?}");
-            assert_eq!(starved(&scenario, &faults, 1), None);
+            assert_eq!(starved(&manifest, &faults, 0).is_some(), is_demanded, "{span_s:?}");
+            assert_eq!(starved(&manifest, &faults, 1), None);
         }
     }
 }

@@ -96,16 +96,17 @@ impl Replay {
         out: &Path,
         runtime: &Handle,
         mut take: impl FnMut(Finished) -> Result<(), UsageError>,
-    ) -> Result<(), UsageError> {
+    ) -> anyhow::Result<()> {
         let launcher = Launcher::new(&self.prepared, out, runtime);
         let mut result = Ok(());
-        let observe = |finished: Option<Finished>| {
-            result = finished
-                .ok_or_else(|| usage("cannot create a run directory for the replay"))
-                .and_then(&mut take);
+        let observe = |finished: anyhow::Result<Option<Finished>>| {
+            result = finished.and_then(|finished| {
+                let missing = || usage("cannot create a run directory for the replay");
+                Ok(take(finished.ok_or_else(missing)?)?)
+            });
             result.is_ok()
         };
-        executor::for_each(0..times, 1, |_| launcher.run(&self.scenario), observe);
+        executor::for_each(0..times, 1, |_| launcher.run_on_sound_disk(&self.scenario), observe);
         result
     }
 }

@@ -37,7 +37,7 @@ pub struct Found {
 impl Found {
     /// The name of the violated check.
     pub fn violated(&self) -> &str {
-        self.confirmed.violated.as_deref().unwrap_or(self.check.check())
+        self.confirmed.violated.as_ref().map_or(self.check.check(), |check| &check.name)
     }
 
     /// The reproduction rate, in words.
@@ -92,7 +92,7 @@ pub struct Confirmed {
     /// What happened in one that failed.
     pub steps: Vec<String>,
     /// The check that it violated.
-    pub violated: Option<String>,
+    pub violated: Option<results::Check>,
 }
 
 /// Runs a scenario once more, and tells what happened if it failed.
@@ -109,7 +109,7 @@ pub fn once_more(
     {
         confirmed.tally.add(fails);
         if let Some(violation) = check.find(verdict) {
-            confirmed.violated = Some(violation.name.clone());
+            confirmed.violated = Some(violation.clone());
             let line =
                 |step: timeline::Step| format!("{:9.3} ms  {}", step.time as f64 / 1e6, step.text);
             let (shown, _) = results::trace_file::shown_group(&finished.run_dir, [violation]);
