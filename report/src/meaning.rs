@@ -242,7 +242,7 @@ const MEANINGS: &[Meaning] = &[
     },
     Meaning {
         name: "regression",
-        question: "whether the bug stays fixed: the scenario's faults did not all happen",
+        question: "whether the bug stays fixed: the scenario did not happen as written",
         expected: "",
         violated: "",
         remedy: Remedy::MoreActivity,

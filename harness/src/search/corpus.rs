@@ -163,7 +163,7 @@ fn undecided(verdict: &RunVerdict, expected: &str) -> Option<Problem> {
         names.find_map(|it| is_open(it, false).filter(|_| !["vacuity", REGRESSION].contains(&it)))
     };
     let own = if expected.is_empty() { any() } else { is_open(expected, true) };
-    match is_open("completed", false).or(own) {
+    match is_open("completed", false).or(own).or_else(|| is_open("outside-files", false)) {
         Some(reason) => problem(reason),
         None if !is_made => problem(format!("there is no check {expected}")),
         None => None,
@@ -459,6 +459,7 @@ mod tests {
         assert_eq!(code(&[("a", Unknown)]), Some(exit_code::UNKNOWN));
         assert_eq!(code(&[("b", Valid)]), Some(exit_code::UNKNOWN));
         assert_eq!(code(&[("a", Valid), ("completed", Unknown)]), Some(exit_code::UNKNOWN));
+        assert_eq!(code(&[("a", Valid), ("outside-files", Unknown)]), Some(exit_code::UNKNOWN));
         for (open, is_decided) in [("vacuity", true), ("linearizable", false)] {
             let verdict = RunVerdict::new("x", vec![Check::new(open, Unknown, "")], Vec::new());
             assert_eq!(undecided(&verdict, "").is_none(), is_decided, "without [expect]");

@@ -167,6 +167,9 @@ fn result(summary: &Summary, folder: &Path) -> Page {
         let kinds = kinds.map_or(String::new(), |kinds| format!(" (effective/injected: {kinds})"));
         page.item(0, (BOLD, "faults"), TEXT_AT, &(faults(summary) + &kinds));
     }
+    for caveat in summary.caveats.iter().take(LISTED_MAX) {
+        page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(caveat));
+    }
     if let Some(text) = unchecked(summary) {
         page.item(0, (YELLOW, "unchecked"), TEXT_AT, &format!("not checked {text}"));
     }
@@ -196,7 +199,7 @@ fn known(page: &mut Page, known: &KnownSummary) {
                 format!("{title}: {} with an open upstream bug, {reason}", plural(*count, "run")),
             );
         }
-        _ => {}
+        _ => note(YELLOW, format!("{title}: {}, {reason}", plural(*count, "run"))),
     }
     known.breadth().into_iter().for_each(|warning| note(YELLOW, warning));
 }

@@ -26,6 +26,7 @@ const SHOWN_MAX: usize = 20;
 const SIGNATURES_MAX: usize = 100;
 /// Lines of an alarm and its stack trace that are read for its signature.
 const REPORT_LINES: usize = 100;
+const REPORT_CHARS: usize = 4_096;
 /// Characters of a line that are shown.
 const SHOWN_CHARS: usize = 400;
 
@@ -50,6 +51,27 @@ struct Found {
 }
 
 impl Found {
+    fn alarm(&mut self, node: &NodeId, line: u64, text: &str) {
+        // Such as `Caused by: …Exception`, or a second panic in a deferred function.
+        let is_open =
+            |report: &[String]| report.len() < REPORT_LINES && crash_log::continues(report, text);
+        if self.open.as_ref().is_some_and(|(_, report)| is_open(report)) {
+            self.count += 1;
+            return self.follow(text);
+        }
+        self.close();
+        let (shown, signature) = (text.chars().take(SHOWN_CHARS).collect(), Signature::default());
+        let alarm = Alarm { node: node.clone(), line, text: shown, signature };
+        self.open = Some((alarm, vec![text.to_owned()]));
+    }
+
+    /// Adds a line to the report of the latest alarm.
+    fn follow(&mut self, text: &str) {
+        if let Some((_, report)) = self.open.as_mut().filter(|it| it.1.len() < REPORT_LINES) {
+            report.push(text.chars().take(REPORT_CHARS).collect());
+        }
+    }
+
     fn close(&mut self) {
         let Some((mut alarm, report)) = self.open.take() else { return };
         self.count += 1;
@@ -57,8 +79,12 @@ impl Found {
             return;
         }
         let mut message = crash_log::identify_first(&report).unwrap_or_else(|| report[0].clone());
+        // A bracket at the end may hold a source line or a signal.
+        let place = message.split_off(
+            message.rfind(" [").filter(|_| message.ends_with(']')).unwrap_or(message.len()),
+        );
         message.retain(|char| !char.is_ascii_digit());
-        if self.seen.insert(FxBuildHasher.hash_one(message)) || self.count <= SHOWN_MAX {
+        if self.seen.insert(FxBuildHasher.hash_one((message, place))) || self.count <= SHOWN_MAX {
             alarm.signature = Signature::of_alarm(&report);
             let is_new = self.shown.iter().all(|other| other.signature != alarm.signature);
             self.shown.extend((is_new || self.count <= SHOWN_MAX).then_some(alarm));
@@ -120,15 +146,10 @@ fn look(
             && !excused.iter().any(|it| it.covers(node, end - 1))
         {
             let from = if at < SHOWN_CHARS { 0 } else { at };
-            let shown = text[from..].trim_end().chars().take(SHOWN_CHARS).collect();
-            let signature = Signature::default();
-            let alarm = Alarm { node: node.clone(), line: number, text: shown, signature };
-            found.close();
-            found.open = Some((alarm, vec![text[from..].trim_end().to_owned()]));
+            found.alarm(node, number, text[from..].trim_end());
             reported = number;
-        } else if let Some((_, report)) = found.open.as_mut().filter(|it| it.1.len() < REPORT_LINES)
-        {
-            report.push(text.trim_end().chars().take(SHOWN_CHARS).collect());
+        } else {
+            found.follow(text.trim_end());
         }
         if line.ends_with(b"\n") {
             line.clear();
@@ -171,6 +192,13 @@ mod tests {
             std::fs::write(run.node_log(&manifest.nodes[0]), log).unwrap();
         }
         check(&run, &manifest, &Losses::of(&run, &manifest)).unwrap()
+    }
+
+    #[test]
+    fn an_alarm_within_a_stack_trace_is_no_crash_of_its_own() {
+        let check = check_of(Some("panic: ALARM gap [recovered]\n\tpanic: ALARM again\n"), None);
+        assert_eq!(check.evidence.as_array().unwrap().len(), 1);
+        assert_eq!(check.evidence[0]["signature"], "crash: ALARM gap");
     }
 
     #[test]

@@ -76,7 +76,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let mut failures = run_checks::harness_failures(&manifest);
     let mut checks = Vec::new();
     let mut stats = Default::default();
-    let mut vacuity = None;
+    let (mut vacuity, mut idle) = (None, None);
     let fault_times = under_faults::times(&manifest, &faults);
     let losses = Losses::of(run, &manifest);
     let lost_history = losses.of_file(&run.history());
@@ -89,6 +89,10 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
             losses.require_history(&run.history(), &mut checks);
             failures.extend(judged.failures);
             stats = judged.stats;
+            idle = match judged.tally.ok {
+                0 => Some("no operation succeeded".to_owned()),
+                _ => under_faults::starved(&manifest, &faults, judged.tally.ok_under_faults),
+            };
             if fault_times.is_some() {
                 stats.insert(OK_UNDER_FAULTS.to_owned(), judged.tally.ok_under_faults.into());
             }
@@ -139,7 +143,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.extend(replicas::check(&manifest));
     checks.extend(upgrade::check(&manifest, &faults));
     checks.extend(alarms::check(run, &manifest, &losses));
-    checks.extend(regression::check(&manifest.scenario, &faults));
+    checks.extend(regression::check(&manifest.scenario, &faults, idle));
     checks.push(run_checks::node_contract(&manifest));
     checks.push(losses.add_to(run_checks::completed(&manifest)));
     if let Some(mut vacuity) = vacuity {

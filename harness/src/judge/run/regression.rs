@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use results::scenario::Mark;
-use results::vacuity::{count_faults, kind_of};
 use results::{Check, CheckVerdict, FaultEvent, FaultOp, Resolved};
 use serde_json::json;
 
@@ -20,28 +19,35 @@ pub const REGRESSION: &str = "regression";
 const TO_DO: &str = "Correct the fault or its trigger, or give the trigger a `patience`. If the \
                      system can no longer reach that state, remove the fault.";
 
-/// `None` unless the scenario is marked `must-stay-fixed`.
-pub fn check(scenario: &Resolved, faults: &[FaultEvent]) -> Option<Check> {
+/// `None` unless the scenario is marked `must-stay-fixed`. `unserved` says that clients got nothing
+/// done, if so. The other rules of `vacuity` do not suit a minimal scenario.
+pub fn check(
+    scenario: &Resolved,
+    faults: &[FaultEvent],
+    unserved: Option<String>,
+) -> Option<Check> {
     if scenario.mark != Some(Mark::MustStayFixed) {
         return None;
     }
     let mut reasons = skipped_faults(scenario, faults);
     let logged: BTreeSet<u64> = faults.iter().map(|event| event.id).collect();
-    let counts = count_faults(faults);
-    let effective = counts.iter().filter(|count| count.effective > 0);
-    let effective: BTreeSet<&str> = effective.map(|count| kind_of(&count.fault)).collect();
+    let effective: BTreeSet<u64> =
+        faults.iter().filter(|it| it.shows_effect()).map(|it| it.id).collect();
     let injections = faults.iter().filter(|event| event.op == FaultOp::Inject);
     let injected: BTreeSet<u64> = injections.map(|event| event.id).collect();
     for (place, (id, script)) in (1..).zip(scripted_ids(scenario).zip(&scenario.fault)) {
         let kind = &script.kind;
         if !logged.contains(&id) {
             reasons.push(format!("scripted fault {place} ({kind}) was not injected"));
-        } else if injected.contains(&id) && !effective.contains(kind_of(kind)) {
+        } else if injected.contains(&id) && !effective.contains(&id) {
             reasons.push(format!("scripted fault {place} ({kind}) had no effect"));
         }
     }
     if reasons.is_empty() && effective.is_empty() && nemesis::are_requested(scenario) {
         reasons.push("no fault took effect".to_owned());
+    }
+    if let Some(reason) = unserved.filter(|_| reasons.is_empty()) {
+        return Some(Check::new(REGRESSION, CheckVerdict::Unknown, reason));
     }
     Some(match reasons.is_empty() {
         true => Check::new(REGRESSION, CheckVerdict::Valid, ""),
@@ -77,10 +83,12 @@ mod tests {
                 evidence: json!({ "reason": "why" }),
                 ..FaultEvent::new(SCRIPT_IDS.into(), 0, *op, "drop-all")
             };
-            let found = check(scenario, &Vec::from_iter(ops.iter().map(event))).unwrap();
+            let found = check(scenario, &Vec::from_iter(ops.iter().map(event)), None).unwrap();
             assert_eq!(found.reason, expected);
             assert_eq!(found.verdict == CheckVerdict::Valid, expected.is_empty());
         }
-        assert_eq!(check(&Resolved { mark: None, ..scripted }, &[]), None);
+        let idle = check(&calm, &[], Some("why".to_owned())).unwrap();
+        assert_eq!(idle.verdict, CheckVerdict::Unknown);
+        assert_eq!(check(&Resolved { mark: None, ..scripted }, &[], None), None);
     }
 }

@@ -90,12 +90,13 @@ pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     let of_check =
         |check| Signature::of(check).into_iter().map(move |signature| Finding { signature, check });
     let mut all: Vec<Finding<'_>> = violated.flat_map(of_check).collect();
-    // The last line of a node that exited may also be an alarm.
-    let crashes = all.iter().filter(|it| it.signature.check == CRASH);
-    let crashes: Vec<String> = crashes.map(|it| it.signature.cause.clone()).collect();
-    for Finding { signature, .. } in &mut all {
-        if signature.check == LOG_ALARMS && crashes.contains(&signature.cause) {
-            CRASH.clone_into(&mut signature.check);
+    // An alarm that is part of an exit's message shows the same crash.
+    let exits = all.iter().filter(|it| it.check.name == UNEXPECTED_EXIT);
+    let exits: Vec<Signature> = exits.map(|it| it.signature.clone()).collect();
+    for Finding { signature, .. } in all.iter_mut().filter(|it| it.check.name == LOG_ALARMS) {
+        let exact = exits.iter().find(|exit| exit.cause == signature.cause);
+        if let Some(exit) = exact.or_else(|| exits.iter().find(|exit| exit.has_part(signature))) {
+            signature.clone_from(exit);
         }
     }
     all
@@ -151,11 +152,8 @@ impl Signature {
     fn of_exit(exit: &Json) -> Signature {
         let log = Vec::<String>::deserialize(&exit["log_tail"]).unwrap_or_default();
         let status = string(&exit["status"]).replace(" (core dumped)", "");
-        // A process that faults has no last words: its last line is arbitrary.
-        let is_fault =
-            ["SIGSEGV", "SIGBUS", "SIGILL", "SIGFPE"].iter().any(|it| status.contains(it));
-        let last = || crash_log::cause(&log).filter(|_| !is_fault);
-        let message = crash_log::identify(&log).or_else(last);
+        let plain = || crash_log::identify_plain(&log, status.starts_with("exit code"));
+        let message = crash_log::identify(&log).or_else(plain);
         let cause = message.map(|it| text::of(&it)).filter(|it| !it.is_empty());
         Signature::new(CRASH, cause.unwrap_or_else(|| text::of(&status)))
     }
@@ -186,6 +184,20 @@ impl Signature {
     /// Whether the cause is a message of the system, and so names a place in its code.
     pub fn is_message(&self) -> bool {
         [CRASH, UNEXPECTED_EXIT, LOG_ALARMS, ASSERTIONS].contains(&self.check.as_str())
+    }
+
+    /// Whether the cause of `other` is one of this crash's messages, perhaps without its place.
+    fn has_part(&self, other: &Signature) -> bool {
+        let whole = format!("; {}; ", self.cause);
+        ["; ", " in ", " ["].iter().any(|end| whole.contains(&format!("; {}{end}", other.cause)))
+    }
+
+    /// Whether it is of an exit without a diagnostic, which says little about the cause.
+    pub fn is_vague(&self) -> bool {
+        let is_status =
+            ["SIG", "exit code #", "signal #"].iter().any(|it| self.cause.starts_with(it));
+        let is_status = is_status && !self.cause.contains(':');
+        self.check == CRASH && (is_status || self.cause.ends_with(crash_log::LAST_LINE))
     }
 
     fn is_about_progress(&self) -> bool {

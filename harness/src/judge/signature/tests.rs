@@ -50,10 +50,29 @@ fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
         (
             "Traceback (most recent call last):\n  File \"a.py\", line 9, in main\n    f()\n  \
              File \"a.py\", line 1, in apply\n    assert x\nAssertionError",
-            "AssertionError in apply",
+            "AssertionError in apply: assert x",
         ),
         (
-            "java.lang.NullPointerException\n\tat a.Log.append(Log.java:3)\n\tat a.B.run(B.java:3)",
+            "{\"level\":\"panic\",\"msg\":\"job failed\",\"panic\":\"index 46 is not 45\"}\n\
+             panic: index 46 is not 45 [recovered]\n\tpanic: job failed",
+            "index # is not #",
+        ),
+        (
+            "panic: apply failed\n\twal: crc mismatch\n\ngoroutine 1:",
+            "apply failed; wal: crc mismatch",
+        ),
+        (
+            "thread 'main' panicked at r.rs:7:30:\ncalled `Option::unwrap()` on a `None` value",
+            "panicked at r.rs:#: called `Option::unwrap()` on a `None` value [line 7]",
+        ),
+        ("Error: cannot open\n\nCaused by:\n    crc mismatch", "Error: cannot open; crc mismatch"),
+        (
+            "2:M 14 Nov # Redis 7.0.15 crashed by signal: 7, si_code: 0\nEIP:\nredis(dictFind+0x56)[0x7f]",
+            "#:M # Redis # crashed by signal: #, si_code: # in dictFind [signal 7]",
+        ),
+        (
+            "Exception in thread \"timer\" java.lang.NullPointerException\n\
+             \tat java.base/java.util.Objects.requireNonNull(Objects.java:9)\n\tat a.Log.append(Log.java:3)\n\tat a.B.run(B.java:3)",
             "java.lang.NullPointerException in a.Log.append",
         ),
     ] {
@@ -71,9 +90,38 @@ fn an_exit_without_a_crash_message_has_its_last_line_or_its_signal() {
     let of = |status, log| signatures(vec![exit(status, log)]).remove(0);
     assert_eq!(of("exit code 1", "up\nerror: term 3 is gone"), "crash: error: term # is gone");
     assert_eq!(of("SIGSEGV (core dumped)", "up\nserved a read"), "crash: SIGSEGV");
+    assert_eq!(of("SIGABRT", "up\nsent a debug heartbeat"), "crash: SIGABRT");
+    assert_eq!(of("SIGABRT", "up\nfree(): double free"), "crash: free(): double free");
+    assert_eq!(of("exit code 1", "wal: crc mismatch\nshutting down"), "crash: wal: crc mismatch");
+    assert_eq!(of("exit code 1", "boom\n\nNode.js v20.2.1"), "crash: boom [last line]");
+    let vague = ["crash: SIGABRT", "crash: boom [last line]", "crash: boom"];
+    assert_eq!(vague.map(|it| Signature::from(it).is_vague()), [true, true, false]);
     assert_eq!(of("exit code 3", ""), "crash: exit code #");
     let both = vec![exit("exit code 1", "error: 3 is gone"), alarm("error: 3 is gone")];
     assert_eq!(signatures(both), ["crash: error: # is gone"]);
+}
+
+#[test]
+fn an_excerpt_keeps_what_identifies_a_deep_or_chained_crash() {
+    let (calls, noise) = ("zap.(*Logger).Panic(0x1)\n\t/z.go:1\n".repeat(15), "bye\n".repeat(5));
+    let go = format!(
+        "panic: assignment to entry in nil map [recovered]\n\tpanic: job failed\n\ngoroutine 1 [running]:\n\
+         {calls}panic({{0x1}})\n\t/p.go:1\nmain.apply(0x1)\n\t/a.go:5\n{calls}"
+    );
+    let frames = "  File \"a.py\", line 1, in main\n    f()\n".repeat(30);
+    let python = format!(
+        "Traceback (most recent call last):\n{frames}KeyError: 'x'\n\nThe above exception was the direct \
+         cause of the following exception:\n\nTraceback (most recent call last):\n{frames}OSError: lost\n{noise}"
+    );
+    let survived = format!("thread 'a' panicked at a.rs:1:1:\nslow\n{noise}FATAL: wal corrupt");
+    for (log, expected) in [
+        (go, "assignment to entry in nil map in main.apply"),
+        (python, "OSError: lost in main; KeyError: 'x' in main"),
+        (survived, "panicked at a.rs:#: slow; FATAL: wal corrupt"),
+    ] {
+        let checks = vec![exit("exit code 1", &log), alarm(&log)];
+        assert_eq!(signatures(checks), [format!("crash: {expected}")]);
+    }
 }
 
 #[test]

@@ -34,6 +34,12 @@ pub fn of_verdict(check: &Check) -> String {
 
 /// The same as [`of`], but keeps wildcards. Applied to its own result, it changes nothing.
 pub fn of_pattern(message: &str) -> String {
+    // `crash_log` appends these, and their numbers identify the crash.
+    static PLACE: LazyLock<Regex> =
+        LazyLock::new(|| regex(r"^ \[(?:(?:line|signal) [0-9]{1,9}|last line)\]$"));
+    let start =
+        message.rfind(" [").filter(|start| *start > 0 && PLACE.is_match(&message[*start..]));
+    let (message, place) = message.split_at(start.unwrap_or(message.len()));
     let mut text = message[..message.floor_char_boundary(INPUT_BYTES_MAX)].to_owned();
     // One step can expose work for another, as in `panic: panic: 1`. Each round shortens the text or
     // removes digits, and real messages need two.
@@ -44,13 +50,13 @@ pub fn of_pattern(message: &str) -> String {
         }
         text = next;
     }
-    text
+    text + place
 }
 
 /// The message of a structured log record, or that after a runtime's prefix.
 fn without_envelope(line: &str) -> String {
     static FIELD: LazyLock<Regex> =
-        LazyLock::new(|| regex(r#""(msg|message|error)": ?"((?:[^"\\]|\\.)*)"#));
+        LazyLock::new(|| regex(r#""(msg|message|error|panic)": ?"((?:[^"\\]|\\.)*)"#));
     let field = |names: &[&str]| {
         let found = FIELD.captures_iter(line).find(|it| names.contains(&&it[1]))?;
         // A runtime prints only the first line of a message after `panic: `.
@@ -58,7 +64,8 @@ fn without_envelope(line: &str) -> String {
         Some(first.replace("\\\"", "\"").replace("\\t", " ").replace("\\\\", "\\"))
     };
     if line.trim_start().starts_with('{')
-        && let Some(message) = field(&["msg", "message"])
+        // A handler that logs a recovered panic has one message for all of them.
+        && let Some(message) = field(&["panic"]).or_else(|| field(&["msg", "message"]))
     {
         // The panic that follows a record of this level repeats the message, but not the error.
         return match field(&["error"]).filter(|_| !line.contains("\"panic\"")) {
@@ -66,7 +73,7 @@ fn without_envelope(line: &str) -> String {
             None => message,
         };
     }
-    let line = line.split(" [recovered").next().unwrap_or(line);
+    let line = &line.replace(" [recovered]", "").replace(" [recovered, repanicked]", "");
     match (line.split_once("panic: "), line.find("panicked at ")) {
         // The name of the thread precedes it.
         (_, Some(at)) => line[at..].to_owned(),

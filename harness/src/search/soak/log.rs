@@ -43,6 +43,11 @@ pub enum Line {
         /// Their names.
         properties: BTreeSet<String>,
     },
+    /// A caveat of a run, such as a write outside a node's directory: written when first seen.
+    Caveat {
+        /// As in the run's verdict.
+        text: String,
+    },
     /// What became of the first failure of its kind.
     Followed(Followed),
     /// A `sometimes` assertion or a log pattern: written when first seen, and when it first occurs.

@@ -153,6 +153,9 @@ fn tested(summary: &Summary) -> String {
     if let Some(text) = unchecked(summary) {
         let _ = writeln!(out, "- Not checked {}", escaped(&text));
     }
+    for caveat in &summary.caveats {
+        let _ = writeln!(out, "- Caveat: {}", escaped(caveat));
+    }
     if let Some(faults) = summary.faults.as_ref().filter(|faults| !faults.is_empty()) {
         out += "\n| fault | injected | effective |\n|---|---|---|\n";
         for (kind, FaultTally { injected, effective }) in faults {
@@ -340,6 +343,9 @@ fn accepting(summary: &Summary, groups: &[&GroupSummary]) -> String {
     let mut listed = BTreeSet::new();
     let mut entry = |signature: Option<&Signature>, checks: Vec<&str>| {
         let mut keys = signature.map_or(String::new(), |it| format!("signature = {}\n", toml(it)));
+        if signature.is_some_and(Signature::is_vague) {
+            keys.insert_str(0, "# The node logged no cause, so this may accept other exits too.\n");
+        }
         if !checks.is_empty() {
             let _ = writeln!(keys, "checks = {}", toml(&checks));
         }
@@ -478,6 +484,7 @@ mod tests {
              soaks/x/failures/linearizable/shrunk.toml`",
             "| liveness | 1 | 2999-01-31 | bug &lt;7> |\n| log-matching | none: does it still occur?",
             "| vacuity | 1 | 113 |",
+            "- Caveat: n1 wrote /srv/db",
             "| cell=1 | 50 | 3 | 1 |",
         ] {
             assert!(text.contains(expected), "no {expected:?} in {text}");

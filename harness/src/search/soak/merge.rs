@@ -180,6 +180,7 @@ fn add_up(
                 record.kept = record.kept.map(|kept| folder.join(kept));
                 reruns.insert((record.run, rank(&record, plan, tally.known())), record);
             }
+            Line::Caveat { text } => _ = tally.caveats.insert(text),
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
             Line::Followed(mut one) => {

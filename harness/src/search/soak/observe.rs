@@ -1,14 +1,12 @@
 //! What a soak notes of a run, and the limits that a user sets to its performance.
 
-use std::collections::BTreeSet;
-
 use results::coverage::Coverage;
 use results::{Check, CheckVerdict, Overall, RunVerdict, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::log::{Cause, FaultTally, Record};
-use crate::judge::{OK_UNDER_FAULTS, signature, unchecked_in};
+use crate::judge::{OK_UNDER_FAULTS, signature};
 use crate::run::RunResult;
 
 /// What stands for nodes that never served, among the checks.
@@ -235,12 +233,6 @@ pub fn is_cut_short(result: &RunResult) -> bool {
 pub fn coverage(result: &RunResult) -> Option<Coverage> {
     let RunResult::Judged(verdict) = result else { return None };
     Coverage::of(verdict)
-}
-
-/// The protocol properties that a run did not check.
-pub fn unchecked(result: &RunResult) -> Option<BTreeSet<String>> {
-    let RunResult::Judged(verdict) = result else { return None };
-    unchecked_in(verdict)
 }
 
 /// Names of the checks that were made.

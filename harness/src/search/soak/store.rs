@@ -33,6 +33,7 @@ use super::versions::Current;
 use super::{junit, markdown};
 use crate::browse::page;
 use crate::judge::signature::Signature;
+use crate::judge::unchecked_in;
 
 /// A soak's folder, open for more runs.
 pub struct Store {
@@ -93,6 +94,9 @@ enum Standing {
     Expired,
     Accepted,
 }
+
+/// Distinct caveats that a soak keeps. They name nodes and paths, so there can be many.
+const CAVEATS_MAX: usize = 10;
 
 /// Files of which a run cannot be repeated without.
 const NEEDED_TO_REPEAT: [&str; 3] = ["run.json", "faults.jsonl", "verdict.json"];
@@ -211,6 +215,7 @@ impl Store {
                     kept.extend(record.kept.is_some().then_some(record));
                 }
             }
+            Line::Caveat { text } => _ = tally.caveats.insert(text),
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
             Line::Followed(followed) => tally.add_followed(followed),
@@ -359,18 +364,22 @@ impl Store {
         folder.clone()
     }
 
-    /// Logs the protocol properties that a run did not check, if that is news.
+    /// Logs the caveats of a run and the protocol properties that it did not check, if they are news.
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn leave_unchecked(
-        &mut self,
-        cell: usize,
-        properties: BTreeSet<String>,
-    ) -> Result<(), Error> {
-        match self.tally.add_unchecked(cell, properties.clone()) {
-            true => self.log.add(&Line::Unchecked { cell, properties }),
-            false => Ok(()),
+    pub fn note_limits(&mut self, cell: usize, verdict: &RunVerdict) -> Result<(), Error> {
+        for text in verdict.caveats() {
+            if self.tally.caveats.len() < CAVEATS_MAX && self.tally.caveats.insert(text.to_owned())
+            {
+                self.log.add(&Line::Caveat { text: text.to_owned() })?;
+            }
+        }
+        match unchecked_in(verdict) {
+            Some(properties) if self.tally.add_unchecked(cell, properties.clone()) => {
+                self.log.add(&Line::Unchecked { cell, properties })
+            }
+            _ => Ok(()),
         }
     }
 

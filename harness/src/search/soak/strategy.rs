@@ -383,10 +383,10 @@ impl<D> Scheduler<'_, D> {
             let kinds = self.store.tally().groups.len();
             let coverage = finished.as_ref().and_then(|it| observe::coverage(&it.result));
             let covered = coverage.map_or(Ok(()), |coverage| self.store.cover(coverage));
-            let unchecked = finished.as_ref().and_then(|it| observe::unchecked(&it.result));
-            let covered = unchecked
-                .map_or(Ok(()), |properties| self.store.leave_unchecked(record.cell, properties))
-                .and(covered);
+            let covered = covered.and_then(|()| match finished.as_ref().map(|it| &it.result) {
+                Some(RunResult::Judged(verdict)) => self.store.note_limits(record.cell, verdict),
+                _ => Ok(()),
+            });
             let run_dir = finished.as_ref().map(|it| &it.run_dir);
             match covered.and_then(|()| self.store.take(record, checks, run_dir)) {
                 Ok(first) => self.failures.extend(first),

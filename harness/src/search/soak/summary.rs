@@ -78,6 +78,8 @@ pub struct Summary {
     pub faults: Option<Faults>,
     /// The protocol properties that no run of some cell checked.
     pub unchecked_properties: BTreeSet<String>,
+    /// The first caveats of its runs.
+    pub caveats: BTreeSet<String>,
     /// Failures by signature: new ones first, then the most frequent.
     pub groups: Vec<GroupSummary>,
     /// Undecided runs by the checks that could not decide.
@@ -299,6 +301,7 @@ impl Summary {
         }
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
         Summary {
+            caveats: tally.caveats.clone(),
             ok: tally.ok,
             ok_under_faults: tally.ok_under_faults,
             faults,
@@ -503,6 +506,7 @@ pub mod tests {
         );
         let plan = plan(2, None, Shard::WHOLE);
         let mut tally = Tally::new(2, known.unwrap());
+        tally.caveats.insert("n1 wrote /srv/db".to_owned());
         tally.add_checks(0, ["linearizable", "liveness"].map(str::to_owned));
         for run in 0..100 {
             let (verdict, violated): (_, &[&str]) = match run {

@@ -219,6 +219,8 @@ pub struct Tally {
     pub ok: u64,
     /// Those between a run's first effective fault and its last heal; `None` if no record has them.
     pub ok_under_faults: Option<u64>,
+    /// The first caveats of its runs.
+    pub caveats: BTreeSet<String>,
     /// By entry of the known failures.
     pub accepted: BTreeMap<usize, Accepted>,
     /// Runs that violated something.
@@ -311,6 +313,7 @@ impl Tally {
             cells: vec![CellTally::default(); cells],
             ok: 0,
             ok_under_faults: None,
+            caveats: BTreeSet::new(),
             accepted: BTreeMap::new(),
             groups: BTreeMap::new(),
             undecided: BTreeMap::new(),

@@ -2,7 +2,11 @@
 //!
 //! Findings quote the result and take their signatures from it; no verdict depends on it.
 
+mod identity;
+
 use std::collections::BTreeSet;
+
+pub use identity::{LAST_LINE, continues, identify, identify_first, identify_plain};
 
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.
 const CAUSE_LINES: usize = 10;
@@ -26,6 +30,7 @@ const PANICS: &[(&str, bool)] = &[
     ("Assertion failed", false),
     ("Check failed: ", false),
     ("=== ASSERTION FAILED ===", true),
+    ("Guru Meditation: ", false),
     ("TRAP: ", false),
     ("PANIC: ", false),
     // C++ runtimes
@@ -52,8 +57,17 @@ const SIGNALS: &[&str] = &[
 ];
 /// Log records after which a process exits.
 const FATAL: &[&str] = &["FATAL", "\"fatal\"", "\"level\":\"panic\"", "fatal: ", "[FTL]"];
-const FRAME_PREFIXES: &[&str] =
-    &[" ", "\t", GAP, "goroutine ", "created by ", "stack backtrace:", "note: "];
+const FRAME_PREFIXES: &[&str] = &[
+    " ",
+    "\t",
+    GAP,
+    "goroutine ",
+    "created by ",
+    "stack backtrace:",
+    "note: ",
+    "Node.js v",
+    "(Use `node ",
+];
 
 /// Why the process ended, on one line: its crash message, or else its last message.
 pub fn cause(log: &[String]) -> Option<String> {
@@ -62,59 +76,15 @@ pub fn cause(log: &[String]) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(" ").chars().take(CAUSE_CHARS_MAX).collect())
 }
 
-/// The crash message of a log, with the function that raised it if the runtime wrote the message.
-/// `None` if the log has no crash message.
-pub fn identify(log: &[String]) -> Option<String> {
-    let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();
-    Some(identity(&lines, &locate_crash(&lines)?))
-}
-
-/// The same for the crash whose report begins with the first of these lines, if one does.
-pub fn identify_first(log: &[String]) -> Option<String> {
-    let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();
-    let first = lines.first()?;
-    let is_crash = || {
-        let mut markers = SIGNALS.iter().chain(FATAL).chain(&["panic: "]);
-        is_exception(first) || markers.any(|marker| first.contains(marker))
-    };
-    // The end of the stack trace: later lines belong to other events.
-    let is_trace = |line: &String| is_frame(line) || line.starts_with("Caused by: ");
-    let end = 1 + lines[1..].iter().take_while(|line| is_trace(line)).count();
-    let located = match panic_at(&lines, 0) {
-        Some(panic) => panic,
-        None if is_crash() => with_root_cause(&lines[..end], 0),
-        None if first.contains("Traceback (") && end < lines.len() => vec![end],
-        None => return None,
-    };
-    Some(identity(&lines, &located))
-}
-
-/// A runtime has one message for every nil dereference or missing key, so the function is added.
-fn identity(lines: &[String], located: &[usize]) -> String {
-    let message = located.iter().map(|&at| lines[at].trim()).collect::<Vec<_>>().join(" ");
-    let at = located[0];
-    // An excerpt has no more frames than these.
-    let mut frames = lines[at + 1..].iter().take(CAUSE_LINES - 1);
-    let function = if lines[at].contains("runtime error: ") {
-        let calls = frames.filter(|line| line.ends_with(')') && !line.starts_with(['\t', '[']));
-        let mut names = calls.filter_map(|call| call.rsplit_once('(')?.0.rsplit('/').next());
-        names.find(|name| name.contains('.') && !name.starts_with("runtime."))
-    } else if ends_traceback(&lines[..at]) {
-        let frame = lines[..at].iter().rfind(|line| line.starts_with("  File \""));
-        frame.and_then(|frame| Some(frame.rsplit_once(", in ")?.1))
-    } else {
-        frames.next().and_then(|frame| frame.trim_start().strip_prefix("at ")?.split('(').next())
-    };
-    function.map_or(message.clone(), |function| format!("{message} in {function}"))
-}
-
 /// The lines of a log that are kept with a finding: the cause, its first frames, and the tail.
 pub fn excerpt(log: &str) -> Vec<String> {
     let lines: Vec<String> = log.lines().map(without_colour).collect();
-    let mut kept: BTreeSet<usize> = locate(&lines).into_iter().collect();
+    let located = locate(&lines);
+    let mut kept: BTreeSet<usize> = located.iter().copied().collect();
     if let Some(&first) = kept.first() {
         kept.extend(first..lines.len().min(first + CAUSE_LINES));
     }
+    kept.extend(identity::context(&lines, &located));
     kept.extend(lines.len().saturating_sub(TAIL_LINES)..lines.len());
     let mut excerpt = Vec::new();
     for &at in &kept {
@@ -142,21 +112,30 @@ fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
     let has = |at: usize, markers: &[&str]| markers.iter().any(|it| lines[at].contains(it));
     let panics = || backwards().filter_map(|at| panic_at(lines, at));
     let primary = panics().find(|panic| !panic.iter().any(|&at| has(at, SECONDARY)));
-    if let Some(panic) = primary.or_else(|| panics().next()) {
+    let mut recent = backwards().filter(|&at| !is_frame(&lines[at])).take(RECENT_MESSAGES);
+    let is_fatal =
+        |&at: &usize| is_exception(&lines[at]) || ends_traceback(&lines[..at]) || has(at, FATAL);
+    if let Some(mut panic) = primary.or_else(|| panics().next()) {
+        // A Rust process survives the panic of a thread, and may end for another reason.
+        let is_later = |at: &usize| Some(at) > panic.last() && !has(*at, SECONDARY);
+        let fatal = recent.find(is_fatal).filter(is_later);
+        let fatal = fatal.filter(|_| has(panic[0], &[" panicked at "]));
+        panic.extend(fatal);
         return Some(panic);
     }
     if let Some(signal) = backwards().find(|&at| has(at, SIGNALS)) {
         return Some(vec![signal]);
     }
-    let mut recent = backwards().filter(|&at| !is_frame(&lines[at])).take(RECENT_MESSAGES);
-    let is_fatal =
-        |&at: &usize| is_exception(&lines[at]) || ends_traceback(&lines[..at]) || has(at, FATAL);
     recent.find(is_fatal).map(|fatal| with_root_cause(lines, fatal))
 }
 
-/// Java prints the root cause of an exception last.
+/// Java and anyhow print the root cause of an error last.
 fn with_root_cause(lines: &[String], at: usize) -> Vec<usize> {
-    let root = (at + 1..lines.len()).rfind(|&at| lines[at].starts_with("Caused by: "));
+    let root = (at + 1..lines.len()).rfind(|&at| lines[at].starts_with("Caused by:"));
+    let root = root.map(|root| match lines[root].trim_end() == "Caused by:" {
+        true => root + lines[root + 1..].iter().take_while(|line| line.starts_with(' ')).count(),
+        false => root,
+    });
     [at].into_iter().chain(root).collect()
 }
 
@@ -164,7 +143,13 @@ fn with_root_cause(lines: &[String], at: usize) -> Vec<usize> {
 fn panic_at(lines: &[String], at: usize) -> Option<Vec<usize>> {
     let line = &lines[at];
     if PANIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix)) {
-        return Some(vec![at]);
+        // Go indents the further lines of a message, and any later panic.
+        let is_more = |next: &usize| {
+            let text = lines[*next].strip_prefix('\t');
+            text.is_some_and(|text| !text.starts_with("panic: ") && !text.starts_with('/'))
+        };
+        let more = (at + 1..lines.len().min(at + CAUSE_LINES)).take_while(is_more);
+        return Some([at].into_iter().chain(more).collect());
     }
     let (_, continues) = PANICS.iter().find(|(marker, _)| line.contains(marker))?;
     let is_detail = |next: &usize| {

@@ -1,0 +1,234 @@
+//! The text that tells one crash from another.
+//!
+//! A product's own message is enough. A runtime has one message for every nil dereference or missing
+//! key, so the place is added: the first function outside the runtime, or else the source line. The
+//! result is the same for a log, for its excerpt, and for the lines that follow an alarm.
+
+use std::ops::Range;
+
+use super::{
+    FATAL, GAP, SIGNALS, ends_traceback, is_exception, is_frame, locate_crash, panic_at,
+    with_root_cause, without_colour,
+};
+
+/// Marks a message that may be unrelated to the exit.
+pub const LAST_LINE: &str = " [last line]";
+
+/// Lines after a message in which its frame is sought.
+const TRACE_LINES: usize = 80;
+/// Messages at the end of a log that may explain an exit.
+const FINAL_MESSAGES: usize = 3;
+
+/// Panics that Go's runtime and standard library raise.
+const GO_STOCK: &[&str] = &[
+    "runtime error: ",
+    "assignment to entry in nil map",
+    "closed channel",
+    "close of nil channel",
+    "interface conversion: ",
+    "concurrent map ",
+    ": sync: ",
+];
+const GO_RUNTIME: &[&str] = &["runtime.", "sync.", "internal/"];
+/// Panics of Rust whose text has nothing of the program but numbers.
+const RUST_STOCK: &[&str] = &[
+    "on a `None` value",
+    "right` failed left:",
+    "index out of bounds",
+    "out of range for slice",
+    "attempt to ",
+    "explicit panic",
+    "entered unreachable code",
+    "not implemented",
+];
+const JAVA_RUNTIME: &[&str] = &["java.", "jdk.", "sun.", "scala.", "kotlin."];
+/// Python separates chained exceptions by one of these.
+const PYTHON_CHAIN: &[&str] =
+    &["The above exception was the direct", "During handling of the above"];
+/// Words of a diagnostic, in lower case.
+const DIAGNOSTIC: &[&str] = &[
+    "abort",
+    "assert",
+    "bug",
+    "cannot",
+    "corrupt",
+    "err",
+    "exception",
+    "fail",
+    "fatal",
+    "invalid",
+    "mismatch",
+    "out of memory",
+    "panic",
+    "smashing",
+    "unable",
+    "violat",
+    "(): ",
+];
+
+fn has_any(text: &str, markers: &[&str]) -> bool {
+    markers.iter().any(|marker| text.contains(marker))
+}
+
+fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| text.starts_with(prefix))
+}
+
+fn plain(log: &[String]) -> Vec<String> {
+    log.iter().map(|line| without_colour(line)).collect()
+}
+
+/// The crash at the end of a log; `None` if the log has no crash message.
+pub fn identify(log: &[String]) -> Option<String> {
+    let lines = plain(log);
+    Some(identity(&lines, &locate_crash(&lines)?))
+}
+
+/// For a log without a crash message: a diagnostic among its final messages. Failing that, its last
+/// message if the process `has_exited`; one that a signal ends leaves an arbitrary line.
+pub fn identify_plain(log: &[String], has_exited: bool) -> Option<String> {
+    let lines = plain(log);
+    let mut messages = lines.iter().rev().filter(|line| !is_frame(line));
+    let mut last = messages.clone().take(if has_exited { FINAL_MESSAGES } else { 1 });
+    let is_diagnostic = |line: &&String| {
+        let line = line.to_lowercase();
+        let starts_word = |at: usize| !line[..at].ends_with(char::is_alphabetic);
+        DIAGNOSTIC.iter().any(|word| {
+            line.match_indices(word).any(|(at, _)| starts_word(at) || word.starts_with('('))
+        })
+    };
+    let marked = || messages.next().filter(|_| has_exited).map(|line| format!("{line}{LAST_LINE}"));
+    last.find(is_diagnostic).cloned().or_else(marked)
+}
+
+/// The crash whose report begins with the first of these lines, if one does.
+pub fn identify_first(log: &[String]) -> Option<String> {
+    let lines = plain(log);
+    let first = lines.first()?;
+    let is_crash = || {
+        is_exception(first) || [SIGNALS, FATAL, &["panic: "]].iter().any(|it| has_any(first, it))
+    };
+    // Later lines belong to other events.
+    let end = 1 + lines[1..].iter().take_while(|line| is_trace(line)).count();
+    let located = match panic_at(&lines, 0) {
+        Some(panic) => panic,
+        None if is_crash() => with_root_cause(&lines[..end], 0),
+        None if first.contains("Traceback (") && end < lines.len() => vec![end],
+        None => return None,
+    };
+    Some(identity(&lines, &located))
+}
+
+/// Whether a line belongs to the stack trace of the crash whose report so far is given.
+pub fn continues(report: &[String], line: &str) -> bool {
+    let Some((first, rest)) = report.split_first() else { return false };
+    let is_python = first.contains("Traceback (");
+    rest.iter().all(|line| is_trace(line))
+        && (is_trace(line) || is_python && ends_traceback(report))
+        && (is_python || identify_first(&report[..1]).is_some())
+}
+
+fn is_trace(line: &str) -> bool {
+    is_frame(line) || line.starts_with("Caused by:")
+}
+
+/// The lines besides the message that an excerpt must keep for [`identify`].
+pub(super) fn context(lines: &[String], located: &[usize]) -> Vec<usize> {
+    let Some(&at) = located.first() else { return Vec::new() };
+    if !ends_traceback(&lines[..at]) {
+        return frame(lines, at).map_or(Vec::new(), |(frame, _)| (at..=frame).collect());
+    }
+    let with_frame = |at: usize| python_frame(lines, at).unwrap_or(at)..at + 1;
+    let chained = python_cause(lines, at).into_iter().flat_map(|it| with_frame(it.start).chain(it));
+    with_frame(at).chain(chained).collect()
+}
+
+fn identity(lines: &[String], located: &[usize]) -> String {
+    let at = located[0];
+    if ends_traceback(&lines[..at]) {
+        let root = python_cause(lines, at).map(|root| python_exception(lines, root.start));
+        return [python_exception(lines, at)]
+            .into_iter()
+            .chain(root)
+            .collect::<Vec<_>>()
+            .join("; ");
+    }
+    let first = lines[at].trim();
+    let thread = first.strip_prefix("Exception in thread \"").and_then(|it| it.split_once("\" "));
+    let mut text = thread.map_or(first, |(_, exception)| exception).to_owned();
+    if let Some((_, function)) = frame(lines, at) {
+        text = format!("{} in {function}", text.split(" [recovered").next().unwrap_or(&text));
+    }
+    let is_rust = first.contains(" panicked at ");
+    for (nth, &next) in (1..).zip(&located[1..]) {
+        text += if is_rust && next == at + nth { " " } else { "; " };
+        text += lines[next].trim();
+    }
+    let number_after = |marker: &str| {
+        let digits = first.split_once(marker)?.1.split(|it: char| !it.is_ascii_digit()).next();
+        digits.filter(|digits| !digits.is_empty())
+    };
+    if let Some(line) = number_after(".rs:").filter(|_| is_rust && has_any(&text, RUST_STOCK)) {
+        text += &format!(" [line {line}]");
+    } else if let Some(signal) = number_after("crashed by signal: ") {
+        text += &format!(" [signal {signal}]");
+    }
+    text
+}
+
+/// The line and function of the first frame outside the runtime, if the message needs one.
+fn frame(lines: &[String], at: usize) -> Option<(usize, &str)> {
+    let after = (at + 1..lines.len().min(at + TRACE_LINES)).map(|at| (at, lines[at].as_str()));
+    if has_any(&lines[at], GO_STOCK) {
+        let header = |line: &str| line.starts_with("goroutine ");
+        let stack = after.skip_while(|(_, line)| !header(line)).skip(1);
+        let stack = Vec::from_iter(stack.take_while(|(_, line)| !line.is_empty() && *line != GAP));
+        // Frames above the last `panic` are deferred functions.
+        let raised = stack.iter().rposition(|(_, line)| line.starts_with("panic("));
+        return stack[raised.map_or(0, |raised| raised + 1)..].iter().find_map(|(at, line)| {
+            let is_call = !line.starts_with('\t') && !starts_with_any(line, GO_RUNTIME);
+            Some((*at, line.rsplit_once('(').filter(|_| is_call)?.0.rsplit('/').next()?))
+        });
+    }
+    if has_any(&lines[at], SIGNALS) {
+        // backtrace_symbols(3), or a sanitizer.
+        return after.take_while(|(_, line)| *line != GAP).find_map(|(at, line)| {
+            let symbol = line.split_once("+0x").and_then(|(head, _)| head.rsplit_once('('));
+            let is_numbered = line.trim_start().starts_with("#0 ");
+            let named = line.split_once(" in ").filter(|_| is_numbered);
+            let name = symbol.or(named)?.1.split([' ', '(']).next()?;
+            (!name.is_empty()).then_some((at, name))
+        });
+    }
+    let calls = after.map_while(|(at, line)| Some((at, line.trim_start().strip_prefix("at ")?)));
+    let mut names = calls.filter_map(|(at, call)| Some((at, call.split_once('(')?.0.trim_end())));
+    let (at, name) = names.find(|(_, name)| !starts_with_any(name, JAVA_RUNTIME))?;
+    Some((at, name.rsplit('/').next()?))
+}
+
+/// The innermost frame of the traceback that ends before this line.
+fn python_frame(lines: &[String], at: usize) -> Option<usize> {
+    lines[..at]
+        .iter()
+        .rposition(|line| line.starts_with("  File \""))
+        .filter(|it| at - it < TRACE_LINES)
+}
+
+fn python_exception(lines: &[String], at: usize) -> String {
+    let message = lines[at].trim();
+    let Some(frame) = python_frame(lines, at) else { return message.to_owned() };
+    let function = lines[frame].rsplit_once(", in ").map_or("", |(_, function)| function);
+    // A bare `assert` has only its source line.
+    match message.contains(": ") || frame + 1 == at {
+        true => format!("{message} in {function}"),
+        false => format!("{message} in {function}: {}", lines[frame + 1].trim()),
+    }
+}
+
+/// The lines from the exception that caused the one at `at` to the sentence that says so.
+fn python_cause(lines: &[String], at: usize) -> Option<Range<usize>> {
+    let is_trace = |line: &String| is_frame(line) || line.starts_with("Traceback (");
+    let link = lines[..at].iter().rposition(|line| !is_trace(line))?;
+    let root = lines[..link].iter().rposition(|line| !line.is_empty())?;
+    starts_with_any(&lines[link], PYTHON_CHAIN).then_some(root..link + 1)
+}
