@@ -11,7 +11,7 @@ use crate::driver::storage;
 use crate::host::machine;
 use crate::search::frontend::usage;
 use crate::search::soak::merge::{Merged, find, merge};
-use crate::search::soak::store::{Reported, write_reports, write_scenarios};
+use crate::search::soak::reports::{Reported, write_reports, write_scenarios};
 use crate::search::soak::summary::{Problem, State, Summary};
 
 /// Flags of `soak merge`.

@@ -22,7 +22,8 @@ use crate::search::soak::known::Known;
 use crate::search::soak::lifecycle::{Soak, known_bugs, own_checks, systems};
 use crate::search::soak::observe::Thresholds;
 use crate::search::soak::plan::{self, PLAN_FORMAT, Plan, Shard, Variation};
-use crate::search::soak::store::{self, Store};
+use crate::search::soak::reports;
+use crate::search::soak::store::Store;
 use crate::search::soak::summary::{State, Summary};
 
 /// Where soaks are recorded by default, relative to the working directory.
@@ -155,7 +156,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if let Some(Command::Merge(arguments)) = &arguments.command {
         return merge::main(arguments);
     }
-    store::unlink_latest(&arguments.out);
+    reports::unlink_latest(&arguments.out);
     match prepare(arguments) {
         Ok(soak) => soak.run(
             runtime()?.handle(),
@@ -171,7 +172,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             let (now, criteria) = (machine::unix_ns() / 1_000_000, arguments.criteria.criteria());
             let summary = Summary::not_started(&why, State::Stopped, now, criteria);
             let random = machine::entropy() as u32;
-            if let Err(error) = store::write_not_started(&arguments.out, random, &summary) {
+            if let Err(error) = reports::write_not_started(&arguments.out, random, &summary) {
                 output::print_note(&storage::explain(&error));
             }
             Err(usage(why).into())

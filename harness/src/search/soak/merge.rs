@@ -10,7 +10,7 @@ use rustc_hash::{FxHashMap, FxHasher};
 use super::known::Known;
 use super::log::{Line, Record, read};
 use super::plan::{Plan, Shard};
-use super::store::Reported;
+use super::reports::Reported;
 use super::tally::Tally;
 
 /// Folders are searched for soaks so deep.

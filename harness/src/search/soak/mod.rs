@@ -2,7 +2,8 @@
 //!
 //! [`plan`] says what is run, [`log`] has a line for each run that ended, [`tally`] adds them up in any
 //! order, and [`known`] has the failures that are accepted. [`summary`] puts the result into words and
-//! numbers, [`junit`] and [`markdown`] write it down for others. [`store`] keeps all of it in a folder.
+//! numbers, [`junit`] and [`markdown`] write it down for others. [`store`] keeps all of it in a folder,
+//! and [`reports`] writes the files for readers.
 //! [`versions`] decides which failures are fixed, and [`criteria`] whether enough was tested to pass.
 //! [`lifecycle`] starts or resumes a soak, and `strategy` schedules its runs, which `guides` choose.
 
@@ -19,6 +20,7 @@ pub mod merge;
 pub mod observe;
 pub mod pattern;
 pub mod plan;
+pub mod reports;
 pub mod store;
 mod strategy;
 pub mod summary;

@@ -19,18 +19,16 @@ use std::path::{Path, PathBuf};
 
 use results::coverage::Coverage;
 use results::run_dir::link_latest;
-use results::{
-    Error, Overall, RunDir, RunId, RunVerdict, compressed, scenario_text, write_atomically,
-};
+use results::{Error, Overall, RunDir, RunId, RunVerdict, compressed};
 
 use super::criteria::Criteria;
 use super::known::Day;
 use super::log::{Followed, Line, Record, RunLog, read};
 use super::plan::Plan;
-use super::summary::{State, Summary, scenario_of};
+use super::reports::{Reported, io, write_reports, write_scenarios};
+use super::summary::{State, Summary};
 use super::tally::{Group, GroupKey, Tally};
 use super::versions::Current;
-use super::{junit, markdown};
 use crate::browse::page;
 use crate::judge::signature::Signature;
 use crate::judge::unchecked_in;
@@ -100,11 +98,6 @@ const CAVEATS_MAX: usize = 10;
 
 /// Files of which a run cannot be repeated without.
 const NEEDED_TO_REPEAT: [&str; 3] = ["run.json", "faults.jsonl", "verdict.json"];
-
-fn io(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
-    let path = path.to_path_buf();
-    move |source| Error::Io { doing, path, source }
-}
 
 impl Store {
     /// Makes the folder of a new soak.
@@ -473,84 +466,6 @@ impl Store {
     /// What it has come to.
     pub fn summary(&self, state: State, now_unix_ms: u64, criteria: Criteria) -> Summary {
         Summary::new(&self.plan, &self.tally, state, now_unix_ms, criteria)
-    }
-}
-
-/// Makes a folder with the scenario of each cell, to repeat runs by their seeds.
-///
-/// # Errors
-/// [`Error::Io`].
-pub fn write_scenarios(folder: &Path, plan: &Plan) -> Result<(), Error> {
-    let cells = folder.join("cells");
-    fs::create_dir_all(&cells).map_err(io("create the directory", &cells))?;
-    for (at, cell) in plan.cells.iter().enumerate() {
-        let comments = [format!("Runs of a soak: {}.", cell.name)];
-        let text = scenario_text::to_toml_for(&plan.scenario(at), &comments, &crate::run::resolve);
-        write_atomically(&folder.join(scenario_of(at)), text.as_bytes())?;
-    }
-    Ok(())
-}
-
-/// Writes the reports into a folder.
-///
-/// # Errors
-/// [`Error::Io`].
-pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
-    for example in summary.examples() {
-        if let (Some(path), Some(scenario)) = (&example.scenario, &example.branch)
-            && let path = folder.join(path)
-            // Merges of different nights share a folder.
-            && (summary.state == State::Merged || !path.exists())
-        {
-            let parent = path.parent().unwrap_or(folder);
-            fs::create_dir_all(parent).map_err(io("create the directory", parent))?;
-            let comments = [format!("Run {} of a soak: {}.", example.run, example.cell)];
-            let text = scenario_text::to_toml_for(scenario, &comments, &crate::run::resolve);
-            write_atomically(&path, text.as_bytes())?;
-        }
-    }
-    // Commands on the page are typed where the soak was started.
-    let here = std::env::current_dir().unwrap_or_default();
-    let shown = folder.strip_prefix(&here).unwrap_or(folder);
-    write_atomically(&folder.join("summary.md"), markdown::page(summary, shown).as_bytes())?;
-    write_atomically(&folder.join("junit.xml"), junit::xml(summary).as_bytes())?;
-    // The last one, because it says whether the soak has ended.
-    write_atomically(&folder.join("summary.json"), summary.to_json().as_bytes())
-}
-
-/// Removes the `latest` link, so that a soak that dies during its build does not show its predecessor's result.
-pub fn unlink_latest(out: &Path) {
-    let latest = out.join("latest");
-    if latest.is_symlink() {
-        // An unwritable directory is reported when the soak's folder is created.
-        let _ = fs::remove_file(latest);
-    }
-}
-
-/// Writes the reports of a soak that could not start. Its folder has no plan, so it is never resumed.
-///
-/// # Errors
-/// [`Error::Io`].
-pub fn write_not_started(out: &Path, random: u32, summary: &Summary) -> Result<(), Error> {
-    let id = RunId::new(summary.began_unix_ms, random);
-    let folder = out.join(id.as_str());
-    fs::create_dir_all(&folder).map_err(io("create the directory", &folder))?;
-    write_reports(&folder, summary)?;
-    link_latest(out, id.as_str())
-}
-
-/// The fields of `summary.json` that say how far a soak got.
-#[derive(serde::Deserialize)]
-pub struct Reported {
-    pub state: String,
-    pub runs: u64,
-    pub problem: Option<String>,
-}
-
-impl Reported {
-    /// `None` if the soak has written no readable summary.
-    pub fn read(folder: &Path) -> Option<Reported> {
-        serde_json::from_slice(&fs::read(folder.join("summary.json")).ok()?).ok()
     }
 }
 
