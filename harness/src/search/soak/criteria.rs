@@ -1,7 +1,53 @@
-//! Whether a soak without failures has tested enough to pass.
+//! The outcome of a soak, and whether one without failures has tested enough to pass.
+
+use results::exit_code;
 
 use super::known::Day;
-use super::tally::{Counts, Outcome, Tally};
+use super::tally::{Counts, Tally};
+
+/// What a soak comes to in one word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// Nothing failed but what is known.
+    Passed,
+    /// Something failed that is not known, or was accepted for too long.
+    Failed,
+    /// The nodes never served.
+    NeverServed,
+    /// Too many runs could not be decided, or there was none.
+    Undecided,
+    /// The harness failed.
+    HarnessFailed,
+}
+
+impl Outcome {
+    pub fn exit_code(self) -> u8 {
+        match self {
+            Outcome::Passed => exit_code::VALID,
+            Outcome::Failed => exit_code::VIOLATION,
+            Outcome::NeverServed => exit_code::USAGE,
+            Outcome::Undecided => exit_code::UNKNOWN,
+            Outcome::HarnessFailed => exit_code::HARNESS_FAILURE,
+        }
+    }
+
+    /// The outcome with this exit code.
+    pub fn of(code: u8) -> Outcome {
+        use Outcome::{Failed, NeverServed, Passed, Undecided};
+        let all = [Passed, Failed, NeverServed, Undecided];
+        all.into_iter().find(|it| it.exit_code() == code).unwrap_or(Outcome::HarnessFailed)
+    }
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Outcome::Passed => "passed",
+            Outcome::Failed => "failed",
+            Outcome::NeverServed => "never-served",
+            Outcome::Undecided => "undecided",
+            Outcome::HarnessFailed => "harness-failed",
+        }
+    }
+}
 
 /// `--max-undecided` and `--min-runs`.
 #[derive(Clone, Copy, Debug, PartialEq)]

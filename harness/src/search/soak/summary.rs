@@ -7,13 +7,13 @@ use results::coverage::{Coverage, Report};
 use results::{Resolved, exit_code};
 use serde::Serialize;
 
-use super::criteria::Criteria;
+use super::criteria::{Criteria, Outcome};
 use super::discovery::Discovery;
 use super::known::{Day, Known};
 use super::log::Faults;
 use super::plan::Plan;
 use super::plan::Shard;
-use super::tally::{Alike, Group, GroupKey, Outcome, Tally, add_faults};
+use super::tally::{Alike, Group, GroupKey, Tally, add_faults};
 use crate::host::shell::quoted;
 use crate::host::words::shown;
 use crate::judge::signature::Signature;

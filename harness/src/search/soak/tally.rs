@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use results::Overall;
 use results::coverage::Coverage;
-use results::{Overall, exit_code};
 
 use super::known::{Acceptance, Day, Known};
 use super::log::{Cause, FaultTally, Faults, Followed, Record};
@@ -250,50 +250,6 @@ pub struct Tally {
     /// The failed runs that were branches, for their reruns.
     pub failed_branches: BTreeMap<u64, Origin>,
     known: Known,
-}
-
-/// What a soak comes to in one word.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// Nothing failed but what is known.
-    Passed,
-    /// Something failed that is not known, or was accepted for too long.
-    Failed,
-    /// The nodes never served.
-    NeverServed,
-    /// Too many runs could not be decided, or there was none.
-    Undecided,
-    /// The harness failed.
-    HarnessFailed,
-}
-
-impl Outcome {
-    pub fn exit_code(self) -> u8 {
-        match self {
-            Outcome::Passed => exit_code::VALID,
-            Outcome::Failed => exit_code::VIOLATION,
-            Outcome::NeverServed => exit_code::USAGE,
-            Outcome::Undecided => exit_code::UNKNOWN,
-            Outcome::HarnessFailed => exit_code::HARNESS_FAILURE,
-        }
-    }
-
-    /// The outcome with this exit code.
-    pub fn of(code: u8) -> Outcome {
-        use Outcome::{Failed, NeverServed, Passed, Undecided};
-        let all = [Passed, Failed, NeverServed, Undecided];
-        all.into_iter().find(|it| it.exit_code() == code).unwrap_or(Outcome::HarnessFailed)
-    }
-
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Outcome::Passed => "passed",
-            Outcome::Failed => "failed",
-            Outcome::NeverServed => "never-served",
-            Outcome::Undecided => "undecided",
-            Outcome::HarnessFailed => "harness-failed",
-        }
-    }
 }
 
 impl Tally {
@@ -563,8 +519,8 @@ fn leaves_checks_open(record: &Record) -> bool {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::criteria::Criteria;
     use super::super::criteria::tests::USUAL;
+    use super::super::criteria::{Criteria, Outcome};
     use super::super::known::tests::known;
     use super::super::log::tests::{failed, record};
     use super::super::versions::Current;
