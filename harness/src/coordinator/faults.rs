@@ -4,6 +4,7 @@ mod evidence;
 mod planning;
 mod source;
 mod stages;
+mod starvation;
 mod storage;
 mod tolerance;
 
@@ -104,6 +105,7 @@ pub struct Faults {
     healed: VecDeque<(FaultId, &'static FaultKind)>,
     /// The groups of which a fault has taken effect.
     effective: BTreeSet<&'static str>,
+    pub starvation: starvation::Starvation,
 }
 
 struct InForce {
@@ -173,6 +175,7 @@ impl Faults {
             is_closed: false,
             healed: VecDeque::new(),
             effective: BTreeSet::new(),
+            starvation: Default::default(),
         }
     }
 
@@ -273,6 +276,10 @@ impl Faults {
             out.push(Action::PublishLinks(self.table()));
         }
         while let Some(pending) = self.agenda.pop_due(now) {
+            if !pending.is_scripted && self.starvation.is_acute(now, self.clients.len() as u64) {
+                skip(&pending, now, starvation::REASON, out);
+                continue;
+            }
             let has_patience = pending.put_off < nanos(limits::TURN_PATIENCE);
             match pending.turn.is_some() && has_patience && !nodes.serve() {
                 true => self.put_off(pending, now),

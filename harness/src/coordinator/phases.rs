@@ -115,6 +115,7 @@ impl Coordinator {
                 _ => false,
             };
             if faults_act {
+                self.faults.starvation.count(self.clients.totals());
                 self.faults.advance(now, &mut self.nodes, out);
                 if self.faults.take_rush() {
                     self.clients.rush();

@@ -171,6 +171,7 @@ impl Faults {
         if let Some(kind) = kind {
             if evidence["effective"] == true {
                 self.effective.insert(kind.group_name());
+                self.starvation.took_effect(now);
             }
             out.push(record(id, now, FaultOp::Evidence, kind, vec![], Json::Null, evidence));
         }
