@@ -159,7 +159,7 @@ class Decoder:
     def __init__(self) -> None:
         self.nodes: dict[str, Node] = {}
         self.has_power_loss = False
-        # The events of signatures that nobody has counted yet: by vote, or for a proposal by height, round and block.
+        # Events of signed messages that are in no vote set yet, keyed by vote or by (height, round, block).
         self.held: dict[tuple[object, ...], list[Json]] = {}
 
     def events(self, name: str, line: Json) -> list[Json]:
