@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use maud::{Markup, html};
-use results::scenario_text;
 
 use crate::page::Parts;
 use crate::records::log_tail;
@@ -91,7 +90,7 @@ impl Parts<'_> {
 
     pub fn scenario(&self) -> Markup {
         let Some((_, manifest)) = self.run else { return html! {} };
-        let text = scenario_text::to_toml(&manifest.scenario, &[]);
+        let text = manifest.scenario.to_toml(&[]);
         html! {
             section {
                 h2 { "Scenario" }

@@ -50,10 +50,12 @@ pub mod vacuity;
 pub mod verdict;
 pub mod window;
 
+mod compat;
 mod error;
 mod json_file;
 mod lines;
 mod shown;
+mod toml_file;
 
 pub use date::Date;
 pub use error::Error;
@@ -62,7 +64,7 @@ pub use lines::{LINE_BYTES_MAX, ShouldStop};
 pub use manifest::Manifest;
 pub use run_dir::{DEFAULT_OUT, RunDir, write_atomically};
 pub use run_id::RunId;
-pub use scenario::{Resolved, Scenario};
+pub use scenario::{PartialSettings, Resolved, Scenario, Settings};
 pub use shown::{is_control, shown};
 pub use units::{BudgetLimits, Span};
 pub use verdict::{

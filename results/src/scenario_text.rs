@@ -1,115 +1,109 @@
-//! A resolved scenario as a scenario file: what differs from the defaults, and nothing else.
+//! Writes [`Settings`] as a scenario file, omitting keys that have their default.
 
 use std::path::Path;
 
-use serde_json::{Map, Value as Json};
+use serde_json::{Map, Value as Json, json};
 
-use crate::scenario::{KEYS, Overrides, Scenario, parse_toml};
-use crate::{Error, Resolved, is_control};
+#[expect(deprecated, reason = "released paths")]
+pub use crate::compat::scenario::{to_toml, to_toml_for};
+use crate::scenario::{KEYS, PartialSettings, Settings, parse_toml};
+use crate::{Error, is_control};
 
-/// The scenario as TOML that [`crate::Scenario::read`] reads back to the same. `comments` come
-/// first, with control characters escaped.
-pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
-    with_keys(scenario, comments, &[])
-}
+impl Settings {
+    /// TOML that [`PartialSettings::read`] and `resolve` turn back into these settings. `comments` come
+    /// first, with control characters escaped.
+    pub fn to_toml(&self, comments: &[String]) -> String {
+        with_keys(self, comments, &[])
+    }
 
-/// The same for a reader with other defaults, such as those of a system file. It also has the keys
-/// that `resolve` would otherwise fill in differently.
-pub fn to_toml_for(
-    scenario: &Resolved,
-    comments: &[String],
-    resolve: &dyn Fn(Scenario) -> Result<Resolved, Error>,
-) -> String {
-    let (all, mut keys) = (object(scenario), Vec::new());
-    loop {
-        let text = with_keys(scenario, comments, &keys);
-        let Ok(read) = parse_toml(&text, Path::new("")).and_then(resolve) else { return text };
-        let read = object(&read);
-        // Defaults depend on other keys, so each is added by itself.
-        let mut missing = ["mode"].iter().chain(KEYS).filter(|key| !keys.contains(*key));
-        match missing.find(|key| read.get(**key) != all.get(**key)) {
-            Some(key) => keys.push(*key),
-            None => return text,
+    /// [`Settings::to_toml`] for a reader with other defaults, such as those of a system file. It also
+    /// writes the keys that `resolve` would otherwise fill in differently.
+    pub fn to_toml_for(
+        &self,
+        comments: &[String],
+        resolve: &dyn Fn(PartialSettings) -> Result<Settings, Error>,
+    ) -> String {
+        let (all, mut keys) = (object(self), Vec::new());
+        loop {
+            let text = with_keys(self, comments, &keys);
+            let Ok(read) = parse_toml(&text, Path::new("")).and_then(resolve) else { return text };
+            let read = object(&read);
+            // Defaults depend on other keys, so keys are added one at a time.
+            let mut missing = ["mode"].iter().chain(KEYS).filter(|key| !keys.contains(*key));
+            match missing.find(|key| read.get(**key) != all.get(**key)) {
+                Some(key) => keys.push(*key),
+                None => return text,
+            }
         }
     }
 }
 
 /// Writes `keys` even if they have their default values.
-fn with_keys(scenario: &Resolved, comments: &[String], keys: &[&str]) -> String {
+fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String {
     let mut out = String::new();
     for comment in comments.iter().flat_map(|comment| comment.split('\n')) {
         out += format!("# {}", escape_controls(comment)).trim_end();
         out.push('\n');
     }
     let all = object(scenario);
-    let mut defaults = object(&Resolved::of_mode(scenario.mode));
-    // The mode itself must be said: the other defaults follow from it.
-    defaults["mode"] = object(&Resolved::default())["mode"].clone();
+    let mut defaults = object(&Settings::of_mode(scenario.mode));
+    // The mode is compared with the global default, since the other defaults depend on it.
+    defaults["mode"] = object(&Settings::default())["mode"].clone();
     for key in KEYS.iter().filter(|key| **key != "timing") {
         // `availability` raises these defaults.
-        let is_raised = matches!(*key, "op_timeout" | "time_limit")
-            && scenario.overrides().availability == Some(true);
+        let is_raised =
+            matches!(*key, "op_timeout" | "time_limit") && scenario.availability == Some(true);
         if all.get(*key) == defaults.get(*key) && !is_raised && !keys.contains(key) {
             continue;
         }
         match (*key, all.get(*key).unwrap_or(&Json::Null)) {
-            // None, where there is one by default.
+            // Removes the default rate.
             ("rate", Json::Null) => out += "rate = inf\n",
             (key, value) => line(&mut out, key, value),
         }
     }
-    let Overrides {
-        binary,
-        env,
-        disk_model,
-        upgrade_to,
-        rollback,
-        availability,
-        byzantine,
-        twins,
-        init,
-        ..
-    } = scenario.overrides();
-    line(&mut out, "init", &init.into());
-    line(&mut out, "availability", &availability.into());
-    line(&mut out, "byzantine", &serde_json::json!(byzantine));
-    line(&mut out, "twins", &twins.then_some(true).into());
-    line(&mut out, "disk_model", &disk_model.map(|it| it.to_string()).into());
-    line(&mut out, "binary", &binary.into());
-    line(&mut out, "upgrade_to", &upgrade_to.into());
-    line(&mut out, "rollback", &rollback.then_some(true).into());
-    line(&mut out, "variants", &scenario.variants().into());
-    let heuristics = Some(scenario.heuristics()).filter(|it| !it.is_empty());
-    line(&mut out, "heuristics", &heuristics.into());
-    if let Some(mark) = all.get("mark") {
-        line(&mut out, "mark", mark);
+    for (key, value) in [
+        ("init", json!(scenario.init)),
+        ("availability", json!(scenario.availability)),
+        ("gst", json!(scenario.gst)),
+        ("byzantine", json!(scenario.byzantine)),
+        ("twins", json!(scenario.twins.then_some(true))),
+        ("disk_model", json!(scenario.disk_model)),
+        ("binary", json!(scenario.binary)),
+        ("upgrade_to", json!(scenario.upgrade_to)),
+        ("rollback", json!(scenario.rollback.then_some(true))),
+        ("variants", json!(scenario.variants)),
+        ("heuristics", json!(scenario.heuristics.as_ref().filter(|it| !it.is_empty()))),
+        ("mark", json!(scenario.mark)),
+    ] {
+        line(&mut out, key, &value);
     }
     if all.get("timing") != defaults.get("timing") || keys.contains(&"timing") {
         table(&mut out, "[timing]", &all["timing"]);
     }
-    if !env.is_empty() {
-        table(&mut out, "[env]", &Json::from_iter(env));
+    if !scenario.env.is_empty() {
+        table(&mut out, "[env]", &json!(scenario.env));
     }
-    let mut options = scenario.options.clone();
-    options.retain(|name, _| !Overrides::is_reserved(name));
-    if !options.is_empty() {
-        table(&mut out, "[options]", &Json::from_iter(options));
+    if !scenario.options.is_empty() {
+        table(&mut out, "[options]", &json!(scenario.options));
     }
-    if let Some(expect) = all.get("expect") {
-        table(&mut out, "[expect]", expect);
-    }
-    for branch in scenario.branches() {
-        table(&mut out, "[[branch]]", &serde_json::json!(branch));
+    for branch in &scenario.branch {
+        table(&mut out, "[[branch]]", &json!(branch));
     }
     for (name, header) in [("fault", "[[fault]]"), ("op", "[[op]]")] {
         for item in all.get(name).and_then(Json::as_array).into_iter().flatten() {
             table(&mut out, header, item);
         }
     }
+    if let Some(expect) = &scenario.expect {
+        out += "\n[expect]\n";
+        line(&mut out, "violation", &json!(expect.violation));
+        line(&mut out, "signature", &json!(expect.signature));
+    }
     out
 }
 
-fn object(scenario: &Resolved) -> Map<String, Json> {
+fn object(scenario: &Settings) -> Map<String, Json> {
     match serde_json::to_value(scenario) {
         Ok(Json::Object(object)) => object,
         _ => unreachable!("a scenario is a JSON object"),
@@ -144,7 +138,7 @@ fn has_null(value: &Json) -> bool {
     }
 }
 
-/// A value on one line. TOML has no null: where one stands inside a value it is left out.
+/// A value on one line. Nested nulls are omitted, since TOML has none.
 fn inline(value: &Json) -> String {
     let list = |items: Vec<String>, open: &str, close: &str| match items.is_empty() {
         true => format!("{}{}", open.trim(), close.trim()),
@@ -159,7 +153,7 @@ fn inline(value: &Json) -> String {
             let fields = fields.map(|(key, value)| format!("{} = {}", bare(key), inline(value)));
             list(fields.collect(), "{ ", " }")
         }
-        // JSON's escapes are TOML's, too.
+        // JSON's string escapes are valid in TOML.
         other => escape_controls(&other.to_string()),
     }
 }
@@ -185,27 +179,27 @@ fn escape_controls(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::scenario::Mode;
+    use crate::scenario::{Mode, Overrides};
+    use crate::script::Expectation;
 
     #[test]
-    fn what_is_written_reads_back() {
-        let mut scenario = Resolved {
+    fn settings_round_trip() {
+        let mut scenario = Settings {
             nodes: 3,
             seed: Some(7),
             rate: Some(12.5),
             mode: Mode::Lockstep,
             faults: vec![],
             bug: vec!["forget-term-and-vote".into()],
-            ..Resolved::default()
+            ..Settings::default()
         };
         scenario.timing.heartbeat_ms = 20;
         scenario.options = [("a b".to_owned(), json!("x")), ("c".to_owned(), json!(5))].into();
         scenario.apply(&Overrides::new(Some("/a b".into()), [("A.b".into(), "1".into())].into()));
-        scenario.apply(&Overrides::default().with_availability(Some(true)));
-        scenario.expect = Some(crate::script::Expect { violation: "election-safety".into() });
+        scenario.availability = Some(true);
+        scenario.expect =
+            Some(Expectation::new("liveness".into(), Some("liveness: no-leader".into())));
         scenario.mark = Some(crate::scenario::Mark::MustStayFixed);
         scenario.fault = serde_json::from_value(json!([
             { "id": 3, "kind": "kill-one", "at": "1250ms", "for": "400ms", "targets": ["n1"],
@@ -221,13 +215,14 @@ mod tests {
             { "client": 2, "at": "22ms", "f": "txn", "value": [["r", "a'\"b", null], ["w", "y", { "z": null }]] },
         ]))
         .unwrap();
-        let text = to_toml(&scenario, &["A story.".into(), String::new(), "Its end.".into()]);
+        let text = scenario.to_toml(&["A story.".into(), String::new(), "Its end.".into()]);
         assert!(text.starts_with("# A story.\n#\n# Its end.\n"), "{text}");
-        let read: Scenario = parse_toml(&text, Path::new("s.toml")).unwrap_or_else(|error| {
-            panic!("{error}\n{text}");
-        });
+        let read: PartialSettings =
+            parse_toml(&text, Path::new("s.toml")).unwrap_or_else(|error| {
+                panic!("{error}\n{text}");
+            });
         assert_eq!(read.resolve().unwrap(), scenario, "{text}");
-        assert_eq!(to_toml(&Resolved::default(), &[]), "");
+        assert_eq!(Settings::default().to_toml(&[]), "");
     }
 
     #[test]
@@ -235,10 +230,10 @@ mod tests {
         for char in ('\0'..='\u{a0}').chain(['\u{2028}', '\u{202e}', '\u{feff}', '\u{1f600}']) {
             let odd = format!("a{char}nodes = 1");
             let options = [(odd.clone(), json!(odd))].into();
-            let scenario = Resolved { options, seed: Some(u64::MAX), ..Resolved::default() };
-            let text = to_toml(&scenario, &[odd]);
+            let scenario = Settings { options, seed: Some(u64::MAX), ..Settings::default() };
+            let text = scenario.to_toml(&[odd]);
             assert!(!text.replace('\n', "").contains(is_control), "{text:?}");
-            let read: Scenario = parse_toml(&text, Path::new("s.toml")).unwrap();
+            let read: PartialSettings = parse_toml(&text, Path::new("s.toml")).unwrap();
             assert_eq!(read.resolve().unwrap(), scenario, "{text:?}");
         }
     }

@@ -175,16 +175,10 @@ impl TryFrom<WrittenOp> for OpScript {
     }
 }
 
-/// What a saved scenario is known to lead to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Expect {
-    /// The check that it violates, every time.
-    pub violation: String,
-}
+#[expect(deprecated, reason = "a released path")]
+pub use crate::compat::Expect;
 
-/// The whole `[expect]` table of a scenario file. A run needs only [`Expect`], so a
-/// [`Scenario`](crate::Scenario) keeps no more.
+/// The `[expect]` table of a scenario file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -200,19 +194,6 @@ impl Expectation {
     /// The table with these keys.
     pub fn new(violation: String, signature: Option<String>) -> Expectation {
         Expectation { violation, signature }
-    }
-
-    /// Reads the table of a scenario file, if it has one.
-    ///
-    /// # Errors
-    /// [`Error::Io`]; [`Error::Config`] with line and column.
-    pub fn read(path: &std::path::Path) -> Result<Option<Expectation>, Error> {
-        #[derive(Deserialize)]
-        struct File {
-            expect: Option<Expectation>,
-        }
-        let text = std::fs::read_to_string(path).map_err(Error::io("read", path))?;
-        crate::scenario::parse_toml(&text, path).map(|file: File| file.expect)
     }
 }
 

@@ -82,8 +82,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             mode: arguments.mode,
             bug: arguments.bug.clone(),
             seed: Some(arguments.seed),
-            options: arguments.overrides.get().over(arguments.option.iter().cloned().collect()),
-            ..Scenario::default()
+            options: arguments.option.iter().cloned().collect(),
+            ..arguments.overrides.keys()
         },
         out: &arguments.out,
         frontend: &Terminal,

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
 use results::history::HistorySource;
-use results::scenario::Overrides;
 use results::{Scenario, Span, exit_code};
 use serde_json::{Value as Json, json};
 
@@ -42,12 +41,8 @@ pub struct HistoryFlags {
 impl HistoryFlags {
     /// Refuses the flags that the replay of a run directory would ignore.
     pub fn refuse_for_run(&self) -> Result<(), UsageError> {
-        let overrides: Overrides = self.scenario.overrides.get();
-        let allowed = Scenario {
-            system: self.scenario.system.clone(),
-            options: overrides.over(Default::default()),
-            ..Scenario::default()
-        };
+        let allowed =
+            Scenario { system: self.scenario.system.clone(), ..self.scenario.overrides.keys() };
         let has_own = self.model.is_some() || self.seed.is_some();
         if has_own || self.scenario.scenario() != allowed {
             return Err(usage(

@@ -39,10 +39,19 @@ pub fn no_embedded(flag: clap::Arg) -> clap::Arg {
 
 impl OverrideFlags {
     pub fn get(&self) -> Overrides {
-        let overrides = Overrides::new(self.binary.clone(), self.env.iter().cloned().collect());
-        crate::run::absolute(overrides.with_upgrade(self.upgrade_to.clone(), self.rollback))
-            .with_disk_model(self.disk_model)
-            .with_trust_embedded(self.trust_embedded)
+        let mut overrides = Overrides::new(self.binary.clone(), self.env.iter().cloned().collect());
+        overrides.disk_model = self.disk_model;
+        overrides.upgrade_to.clone_from(&self.upgrade_to);
+        overrides.rollback = self.rollback;
+        overrides.trust_embedded = self.trust_embedded;
+        crate::run::make_absolute(&mut overrides.binary, &mut overrides.upgrade_to);
+        overrides
+    }
+
+    /// The flags as scenario keys.
+    pub fn keys(&self) -> Scenario {
+        let Overrides { binary, env, disk_model, upgrade_to, rollback, .. } = self.get();
+        Scenario { binary, env, disk_model, upgrade_to, rollback, ..Scenario::default() }
     }
 }
 
@@ -181,9 +190,7 @@ pub struct ScenarioFlags {
 impl ScenarioFlags {
     /// The flags as a scenario; the seed is not part of it.
     pub fn scenario(&self) -> Scenario {
-        let mut scenario = self.without_init();
-        scenario.options = Overrides::default().with_init(self.init.clone()).over(scenario.options);
-        scenario
+        Scenario { init: self.init.clone(), ..self.without_init() }
     }
 
     /// The same without `--init`.
@@ -214,21 +221,18 @@ impl ScenarioFlags {
             trace: self.no_trace.then_some(false),
             budget: self.budget,
             min_ok: self.min_ok,
-            seed: None,
-            options: self
-                .overrides
-                .get()
-                .with_availability(self.availability.then_some(true))
-                .with_byzantine(self.byzantine.clone(), false)
-                .over(Overrides::with_gst(self.option.iter().cloned().collect(), self.gst)),
+            availability: self.availability.then_some(true),
+            byzantine: self.byzantine.clone(),
+            gst: self.gst,
+            heuristics: self.heuristics.clone(),
+            options: self.option.iter().cloned().collect(),
             timing: TimingKeys {
                 election_timeout_ms_min: self.election_timeout_ms_min,
                 election_timeout_ms_max: self.election_timeout_ms_max,
                 heartbeat_ms: self.heartbeat_ms,
             },
-            ..Scenario::default()
+            ..self.overrides.keys()
         }
-        .with_heuristics(self.heuristics.clone())
     }
 }
 

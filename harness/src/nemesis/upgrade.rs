@@ -42,12 +42,11 @@ pub fn rollout(
     seed: u64,
     nodes: &[NodeId],
 ) -> Vec<(FaultScript, &'static FaultKind)> {
-    let overrides = scenario.overrides();
     let is_upgrade = |it: &FaultScript| Group::of_fault(&it.kind) == Some(Group::Upgrade);
-    if overrides.upgrade_to.is_none() || scenario.fault.iter().any(is_upgrade) {
+    if scenario.upgrade_to.is_none() || scenario.fault.iter().any(is_upgrade) {
         return Vec::new();
     }
-    let passes = if overrides.rollback { KINDS } else { &KINDS[..1] };
+    let passes = if scenario.rollback { KINDS } else { &KINDS[..1] };
     let interval = scenario.time_limit.0 / (passes.len() * nodes.len() + 2) as u32;
     let mut draw = Stream::new(seed, "nemesis-rollout").at(0);
     let mut faults = Vec::new();

@@ -17,7 +17,7 @@ const OP_TIMEOUTS: u32 = 6;
 const EPISODES: u32 = 3;
 
 fn terms(scenario: &Resolved, system: &System, timing: Timing) -> Option<Terms> {
-    scenario.overrides().availability.filter(|is_on| *is_on)?;
+    scenario.availability.filter(|is_on| *is_on)?;
     let tolerates = model::tolerated(&system.model, scenario.nodes);
     let elections = Duration::from_millis(timing.election_timeout_ms_max) * ELECTIONS_MIN;
     Some(Terms {
@@ -36,7 +36,7 @@ pub(super) fn raise_defaults(
     op_timeout: Option<Span>,
     time_limit: Option<Span>,
 ) {
-    if run.overrides().availability == Some(true) && op_timeout.is_none() {
+    if run.availability == Some(true) && op_timeout.is_none() {
         run.op_timeout.0 = run.op_timeout.0.max(OP_TIMEOUT_MIN);
     }
     if time_limit.is_none()

@@ -2,7 +2,7 @@
 
 use protocol::NodeId;
 use results::Resolved;
-use results::scenario::{ByzantineNodes, NODES_MAX, Overrides};
+use results::scenario::{ByzantineNodes, NODES_MAX};
 use results::script::FaultScript;
 use workloads::random::Stream;
 
@@ -30,14 +30,13 @@ pub fn is_byzantine(kind: &FaultKind) -> bool {
 /// Whether a Byzantine fault that only `all` selects is injected. By default Byzantine nodes must
 /// be within the model, and `availability` keeps the tolerance for other faults.
 pub fn are_wanted(scenario: &Resolved, system: &System) -> bool {
-    let Overrides { byzantine, availability, .. } = scenario.overrides();
-    match byzantine {
+    match &scenario.byzantine {
         Some(ByzantineNodes::Named(nodes)) => !nodes.is_empty(),
-        Some(nodes) => nodes != ByzantineNodes::Count(0),
+        Some(nodes) => *nodes != ByzantineNodes::Count(0),
         None => {
             let mut names = scenario.faults.iter().chain(scenario.fault.iter().map(|it| &it.kind));
             let is_tolerated = model::tolerated_byzantine(&system.model, scenario.nodes) > 0;
-            (is_tolerated && availability != Some(true))
+            (is_tolerated && scenario.availability != Some(true))
                 || names.any(|name| by_name(name).is_some_and(is_byzantine))
         }
     }
@@ -53,14 +52,14 @@ impl Quota {
         system: &System,
         drawn: &[&FaultKind],
     ) -> Result<Quota, UsageError> {
-        let Overrides { byzantine, twins, .. } = scenario.overrides();
+        let byzantine = scenario.byzantine.clone();
         let has = |kind: &FaultKind| {
             drawn.iter().any(|it| it.name == kind.name)
                 || scenario.fault.iter().any(|script| script.kind == kind.name)
         };
-        let has_twins = twins || has(twins::KIND);
+        let has_twins = scenario.twins || has(twins::KIND);
         let is_used = has_twins || has(lie::KIND);
-        let default = system.defaults.as_ref().and_then(|it| Overrides::of(&it.options).byzantine);
+        let default = system.defaults.as_ref().and_then(|it| it.byzantine.clone());
         let tolerated = model::tolerated_byzantine(&system.model, scenario.nodes);
         let (count, named) = match byzantine {
             Some(ByzantineNodes::Named(nodes)) => (nodes.len() as u32, nodes),
@@ -159,11 +158,18 @@ impl Prepared {
         Byzantine { originals, twins }
     }
 
-    /// The keys with which a scenario has the same Byzantine nodes, whatever its seed and faults.
-    pub(super) fn byzantine_keys(&self, seed: u64) -> Overrides {
+    /// The settings that the run with this seed records. They name the drawn options and Byzantine
+    /// nodes, so these stay the same if the seed or the faults change.
+    pub(super) fn recorded_settings(&self, seed: u64) -> Resolved {
         let Byzantine { originals, twins } = self.byzantine(seed);
         let named = (!originals.is_empty()).then_some(ByzantineNodes::Named(originals));
-        Overrides::default().with_byzantine(named, !twins.is_empty())
+        Resolved {
+            seed: Some(seed),
+            options: self.options(seed),
+            byzantine: named.or_else(|| self.scenario.byzantine.clone()),
+            twins: self.scenario.twins || !twins.is_empty(),
+            ..self.scenario.clone()
+        }
     }
 
     /// The correct nodes that serve clients.

@@ -6,13 +6,13 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use protocol::NodeId;
+use results::RunDir;
 use results::manifest::{
     ALARMS, BACKEND, BYZANTINE, Formats, HINTS_ONLY, Manifest, OBSERVED, RUN_FORMAT, RunOutcome,
     TOLERATED_FAILURES, TWINS, TimeMarks, UNSUPPORTED_TRIGGERS, Versions, WorkloadModel,
     file_digest,
 };
 use results::scenario::Overrides;
-use results::{Resolved, RunDir};
 use tokio::sync::mpsc;
 use workloads::Settings;
 use workloads::behaviour::Behaviours;
@@ -110,9 +110,9 @@ impl Prepared {
                     recorder,
                     peers: self.peers(),
                     disk: self.disk(seed),
-                    disk_model: self.overrides().disk_model.unwrap_or_default(),
+                    disk_model: self.scenario.disk_model.unwrap_or_default(),
                     draws: scenario.draws,
-                    branches: scenario.branches(),
+                    branches: scenario.branch.clone(),
                     can_halt: self.can_halt(),
                     transcript: repeatable.transcript.take(),
                     stops: self.stops.clone(),
@@ -296,11 +296,7 @@ impl Prepared {
             started_at_unix_ns: epoch_ns,
             outcome: RunOutcome::Running,
             seed,
-            scenario: Resolved {
-                seed: Some(seed),
-                options: self.recorded_options(seed),
-                ..self.scenario.clone()
-            },
+            scenario: self.recorded_settings(seed),
             model: WorkloadModel { name: first.model.clone(), init: first.init.clone() },
             system_model: self.system.model.clone(),
             traces,
@@ -332,7 +328,7 @@ impl Prepared {
         if !byzantine.originals.is_empty() {
             manifest.set(BYZANTINE, [byzantine.originals, byzantine.twins].concat());
         }
-        if let (Some(version), None) = (&self.system.version, self.overrides().binary) {
+        if let (Some(version), None) = (&self.system.version, self.binary()) {
             manifest.set(results::manifest::SYSTEM_VERSION, version.clone());
         }
         if is_foreign && self.system.model.family != "raft" {
@@ -415,7 +411,7 @@ impl Prepared {
         }
         let mut commands = self.system.node_commands();
         commands.extend(self.system.client.iter().map(|it| it.command.clone()));
-        if self.overrides().binary.is_none() {
+        if self.scenario.binary.is_none() {
             // The product behind a wrapper script.
             commands.extend([&self.system.binary, &self.system.builds].map(|it| vec![it.clone()]));
         }
@@ -428,7 +424,7 @@ impl Prepared {
             }
         }
         // The manifest's `binaries` covers these.
-        let covered = [std::env::current_exe().ok(), self.overrides().binary.map(PathBuf::from)];
+        let covered = [std::env::current_exe().ok(), self.binary().map(PathBuf::from)];
         let names = commands.iter().filter_map(|it| system::fill(it.first()?, &self.places).ok());
         for path in names.map(|name| self.program(&name)).chain(self.system_files()) {
             if !covered.iter().flatten().any(|it| *it == path) {
@@ -449,7 +445,7 @@ impl Prepared {
                 Some(if at == 0 { self.program(&part) } else { part.into() })
             });
         let mut files: Vec<PathBuf> = own.into_iter().chain(parts).collect();
-        if let Some(binary) = self.overrides().binary.map(PathBuf::from)
+        if let Some(binary) = self.binary().map(PathBuf::from)
             && !files.contains(&binary)
         {
             // It may be a directory, such as one of JAR files.
@@ -468,10 +464,10 @@ impl Prepared {
             programs.push(("whitewater", exe));
         }
         let name = system::fill(&self.system.node_commands()[0][0], &self.places).ok();
-        if let Some(name) = self.overrides().binary.or(name) {
+        if let Some(name) = self.scenario.binary.clone().or(name) {
             programs.push(("node", self.program(&name)));
         }
-        if let Some(path) = self.overrides().upgrade_to.filter(|it| Overrides::is_path(it)) {
+        if let Some(path) = self.scenario.upgrade_to.clone().filter(|it| Overrides::is_path(it)) {
             programs.push(("upgrade", path.into()));
         }
         let mut digests = self.digests.lock().unwrap_or_else(PoisonError::into_inner);

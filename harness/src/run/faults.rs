@@ -57,8 +57,7 @@ pub fn choose(
     system: &System,
     describe: Option<&Describe>,
 ) -> Result<Faults, UsageError> {
-    let overrides = scenario.overrides();
-    if overrides.availability == Some(true) && overrides.upgrade_to.is_some() {
+    if scenario.availability == Some(true) && scenario.upgrade_to.is_some() {
         return Err(UsageError(
             "--availability cannot be combined with --upgrade-to: progress is not checked during \
              or after an upgrade; use two runs"

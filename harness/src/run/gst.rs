@@ -2,7 +2,6 @@
 
 use checker::families::{self, Progress};
 use protocol::framing::Framing;
-use results::scenario::Overrides;
 use results::script::{FaultScript, Roles};
 use results::{Error, Resolved, Scenario, Span};
 
@@ -23,11 +22,16 @@ impl Request {
     pub(super) fn take(scenario: &mut Scenario) -> Request {
         let has_pace = scenario.fault_interval.is_some() || scenario.fault_duration.is_some();
         Request {
-            gst: Overrides::take_gst(&mut scenario.options),
+            gst: scenario.gst.take(),
             has_faults: scenario.faults.is_some(),
             has_time_limit: scenario.time_limit.is_some(),
             is_alone: scenario.faults.as_ref().is_some_and(|it| *it == [KIND.name]) && !has_pace,
         }
+    }
+
+    /// The request, if the scenario has the key `gst`.
+    pub(super) fn if_given(self) -> Option<Request> {
+        self.gst.is_some().then_some(self)
     }
 
     /// Spells the period out as a scripted fault, which replay and shrinking treat like any other.
@@ -45,7 +49,7 @@ impl Request {
             return Err(Error::Setting { text: format!("gst = {gst}"), wanted });
         }
         // `availability` needs other faults to judge.
-        let keeps_defaults = run.overrides().availability == Some(true);
+        let keeps_defaults = run.availability == Some(true);
         run.faults.retain(|name| name != KIND.name && (self.has_faults || keeps_defaults));
         if run.faults.is_empty() {
             run.faults.push("none".into());
@@ -90,7 +94,7 @@ mod tests {
     fn resolved(keys: &str) -> Result<String, Error> {
         let scenario = toml::from_str(&format!("mode = 'lockstep'\n{keys}")).unwrap();
         let run = crate::run::resolve(scenario)?;
-        assert!(!run.options.contains_key("@gst"));
+        assert!(run.gst.is_none());
         let gst = run.fault.iter().filter_map(|it| Some(format!(" {}", it.lasts?)));
         Ok(format!("{} {}{}", run.faults.join(","), run.time_limit, gst.collect::<String>()))
     }

@@ -41,7 +41,8 @@ pub struct UsageError(pub String);
 ///
 /// # Errors
 /// [`results::Error::Setting`] names the first key whose value makes no sense.
-pub fn resolve(mut scenario: Scenario) -> Result<Resolved, results::Error> {
+pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
+    let mut scenario = scenario.without_reserved_options()?;
     let gst = gst::Request::take(&mut scenario);
     let system = scenario.system.clone().unwrap_or_else(|| Resolved::default().system);
     // What is wrong with the system is reported when it is prepared.
@@ -49,18 +50,18 @@ pub fn resolve(mut scenario: Scenario) -> Result<Resolved, results::Error> {
     let system = System::load(&name).ok();
     let Scenario { op_timeout, time_limit, .. } = scenario;
     let defaults = system.as_ref().and_then(|system| system.scenario(&name));
-    let scenario = match defaults {
+    let mut scenario = match defaults {
         Some(mut defaults) => {
             defaults.workload.take_if(|name| !workloads::suits(name, &scenario.op));
-            completed(scenario, defaults)
+            completed(scenario, defaults.without_reserved_options()?)
         }
         None => scenario,
     };
     let only = || system.as_ref()?.only_mode();
     let calm = || workloads::rate(scenario.workload.as_deref()?);
     let (mode, rate) = (scenario.mode.or_else(only), scenario.rate.or_else(calm));
-    let options = absolute(Overrides::of(&scenario.options)).over(scenario.options);
-    let scenario = Scenario { mode, rate, options, ..scenario };
+    (scenario.mode, scenario.rate) = (mode, rate);
+    make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
     let given = scenario.clone();
     let mut resolved = match system
         .as_ref()
@@ -87,17 +88,27 @@ pub fn resolve(mut scenario: Scenario) -> Result<Resolved, results::Error> {
     Ok(resolved)
 }
 
-/// Makes the paths of `binary` and `upgrade_to` absolute: nodes and replays have other working directories.
-pub fn absolute(mut overrides: Overrides) -> Overrides {
-    if let Some(Ok(path)) = overrides.binary.as_ref().map(std::path::absolute) {
-        overrides.binary = Some(path.display().to_string());
+/// [`resolve`] without the defaults of the system file, so that a regression test keeps its meaning
+/// when they change.
+///
+/// # Errors
+/// As for [`resolve`].
+pub fn resolve_standalone(scenario: Scenario) -> Result<Resolved, results::Error> {
+    let mut scenario = scenario.without_reserved_options()?;
+    let gst = gst::Request::take(&mut scenario).if_given();
+    make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
+    let mut resolved = scenario.resolve()?;
+    gst.map_or(Ok(()), |gst| gst.apply(&mut resolved))?;
+    Ok(resolved)
+}
+
+/// Makes these keys' paths absolute: nodes and replays have other working directories.
+pub fn make_absolute(binary: &mut Option<String>, upgrade_to: &mut Option<String>) {
+    for path in binary.iter_mut().chain(upgrade_to.iter_mut().filter(|it| Overrides::is_path(it))) {
+        if let Ok(absolute) = std::path::absolute(&path) {
+            *path = absolute.display().to_string();
+        }
     }
-    if let Some(target) = overrides.upgrade_to.as_mut().filter(|it| Overrides::is_path(it))
-        && let Ok(path) = std::path::absolute(&target)
-    {
-        *target = path.display().to_string();
-    }
-    overrides
 }
 
 /// The scenario, with these defaults for what it leaves open.
@@ -421,8 +432,8 @@ mod tests {
             resolve(results::scenario::parse_toml(text, std::path::Path::new("")).unwrap()).unwrap()
         };
         let scenario = read(given);
-        assert_ne!(read(&results::scenario_text::to_toml(&scenario, &[])), scenario);
-        assert_eq!(read(&results::scenario_text::to_toml_for(&scenario, &[], &resolve)), scenario);
+        assert_ne!(read(&scenario.to_toml(&[])), scenario);
+        assert_eq!(read(&scenario.to_toml_for(&[], &resolve)), scenario);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use protocol::describe::Describe;
 use protocol::launch::{Disk, Timing};
 use protocol::lockstep::{FEATURE_FORGETFUL_DISK, FEATURE_LATE_SYNC};
 use results::manifest::{Field, Manifest, PeerDelivery};
-use results::scenario::{Mode, Overrides};
+use results::scenario::Mode;
 use results::script::{FaultScript, OpScript};
 use results::{Resolved, RunDir};
 use workloads::{Keys, Operation};
@@ -123,7 +123,7 @@ impl Prepared {
         let Faults { chosen: faults, script, outside: outside_model, left_out, quota } =
             faults::choose(&scenario, &system, describe.as_ref())?;
         Ok(Prepared {
-            heuristics: Heuristics::parse(&scenario.heuristics()).map_err(UsageError)?,
+            heuristics: Heuristics::parse(scenario.heuristics()).map_err(UsageError)?,
             scenario,
             system,
             workloads,
@@ -158,7 +158,7 @@ impl Prepared {
                 self.scenario.system, scenario.system
             )));
         }
-        if scenario.overrides().with_byzantine(None, false) != self.overrides() {
+        if !self.has_overrides_of(&scenario) {
             return Err(UsageError(
                 "the system was prepared with another `binary` or `env`".into(),
             ));
@@ -172,7 +172,7 @@ impl Prepared {
         let Faults { chosen, script, outside, left_out, quota } =
             faults::choose(&scenario, &self.system, self.describe.as_ref())?;
         Ok(Prepared {
-            heuristics: Heuristics::parse(&scenario.heuristics()).map_err(UsageError)?,
+            heuristics: Heuristics::parse(scenario.heuristics()).map_err(UsageError)?,
             scenario,
             system: self.system.clone(),
             workloads,
@@ -213,7 +213,7 @@ impl Prepared {
 
     /// Whether checks rely on the spacing of faults.
     pub(crate) fn promises_quiet_times(&self) -> bool {
-        self.overrides().availability == Some(true) || self.system.promises.confirmation().is_some()
+        self.scenario.availability == Some(true) || self.system.promises.confirmation().is_some()
     }
 
     /// The names of the system's seeded bugs.
@@ -224,7 +224,7 @@ impl Prepared {
     /// The open bugs of the version under test. A user's own build, or a second version, may have
     /// fixed them.
     pub(crate) fn known_bugs(&self) -> impl Iterator<Item = &system::KnownBug> {
-        let Overrides { binary, upgrade_to, .. } = self.overrides();
+        let Resolved { binary, upgrade_to, .. } = &self.scenario;
         self.system.known_bugs().filter(move |_| binary.is_none() && upgrade_to.is_none())
     }
 
@@ -233,10 +233,17 @@ impl Prepared {
         &self.scenario.system
     }
 
-    /// The scenario's `binary` and `env`.
-    pub fn overrides(&self) -> Overrides {
-        // Byzantine nodes do not change how the system is prepared.
-        self.scenario.overrides().with_byzantine(None, false)
+    /// The scenario's `binary`.
+    pub fn binary(&self) -> Option<&str> {
+        self.scenario.binary.as_deref()
+    }
+
+    /// Whether `other` overrides the system file in the same way. Byzantine nodes do not affect
+    /// how the system is prepared.
+    pub fn has_overrides_of(&self, other: &Resolved) -> bool {
+        let (own, mut other) = (self.scenario.overrides(), other.overrides());
+        (other.byzantine, other.twins) = (own.byzantine.clone(), own.twins);
+        own == other
     }
 
     /// Lets `latest` link to the first run only. Of runs side by side the newest is any of them: which
@@ -325,12 +332,12 @@ impl Prepared {
         }
         warnings.extend(faults::unsupported_triggers(scenario, system, describe.as_ref()));
         warnings.extend(self.idle_byzantine());
-        if self.overrides().disk_model.is_some()
+        if self.scenario.disk_model.is_some()
             && (!self.backend().is_traced() || scenario.disk == Disk::Real)
         {
             warnings.push("`disk_model` is ignored: it needs power loss in traced lockstep".into());
         }
-        if scenario.variants().is_some() {
+        if scenario.variants.is_some() {
             warnings.push("`variants` is ignored: it applies to `run --corpus`".into());
         }
         warnings
@@ -402,14 +409,6 @@ impl Prepared {
             given.entry(mitm::OPTION.to_owned()).or_insert(true.into());
         }
         self.options.settle(&given, seed, draws)
-    }
-
-    /// The node options of the run with this seed, and the scenario keys stored among them.
-    pub(super) fn recorded_options(&self, seed: u64) -> Values {
-        let mut options = self.scenario.options.clone();
-        options.retain(|name, _| Overrides::is_reserved(name));
-        options.extend(self.options(seed));
-        self.byzantine_keys(seed).over(options)
     }
 
     /// Whether clocks of nodes are set in real time.
@@ -514,7 +513,7 @@ impl Prepared {
             Disk::Real => Disk::Real,
             // Asked for, it goes beyond what the system promises.
             Disk::ForgetUnsynced if self.backend().is_traced() => Disk::ForgetUnsynced,
-            _ if self.backend().is_traced() && self.overrides().disk_model.is_some() => {
+            _ if self.backend().is_traced() && self.scenario.disk_model.is_some() => {
                 Disk::ForgetUnsynced
             }
             Disk::LateSync if self.offers(FEATURE_LATE_SYNC) => Disk::LateSync,

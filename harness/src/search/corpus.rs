@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use results::scenario::{Mark, Overrides};
-use results::script::Expectation;
 use results::{Check, CheckVerdict, Resolved, RunDir, RunVerdict, Scenario, exit_code};
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -258,11 +257,9 @@ impl Row {
 /// The failure that a scenario file expects, if it has `[expect]`.
 ///
 /// # Errors
-/// The file cannot be read, or its two keys contradict each other.
-pub fn expected(path: &Path) -> Result<Option<Signature>, String> {
-    let Some(expect) = Expectation::read(path).map_err(|error| error.to_string())? else {
-        return Ok(None);
-    };
+/// The table's two keys contradict each other.
+pub fn expected(scenario: &Resolved, path: &Path) -> Result<Option<Signature>, String> {
+    let Some(expect) = &scenario.expect else { return Ok(None) };
     let signature = Signature::from(expect.signature.as_deref().unwrap_or(&expect.violation));
     match signature.is_of(&expect.violation) {
         true => Ok(Some(signature)),
@@ -300,7 +297,7 @@ pub fn read(folder: &Path) -> Result<Vec<Case>, UsageError> {
         .iter()
         .map(|path| {
             let scenario = Scenario::read(path)
-                .and_then(Scenario::resolve)
+                .and_then(crate::run::resolve_standalone)
                 .map_err(|error| UsageError(error.to_string()))?;
             // One that must hold need not say how it once failed.
             let needs_expect = scenario.mark != Some(Mark::MustStayFixed);
@@ -309,7 +306,7 @@ pub fn read(folder: &Path) -> Result<Vec<Case>, UsageError> {
                 return Err(UsageError(why));
             }
             let name = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
-            let expected = expected(path).map_err(UsageError)?.unwrap_or_default();
+            let expected = expected(&scenario, path).map_err(UsageError)?.unwrap_or_default();
             Ok(Case { name: name.unwrap_or_default(), scenario, expected })
         })
         .collect()
@@ -328,7 +325,6 @@ pub fn run(
 ) -> Result<Vec<Row>, UsageError> {
     let mut scenarios = read(folder)?;
     for Case { scenario, .. } in &mut scenarios {
-        scenario.apply(&crate::run::absolute(scenario.overrides()));
         scenario.apply(overrides);
         if let Some(system) = system {
             system.clone_into(&mut scenario.system);
@@ -377,7 +373,7 @@ fn row(case: &Case, times: Option<u32>, launcher: &Launcher<'_>) -> Row {
         seen = Seen { problem: seen.problem.or(next.problem.clone()), untested, ..next };
     }
     let mut variants = None;
-    if let (Some(count), Some(first)) = (scenario.variants().filter(|it| *it > 0), &first) {
+    if let (Some(count), Some(first)) = (scenario.variants.filter(|it| *it > 0), &first) {
         variants = seen.vary(case, &first.run_dir, count, launcher);
     }
     if scenario.mark.is_some() {
@@ -391,7 +387,7 @@ fn row(case: &Case, times: Option<u32>, launcher: &Launcher<'_>) -> Row {
 
 #[cfg(test)]
 mod tests {
-    use results::script::Expect;
+    use results::script::Expectation;
 
     use super::*;
 
@@ -404,7 +400,7 @@ mod tests {
     }
 
     fn case(mark: Option<Mark>) -> Case {
-        let expect = Some(Expect { violation: "a".to_owned() });
+        let expect = Some(Expectation::new("a".to_owned(), None));
         let scenario = Resolved { mark, expect, ..Resolved::default() };
         Case { name: "x".to_owned(), scenario, expected: "a".into() }
     }

@@ -46,7 +46,7 @@ impl Variations {
     pub fn of(base: &Resolved, run: &RunDir, found_at: Option<u64>) -> Result<Variations, Error> {
         let times = Manifest::read(&run.manifest())?.times;
         let mut events = fault_log::read_fault_log(&run.faults())?.records;
-        if base.mode == Mode::Lockstep && base.overrides().upgrade_to.is_none() {
+        if base.mode == Mode::Lockstep && base.upgrade_to.is_none() {
             // The fault log of a deterministic run does not name the leader.
             let mut samples = read_status_log(&run.statuses())?.into_iter().peekable();
             let mut leader: Option<StatusRecord> = None;

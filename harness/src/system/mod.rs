@@ -67,7 +67,7 @@ pub use upgrade::Upgrade;
 pub use user::User;
 
 /// A system file.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct System {
     /// What it is called in run records.
@@ -403,8 +403,7 @@ impl System {
             )));
         }
         // A recorded run has the period as a `[[fault]]`, so its replay would get a second one.
-        let mut defaults = system.defaults.iter().map(|it| it.options.clone());
-        if defaults.any(|mut it| results::scenario::Overrides::take_gst(&mut it).is_some()) {
+        if system.defaults.as_ref().is_some_and(|it| it.gst.is_some()) {
             return Err(SystemError::Malformed(format!(
                 "{origin}: `gst` cannot be a default: give it in a scenario, or as --gst"
             )));

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use protocol::describe::{Describe, NodeOption};
-use results::scenario::Overrides;
 use serde_json::Value as Json;
 use workloads::random::Stream;
 
@@ -52,7 +51,7 @@ impl Options {
     /// # Errors
     /// A sentence that names the first that cannot, and what would be right.
     pub fn check(&self, given: &Values) -> Result<(), String> {
-        for (name, value) in given.iter().filter(|(name, _)| !Overrides::is_reserved(name)) {
+        for (name, value) in given {
             let Some(option) = self.0.get(name) else {
                 let known: Vec<&str> = self.0.keys().map(String::as_str).collect();
                 return Err(match known.is_empty() {

@@ -22,9 +22,8 @@ impl Upgrade {
     /// # Errors
     /// The system cannot run that version, or the build fails.
     pub fn prepare(scenario: &Resolved, watch: Watch) -> Result<Option<Upgrade>, String> {
-        let overrides = scenario.overrides();
-        match &overrides.upgrade_to {
-            None if overrides.rollback => Err("--rollback needs --upgrade-to".to_owned()),
+        match &scenario.upgrade_to {
+            None if scenario.rollback => Err("--rollback needs --upgrade-to".to_owned()),
             None => Ok(None),
             Some(target) => Upgrade::build(scenario, target, watch)
                 .map(Some)
@@ -45,7 +44,7 @@ impl Upgrade {
         if !system.model.durable {
             return Err("it needs `model.durable`".into());
         }
-        let initial = scenario.overrides().binary.or_else(|| system.version.clone());
+        let initial = scenario.binary.clone().or_else(|| system.version.clone());
         if initial.as_deref() == Some(target) {
             return Err("the nodes start with it: give --system NAME@VERSION or --binary".into());
         }

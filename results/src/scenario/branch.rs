@@ -1,18 +1,12 @@
-//! The scenario keys `[[branch]]`, `heuristics` and `variants`. Like [`Overrides`](super::Overrides), they are
-//! stored in `options` under reserved names.
+//! The scenario table `[[branch]]`.
 
-use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
 
-use super::{Mode, Resolved, Scenario};
+use super::{Mode, Settings};
 use crate::{Error, Span};
 
-pub(super) const BRANCH: &str = "@branch";
-pub(super) const HEURISTICS: &str = "@heuristics";
-pub(super) const VARIANTS: &str = "@variants";
 /// The maximum number of branches in a scenario.
 const BRANCHES_MAX: usize = 1_000;
 
@@ -57,80 +51,30 @@ impl FromStr for Branch {
     }
 }
 
-/// Adds the keys of a scenario file to its `options`.
-pub(super) fn stored(
-    mut options: BTreeMap<String, Json>,
-    branches: &[Branch],
-    variants: Option<u32>,
-) -> BTreeMap<String, Json> {
-    options.extend((!branches.is_empty()).then(|| (BRANCH.to_owned(), json!(branches))));
-    options.extend(variants.map(|count| (VARIANTS.to_owned(), count.into())));
-    options
-}
-
-impl Scenario {
-    /// The same with the key `heuristics`, unless that is `None`.
+impl Settings {
+    /// These settings with another branch. It replaces later ones, unless it keeps the faults.
     #[must_use]
-    pub fn with_heuristics(mut self, names: Option<Vec<String>>) -> Scenario {
-        self.options.extend(names.map(|names| (HEURISTICS.to_owned(), names.into())));
-        self
-    }
-}
-
-impl Resolved {
-    /// Its `[[branch]]` tables.
-    pub fn branches(&self) -> Vec<Branch> {
-        self.options.get(BRANCH).and_then(|it| Vec::deserialize(it).ok()).unwrap_or_default()
+    pub fn branched(&self, branch: Branch) -> Settings {
+        let mut this = self.clone();
+        this.branch.retain(|other| other.at < branch.at || branch.keep_faults);
+        this.branch.push(branch);
+        this.branch.sort_by_key(|branch| branch.at);
+        this
     }
 
-    /// The same scenario with another branch. That replaces later ones, unless it keeps the faults.
+    /// These settings with one seed throughout.
     #[must_use]
-    pub fn branched(&self, branch: Branch) -> Resolved {
-        let mut branches = self.branches();
-        branches.retain(|other| other.at < branch.at || branch.keep_faults);
-        branches.push(branch);
-        branches.sort_by_key(|branch| branch.at);
-        Resolved { options: stored(self.options.clone(), &branches, None), ..self.clone() }
-    }
-
-    /// The same scenario with one seed throughout.
-    #[must_use]
-    pub fn unbranched(mut self) -> Resolved {
-        self.options.remove(BRANCH);
-        self
-    }
-
-    /// Its changes to the default heuristics, in order: `NAME` or `no-NAME`.
-    pub fn heuristics(&self) -> Vec<String> {
-        self.options.get(HEURISTICS).and_then(|it| Vec::deserialize(it).ok()).unwrap_or_default()
-    }
-
-    /// The same with other `heuristics`.
-    #[must_use]
-    pub fn with_heuristics(mut self, names: Vec<String>) -> Resolved {
-        self.options.insert(HEURISTICS.to_owned(), names.into());
-        self
-    }
-
-    /// The same with these branches, which are in order of time.
-    #[must_use]
-    pub fn with_branches(self, branches: &[Branch]) -> Resolved {
-        let this = self.unbranched();
-        Resolved { options: stored(this.options, branches, None), ..this }
-    }
-
-    /// The number of variations that it runs as a regression test.
-    pub fn variants(&self) -> Option<u32> {
-        u32::deserialize(self.options.get(VARIANTS)?).ok()
+    pub fn unbranched(self) -> Settings {
+        Settings { branch: Vec::new(), ..self }
     }
 
     pub(super) fn check_branches(&self) -> Result<(), Error> {
-        let branches = self.branches();
-        let wanted = if !self.options.contains_key(BRANCH) {
+        let branches = &self.branch;
+        let wanted = if branches.is_empty() {
             return Ok(());
         } else if self.mode != Mode::Lockstep {
             "possible without `mode = \"lockstep\"`".to_owned()
-        } else if !(1..=BRANCHES_MAX).contains(&branches.len()) {
+        } else if branches.len() > BRANCHES_MAX {
             format!("a list of 1 to {BRANCHES_MAX} tables with `at` and `seed`")
         } else if branches.iter().any(|it| it.heal_at.is_some_and(|heal_at| heal_at < it.at)) {
             "possible with `heal_at` before `at`".to_owned()
@@ -150,11 +94,10 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::scenario::{Scenario, parse_toml};
-    use crate::scenario_text::to_toml;
+    use crate::scenario::{PartialSettings, parse_toml};
 
-    fn read(text: &str) -> Result<Resolved, Error> {
-        parse_toml::<Scenario>(text, Path::new("s.toml"))?.resolve()
+    fn read(text: &str) -> Result<Settings, Error> {
+        parse_toml::<PartialSettings>(text, Path::new("s.toml"))?.resolve()
     }
 
     #[test]
@@ -162,11 +105,11 @@ mod tests {
         let text = "variants = 3\n[[branch]]\nat = \"2s\"\nseed = 5\nheal_at = \"3s\"\n";
         assert!(read(text).unwrap_err().to_string().contains("lockstep"));
         let scenario = read(&format!("mode = \"lockstep\"\n{text}")).unwrap();
-        assert_eq!(scenario.variants(), Some(3));
+        assert_eq!(scenario.variants, Some(3));
         let early: Branch = "1.000000001s:18446744073709551615".parse().unwrap();
-        assert_eq!(scenario.branched(early).branches(), [early]);
+        assert_eq!(scenario.branched(early).branch, [early]);
         let both = scenario.branched(Branch { keep_faults: true, ..early });
-        assert_eq!(both.branches().iter().map(|it| it.seed).collect::<Vec<_>>(), [u64::MAX, 5]);
-        assert_eq!(read(&to_toml(&both, &[])).unwrap(), both);
+        assert_eq!(both.branch.iter().map(|it| it.seed).collect::<Vec<_>>(), [u64::MAX, 5]);
+        assert_eq!(read(&both.to_toml(&[])).unwrap(), both);
     }
 }

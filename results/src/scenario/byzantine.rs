@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 #[serde(untagged, expecting = "`byzantine` must be a number of nodes, or a list such as [\"n2\"]")]
 #[non_exhaustive]
 pub enum ByzantineNodes {
-    /// So many, drawn from the seed.
+    /// This many, drawn from the seed.
     Count(u32),
-    /// These.
+    /// The listed nodes.
     Named(Vec<NodeId>),
 }
 

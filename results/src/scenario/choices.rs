@@ -1,4 +1,4 @@
-//! Values of a scenario's keys that are one of a few words, and the timing.
+//! Enumerated values of scenario keys, and the table `[timing]`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
-/// How the harness and the nodes are joined.
+/// The transport and the clock of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
@@ -42,14 +42,14 @@ impl fmt::Display for Mode {
     }
 }
 
-/// What fixes the latency of a message, its loss and the time that a sync takes, beside the seed.
+/// The key, besides the seed, of a message's latency and loss, and of an fsync's duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Draws {
-    /// How many messages or syncs came before it.
+    /// Its sequence number.
     ByNumber,
-    /// When it happens: leaving something out changes nothing for the others.
+    /// Its virtual time, so removing one event does not change the draws of the others.
     ByTime,
 }
 
@@ -64,14 +64,14 @@ impl FromStr for Draws {
     }
 }
 
-/// What a saved scenario must do when it is run as a regression test.
+/// The outcome that a scenario must have as a regression test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Mark {
-    /// Fail as saved: the bug is still in the system under test.
+    /// It must fail as recorded: the bug is open.
     MustFail,
-    /// Hold: the bug was fixed and must not come back.
+    /// It must pass: the bug is fixed.
     MustStayFixed,
 }
 
@@ -95,19 +95,27 @@ impl fmt::Display for Mark {
     }
 }
 
-/// Raft's timing as a scenario gives it; what is left out keeps its default.
+/// The table `[timing]`. An absent key keeps its default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TimingKeys {
-    /// Shortest election timeout, in milliseconds.
+    /// The minimum election timeout, in milliseconds.
     pub election_timeout_ms_min: Option<u64>,
-    /// End of the range of election timeouts, in milliseconds.
+    /// The maximum election timeout, in milliseconds.
     pub election_timeout_ms_max: Option<u64>,
     /// A leader's heartbeat interval, in milliseconds.
     pub heartbeat_ms: Option<u64>,
 }
 
 impl TimingKeys {
+    pub(super) fn overlaid_by(self, over: TimingKeys) -> TimingKeys {
+        TimingKeys {
+            election_timeout_ms_min: over.election_timeout_ms_min.or(self.election_timeout_ms_min),
+            election_timeout_ms_max: over.election_timeout_ms_max.or(self.election_timeout_ms_max),
+            heartbeat_ms: over.heartbeat_ms.or(self.heartbeat_ms),
+        }
+    }
+
     pub(super) fn resolve(self) -> Timing {
         let default = Timing::default();
         Timing {

@@ -55,7 +55,7 @@ impl Init {
     /// # Errors
     /// It cannot be parsed.
     pub fn of_scenario(scenario: &Resolved) -> Result<Option<Init>, String> {
-        let init = scenario.overrides().init;
+        let init = scenario.init.clone();
         init.as_deref().map(Init::parse).transpose().map_err(|error| format!("--init is {error}"))
     }
 

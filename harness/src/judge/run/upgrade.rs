@@ -7,9 +7,9 @@ use crate::nemesis::upgrade::{BACK, FORWARD};
 
 /// `None` if no upgrade was requested.
 pub fn check(manifest: &Manifest, faults: &[FaultEvent]) -> Option<Check> {
-    let overrides = manifest.scenario.overrides();
-    let target = overrides.upgrade_to?;
-    let rollback = overrides.rollback.then_some((BACK, "the rollback".to_owned()));
+    let scenario = &manifest.scenario;
+    let target = scenario.upgrade_to.as_ref()?;
+    let rollback = scenario.rollback.then_some((BACK, "the rollback".to_owned()));
     for (name, what) in [(FORWARD, format!("a switch to {target}"))].into_iter().chain(rollback) {
         let evidence = || faults.iter().filter(|it| it.fault == name).map(|it| &it.evidence);
         let members = manifest.members();
@@ -23,7 +23,7 @@ pub fn check(manifest: &Manifest, faults: &[FaultEvent]) -> Option<Check> {
             return Some(Check::new("upgrade", CheckVerdict::Unknown, reason));
         }
     }
-    let back = if overrides.rollback { " and back" } else { "" };
+    let back = if scenario.rollback { " and back" } else { "" };
     Some(Check::new(
         "upgrade",
         CheckVerdict::Valid,

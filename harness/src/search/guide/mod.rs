@@ -65,7 +65,7 @@ impl Origin {
 
     /// The run as a scenario.
     pub fn of(&self, scenario: &Resolved) -> Resolved {
-        Resolved { seed: Some(self.seed), ..scenario.clone().with_branches(&self.branches) }
+        Resolved { seed: Some(self.seed), branch: self.branches.clone(), ..scenario.clone() }
     }
 }
 
@@ -85,8 +85,8 @@ impl From<Origin> for Proposal {
 
 /// The scenario with the heuristics of the guided search. Its own `heuristics` win.
 pub fn guided(scenario: &Resolved) -> Resolved {
-    let changes = ["all".to_owned()].into_iter().chain(scenario.heuristics());
-    scenario.clone().with_heuristics(changes.collect())
+    let changes = ["all".to_owned()].into_iter().chain(scenario.heuristics().to_vec());
+    Resolved { heuristics: Some(changes.collect()), ..scenario.clone() }
 }
 
 /// What the guided search needs and this scenario lacks. A branch moves faults and ends the run early.
@@ -94,8 +94,8 @@ pub fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     let scenario = prepared.scenario();
     let is_scripted = !scenario.fault.is_empty()
         || !scenario.op.is_empty()
-        || !scenario.branches().is_empty()
-        || scenario.overrides().upgrade_to.is_some();
+        || !scenario.branch.is_empty()
+        || scenario.upgrade_to.is_some();
     if !prepared.backend().is_deterministic() {
         Some("--mode lockstep")
     } else if is_scripted || !prepared.draws(|_| true) {

@@ -103,7 +103,7 @@ impl Collector {
 pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -> Option<Reached> {
     let manifest = Manifest::read(&run.manifest()).ok()?;
     let ready = manifest.times.ready?;
-    let branch = manifest.scenario.branches().pop();
+    let branch = manifest.scenario.branch.last().copied();
     let limit = ready.saturating_add(super::nanos(manifest.scenario.time_limit.0));
     let end = branch.and_then(|it| it.heal_at).map_or(limit, |it| limit.min(super::nanos(it.0)));
     let mut found = Collector {

@@ -11,7 +11,7 @@ const READY: u64 = 200 * MS;
 
 fn guide() -> Guide {
     let scenario = guided(&Resolved::of_mode(Mode::Lockstep));
-    Guide::new(&scenario, Heuristics::parse(&scenario.heuristics()).unwrap(), Corpus::default())
+    Guide::new(&scenario, Heuristics::parse(scenario.heuristics()).unwrap(), Corpus::default())
 }
 
 fn state(name: &str, ms: u64) -> Occurrence {

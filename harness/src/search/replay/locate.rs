@@ -9,7 +9,7 @@ use results::{Resolved, RunDir};
 use super::{embedded, with_recorded_version};
 use crate::programs::OwnWorkload;
 use crate::run::inputs::{self, Bundle, INPUTS, Input};
-use crate::run::{Prepared, UsageError, absolute};
+use crate::run::{Prepared, UsageError, make_absolute};
 use crate::search::frontend::{Frontend, usage};
 use crate::system::{built_in_names, cache, split_version};
 
@@ -34,7 +34,7 @@ pub fn locate(
     let name = locator.system(&scenario.system, system);
     let workloads = scenario.workload.split(',').map(|it| locator.workload(it, &name));
     scenario.workload = workloads.collect::<Vec<_>>().join(",");
-    scenario.apply(&absolute(scenario.overrides()));
+    make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
     scenario.apply(overrides);
     locator.settings(&scenario, overrides);
     locator.binaries(scenario.overrides(), manifest);
@@ -154,10 +154,20 @@ impl Locator<'_> {
 
     /// Guards the recorded `binary`, `upgrade_to`, environment and options that remain in effect.
     fn settings(&mut self, scenario: &Resolved, overrides: &Overrides) {
-        let given = overrides.over(std::collections::BTreeMap::new());
-        for (name, value) in scenario.options.iter().filter(|it| !given.contains_key(it.0)) {
-            let Some(value) = value.as_str() else { continue };
-            let role = name.trim_start_matches('@').escape_debug().to_string();
+        let recorded = |value: &'_ Option<String>, given: &Option<String>| {
+            value.clone().filter(|_| given.is_none())
+        };
+        let mut values = vec![("binary".to_owned(), recorded(&scenario.binary, &overrides.binary))];
+        let env = scenario.env.iter().filter(|it| !overrides.env.contains_key(it.0));
+        values.extend(env.map(|(name, value)| (format!("env.{name}"), Some(value.clone()))));
+        values
+            .push(("upgrade_to".to_owned(), recorded(&scenario.upgrade_to, &overrides.upgrade_to)));
+        values.extend(
+            scenario.options.iter().map(|it| (it.0.clone(), it.1.as_str().map(Into::into))),
+        );
+        for (name, value) in &values {
+            let Some(value) = value.as_deref() else { continue };
+            let role = name.escape_debug().to_string();
             let parts = value.split([':', ' ', '=']).filter(|it| *it != value);
             for path in parts.chain([value]).filter(|it| it.contains('/')) {
                 self.guard(&role, path);

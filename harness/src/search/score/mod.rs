@@ -52,8 +52,7 @@ impl Arm {
         let mut scenario = bug.scenario.clone();
         scenario.trace = self.traces.unwrap_or(scenario.trace);
         if let Some(name) = &self.without {
-            let changes = [scenario.heuristics(), vec![format!("{OFF}{name}")]].concat();
-            scenario = scenario.with_heuristics(changes);
+            scenario.heuristics.get_or_insert_default().push(format!("{OFF}{name}"));
         }
         if self.search == Search::Guided { guide::guided(&scenario) } else { scenario }
     }
@@ -175,7 +174,7 @@ impl Score<'_> {
                 Err(named(&format!("the guided search needs {need}; use --search random")))?;
             }
             let version = versions
-                .entry((scenario.system.clone(), scenario.overrides().binary))
+                .entry((scenario.system.clone(), scenario.binary.clone()))
                 .or_insert_with(|| prepared.system_version());
             let trial = |attempt: u32| {
                 let seeds = Stream::new(self.seed, &bug.name);

@@ -118,6 +118,6 @@ pub fn target(path: &Path) -> Result<Target, String> {
         return Ok(Target { scenario, run: Some((run, manifest, verdict)), violated });
     }
     let scenario = Scenario::read(path).and_then(crate::run::resolve).map_err(text)?;
-    let violated = Vec::from_iter(crate::search::corpus::expected(path)?);
+    let violated = Vec::from_iter(crate::search::corpus::expected(&scenario, path)?);
     Ok(Target { scenario, run: None, violated })
 }

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use results::Resolved;
 use results::script::Expectation;
 use results::timeline::{self, Detail};
-use results::{Resolved, scenario_text};
 
 use super::job::Job;
 use super::trial::Tally;
@@ -149,12 +149,9 @@ pub fn write(
     (violated, check): (&str, &Signature),
     comments: &[String],
 ) -> Result<(), results::Error> {
-    let scenario = Resolved { expect: None, ..scenario };
     let signature = (!check.cause().is_empty()).then(|| check.to_string());
-    let expect = Expectation::new(violated.to_owned(), signature);
-    let mut text = scenario_text::to_toml_for(&scenario, comments, &crate::run::resolve);
-    text += "\n[expect]\n";
-    text += &toml::to_string(&expect).expect("a table of strings");
+    let expect = Some(Expectation::new(violated.to_owned(), signature));
+    let text = Resolved { expect, ..scenario }.to_toml_for(comments, &crate::run::resolve);
     results::write_atomically(path, text.as_bytes())
 }
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 use protocol::NodeId;
 use results::link::{Link, LinkMessage};
 use results::scenario::ByzantineNodes;
-use results::scenario::Overrides;
 use results::script::{FaultScript, OpScript, Trigger};
 use results::{Resolved, Span};
 use serde_json::{Map, Value as Json, json};
@@ -228,7 +227,7 @@ fn fewer_nodes(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
 
 /// Whether the scenario has Byzantine nodes, which a smaller cluster might not tolerate.
 pub(super) fn has_fixed_size(scenario: &Resolved) -> bool {
-    matches!(scenario.overrides().byzantine, Some(ByzantineNodes::Named(_)))
+    matches!(scenario.byzantine, Some(ByzantineNodes::Named(_)))
 }
 
 /// The scenario for `nodes` nodes: those beyond take the places of those that remain.
@@ -280,9 +279,7 @@ pub(super) fn without_nodes_above(scenario: &Resolved, nodes: u32) -> Resolved {
 /// The nodes' options at their defaults: all of them, or one by one.
 pub(super) fn plainer_options(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
     shrinker.show("setting options to their defaults", &best);
-    let is_set = |(name, value): &(&String, &Json)| {
-        *value != DEFAULT && *name != STEADY_TIMEOUTS.0 && !Overrides::is_reserved(name)
-    };
+    let is_set = |(name, value): &(&String, &Json)| *value != DEFAULT && *name != STEADY_TIMEOUTS.0;
     let set: Vec<String> = best.options.iter().filter(is_set).map(|it| it.0.clone()).collect();
     let plain = |scenario: &Resolved, names: &[String]| {
         let mut plain = scenario.clone();

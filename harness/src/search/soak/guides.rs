@@ -37,7 +37,7 @@ impl Guides {
             let scenario = plan.scenario(*cell);
             let file = file_of(&scenario);
             let corpus = inherit(&soaks, &file, frontend);
-            let heuristics = Heuristics::parse(&scenario.heuristics()).unwrap_or_default();
+            let heuristics = Heuristics::parse(scenario.heuristics()).unwrap_or_default();
             (*cell, (file, Guide::new(&scenario, heuristics, corpus)))
         };
         let cells = plan.guided.iter().filter(|cell| **cell < plan.cells.len());
@@ -73,7 +73,7 @@ impl Guides {
 /// The corpus of a scenario within a soak's folder. Other builds of the system share it.
 fn file_of(scenario: &Resolved) -> PathBuf {
     let mut scenario = scenario.clone();
-    scenario.options.remove("@binary");
+    scenario.binary = None;
     let digest = blake3::hash(&serde_json::to_vec(&scenario).expect("a scenario is JSON"));
     format!("corpus/{:.16}.json", digest.to_hex().as_str()).into()
 }

@@ -54,8 +54,7 @@ pub fn systems(cells: &[Cell], frontend: &dyn Frontend) -> Result<Vec<Prepared>,
     for cell in cells {
         let scenario = cell.scenario.clone();
         let same = prepared.iter().find(|other| {
-            other.system_name() == scenario.system
-                && other.overrides() == scenario.overrides().with_byzantine(None, false)
+            other.system_name() == scenario.system && other.has_overrides_of(&scenario)
         });
         let next = match same {
             Some(same) => same.for_scenario(scenario).and_then(|next| {

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use results::scenario::{Mode, Overrides};
+use results::scenario::Mode;
 use results::{Error, Resolved, Scenario, Span, write_atomically};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -139,8 +139,8 @@ impl Variation {
             return Ok(Scenario { options, ..Scenario::default() });
         }
         if let Some(name) = self.key.strip_prefix("env.") {
-            let env = Overrides::new(None, [(name.to_owned(), value.to_owned())].into());
-            return Ok(Scenario { options: env.over([].into()), ..Scenario::default() });
+            let env = [(name.to_owned(), value.to_owned())].into();
+            return Ok(Scenario { env, ..Scenario::default() });
         }
         if self.key == "seed" {
             return Err("the seed cannot be varied: --seed sets the first one".to_owned());

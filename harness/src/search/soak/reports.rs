@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use results::run_dir::link_latest;
-use results::{Error, RunId, scenario_text, write_atomically};
+use results::{Error, RunId, write_atomically};
 
 use super::plan::Plan;
 use super::summary::{State, Summary, scenario_of};
@@ -24,7 +24,7 @@ pub fn write_scenarios(folder: &Path, plan: &Plan) -> Result<(), Error> {
     fs::create_dir_all(&cells).map_err(io("create the directory", &cells))?;
     for (at, cell) in plan.cells.iter().enumerate() {
         let comments = [format!("Runs of a soak: {}.", cell.name)];
-        let text = scenario_text::to_toml_for(&plan.scenario(at), &comments, &crate::run::resolve);
+        let text = plan.scenario(at).to_toml_for(&comments, &crate::run::resolve);
         write_atomically(&folder.join(scenario_of(at)), text.as_bytes())?;
     }
     Ok(())
@@ -44,7 +44,7 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
             let parent = path.parent().unwrap_or(folder);
             fs::create_dir_all(parent).map_err(io("create the directory", parent))?;
             let comments = [format!("Run {} of a soak: {}.", example.run, example.cell)];
-            let text = scenario_text::to_toml_for(scenario, &comments, &crate::run::resolve);
+            let text = scenario.to_toml_for(&comments, &crate::run::resolve);
             write_atomically(&path, text.as_bytes())?;
         }
     }

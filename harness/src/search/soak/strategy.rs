@@ -335,7 +335,7 @@ impl<D> Scheduler<'_, D> {
         self.systems.clear();
         for prepared in self.setup.prepared {
             let read = || (prepared.system_stamps(), prepared.system_version());
-            let name = (prepared.system_name(), prepared.overrides().binary);
+            let name = (prepared.system_name(), prepared.binary());
             self.systems.push(by_name.entry(name).or_insert_with(read).clone());
         }
         let current =

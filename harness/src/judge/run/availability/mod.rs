@@ -34,7 +34,7 @@ pub fn check(
     faults: &[FaultEvent],
     losses: &Losses,
 ) -> Option<Check> {
-    manifest.scenario.overrides().availability.filter(|is_on| *is_on)?;
+    manifest.scenario.availability.filter(|is_on| *is_on)?;
     let terms = manifest.get(TERMS).filter(|_| manifest.nodes.len() <= NODES_MAX as usize);
     // A missing line may be the one that shows progress.
     let files = [run.history(), run.faults(), run.statuses()];
