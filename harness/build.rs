@@ -1,16 +1,79 @@
-//! Links the program at a fixed address.
-//!
-//! Each node and each guardian of a run is a process of this program. A program that can be loaded at any
-//! address is relocated each time it starts, and of a short run in lockstep that was a tenth.
+//! Lists the sources that the program embeds, and links it at a fixed address.
 
-use std::env;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
 
-fn main() {
+/// Extensions of the files that are embedded.
+const SOURCES: [&str; 9] = ["go", "lock", "md", "mod", "py", "rs", "sh", "sum", "toml"];
+/// Directories that builds and runs leave behind.
+const OUTPUTS: [&str; 3] = ["__pycache__", "results", "target"];
+
+fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
+    link_at_fixed_address();
+    let node = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node");
+    let mut code = String::from("macro_rules! files_in {\n");
+    let mut folders = vec!["bft".to_owned()];
+    for parent in ["adapters", "kits"] {
+        let children = entries(&node.join(parent))?.into_iter().filter(|it| it.1.is_dir());
+        folders.extend(children.map(|(name, _)| format!("{parent}/{name}")));
+    }
+    for folder in folders {
+        let mut files = sources(&node.join(&folder))?;
+        files.retain(|(name, _)| folder.starts_with("kits/") || is_needed_to_run(name));
+        let _ = writeln!(code, "    ({folder:?}) => {{ &[");
+        for (name, path) in files {
+            // Directories are not watched, since builds write to them. A new file is noticed with the
+            // edit of a file that uses it.
+            println!("cargo::rerun-if-changed={}", path.display());
+            let _ = writeln!(code, "        ({name:?}, include_str!({path:?})),");
+        }
+        code += "    ] };\n";
+    }
+    // A new adapter is registered here.
+    println!("cargo::rerun-if-changed=src/system/built_in.rs");
+    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    fs::write(out.join("files_in.rs"), code + "}\n")
+}
+
+/// Every node and guardian is a process of this program. Relocating a PIE at each start took a tenth
+/// of a short lockstep run.
+fn link_at_fixed_address() {
     let of_target = |what: &str| env::var(format!("CARGO_CFG_TARGET_{what}")).unwrap_or_default();
     let is_static = of_target("FEATURE").split(',').any(|feature| feature == "crt-static");
-    // Elsewhere, start files are chosen for a program that can be moved.
+    // Other targets link the start files of a PIE.
     if of_target("OS") == "linux" && of_target("ENV") == "gnu" && !is_static {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }
+}
+
+/// A directory's entries, sorted by name.
+fn entries(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    let named = |it: fs::DirEntry| (it.file_name().to_string_lossy().into_owned(), it.path());
+    let mut all = fs::read_dir(folder)?.map(|it| it.map(named)).collect::<io::Result<Vec<_>>>()?;
+    all.sort();
+    Ok(all)
+}
+
+/// The source files below a directory, by relative name. Symlinks are followed.
+fn sources(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    let mut files = Vec::new();
+    for (name, path) in entries(folder)? {
+        let is_visible = !name.starts_with('.');
+        let is_source = path.extension().is_some_and(|it| SOURCES.iter().any(|ext| it == *ext));
+        if path.is_dir() && is_visible && !OUTPUTS.contains(&name.as_str()) {
+            files.extend(sources(&path)?.into_iter().map(|it| (format!("{name}/{}", it.0), it.1)));
+        } else if path.is_file() && (is_source && is_visible || name == ".gitignore") {
+            files.push((name, path));
+        }
+    }
+    Ok(files)
+}
+
+/// Whether a file of a built-in system is needed to build or run it.
+fn is_needed_to_run(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    let is_test = name.starts_with("test_") || name.ends_with("_test.go") || name == "tests.rs";
+    !is_test && !["system.toml", "README.md", "rustfmt.toml", ".gitignore"].contains(&name)
 }

@@ -6,53 +6,7 @@ use std::path::Path;
 use results::shown;
 
 use super::File;
-use super::built_in::with_rust_kit;
-
-macro_rules! files {
-    ($kit:literal $(, $file:literal)*) => {
-        &[$(($file, include_str!(concat!("../../../node/kits/", $kit, "/", $file)))),*]
-    };
-}
-
-pub const GO: &[File] = files!(
-    "go",
-    ".gitignore",
-    "README.md",
-    "go.mod",
-    "main.go",
-    "main_test.go",
-    "system.toml",
-    "whitewater/journal.go",
-    "whitewater/launch.go",
-    "whitewater/lockstep.go",
-    "whitewater/message.go",
-    "whitewater/node.go",
-    "whitewater/realtime.go",
-    "whitewater/store.go",
-    "whitewater/trace.go"
-);
-pub const PYTHON: &[File] =
-    files!("python", ".gitignore", "README.md", "node.py", "system.toml", "whitewater.py");
-pub const RUST: &[File] = with_rust_kit!(files!(
-    "rust",
-    ".gitignore",
-    "Cargo.lock",
-    "Cargo.toml",
-    "README.md",
-    "rustfmt.toml",
-    "src/main.rs",
-    "system.toml",
-    "tests/whitewater.rs"
-));
-pub const PRODUCT: &[File] = files!(
-    "product",
-    ".gitignore",
-    "README.md",
-    "client.py",
-    "clients.py",
-    "server.py",
-    "system.toml"
-);
+pub use super::built_in::{GO_KIT as GO, PRODUCT_KIT as PRODUCT, PYTHON_KIT as PYTHON, RUST_KIT as RUST};
 
 pub const GITHUB: File =
     (".github/workflows/whitewater.yml", include_str!("../../../node/kits/ci/github.yml"));
