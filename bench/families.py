@@ -6,35 +6,23 @@ Exit code 1: a correct system raised an alarm, a replay differed, or a seeded bu
 
 import argparse
 import json
-import resource
 import shutil
-import subprocess
 import tempfile
-from collections import Counter
 from pathlib import Path
 from typing import Any
+
+from measure import cached, children_cpu_s, counts, output
 
 REFERENCE_NODES = ["pbft", "hotstuff", "casper-ffg"]
 SEEDS = dict.fromkeys(REFERENCE_NODES, 1000) | dict.fromkeys(["omnipaxos", "zookeeper", "cometbft", "btcd"], 30)
 BUG_SEEDS = 200
 
 
-def children_cpu_s() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
-
-
-def output(*command: str) -> Any:
-    result = subprocess.run([*command, "--format", "json"], capture_output=True, text=True, check=False)
-    if not result.stdout:
-        raise SystemExit(f"{' '.join(command)}: exit code {result.returncode}\n{result.stderr[-2000:]}")
-    return json.loads(result.stdout)
-
-
 def run(whitewater: str, directory: Path, system: str, seed: int, bug: str | None = None) -> dict[str, Any]:
     """Runs a seed with default settings, unless it is saved. Keeps the run if it was unexpected."""
     saved = directory / f"{system}-{bug or 'correct'}-{seed}.json"
-    if not saved.exists():
+
+    def measure() -> dict[str, Any]:
         out = tempfile.mkdtemp(prefix=f"{saved.stem}-", dir=directory)
         flags = ["--system", system, "--mode", "lockstep", "--seed", str(seed), "--out", out]
         before = children_cpu_s()
@@ -49,11 +37,11 @@ def run(whitewater: str, directory: Path, system: str, seed: int, bug: str | Non
             output(whitewater, "replay", f"{out}/latest", "--out", f"{out}/replay")
             replayed = json.loads(Path(out, "replay/latest/run.json").read_text())
             measured["replays"] = replayed["digest"] == manifest["digest"]
-        saved.write_text(json.dumps(measured))
         if bug or (measured["verdict"] == "valid" and measured.get("replays", True)):
             shutil.rmtree(out)
-    result: dict[str, Any] = json.loads(saved.read_text())
-    return result
+        return measured
+
+    return cached(saved, measure)
 
 
 def correct(whitewater: str, directory: Path, systems: list[str]) -> bool:
@@ -61,10 +49,9 @@ def correct(whitewater: str, directory: Path, systems: list[str]) -> bool:
     holds = True
     for system, _, count in (it.partition(":") for it in systems or SEEDS):
         runs = [run(whitewater, directory, system, seed + 1) for seed in range(int(count or SEEDS[system]))]
-        verdicts = Counter(it["verdict"] for it in runs)
-        counts = ", ".join(f"{count:,} {verdict}" for verdict, count in verdicts.most_common())
+        verdicts = [it["verdict"] for it in runs]
         replays, cpu_s = runs[0]["replays"], sum(it["cpu_s"] for it in runs) / len(runs)
-        print(f"| `{system}` | {counts} | {'yes' if replays else 'no'} | {cpu_s:.1f} |", flush=True)
+        print(f"| `{system}` | {counts(verdicts)} | {'yes' if replays else 'no'} | {cpu_s:.1f} |", flush=True)
         holds &= replays and set(verdicts) <= {"valid", "unknown"} and "valid" in verdicts
     return holds
 

@@ -3,12 +3,12 @@
 
 import argparse
 import json
-import resource
 import subprocess
 import tempfile
-from collections import Counter
 from dataclasses import asdict, dataclass
 from pathlib import Path
+
+from measure import cached, children_cpu_s, counts
 
 RUNTIMES = {
     "etcd": "Go",
@@ -36,11 +36,6 @@ class Seed:
     cpu_s: float
 
 
-def children_cpu_s() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
-
-
 def measure(whitewater: str, system: str, seed: int, out: Path) -> Seed:
     command = [whitewater, "run", "--system", system, "--mode", "lockstep", "--seed", str(seed)]
     before = children_cpu_s()
@@ -64,21 +59,21 @@ def measure(whitewater: str, system: str, seed: int, out: Path) -> Seed:
 
 def load(whitewater: str, system: str, seed: int, directory: Path) -> Seed:
     """Returns the saved measurement of a seed, or a new one."""
-    saved = directory / f"{system}-{seed}.json"
-    if not saved.exists():
-        out = Path(tempfile.mkdtemp(prefix=f"{system}-{seed}-", dir=directory))
-        saved.write_text(json.dumps(asdict(measure(whitewater, system, seed, out))))
-    return Seed(**json.loads(saved.read_text()))
+    name = f"{system}-{seed}"
+
+    def new() -> dict[str, object]:
+        return asdict(measure(whitewater, system, seed, Path(tempfile.mkdtemp(prefix=f"{name}-", dir=directory))))
+
+    return Seed(**cached(directory / f"{name}.json", new))
 
 
 def row(system: str, seeds: list[Seed]) -> str:
     repeats = f"{sum(it.repeats for it in seeds)} of {len(seeds)}"
     if warned := sum(it.may_not_repeat for it in seeds):
         repeats += f"; {warned} warned that they may not"
-    verdicts = Counter(verdict for it in seeds for verdict in it.verdicts)
-    counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
+    verdicts = counts(verdict for it in seeds for verdict in it.verdicts)
     speed = sum(it.virtual_s for it in seeds) / sum(it.cpu_s for it in seeds)
-    return f"| `{system}` | {RUNTIMES.get(system, '')} | {repeats} | {counts} | {speed:.1f} |"
+    return f"| `{system}` | {RUNTIMES.get(system, '')} | {repeats} | {verdicts} | {speed:.1f} |"
 
 
 def main() -> None:

@@ -2,26 +2,21 @@
 """Runs `conform --raft` on the Raft libraries, and rewrites the table in docs/RAFT-SUITE.md."""
 
 import argparse
-import json
-import subprocess
 from pathlib import Path
 
+from measure import cached, output
+
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "RAFT-SUITE.md"
-MARKER = "<!-- The rest is generated: .ci/raft_suite.py WHITEWATER DIR -->\n"
+MARKER = "<!-- The rest is generated: bench/raft_suite.py WHITEWATER DIR -->\n"
 SYSTEMS = ["raft", "etcd-raft", "hashicorp-raft", "openraft", "raft-rs", "pysyncobj"]
 CELLS = {"pass": "held", "fail": "**failed**", "not-offered": "not offered", "not-reached": "not reached"}
 
 
 def rows(whitewater: str, directory: Path, system: str) -> dict[str, dict[str, str]]:
     """Returns a system's rows by id, from its saved report or a new one."""
-    report = directory / f"{system}.json"
-    if not report.exists():
-        command = [whitewater, "conform", system, "--raft", "--format", "json", "--out", str(directory)]
-        result = subprocess.run(command, stdout=subprocess.PIPE, check=False)
-        if result.returncode not in (0, 1):
-            raise SystemExit(f"{system}: exit code {result.returncode}")
-        report.write_bytes(result.stdout)
-    return {row["id"]: row for row in json.loads(report.read_text())["rows"]}
+    command = [whitewater, "conform", system, "--raft", "--out", str(directory)]
+    report = cached(directory / f"{system}.json", lambda: output(*command))
+    return {row["id"]: row for row in report["rows"]}
 
 
 def main() -> None:

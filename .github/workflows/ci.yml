@@ -4,24 +4,37 @@ on:
   pull_request:
   schedule:
     - cron: "17 3 * * *"
+  workflow_dispatch:
 permissions:
   contents: read
 jobs:
   ci:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        steps: [format lint clippy doc bft, test smoke tutorial, nightly]
+        exclude:
+          - steps: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'nightly' || '' }}
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
       - run: rustup default stable
-      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ strategy.job-index }}
+      - if: matrix.steps == 'nightly'
+        run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Fail if the tracer's tests would be skipped
+        if: startsWith(matrix.steps, 'test')
         run: |
-          cargo run --quiet -- doctor --format json |
+          .ci/run build
+          target/debug/whitewater doctor --format json |
             jq -e 'map(select(.name == "traced-programs" or .name == "network-namespace").available) == [true, true]'
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.steps }}
 
   arm64:
     runs-on: ubuntu-24.04-arm
@@ -29,6 +42,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - uses: Swatinem/rust-cache@v2
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: cargo test --workspace

@@ -1,4 +1,4 @@
-//! Runs whose harness is killed at any moment. `.ci/interrupt-runs` does the same to hundreds.
+//! Runs whose harness is killed at any moment. `bench/interrupt-runs` does the same to hundreds.
 
 use std::path::PathBuf;
 
