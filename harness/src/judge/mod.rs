@@ -4,6 +4,7 @@
 //! Each check lies in a function of its own and sees only the records it needs. A check that
 //! cannot be made says so; none masks another.
 
+pub mod compat;
 pub mod history;
 mod run;
 pub mod signature;

@@ -7,6 +7,7 @@ use results::scenario::{Mode, parse_toml};
 use results::{Resolved, RunVerdict, Scenario};
 use serde::{Deserialize, Serialize};
 
+use crate::judge::compat::reason_contains;
 use crate::judge::signature::{Signature, findings, is_built_in};
 use crate::run::resolve;
 use crate::search::frontend::Frontend;
@@ -72,7 +73,7 @@ impl Bug {
                 true => !finding.check.is_implied(),
                 false => is_among(&self.checks),
             };
-            is_wanted && !is_among(&self.ignore) && finding.check.reason.contains(&self.contains)
+            is_wanted && !is_among(&self.ignore) && reason_contains(&finding.check.reason, &self.contains)
         });
         let mut names = Vec::from_iter(found.iter().map(|finding| finding.check.name.clone()));
         names.dedup();

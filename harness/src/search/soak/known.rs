@@ -5,6 +5,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::log::{Cause, Record};
+use crate::judge::compat::reason_contains;
 use crate::judge::signature::{Signature, is_built_in};
 use crate::system::KnownBug;
 
@@ -207,7 +208,7 @@ impl Known {
     pub fn accept<'a>(&self, record: &'a Record, cell: &str) -> Acceptance<'a> {
         let shows = |known: &KnownFailure, cause: &Cause| {
             known.signature.as_ref().is_some_and(|it| it.matches(&cause.signature))
-                && cause.reason.contains(&known.contains)
+                && reason_contains(&cause.reason, &known.contains)
         };
         let (mut found, mut entries) = (Acceptance::default(), Vec::new());
         for cause in &record.causes {
@@ -239,7 +240,7 @@ impl Known {
                 && [Some(&record.reason), reason]
                     .iter()
                     .flatten()
-                    .any(|it| it.contains(&known.contains))
+                    .any(|it| reason_contains(it, &known.contains))
         });
         if let Some(entry) = by_checks.filter(|_| !is_whole) {
             let open = std::mem::take(&mut found.open);
