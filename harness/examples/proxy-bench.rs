@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use protocol::NodeId;
 use protocol::framing::Framing;
-use whitewater::net::{Network, NetworkConfig, Place, Subnet};
+use whitewater::net::{Network, NetworkConfig, Placement, Subnet};
 
 const CONNECTIONS: usize = 64;
 const REQUEST_BYTES: usize = 100;
@@ -62,7 +62,7 @@ fn proxy() {
         framing: Framing::Opaque,
         lossy: false,
         seed: 1,
-        place: Place::Loopback(subnet),
+        placement: Placement::Loopback(subnet),
     };
     let began = Instant::now();
     let network = Network::start(config, move || began.elapsed().as_nanos() as u64, None);

@@ -69,7 +69,7 @@ impl Place {
             cwd: self.dir.path().into(),
             log_path: self.path("log"),
             is_piped: false,
-            world: None,
+            network: None,
             sets_clocks: false,
         }
     }

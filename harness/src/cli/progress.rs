@@ -154,7 +154,7 @@ fn describe(elapsed: Duration, snapshot: &Snapshot, per_second: f64, columns: us
     let counts = format!("  {} ok {} fail {} info", totals.ok, totals.fail, totals.info);
     let leader = match &snapshot.leader {
         Some(leader) => format!("  {leader}"),
-        None if snapshot.tells_leader => "  no leader".to_owned(),
+        None if snapshot.has_status => "  no leader".to_owned(),
         None => String::new(),
     };
     let awake = format!("  {} up", snapshot.nodes_awake);

@@ -9,13 +9,13 @@ use results::FaultOp;
 use workloads::Outcome;
 use workloads::random::Stream;
 
-use super::client::Shot;
+use super::client::TargetedOp;
 use super::clients::Clients;
 use super::event::{Action, Complete};
 use crate::host::guardian::NodeSignal;
 use crate::nemesis::moments::{Condition, Moment, Seen, trigger_of};
 
-/// Successes at a new leader that are each followed by a read through the old one.
+/// The number of successes at a new leader that are each followed by a read at the old one.
 const STALE_PROBES: u32 = 3;
 /// The numbers of operations for a leader that a fault hits, of which each fault draws one. They
 /// vary the length of its uncommitted log.
@@ -26,7 +26,7 @@ pub(super) struct Aim {
     /// Reports an election sooner than a health check does, if nodes trace.
     election: Option<Condition>,
     leader: Option<NodeId>,
-    /// The leader by the latest health checks.
+    /// The leader according to the latest health checks.
     polled: Option<NodeId>,
     deposed: Option<NodeId>,
     probes_left: u32,
@@ -50,7 +50,7 @@ impl Aim {
         }
     }
 
-    /// The health checks name this leader.
+    /// Takes the leader that the health checks report.
     pub fn polled(&mut self, leader: &NodeId, clients: &mut Clients) {
         if self.polled.replace(leader.clone()).as_ref() != Some(leader)
             && self.leader.as_ref() != Some(leader)
@@ -63,8 +63,8 @@ impl Aim {
         if let Some(before) = self.leader.replace(node.clone()).filter(|it| it != node) {
             (self.deposed, self.probes_left) = (Some(before), STALE_PROBES);
         }
-        for shot in [Shot::Read, Shot::Any, Shot::Any] {
-            clients.aim(node, shot);
+        for kind in [TargetedOp::Read, TargetedOp::Any, TargetedOp::Any] {
+            clients.aim(node, kind);
         }
     }
 
@@ -76,14 +76,14 @@ impl Aim {
                     if *node == self.leader && self.probes_left > 0 =>
                 {
                     self.probes_left -= 1;
-                    self.deposed.iter().for_each(|node| clients.aim(node, Shot::Read));
+                    self.deposed.iter().for_each(|node| clients.aim(node, TargetedOp::Read));
                 }
                 Action::Fault(event) if event.op == FaultOp::Inject => {
                     if let Some(leader) =
                         self.leader.as_ref().filter(|it| event.targets.contains(it))
                     {
                         let burst = self.draws.at(event.time).pick(&BURSTS).copied().unwrap_or(0);
-                        (0..burst).for_each(|_| clients.aim(leader, Shot::Any));
+                        (0..burst).for_each(|_| clients.aim(leader, TargetedOp::Any));
                     }
                 }
                 Action::Signal { node, signal, .. } => {

@@ -1,8 +1,8 @@
-//! Which kinds of operations the healed cluster answers.
+//! Tracks which operation types the healed cluster answers.
 //!
-//! A cluster may go on with writes and never answer a read again, or the other way round. So each
-//! kind that clients ask for after the last heal has to be answered once. Any answer counts, also
-//! that a comparison did not hold.
+//! A cluster may keep serving writes and never answer a read again, or vice versa. So liveness
+//! requires one answer for each type that is invoked after the last heal. Any answer counts,
+//! including a failed compare-and-set.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use protocol::NodeId;
 
 use super::event::Nanos;
 
-/// A kind counts as never answered when so many operations of it have ended without an answer.
-const TRIED: u64 = 3;
+/// A type is reported as unanswered after this many of its operations have ended without an answer.
+const UNANSWERED_MIN: u64 = 3;
 
-/// What became of the operations that were invoked after a moment.
+/// The outcomes of the operations invoked at or after `since`.
 #[derive(Debug, Default)]
-pub struct Answers {
+pub struct AnswerTally {
     since: Nanos,
     kinds: BTreeMap<&'static str, Kind>,
     /// Operations answered.
@@ -24,33 +24,31 @@ pub struct Answers {
     pub refusal: Option<Refusal>,
 }
 
-/// A node told a client to try elsewhere.
+/// A node's definite rejection of an attempt.
 #[derive(Debug)]
 pub struct Refusal {
-    /// The node that it named.
+    /// Its leader hint.
     pub leader: Option<NodeId>,
 }
 
 #[derive(Debug, Default)]
 struct Kind {
-    /// Whether one was answered.
     is_answered: bool,
-    /// How many ended.
+    /// Completed operations, answered or not.
     ended: u64,
 }
 
-impl Answers {
-    /// Forgets all and counts what is invoked from now on.
+impl AnswerTally {
+    /// Resets the tally, and counts operations invoked from `now` on.
     pub fn begin(&mut self, now: Nanos) {
-        *self = Answers { since: now, ..Answers::default() };
+        *self = AnswerTally { since: now, ..AnswerTally::default() };
     }
 
-    /// An operation begins.
     pub fn invoked(&mut self, f: &'static str) {
         self.kinds.entry(f).or_default();
     }
 
-    /// A node said what became of an operation.
+    /// Records an answer that completes an operation.
     pub fn answered(&mut self, f: &'static str, invoked_at: Nanos) {
         if invoked_at >= self.since {
             self.kinds.entry(f).or_default().is_answered = true;
@@ -59,27 +57,27 @@ impl Answers {
         }
     }
 
-    /// An operation ended, answered or not.
+    /// Records a completion, with or without an answer.
     pub fn ended(&mut self, f: &'static str, invoked_at: Nanos) {
         if invoked_at >= self.since {
             self.kinds.entry(f).or_default().ended += 1;
         }
     }
 
-    /// How many operations were answered.
+    /// The number of answered operations.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// Whether all kinds that were asked for have been answered.
+    /// Whether every invoked type has been answered.
     pub fn are_complete(&self) -> bool {
         self.kinds.values().all(|kind| kind.is_answered)
     }
 
-    /// The kinds that were asked for often enough and never answered, a sentence each.
+    /// One unmet liveness condition for each type that was invoked often enough and never answered.
     pub fn missing(&self) -> Vec<String> {
         let missing =
-            self.kinds.iter().filter(|(_, kind)| !kind.is_answered && kind.ended >= TRIED);
+            self.kinds.iter().filter(|(_, kind)| !kind.is_answered && kind.ended >= UNANSWERED_MIN);
         missing
             .map(|(f, Kind { ended, .. })| {
                 format!("none of {ended} operations `{f}` invoked after the last heal was answered")
@@ -93,15 +91,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_is_to_be_answered_once_and_accused_after_some_tries() {
-        let mut answers = Answers::default();
+    fn each_type_needs_one_answer_and_is_reported_after_three_failures() {
+        let mut answers = AnswerTally::default();
         answers.begin(10);
         answers.invoked("read");
         answers.invoked("write");
         answers.answered("read", 9);
-        assert!(!answers.are_complete(), "a read from before the heal says nothing");
+        assert!(!answers.are_complete(), "a read from before the heal does not count");
         answers.answered("write", 10);
-        for ended in 0..TRIED {
+        for ended in 0..UNANSWERED_MIN {
             assert_eq!(answers.missing(), [""; 0]);
             answers.ended("read", 10 + ended);
         }

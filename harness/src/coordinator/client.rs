@@ -1,4 +1,4 @@
-//! One client: its operation under way, and when something is due for it.
+//! The state of one client: its pending operation and its timers.
 
 use workloads::random::{Draw, Stream};
 use workloads::{Operation, Outcome};
@@ -6,86 +6,80 @@ use workloads::{Operation, Outcome};
 use super::event::{Nanos, nanos};
 use super::limits;
 
-/// Operations of one client begin further apart than this many nanoseconds take draws.
+/// The draw counters reserved for one operation, so that operations with different due times do not
+/// share draws.
 const DRAWS_PER_OPERATION: u64 = 64;
 
 pub struct Client {
-    /// The process it is now.
+    /// Its current process id in the history.
     pub process: i64,
-    /// The node that served last.
+    /// The last node that served it, and its default target.
     pub home: usize,
-    /// The node that served before it.
+    /// The previous `home`.
     pub former_home: usize,
     routing: Stream,
     routings: u64,
-    /// Never used before.
     pub next_msg_id: u64,
     /// When the next operation is due.
     pub due: Nanos,
-    /// It does one more at once.
+    /// Its next operation is due at once, regardless of the rate.
     pub rushes: bool,
     /// The node for that operation, and its kind.
-    pub target: Option<(usize, Shot)>,
-    /// Final operations given to this client, last one first.
+    pub target: Option<(usize, TargetedOp)>,
+    /// A stack of final operations for this client.
     pub queued: Vec<Operation>,
-    /// In the end: whether the workload has nothing left for it.
-    pub is_through: bool,
-    /// The operation under way.
-    pub current: Option<Current>,
+    /// Whether the workload has no final operations left for it.
+    pub is_done: bool,
+    pub current: Option<PendingOp>,
 }
 
-/// The kind of an aimed operation.
+/// The kind of an operation that [`super::aim`] directs at a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shot {
+pub enum TargetedOp {
     Read,
     /// The workload's next one, which may be a write.
     Any,
 }
 
-/// The operation under way.
-pub struct Current {
+/// An operation that was invoked and has not completed.
+pub struct PendingOp {
     pub operation: Operation,
-    /// When it is given up.
     pub deadline: Nanos,
-    /// Ids of its tries so far.
+    /// The message ids of its attempts so far.
     pub msg_ids: Vec<u64>,
-    /// Where the last try went, or the next one goes.
+    /// The node of the current or next attempt.
     pub node: usize,
     /// Leader hints followed so far.
     pub hints: u32,
-    /// When it was invoked.
     pub invoked_at: Nanos,
-    /// Whether it is one of the last operations, which are done again until they are answered.
+    /// Whether it is a final operation, which may be repeated until it succeeds.
     pub is_final: bool,
-    /// Whether its last request was sent and not answered, and is asked again under the same id.
-    pub asks_again: bool,
-    /// Where it stands.
+    /// Whether an attempt went unanswered, and later ones reuse its message id.
+    pub is_resend: bool,
     pub stage: Stage,
 }
 
-impl Current {
-    /// What follows when the last try had no effect: neither had the operation, for every try
-    /// before was refused, too, or never sent. Unless one was not answered.
+impl PendingOp {
+    /// The outcome when the last attempt definitely had no effect: `fail`, since all earlier
+    /// attempts were refused or never sent. After an unanswered attempt it is `info`.
     pub fn refused(&self, why: String) -> Outcome {
-        match self.asks_again {
+        match self.is_resend {
             true => Outcome::Info(format!("unanswered, then {why}")),
             false => Outcome::Fail(why),
         }
     }
 }
 
-/// Where an operation stands.
+/// The state of a pending operation.
 pub enum Stage {
-    /// A try is under way.
-    Trying {
-        /// When it was given up, if it was; its end is awaited.
+    InFlight {
+        /// When the attempt was abandoned, if it was. The driver still reports its end.
         abandoned: Option<Nanos>,
     },
-    /// The next try, at `node`, is due then.
-    Pausing {
-        /// When.
+    /// Waits before the next attempt.
+    BackingOff {
         until: Nanos,
-        /// Why the last try was refused.
+        /// Why the last attempt was refused.
         why: String,
     },
 }
@@ -95,7 +89,6 @@ fn routing(seed: u64, client: usize) -> Stream {
 }
 
 impl Client {
-    /// The client of this number, which has not begun.
     pub fn new(seed: u64, number: usize, nodes: usize) -> Self {
         Client {
             process: number as i64,
@@ -108,18 +101,18 @@ impl Client {
             rushes: false,
             target: None,
             queued: Vec::new(),
-            is_through: false,
+            is_done: false,
             current: None,
         }
     }
 
-    /// Draws the further routing of the client of this number from this seed.
+    /// Keys all further routing draws by this seed.
     pub fn reseed(&mut self, seed: u64, number: usize) {
         self.routing = routing(seed, number);
     }
 
-    /// An operation begins that was due at this time of the workload. What is drawn for it depends
-    /// on nothing else, so that taking one operation away leaves what others draw as it was.
+    /// Keys the draws of an operation by its due time alone. Removing one operation from a script
+    /// then leaves the draws of the others unchanged.
     pub fn begin_draws(&mut self, at: Nanos) {
         self.routings = at.saturating_mul(DRAWS_PER_OPERATION);
     }
@@ -130,10 +123,9 @@ impl Client {
         self.routing.at(self.routings)
     }
 
-    /// An operation begins now: sets when the next one is due. At a limited rate that is the next
-    /// of the client's turns to come: turns that were missed are not caught up with, and a client that rushed has
-    /// taken the next one already.
-    pub fn take_turn(&mut self, now: Nanos, interval: Option<Nanos>) {
+    /// Sets the due time of the next operation, when one is invoked. At a limited rate, missed
+    /// slots are skipped, and a rushed operation uses up the next slot.
+    pub fn schedule_next(&mut self, now: Nanos, interval: Option<Nanos>) {
         self.rushes = false;
         self.due = match interval.map(|interval| interval.max(1)) {
             None => now,
@@ -144,7 +136,7 @@ impl Client {
         };
     }
 
-    /// When something is due, if anything; `begins` says whether new operations begin.
+    /// The next deadline, if any. `begins`: whether the client may invoke new operations.
     pub fn next_wakeup(&self, begins: bool) -> Option<Nanos> {
         let Some(current) = &self.current else {
             if begins && self.rushes {
@@ -153,17 +145,19 @@ impl Client {
             return (begins || !self.queued.is_empty()).then_some(self.due);
         };
         Some(match &current.stage {
-            Stage::Trying { abandoned: None } => current.deadline,
-            Stage::Trying { abandoned: Some(at) } => at.saturating_add(nanos(limits::ABANDON)),
-            Stage::Pausing { until, .. } => (*until).min(current.deadline),
+            Stage::InFlight { abandoned: None } => current.deadline,
+            Stage::InFlight { abandoned: Some(at) } => {
+                at.saturating_add(nanos(limits::ABANDON_TIMEOUT))
+            }
+            Stage::BackingOff { until, .. } => (*until).min(current.deadline),
         })
     }
 
-    /// Whether the end of a try that was given up is long overdue.
+    /// Whether the driver is overdue in reporting the end of an abandoned attempt.
     pub fn is_stuck(&self, now: Nanos) -> bool {
         match &self.current {
-            Some(Current { stage: Stage::Trying { abandoned: Some(at) }, .. }) => {
-                now >= at.saturating_add(nanos(limits::ABANDON))
+            Some(PendingOp { stage: Stage::InFlight { abandoned: Some(at) }, .. }) => {
+                now >= at.saturating_add(nanos(limits::ABANDON_TIMEOUT))
             }
             _ => false,
         }

@@ -1,13 +1,14 @@
-//! The clients: each has one operation under way at most, finds the leader, and knows what it may
-//! claim about an operation's outcome.
+//! The clients: routing, retries, and the outcomes of operations.
 //!
-//! An operation is tried at a node; a definite refusal leads to another try, with a message id of
-//! its own, until the operation's time is up. The first try that was sent and not answered ends
-//! the operation with `info`, and the client goes on as a new process. Where the system promises
-//! that a request is applied once however often it comes (`retry_safe`), half of such tries are
-//! first sent once more, under the same id, as client libraries do: an answer then counts, a
-//! refusal proves nothing any more. `fail` is claimed only when every try is proven to have had no
-//! effect.
+//! Each client has at most one pending operation. A definite refusal leads to another attempt with
+//! a new message id, until the operation times out. An attempt that was sent and not answered
+//! completes the operation as `info`, and the client continues as a new process.
+//!
+//! If the system deduplicates requests (`retry_safe`), half of the unanswered attempts are first
+//! resent under the same id, as client libraries do. An answer to the resend counts, but a refusal
+//! no longer proves failure.
+//!
+//! Invariant: an operation completes as `fail` only if none of its attempts can have taken effect.
 
 use std::time::Duration;
 
@@ -18,53 +19,51 @@ use results::script::OpScript;
 use workloads::behaviour::Behaviours;
 use workloads::{Meaning, Operation, Outcome};
 
-use super::agenda::{Agenda, Next};
-use super::answers::{Answers, Refusal};
-use super::client::{Client, Current, Shot, Stage};
+use super::answers::{AnswerTally, Refusal};
+use super::client::{Client, PendingOp, Stage, TargetedOp};
 use super::event::{Action, ClientIndex, Complete, Invoke, Nanos, nanos};
 use super::limits;
 use super::lulls::Lulls;
 use super::nodes::ms;
+use super::op_source::{NextOp, OpSource};
 use super::pacing::Pacing;
 use super::totals::Totals;
 
-/// How often a client picks any node at random instead of the one that served it last. Nodes that
-/// should not serve are found by asking them.
-const STRAY: f64 = 0.25;
+/// The share of operations that bypass the client's home node. They expose nodes that serve when
+/// they should not.
+const STRAY_SHARE: f64 = 0.25;
 
-/// How often that is the one that served it before: a leader that was deposed and has not heard of it is
-/// found by going back.
-const BACK: f64 = 0.5;
+/// The share of those that go to the previous home, which may be a deposed leader that does not
+/// know it yet. The others go to a random node.
+const FORMER_HOME_SHARE: f64 = 0.5;
 
-/// How often a client goes on at a node that has left it without an answer.
-const STAY: f64 = 0.5;
+/// The probability that a client stays with a node that did not answer.
+const STAY_SHARE: f64 = 0.5;
 
-/// How often a client repeats a request that got no answer, if that is safe.
-const ASK_AGAIN: f64 = 0.5;
+/// The probability that an unanswered request is resent, if the system is `retry_safe`.
+const RESEND_SHARE: f64 = 0.5;
 
-/// One of so many clients keeps its request in flight across a pause; the others must go on.
-const HOLDING: usize = 3;
+/// One in this many clients keeps its request pending across a pause. The others keep up the load.
+const HOLD_ONE_IN: usize = 3;
 
 pub struct Clients {
     clients: Vec<Client>,
     nodes: Vec<NodeId>,
-    /// Nodes to which no operation is bound.
+    /// Nodes whose pinned operations may go to any node.
     excluded: Vec<usize>,
     /// Paused nodes at which some requests do not time out.
     held_at: Vec<usize>,
     /// Until the last heal.
     lulls: Option<Lulls>,
     timeout: Nanos,
-    /// Whether a request may be sent again that was not answered.
+    /// Whether an unanswered request may be resent.
     retry_safe: bool,
     /// Time between two operations of one client, if the rate is limited.
     interval: Option<Nanos>,
-    /// What clients do now.
     mode: Mode,
     totals: Totals,
-    /// What they begin next.
-    agenda: Agenda,
-    answers: Answers,
+    source: OpSource,
+    answers: AnswerTally,
     pacing: Pacing,
     /// Until when final reads that lack an acknowledged write are repeated, if they are.
     confirm_until: Option<Nanos>,
@@ -72,25 +71,23 @@ pub struct Clients {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    /// Not begun.
-    Quiet,
-    /// Operation after operation.
+    /// The workload has not begun.
+    Idle,
     Working,
-    /// What is under way ends, nothing new begins.
+    /// Pending operations complete, and no new ones are invoked.
     Draining,
-    /// The last operations are done, again where they end without an answer.
+    /// Clients run the final operations.
     Finishing,
 }
 
-/// An operation that ended with `ok`: progress, for the phases that wait for it.
+/// An operation that completed as `ok`, and so counts as progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Served {
-    /// When it was invoked.
     pub invoked_at: Nanos,
 }
 
 impl Clients {
-    /// `count` clients that have not begun.
+    /// Creates `count` idle clients.
     pub fn new(
         seed: u64,
         count: usize,
@@ -110,34 +107,33 @@ impl Clients {
             timeout: nanos(timeout),
             retry_safe: false,
             interval,
-            mode: Mode::Quiet,
+            mode: Mode::Idle,
             totals: Totals::default(),
-            agenda: Agenda::default(),
-            answers: Answers::default(),
+            source: OpSource::default(),
+            answers: AnswerTally::default(),
             pacing: Pacing::default(),
             confirm_until: None,
         }
     }
 
-    /// The same clients, which begin these operations and no others; if the list is empty, those
-    /// of the workload.
+    /// Replaces the workload's operations with a script, unless it is empty.
     #[must_use]
     pub fn with_script(mut self, list: Vec<(OpScript, Operation)>) -> Self {
-        self.agenda = Agenda::of_script(list, self.clients.len(), &self.nodes);
+        self.source = OpSource::of_script(list, self.clients.len(), &self.nodes);
         self
     }
 
-    /// The same clients, which may send a request again that was not answered, if `retry_safe`.
+    /// Lets clients resend unanswered requests if `retry_safe`.
     #[must_use]
     pub fn with_retries(mut self, retry_safe: bool) -> Self {
         self.retry_safe = retry_safe;
         self
     }
 
-    /// The same clients, with lulls if their rate is limited and no script sets their times.
+    /// Enables lulls, if the rate is limited and there is no script.
     #[must_use]
     pub fn with_lulls(mut self, lulls: Option<Lulls>) -> Self {
-        self.lulls = lulls.filter(|_| self.interval.is_some() && !self.agenda.is_scripted());
+        self.lulls = lulls.filter(|_| self.interval.is_some() && !self.source.is_scripted());
         self
     }
 
@@ -154,44 +150,44 @@ impl Clients {
         }
     }
 
-    /// What is answered since [`Clients::hasten`].
-    pub fn answers(&self) -> &Answers {
+    /// The answers since [`Clients::begin_recovery`].
+    pub fn answers(&self) -> &AnswerTally {
         &self.answers
     }
 
-    /// Whether no operation is under way and none is queued.
+    /// Whether no operation is pending or queued.
     pub fn is_idle(&self) -> bool {
         let is_finishing = self.mode == Mode::Finishing;
         self.clients.iter().all(|client| {
             client.current.is_none()
                 && client.queued.is_empty()
-                && (client.is_through || !is_finishing)
+                && (client.is_done || !is_finishing)
         })
     }
 
-    /// Begins to work.
+    /// Starts the workload.
     pub fn begin(&mut self, now: Nanos) {
         self.mode = Mode::Working;
-        self.agenda.begin(now);
-        self.take_turns(now, self.interval);
+        self.source.begin(now);
+        self.stagger(now, self.interval);
         self.follow_script(now);
     }
 
     /// Makes scripted operations due earlier.
     pub fn fast_forward(&mut self, now: Nanos, by: Nanos) {
-        self.agenda.fast_forward(by);
+        self.source.fast_forward(by);
         self.follow_script(now);
     }
 
     fn follow_script(&mut self, now: Nanos) {
         let count = self.clients.len();
         for (at, client) in self.clients.iter_mut().enumerate() {
-            client.due = self.agenda.due(at, count, now).unwrap_or(client.due);
+            client.due = self.source.due(at, count, now).unwrap_or(client.due);
         }
     }
 
-    /// Clients of a limited rate take turns instead of coming all at once.
-    fn take_turns(&mut self, now: Nanos, interval: Option<Nanos>) {
+    /// Spreads the clients' due times evenly over one interval.
+    fn stagger(&mut self, now: Nanos, interval: Option<Nanos>) {
         let count = self.clients.len() as u128;
         for (at, client) in self.clients.iter_mut().enumerate() {
             let wait = u128::from(interval.unwrap_or(0)) * at as u128 / count;
@@ -199,27 +195,28 @@ impl Clients {
         }
     }
 
-    /// Lets every client of the workload that has nothing under way do something now.
+    /// Makes the next operation of every idle client due now. Scripts are not affected.
     pub fn rush(&mut self) {
-        if self.mode == Mode::Working && !self.agenda.is_scripted() {
+        if self.mode == Mode::Working && !self.source.is_scripted() {
             for client in self.clients.iter_mut().filter(|client| client.current.is_none()) {
                 client.rushes = true;
             }
         }
     }
 
-    /// Lets an idle client send its next operation to this node, now. Reads prefer the clients that
-    /// outwait a pause.
-    pub fn aim(&mut self, node: &NodeId, shot: Shot) {
-        if self.mode != Mode::Working || self.agenda.is_scripted() || self.agenda.is_reading() {
+    /// Makes an idle client send its next operation to this node, now. Reads prefer the clients
+    /// that keep requests pending across a pause.
+    pub fn aim(&mut self, node: &NodeId, kind: TargetedOp) {
+        if self.mode != Mode::Working || self.source.is_scripted() || self.source.reads_only() {
             return;
         }
         let is_idle = |(_, it): &(usize, &mut Client)| it.current.is_none() && it.target.is_none();
         let idle = self.clients.iter_mut().enumerate().filter(is_idle);
-        let best = idle
-            .min_by_key(|(at, it)| (at.is_multiple_of(HOLDING) != (shot == Shot::Read), it.due));
+        let best = idle.min_by_key(|(at, it)| {
+            (at.is_multiple_of(HOLD_ONE_IN) != (kind == TargetedOp::Read), it.due)
+        });
         if let Some(((_, client), node)) = best.zip(self.nodes.iter().position(|it| it == node)) {
-            (client.rushes, client.target) = (true, Some((node, shot)));
+            (client.rushes, client.target) = (true, Some((node, kind)));
         }
     }
 
@@ -229,99 +226,96 @@ impl Clients {
         self.held_at.extend(self.nodes.iter().position(|it| it == node && are_held));
     }
 
-    /// Everything is healed: from now on operations begin at least as often as it takes to see whether
-    /// the cluster serves, whatever the rate.
-    pub fn hasten(&mut self, now: Nanos) {
+    /// After the last heal: raises a low rate enough to detect progress within the recovery limit.
+    pub fn begin_recovery(&mut self, now: Nanos) {
         self.answers.begin(now);
         self.lulls = None;
-        // To be slow is no fault: a node that is asked whether it serves gets its time.
+        // A short timeout must not turn a slow cluster into a liveness violation.
         self.timeout = self.timeout.max(nanos(limits::HEALED_OP_TIMEOUT));
         let most = nanos(limits::RECOVERY_INTERVAL).saturating_mul(self.clients.len() as u64);
-        if self.agenda.is_scripted() {
-            self.agenda.probe();
-            self.take_turns(now, Some(most));
+        if self.source.is_scripted() {
+            self.source.start_probing();
+            self.stagger(now, Some(most));
         } else if self.interval.is_some_and(|interval| interval > most) {
             self.interval = Some(most);
-            self.take_turns(now, self.interval);
+            self.stagger(now, self.interval);
         } else {
-            // Each rush took a later turn, so a client may have none left within the recovery limit.
-            let latest = now.saturating_add(most).saturating_add(nanos(limits::BORROWED_TURNS));
+            // Each rush used up a later slot, so the next one may lie beyond the recovery limit.
+            let latest = now.saturating_add(most).saturating_add(nanos(limits::RUSH_DELAY_MAX));
             self.clients.iter_mut().for_each(|client| client.due = client.due.min(latest));
         }
     }
 
-    /// Once some operations have been answered, clients of the workload only read, until
-    /// [`Clients::end_calm`]. Returns whether they will: those of a script do as it says.
-    pub fn begin_calm(&mut self) -> bool {
-        self.agenda.only_read(true)
+    /// Restricts clients to reads, from the first few answers until [`Clients::end_read_only`].
+    /// Returns `false` for a script, which is never restricted.
+    pub fn begin_read_only(&mut self) -> bool {
+        self.source.set_reads_only(true)
     }
 
-    /// Whether they only read now.
-    pub fn is_quiet(&self) -> bool {
-        self.agenda.is_reading() && self.answers.count() >= limits::BEFORE_CALM
+    /// Whether the restriction to reads has taken effect.
+    pub fn is_read_only(&self) -> bool {
+        self.source.reads_only() && self.answers.count() >= limits::ANSWERS_BEFORE_READ_ONLY
     }
 
-    /// They go on as before.
-    pub fn end_calm(&mut self) {
-        self.agenda.only_read(false);
+    /// Lifts the restriction to reads.
+    pub fn end_read_only(&mut self) {
+        self.source.set_reads_only(false);
     }
 
-    /// Lets operations under way end, for as long as `patience`, and begins no new ones.
-    pub fn drain(&mut self, now: Nanos, patience: Duration) {
+    /// Stops invoking operations, and gives the pending ones at most `timeout` to complete.
+    pub fn drain(&mut self, now: Nanos, timeout: Duration) {
         self.mode = Mode::Draining;
-        let last = now.saturating_add(nanos(patience));
+        let last = now.saturating_add(nanos(timeout));
         for current in self.clients.iter_mut().filter_map(|client| client.current.as_mut()) {
             current.deadline = current.deadline.min(last);
         }
     }
 
-    /// Lets clients look once more at everything that was touched, until there is nothing left to look at
-    /// or [`Clients::forget_queued`]. What ends without an answer is done again. So is a read that lacks
-    /// an acknowledged write, until one that was invoked at `confirm_until` or later.
+    /// Starts the final operations, which run until they are exhausted or
+    /// [`Clients::cancel_queued`]. Unanswered ones are repeated. A read that misses an acknowledged
+    /// write is repeated until one is invoked at or after `confirm_until`.
     pub fn finish(&mut self, now: Nanos, workload: &Behaviours, confirm_until: Option<Nanos>) {
         self.confirm_until = confirm_until;
         self.mode = Mode::Finishing;
         self.pacing = Pacing::after(self.totals.all());
-        let looks = self.agenda.last_looks(workload);
+        let final_reads = self.source.final_reads(workload);
         for client in &mut self.clients {
             client.due = now;
-            client.is_through = looks.is_some();
+            client.is_done = final_reads.is_some();
         }
-        for (client, operation) in looks.into_iter().flatten() {
+        for (client, operation) in final_reads.into_iter().flatten() {
             self.clients[client].queued.push(operation);
         }
     }
 
-    /// Lets any node serve the operations that are bound to these.
+    /// Lets any node serve the operations that are pinned to the excluded nodes.
     pub fn exclude(&mut self, is_excluded: impl Fn(&NodeId) -> bool) {
         self.excluded = (0..self.nodes.len()).filter(|&at| is_excluded(&self.nodes[at])).collect();
     }
 
-    /// Drops queued operations and lets no other begin, so that [`Clients::is_idle`] comes true.
-    pub fn forget_queued(&mut self) {
+    /// Drops queued operations and invokes no new ones, so that the clients become idle.
+    pub fn cancel_queued(&mut self) {
         self.mode = Mode::Draining;
         for client in &mut self.clients {
             client.queued.clear();
         }
     }
 
-    /// When something is due next.
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let begins = |client: &Client| match self.mode {
             Mode::Working => true,
-            Mode::Finishing => !client.is_through,
-            Mode::Quiet | Mode::Draining => false,
+            Mode::Finishing => !client.is_done,
+            Mode::Idle | Mode::Draining => false,
         };
         self.clients.iter().filter_map(|client| client.next_wakeup(begins(client))).min()
     }
 
-    /// A client that was asked to give up its try and has not confirmed it for too long: an
-    /// error of the harness.
+    /// A client whose abandoned attempt is overdue, which indicates a bug in the harness.
     pub fn stuck(&self, now: Nanos) -> Option<ClientIndex> {
         self.clients.iter().position(|client| client.is_stuck(now))
     }
 
-    /// Does what is due.
+    /// Invokes due operations, and handles expired timers.
     pub fn advance(&mut self, now: Nanos, workload: &mut Behaviours, out: &mut Vec<Action>) {
         for at in 0..self.clients.len() {
             self.advance_one(at, now, workload, out);
@@ -346,66 +340,71 @@ impl Clients {
             return;
         };
         match &mut current.stage {
-            Stage::Trying { abandoned } => {
-                let is_held = at.is_multiple_of(HOLDING) && self.held_at.contains(&current.node);
+            Stage::InFlight { abandoned } => {
+                let is_held =
+                    at.is_multiple_of(HOLD_ONE_IN) && self.held_at.contains(&current.node);
                 if now >= current.deadline && is_held && self.mode == Mode::Working {
                     current.deadline = now.saturating_add(self.timeout);
                 }
                 if now >= current.deadline && abandoned.is_none() {
                     *abandoned = Some(now);
-                    let msg_id = *current.msg_ids.last().expect("a try has an id");
+                    let msg_id = *current.msg_ids.last().expect("an attempt has an id");
                     out.push(Action::Abandon { client: at, msg_id });
                 }
             }
-            Stage::Pausing { until, why } => {
+            Stage::BackingOff { until, why } => {
                 if now >= current.deadline {
                     let why = std::mem::take(why);
                     let outcome = current.refused(why);
                     self.complete(at, outcome, now, workload, out);
                 } else if now >= *until {
-                    self.next_try(at, workload, out);
+                    self.send_attempt(at, workload, out);
                 }
             }
         }
     }
 
-    /// What a client whose turn it is begins now, if anything, and whether that is one of the last
-    /// operations.
+    /// The next operation of a client that is due, and whether it is a final one.
     fn next(
         &mut self,
         at: ClientIndex,
         now: Nanos,
         workload: &mut Behaviours,
-    ) -> Option<(Next, bool)> {
+    ) -> Option<(NextOp, bool)> {
         if let Some(operation) = self.clients[at].queued.pop() {
-            self.clients[at].take_turn(now, None);
-            return Some((Next { operation, at: self.agenda.since_begin(now), node: None }, true));
+            self.clients[at].schedule_next(now, None);
+            return Some((
+                NextOp { operation, at: self.source.since_begin(now), node: None },
+                true,
+            ));
         }
-        if self.mode == Mode::Finishing && !self.clients[at].is_through {
+        if self.mode == Mode::Finishing && !self.clients[at].is_done {
             let last = workload.last(at);
-            self.clients[at].is_through = last.is_none();
-            self.clients[at].take_turn(now, None);
-            let at = self.agenda.since_begin(now);
-            return last.map(|operation| (Next { operation, at, node: None }, true));
+            self.clients[at].is_done = last.is_none();
+            self.clients[at].schedule_next(now, None);
+            let at = self.source.since_begin(now);
+            return last.map(|operation| (NextOp { operation, at, node: None }, true));
         }
         if self.mode != Mode::Working {
             return None;
         }
-        let is_quiet = self.is_quiet();
+        let is_read_only = self.is_read_only();
         let is_lull = self.lulls.as_ref().is_some_and(|it| it.skips(now, self.totals.ok));
         let target = self.clients[at].target.take();
         let node = target.map(|(node, _)| node);
         let next = match target {
-            Some((_, Shot::Read)) => {
-                Some(Next { operation: workload.quiet(at), at: self.agenda.since_begin(now), node })
-            }
+            Some((_, TargetedOp::Read)) => Some(NextOp {
+                operation: workload.quiet(at),
+                at: self.source.since_begin(now),
+                node,
+            }),
             _ if is_lull && !self.clients[at].rushes => None,
-            _ => self.agenda.next(at, now, is_quiet, workload),
+            _ => self.source.next(at, now, is_read_only, workload),
         };
-        let next = next.map(|next| Next { node: node.or(next.node), ..next });
-        match self.agenda.due(at, self.clients.len(), now) {
+        let next = next.map(|next| NextOp { node: node.or(next.node), ..next });
+        match self.source.due(at, self.clients.len(), now) {
             Some(due) => self.clients[at].due = due,
-            None => self.clients[at].take_turn(now, self.interval),
+            None => self.clients[at].schedule_next(now, self.interval),
         }
         next.filter(|_| workload.failure().is_none()).map(|next| (next, false))
     }
@@ -413,21 +412,21 @@ impl Clients {
     fn invoke(
         &mut self,
         at: ClientIndex,
-        next: Next,
+        next: NextOp,
         is_final: bool,
         now: Nanos,
         workload: &mut Behaviours,
         out: &mut Vec<Action>,
     ) {
-        let Next { operation, at: due, node } = next;
+        let NextOp { operation, at: due, node } = next;
         let nodes = self.nodes.len() as u64;
         let home = self.home(at, &operation, workload);
         let client = &mut self.clients[at];
         client.begin_draws(due);
         let mut draw = client.next_draw();
-        let stray = draw.chance(STRAY);
+        let stray = draw.chance(STRAY_SHARE);
         let any = draw.below(nodes) as usize;
-        let elsewhere = if draw.chance(BACK) { client.former_home } else { any };
+        let elsewhere = if draw.chance(FORMER_HOME_SHARE) { client.former_home } else { any };
         let usual = if stray { elsewhere } else { client.home };
         let node = home.or(node).unwrap_or(usual);
         self.answers.invoked(operation.f);
@@ -440,7 +439,7 @@ impl Clients {
             msg_id: client.next_msg_id,
             node: self.nodes[node].clone(),
         }));
-        client.current = Some(Current {
+        client.current = Some(PendingOp {
             operation,
             deadline: now.saturating_add(self.timeout),
             msg_ids: Vec::new(),
@@ -448,25 +447,25 @@ impl Clients {
             hints: 0,
             invoked_at: now,
             is_final,
-            asks_again: false,
-            stage: Stage::Trying { abandoned: None },
+            is_resend: false,
+            stage: Stage::InFlight { abandoned: None },
         });
-        self.next_try(at, workload, out);
+        self.send_attempt(at, workload, out);
     }
 
-    fn next_try(&mut self, at: ClientIndex, workload: &Behaviours, out: &mut Vec<Action>) {
+    fn send_attempt(&mut self, at: ClientIndex, workload: &Behaviours, out: &mut Vec<Action>) {
         let client = &mut self.clients[at];
         let Some(current) = &mut client.current else { return };
         let msg_id = match current.msg_ids.last() {
-            Some(&asked) if current.asks_again => asked,
+            Some(&asked) if current.is_resend => asked,
             _ => {
                 current.msg_ids.push(client.next_msg_id);
                 client.next_msg_id += 1;
                 client.next_msg_id - 1
             }
         };
-        current.stage = Stage::Trying { abandoned: None };
-        out.push(Action::Try {
+        current.stage = Stage::InFlight { abandoned: None };
+        out.push(Action::Attempt {
             client: at,
             node: self.nodes[current.node].clone(),
             msg_id,
@@ -474,8 +473,8 @@ impl Clients {
         });
     }
 
-    /// A node answered a try. Returns what it served, if anything, and what it did against the
-    /// contract, if anything.
+    /// Handles the reply to an attempt. Returns the operation if it succeeded, and the contract
+    /// breach if the reply is one.
     pub fn answered(
         &mut self,
         at: ClientIndex,
@@ -485,7 +484,7 @@ impl Clients {
         workload: &mut Behaviours,
         out: &mut Vec<Action>,
     ) -> (Option<Served>, Option<(NodeId, String)>) {
-        let Some(current) = self.current_try(at, msg_id) else { return (None, None) };
+        let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
         let invoked_at = current.invoked_at;
         let node = current.node;
         match workload.interpret(at, &current.operation, reply) {
@@ -511,7 +510,7 @@ impl Clients {
                 let hint = self.nodes.iter().position(|id| Some(id) == leader.as_ref());
                 let hint = hint.filter(|&hint| hint != node);
                 self.answers.refusal = Some(Refusal { leader });
-                self.try_again(at, hint, why, now, workload, out);
+                self.retry(at, hint, why, now, workload, out);
                 (None, None)
             }
             Meaning::Breach(what) => {
@@ -523,9 +522,9 @@ impl Clients {
         }
     }
 
-    /// A try ended without an answer.
+    /// Handles an attempt that ended without a reply.
     #[expect(clippy::too_many_arguments, reason = "the parts of one event, and the context")]
-    pub fn try_ended(
+    pub fn attempt_ended(
         &mut self,
         at: ClientIndex,
         msg_id: u64,
@@ -535,25 +534,26 @@ impl Clients {
         workload: &mut Behaviours,
         out: &mut Vec<Action>,
     ) {
-        if self.current_try(at, msg_id).is_none() {
+        if self.current_attempt(at, msg_id).is_none() {
             return;
         }
         if sent {
-            // Its outcome is unknown. Another node may serve the next operation better; one
-            // that is cut off gets more that its peers do not know, if some stay.
+            // The outcome is indeterminate. Another node may serve the next operation, but some
+            // clients stay: an isolated node then keeps accepting writes that its peers lack.
             let tried = self.clients[at].current.as_ref().map(|current| current.node);
             let mut draw = self.clients[at].next_draw();
-            let (stays, any) = (draw.chance(STAY), draw.below(self.nodes.len() as u64) as usize);
+            let (stays, any) =
+                (draw.chance(STAY_SHARE), draw.below(self.nodes.len() as u64) as usize);
             self.clients[at].home = tried.filter(|_| stays).unwrap_or(any);
-            if !self.ask_again(at, now, workload, out) {
+            if !self.resend(at, now, workload, out) {
                 self.complete(at, Outcome::Info(why.to_owned()), now, workload, out);
             }
         } else {
-            self.try_again(at, None, why.to_owned(), now, workload, out);
+            self.retry(at, None, why.to_owned(), now, workload, out);
         }
     }
 
-    /// The node to which the operation or its client is bound, if any.
+    /// The node to which the operation or its client is pinned, if any.
     fn home(&self, at: ClientIndex, operation: &Operation, workload: &Behaviours) -> Option<usize> {
         let position = |name| self.nodes.iter().position(|id| id.as_str() == name);
         let named = workload.node(at, operation).and_then(position);
@@ -566,43 +566,45 @@ impl Clients {
         self.home(at, &self.clients[at].current.as_ref()?.operation, workload)
     }
 
-    /// Repeats the request that got no answer, if the client is to do that now.
-    fn ask_again(
+    /// Resends an unanswered request, at most once and with probability [`RESEND_SHARE`]. Returns
+    /// whether it did.
+    fn resend(
         &mut self,
         at: ClientIndex,
         now: Nanos,
         workload: &Behaviours,
         out: &mut Vec<Action>,
     ) -> bool {
-        let may = self.retry_safe && self.mode == Mode::Working;
+        let may_resend = self.retry_safe && self.mode == Mode::Working;
         let home = self.current_home(at, workload);
         let client = &mut self.clients[at];
-        let wants = client.next_draw().chance(ASK_AGAIN);
-        let Some(current) = client.current.as_mut().filter(|current| !current.asks_again) else {
+        let is_drawn = client.next_draw().chance(RESEND_SHARE);
+        let Some(current) = client.current.as_mut().filter(|current| !current.is_resend) else {
             return false;
         };
-        if !may || !wants {
+        if !may_resend || !is_drawn {
             return false;
         }
-        current.asks_again = true;
+        current.is_resend = true;
         if home.is_none() {
             current.node = client.home;
         }
         current.deadline = now.saturating_add(self.timeout);
-        self.next_try(at, workload, out);
+        self.send_attempt(at, workload, out);
         true
     }
 
-    /// The operation under way, if this is its try.
-    fn current_try(&self, at: ClientIndex, msg_id: u64) -> Option<&Current> {
+    /// The pending operation, if this is its attempt in flight.
+    fn current_attempt(&self, at: ClientIndex, msg_id: u64) -> Option<&PendingOp> {
         self.clients.get(at)?.current.as_ref().filter(|current| {
-            matches!(current.stage, Stage::Trying { .. }) && current.msg_ids.last() == Some(&msg_id)
+            matches!(current.stage, Stage::InFlight { .. })
+                && current.msg_ids.last() == Some(&msg_id)
         })
     }
 
-    /// The last try certainly had no effect: the operation goes elsewhere, at once to a leader
-    /// just named, else to any other node after a pause; or it fails if its time is up.
-    fn try_again(
+    /// Retries after an attempt that definitely had no effect: at once at a hinted leader, else at
+    /// another node after a back-off. Completes the operation if it has timed out.
+    fn retry(
         &mut self,
         at: ClientIndex,
         hint: Option<usize>,
@@ -622,12 +624,12 @@ impl Clients {
             return;
         }
         if home.is_some() {
-            // Another node has another copy.
+            // The operation is pinned: another node would answer from a different replica.
         } else if let Some(leader) = hint {
             current.node = leader;
             current.hints += 1;
             if current.hints <= limits::HINTS_FOLLOWED_AT_ONCE {
-                self.next_try(at, workload, out);
+                self.send_attempt(at, workload, out);
                 return;
             }
         } else if nodes > 1 {
@@ -635,7 +637,7 @@ impl Clients {
             current.node = ((current.node as u64 + step) % nodes) as usize;
         }
         let until = now.saturating_add(ms(draw.range(limits::RETRY_PAUSE_MS)));
-        current.stage = Stage::Pausing { until, why };
+        current.stage = Stage::BackingOff { until, why };
     }
 
     fn complete(
@@ -663,13 +665,13 @@ impl Clients {
         let is_answered = matches!(outcome, Outcome::Ok(_));
         if current.is_final && self.mode == Mode::Finishing {
             let is_early = |until| !is_answered || current.invoked_at < until;
-            if !is_answered && self.agenda.is_scripted()
+            if !is_answered && self.source.is_scripted()
                 || self.confirm_until.is_some_and(is_early) && workload.is_unconfirmed(at, &outcome)
             {
                 client.queued.push(current.operation.clone());
             }
             if self.pacing.pauses(at, &current.operation, &outcome) {
-                client.due = now.saturating_add(nanos(limits::LOOK_PAUSE));
+                client.due = now.saturating_add(nanos(limits::FINAL_OP_PAUSE));
             }
         }
         out.push(Action::Complete(Complete {

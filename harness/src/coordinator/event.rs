@@ -1,7 +1,7 @@
 //! The coordinator's input (events) and output (actions).
 //!
-//! Both are plain data: a driver turns what happens into [`Event`]s and carries [`Action`]s out.
-//! All backends drive the same coordinator.
+//! Both are plain data. A driver reports [`Event`]s and executes [`Action`]s, so all backends share
+//! one coordinator.
 
 use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
@@ -24,7 +24,7 @@ pub fn client_name(client: ClientIndex) -> NodeId {
     NodeId::new(format!("c{client}"))
 }
 
-/// What triggers wait for: events of these kinds are to be reported.
+/// The event types that triggers wait for, and that the driver must report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Armed {
     /// `Traced`.
@@ -48,22 +48,22 @@ pub struct DiskHit {
 /// The part of a supervised node that caused its exit.
 #[derive(Clone, Debug)]
 pub enum Culprit {
-    /// The product never ran, because of `user`, `init` or a missing program; why.
+    /// The product never ran, because of `user`, `init` or a missing program. Holds the reason.
     Launch(String),
     /// The process of this name.
     Process(String),
 }
 
-/// Something happened.
+/// An input of the coordinator.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The time that [`super::Coordinator::next_wakeup`] asked for has come.
+    /// The time that [`super::Coordinator::next_wakeup`] returned has come.
     Wakeup,
-    /// A node's process runs.
+    /// A node's process has started.
     Started {
         node: NodeId,
         incarnation: u32,
-        /// Its pid, as people see it.
+        /// Its pid, for the user.
         pid: Option<i32>,
     },
     /// A node that was started runs its `init`, or has completed it.
@@ -72,94 +72,78 @@ pub enum Event {
     Supervised { node: NodeId, request: Request },
     /// A node could not be started.
     StartFailed { node: NodeId, incarnation: u32, why: String },
-    /// A node's process was seen stopped.
+    /// A node's process is confirmed to be stopped.
     Stopped {
         node: NodeId,
         incarnation: u32,
         /// Its state in `/proc`, `T`.
         state: char,
     },
-    /// A node's process was seen running again.
+    /// A stopped process is confirmed to run again.
     Continued { node: NodeId, incarnation: u32 },
-    /// A node's process is gone.
+    /// A node's process has exited.
     Exited {
         node: NodeId,
         incarnation: u32,
-        /// How it ended.
         status: ExitStatus,
-        /// Whether it ended as the harness asked.
+        /// Whether the harness caused the exit.
         by_us: bool,
-        /// Whether something of the harness's own making explains it (a full disk).
+        /// An explanation that is not the node's fault, such as a full disk.
         excuse: Option<String>,
         culprit: Option<Culprit>,
         /// The last lines of its log.
         log_tail: Vec<String>,
     },
-    /// A node answered a client's try.
-    Answered {
-        client: ClientIndex,
-        /// The try.
-        msg_id: u64,
-        /// What it said.
-        reply: AnyReply,
-    },
-    /// A node sent something that is no answer of the contract.
+    /// A node answered a client's attempt.
+    Answered { client: ClientIndex, msg_id: u64, reply: AnyReply },
+    /// A node sent something that breaches the node contract.
     Breached {
         node: NodeId,
-        /// What came, and what would be right.
+        /// The received data, and the expected form.
         what: String,
     },
-    /// A client's try ended without an answer.
-    TryEnded {
+    /// A client's attempt ended without an answer.
+    AttemptEnded {
         client: ClientIndex,
-        /// The try.
         msg_id: u64,
-        /// Whether a byte of the request may have left.
+        /// Whether any byte of the request may have been sent.
         sent: bool,
-        /// Why, in a few words.
         why: String,
     },
-    /// A node was asked for its status.
+    /// The result of a health check.
     Polled {
         node: NodeId,
         /// Its incarnation when it was asked.
         incarnation: u32,
-        /// What came of it.
         report: Report,
     },
     /// A node answered the workload's readiness probe, a request of this type, with `not-supported`.
     ProbeRejected { node: NodeId, request: String },
-    /// What keeps a node from serving has changed, as far as a health check shows it.
+    /// A health check found a different reason why a node does not serve.
     Problem {
         node: NodeId,
-        /// A clause about the node that does not name it: `does not answer`.
+        /// A predicate without its subject, such as `does not answer`.
         problem: String,
     },
-    /// What a fault did to messages and connections so far, as asked for.
+    /// The reply to [`Action::Count`]: a fault's effects on messages and connections so far.
     Counted { fault: FaultId, counters: FaultCounters },
-    /// A node wrote this to its trace. Asked for only while [`super::Coordinator::armed`] says so; in
-    /// lockstep in the order of the node's effects, before what follows it leaves the node; in real
-    /// time as soon as it is read.
+    /// A node wrote a trace event. Reported only while [`super::Coordinator::armed`] asks for it.
+    /// In lockstep it arrives before the node's next effect; in real time, as soon as it is read.
     Traced {
         node: NodeId,
-        /// The event, whole.
         event: Json,
-        /// How long ago that was, as far as known.
+        /// The reporting delay, if known.
         late: Nanos,
     },
-    /// A message was handed over by its sender, or is about to be handed to its receiver. Asked for
-    /// only while [`super::Coordinator::armed`] says so; in lockstep before the step that it leads
-    /// to is sent.
+    /// A message was sent, or is about to be delivered. Reported only while
+    /// [`super::Coordinator::armed`] asks for it; in lockstep, before the receiver's step.
     Message {
-        /// Its sender.
         src: NodeId,
-        /// Its addressee.
         dest: NodeId,
-        /// Its type.
         kind: String,
-        /// Which of the two.
+        /// Whether it was sent or is arriving.
         point: Point,
-        /// How long ago that was, as far as known.
+        /// The reporting delay, if known.
         late: Nanos,
     },
     /// A node's clock was set.
@@ -169,40 +153,39 @@ pub enum Event {
     /// A node's file was corrupted.
     Damaged {
         node: NodeId,
-        /// The fault that asked for it.
         fault: FaultId,
-        /// Which bit, for the record; nothing if the node had no file that holds enough.
+        /// A description for the fault log; `None` if no file was large enough.
         what: Option<Json>,
     },
-    /// A probe of the machine: how late a timer of the harness fired, or how long a small fsync
-    /// took, whichever is longer.
+    /// A probe of the host: the lateness of a timer or the duration of a small fsync, whichever is
+    /// longer.
     Probed { late: Nanos },
     /// The user asked to stop.
     Interrupted,
-    /// A node broke the contract in a way after which nothing can be trusted to be its own doing; what
-    /// it did was reported before ([`Event::Breached`]).
+    /// A contract breach makes the rest of the run meaningless. Follows the [`Event::Breached`]
+    /// that describes it.
     Unusable,
-    /// The harness itself cannot go on: the run is void, what was recorded stays.
+    /// The harness cannot continue. The run is void, but its records are kept.
     HarnessFailed(String),
 }
 
-/// What came of asking a node for its status.
+/// The result of a health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Report {
     /// No process listens, or it does not answer.
     Silent,
-    /// It is there, but offers no `status`.
-    Plain {
+    /// The node answers, but does not support `status`.
+    NoStatus {
         /// Whether it has served a read.
         serves: bool,
     },
     /// It speaks this other version of the node contract.
     OtherVersion(u32),
-    /// Its view of itself.
+    /// The node's reply to `status`.
     Status(Status),
 }
 
-/// Something is to be done. Actions are carried out in order.
+/// An output of the coordinator. The driver executes actions in order.
 #[derive(Clone, Debug)]
 pub enum Action {
     /// Start a node.
@@ -210,64 +193,42 @@ pub enum Action {
     /// Change how a node that is down starts next.
     PrepareRestart { node: NodeId, change: Change },
     /// Signal a node.
-    Signal {
-        node: NodeId,
-        /// The incarnation meant.
-        incarnation: u32,
-        /// What to do.
-        signal: NodeSignal,
-    },
+    Signal { node: NodeId, incarnation: u32, signal: NodeSignal },
     /// Act on one process of a node; a request with an id is answered by `Supervised`.
     Supervise { node: NodeId, request: Request },
-    /// The node is killed at this point of what it does next. Its end is reported as `Exited`, by us. A
-    /// node that does not come to that point soon is killed as it is.
-    Halt {
-        node: NodeId,
-        /// The incarnation meant.
-        incarnation: u32,
-        point: HaltPoint,
-    },
+    /// Kill a node at a crash point of its next step, or wherever it is if it does not reach that
+    /// point soon. Reported as `Exited` with `by_us`.
+    Halt { node: NodeId, incarnation: u32, point: HaltPoint },
     /// Set a node's clock; answered by `ClockSet`.
     SetClock {
         node: NodeId,
-        /// How it differs from the run's time from now on.
+        /// Its deviation from the run's time.
         clock: ClockSetting,
     },
     /// Corrupt a file of a node that is down; answered by `Damaged`.
-    Damage {
-        node: NodeId,
-        /// The fault that asks for it.
-        fault: FaultId,
-        damage: Damage,
-    },
-    /// Put right what `Damage` did, as far as the node has left it as it was.
-    Mend(NodeId),
+    Damage { node: NodeId, fault: FaultId, damage: Damage },
+    /// Undo `Damage`, unless the node has changed the file since.
+    Repair(NodeId),
     /// Apply a fault to a node's data directory; its effects are reported as `DiskHits`.
     FailDisk { node: NodeId, id: FaultId, fault: tracer::DiskFault },
     /// Remove a disk fault from all nodes.
     HealDisks(FaultId),
     /// Record that a disk fault explains the alarms of this incarnation.
     Excuse { node: NodeId, incarnation: u32 },
-    /// Send a client's request to a node; ends in `Answered` or `TryEnded`, exactly one of them.
-    Try {
-        /// The client; it has no other try under way.
+    /// Send a client's request to a node. Exactly one of `Answered` and `AttemptEnded` follows.
+    Attempt {
+        /// It has no other attempt in flight.
         client: ClientIndex,
         node: NodeId,
         /// Unique for this client.
         msg_id: u64,
         request: AnyRequest,
     },
-    /// Give up a client's try; `TryEnded` says whether it had been sent, unless `Answered` came
-    /// first.
-    Abandon {
-        client: ClientIndex,
-        /// The try.
-        msg_id: u64,
-    },
-    /// These link rules hold from now on.
+    /// Abandon an attempt. `AttemptEnded` follows, unless `Answered` was first.
+    Abandon { client: ClientIndex, msg_id: u64 },
+    /// Replace the link rules.
     PublishLinks(LinkTable),
-    /// Report what a fault did to messages and connections, in a `Counted` that is handed over
-    /// after the actions that stand beside this one have been carried out.
+    /// Request `Counted` for a fault. It is reported after the other actions of this batch.
     Count(FaultId),
     /// Write to the history.
     Invoke(Invoke),
@@ -275,9 +236,9 @@ pub enum Action {
     Complete(Complete),
     /// Write to the fault log.
     Fault(FaultEvent),
-    /// Bring everything recorded so far to the operating system.
+    /// Flush all records to the operating system.
     Flush,
-    /// Note something about the run in its manifest, at once.
+    /// Write to the manifest, immediately.
     Note(Note),
     /// The run is over.
     Finish(Ending),
@@ -298,11 +259,11 @@ pub enum Change {
 /// An operation on a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataChange {
-    /// Copy it.
+    /// Copy it to a backup.
     Backup,
-    /// Set it aside for an empty one.
+    /// Move it aside, and start from an empty one.
     Empty,
-    /// Set it aside for the backup.
+    /// Move it aside, and start from the backup.
     Stale,
     /// Put the original back.
     Restore,
@@ -310,36 +271,33 @@ pub enum DataChange {
     Commit,
 }
 
-/// An operation begins.
+/// The invocation of an operation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Invoke {
     pub client: ClientIndex,
     pub process: i64,
-    /// The function.
     pub f: &'static str,
     pub key: Option<Json>,
     /// The argument.
     pub value: Json,
-    /// Message id of the first try.
+    /// The message id of the first attempt.
     pub msg_id: u64,
-    /// Where it goes.
+    /// The node of the first attempt.
     pub node: NodeId,
 }
 
-/// An operation ends.
+/// The completion of an operation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Complete {
     pub process: i64,
-    /// The function.
     pub f: &'static str,
     pub key: Option<Json>,
     /// The argument, for an outcome that carries no value of its own.
     pub value: Json,
-    /// How it ended.
     pub outcome: workloads::Outcome,
-    /// All message ids tried.
+    /// The message ids of all attempts.
     pub msg_ids: Vec<u64>,
-    /// The node of the last try.
+    /// The node of the last attempt.
     pub node: Option<NodeId>,
 }
 
@@ -350,48 +308,44 @@ pub enum Note {
     Untested(&'static str),
     /// The cluster serves; the workload begins.
     WorkloadBegan,
-    /// A node ended unprompted.
+    /// A node exited by itself.
     UnexpectedExit {
         node: NodeId,
         incarnation: u32,
-        /// How, in words.
+        /// A description of the exit status.
         status: String,
-        /// Whether it is held against the harness (out of memory, full disk) and why.
+        /// An explanation that is not the node's fault, such as the OOM killer or a full disk.
         excuse: Option<String>,
         /// The last lines of its log.
         log_tail: Vec<String>,
     },
     /// A node broke the contract.
-    Breach {
-        node: NodeId,
-        /// What it did.
-        what: String,
-    },
-    /// Everything is healed; progress is waited for.
+    Breach { node: NodeId, what: String },
+    /// All faults are healed, and the wait for progress begins.
     Healed,
     /// The intervals under faults in which probes of the host were late or missing.
     Overloaded(Vec<(Nanos, Nanos)>),
     /// The wait for progress is over.
     Recovery(Recovery),
-    /// What nodes hold was compared: how many keys, and those that differ.
+    /// The result of comparing replicas: the number of keys, and the differing ones.
     Replicas(Json),
 }
 
-/// How a condition in [`Recovery::unmet`] continues after the id of a node that lags.
+/// In [`Recovery::unmet`], the text after the id of a lagging node.
 pub const LAGS: &str = " has applied up to ";
-/// The same for a node that is silent.
+/// In [`Recovery::unmet`], the text after the id of an unresponsive node.
 pub const IS_SILENT: &str = " does not answer `status`";
 
 /// Whether the cluster made progress after the last heal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recovery {
-    /// From the last heal until all conditions held, or the wait was given up.
+    /// The time from the last heal until all conditions held, or the wait timed out.
     pub waited: Nanos,
-    /// How long was allowed.
+    /// The recovery limit.
     pub limit: Nanos,
-    /// Conditions that did not come true; empty if all did.
+    /// The liveness conditions that did not hold.
     pub unmet: Vec<String>,
-    /// Probes of the machine during the wait, and how many of them were late.
+    /// Probes of the host during the wait.
     pub probes: u64,
     /// Probes that were later than a quarter of the shortest election timeout.
     pub late_probes: u64,
@@ -406,12 +360,12 @@ pub enum Ending {
     Completed,
     /// The user stopped it.
     Interrupted,
-    /// A node broke the contract, and no conversation with it was possible any more.
+    /// A contract breach made further communication with a node impossible.
     ContractBroken,
-    /// Nodes never served at first start; a sentence for the user.
+    /// The cluster did not serve after its first start. Holds the error message.
     NeverServed(String),
-    /// The system does not implement the workload; a sentence for the user.
+    /// The system does not implement the workload. Holds the error message.
     Unsupported(String),
-    /// The harness failed; why.
+    /// The harness failed. Holds the error message.
     HarnessFailed(String),
 }

@@ -1,4 +1,4 @@
-//! The faults: brings due ones into force, heals them, and records what they did ([`evidence`]).
+//! Injects due faults, heals them, and records their effects ([`evidence`]).
 
 mod evidence;
 mod planning;
@@ -23,7 +23,7 @@ use super::event::{Action, Armed, ClockSetting, Nanos, client_name, nanos};
 use super::limits;
 use super::nodes::{Node, Nodes, Process};
 use super::operator::Operator;
-use super::pending_fault::{Agenda, PendingFault};
+use super::pending_fault::{FaultQueue, PendingFault};
 use super::restarts::Restarts;
 use crate::nemesis::adversary::Aim;
 use crate::nemesis::availability::Terms;
@@ -38,35 +38,34 @@ use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Restart, Skip
 use crate::net::{Effect, FaultId, Link, LinkTable};
 use source::Source;
 
-/// Share of faults at whose beginning all clients that are free do something: what a node takes in just
-/// when it is cut off stays in its log alone.
+/// The share of faults at whose injection all idle clients invoke an operation. A write that a node
+/// accepts just as it is cut off stays in its log alone.
 const RUSH_SHARE: f64 = 0.4;
 
 /// Names of random streams.
 const CHOICES: &str = "nemesis";
 const RUSHES: &str = "nemesis-rush";
 
-/// What fixes the faults of a run.
+/// The parameters of a run's faults.
 pub struct Setup {
-    /// Seed of everything that is drawn.
     pub seed: u64,
     /// Kinds to draw from.
     pub kinds: Vec<&'static FaultKind>,
-    /// How often faults come, and for how long.
+    /// The frequency and duration of faults.
     pub pace: Pace,
     /// Moments that drawn faults may wait for.
     pub moments: Vec<&'static Moment>,
-    /// Whether a short run keeps to a few kinds and moments.
+    /// Whether the run uses only a few kinds and moments.
     pub is_focused: bool,
-    pub has_relays: bool,
+    pub has_rolling_crashes: bool,
     pub heuristics: Heuristics,
     /// Limits and lengthens the faults.
     pub availability: Option<Terms>,
     /// Spaces the faults, and limits their extension.
     pub confirmation: Option<Confirmation>,
-    /// Faults spelt out, with their kinds.
+    /// Scripted faults, with their kinds.
     pub script: Vec<(FaultScript, &'static FaultKind)>,
-    /// How far faults of these kinds may set a clock off from the run's time, where there is a limit.
+    /// The maximum clock offset of each fault kind that has a limit.
     pub clock_errors_max: BTreeMap<&'static str, Nanos>,
     /// Number of nodes.
     pub nodes: usize,
@@ -74,47 +73,45 @@ pub struct Setup {
     pub clients: usize,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
-    /// Whether the same seed does the same again, so that a record need not name the node's role.
-    pub is_exact: bool,
-    /// Asks nodes for what some faults want of them.
+    /// Whether the seed determines the whole run. If so, records need not name the leader.
+    pub is_deterministic: bool,
     pub operator: Operator,
 }
 
 /// The faults of a run.
 pub struct Faults {
-    /// Asks nodes for what some faults want of them.
     pub operator: Operator,
     pub restarts: Restarts,
     choices: Stream,
-    /// Which faults clients rush at.
+    /// Selects the faults that trigger a rush of the clients.
     rushes: Stream,
-    /// Set when such a fault is injected; cleared when clients have learnt of it.
-    sets_off_rush: bool,
-    agenda: Agenda,
+    /// Set when such a fault is injected, and cleared by [`Faults::take_rush`].
+    triggers_rush: bool,
+    queue: FaultQueue,
     source: Source,
     availability: Option<Terms>,
     clients: Vec<NodeId>,
     can_halt: bool,
-    is_exact: bool,
+    is_deterministic: bool,
     clock_errors_max: BTreeMap<&'static str, Nanos>,
     aim: Aim,
-    in_force: BTreeMap<FaultId, InForce>,
-    /// Nothing more comes.
+    active: BTreeMap<FaultId, ActiveFault>,
+    /// The fault phase is over.
     is_closed: bool,
-    /// Healed, but evidence may still come.
+    /// Recently healed faults, whose evidence may still arrive.
     healed: VecDeque<(FaultId, &'static FaultKind)>,
     /// The groups of which a fault has taken effect.
     effective: BTreeSet<&'static str>,
     pub starvation: starvation::Starvation,
 }
 
-struct InForce {
+struct ActiveFault {
     kind: &'static FaultKind,
     /// When it was injected.
     since: Nanos,
-    /// When it is healed, or looked at again.
+    /// When it is healed, or checked again for an effect.
     until: Nanos,
-    shown: Shown,
+    effect_state: EffectState,
     flap: Option<Flap>,
     rounds: Option<Rounds>,
     /// Its effect on the quorum, in a run with `availability`.
@@ -122,56 +119,55 @@ struct InForce {
     targets: Vec<NodeId>,
     links: Vec<(NodeId, NodeId, Effect)>,
     clocks: Vec<(NodeId, ClockSetting)>,
-    /// What happens to its nodes' files before they are started again.
+    /// The corruption to apply before its nodes restart.
     damage: Option<nemesis::Damage>,
-    /// The event with which it ends before its time is up.
+    /// The event that heals it early.
     ends_with: Option<Condition>,
     /// The scheduled end of a stage.
     stage_end: Option<Nanos>,
-    /// Whose turn it was, where nodes crash in turn.
+    /// Its position in a rolling crash.
     turn: Option<Turn>,
 }
 
-/// Whether a fault in force has done anything yet.
+/// Whether an active fault has had an effect yet.
 ///
-/// A link fault that met no message (the nodes at its ends were down, say) has shown nothing, nor has
-/// a request for other members that was not granted. It stays in force a little longer, until it has.
+/// A link fault may affect no message (if both ends are down, say), and a membership change may be
+/// refused. Such a fault is extended for a bounded time, until it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shown {
-    /// It has, or shows it at once.
-    Yes,
-    /// No request was sent yet.
-    Unasked,
+enum EffectState {
+    /// It has had an effect, or always has one at once.
+    Observed,
+    /// No message was affected, or no request granted, so far.
+    Unobserved,
     /// No file operation was affected yet.
-    Unhit,
-    /// Not yet; it is healed at this time all the same.
-    NotBefore(Nanos),
+    NoDiskHit,
+    /// It is being extended, and is healed at this time at the latest.
+    ExtendedUntil(Nanos),
 }
 
 impl Faults {
-    /// The faults that seed and script fix.
     pub fn new(setup: Setup) -> Self {
         let source = Source::new(&setup);
-        let Setup { seed, script, clients, operator, can_halt, is_exact, .. } = setup;
+        let Setup { seed, script, clients, operator, can_halt, is_deterministic, .. } = setup;
         let scripted =
             (0..).zip(script).map(|(at, (script, kind))| PendingFault::scripted(script, kind, at));
-        let mut agenda = Agenda::new(scripted, source.draw(seed));
-        agenda.follow_up(0, source.follow_ups(seed));
+        let mut queue = FaultQueue::new(scripted, source.draw(seed));
+        queue.follow_up(0, source.follow_ups(seed));
         Faults {
             operator,
             restarts: Restarts::default(),
             choices: Stream::new(seed, CHOICES),
             rushes: Stream::new(seed, RUSHES),
-            sets_off_rush: false,
-            agenda,
+            triggers_rush: false,
+            queue,
             source,
             availability: setup.availability,
             clients: (0..clients).map(client_name).collect(),
             can_halt,
-            is_exact,
+            is_deterministic,
             clock_errors_max: setup.clock_errors_max,
             aim: Aim::default(),
-            in_force: BTreeMap::new(),
+            active: BTreeMap::new(),
             is_closed: false,
             healed: VecDeque::new(),
             effective: BTreeSet::new(),
@@ -179,40 +175,40 @@ impl Faults {
         }
     }
 
-    /// The same, with the versions for `prepare_upgrade`.
+    /// Sets the versions for `prepare_upgrade`.
     pub fn with_upgrade_hook(mut self, versions: Option<[Option<String>; 2]>) -> Self {
         self.restarts.hook = versions;
         self
     }
 
-    /// The same, with what `adversary` knows of the protocol.
+    /// Sets the protocol knowledge of the `adversary` fault.
     pub fn with_aim(self, aim: Aim) -> Self {
         Faults { aim, ..self }
     }
 
-    /// Continues with the schedule of another seed. Scripted faults and those in force stay.
+    /// Continues with the schedule of another seed. Scripted and active faults are kept.
     pub fn reseed(&mut self, now: Nanos, seed: u64) {
         (self.choices, self.rushes) = (Stream::new(seed, CHOICES), Stream::new(seed, RUSHES));
-        self.agenda.redraw(now, self.source.draw(seed));
-        self.agenda.follow_up(now, self.source.follow_ups(seed));
+        self.queue.redraw(now, self.source.draw(seed));
+        self.queue.follow_up(now, self.source.follow_ups(seed));
     }
 
-    /// Makes the faults due with which a branch hits this node.
+    /// Schedules the faults of a branch's `strike` on this node.
     pub fn strike(&mut self, now: Nanos, branch: Branch, node: &NodeId) {
         for (after, fault) in self.source.strikes(branch, node) {
-            self.agenda.add(now.saturating_add(after), fault);
+            self.queue.add(now.saturating_add(after), fault);
         }
     }
 
-    /// The workload begins now.
+    /// Marks the start of the workload.
     pub fn begin(&mut self, now: Nanos) {
-        self.agenda.begin(now);
+        self.queue.begin(now);
     }
 
-    /// Which events are waited for.
+    /// The event types that triggers wait for.
     pub fn armed(&self) -> Armed {
-        let mut armed = self.agenda.armed();
-        for condition in self.in_force.values().filter_map(|fault| fault.ends_with.as_ref()) {
+        let mut armed = self.queue.armed();
+        for condition in self.active.values().filter_map(|fault| fault.ends_with.as_ref()) {
             match condition.is_about_traces() {
                 true => armed.traces = true,
                 false => armed.messages = true,
@@ -221,68 +217,67 @@ impl Faults {
         armed
     }
 
-    /// Something happened that faults may wait for.
+    /// Passes an event to the triggers that inject or heal faults.
     pub fn seen(&mut self, now: Nanos, seen: &Seen<'_>, late: Nanos) {
-        self.agenda.seen(now, seen, late);
-        for fault in self.in_force.values_mut() {
+        self.queue.seen(now, seen, late);
+        for fault in self.active.values_mut() {
             if let Some(condition) = fault.ends_with.take_if(|condition| condition.sees(seen)) {
                 fault.until = fault.until.min(now.saturating_add(nanos(condition.after)));
             }
         }
     }
 
-    /// Names and targets of the faults in force, for people.
-    pub fn in_force(&self) -> Vec<String> {
-        let describe = |fault: &InForce| match fault.targets.is_empty() {
+    /// The names and targets of the active faults, for the progress display.
+    pub fn active(&self) -> Vec<String> {
+        let describe = |fault: &ActiveFault| match fault.targets.is_empty() {
             true => fault.kind.name.to_owned(),
             false => {
                 let targets: Vec<&str> = fault.targets.iter().map(NodeId::as_str).collect();
                 format!("{} {}", fault.kind.name, targets.join(","))
             }
         };
-        self.in_force.values().map(describe).collect()
+        self.active.values().map(describe).collect()
     }
 
-    /// When something is due next.
     pub fn next_wakeup(&self) -> Option<Nanos> {
-        let heal = self.in_force.values().map(|fault| fault.until).min();
-        let flap = self.in_force.values().filter_map(|fault| Some(fault.flap?.until)).min();
-        let round = self.in_force.values().filter_map(|it| it.rounds.as_ref()?.next_wakeup()).min();
-        [heal, flap, round, self.agenda.next_wakeup(), self.restarts.next_wakeup()]
+        let heal = self.active.values().map(|fault| fault.until).min();
+        let flap = self.active.values().filter_map(|fault| Some(fault.flap?.until)).min();
+        let round = self.active.values().filter_map(|it| it.rounds.as_ref()?.next_wakeup()).min();
+        [heal, flap, round, self.queue.next_wakeup(), self.restarts.next_wakeup()]
             .into_iter()
             .flatten()
             .min()
     }
 
-    /// Heals what has lasted long enough and injects what is due.
+    /// Heals expired faults, and injects due ones.
     pub fn advance(&mut self, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
         let over: Vec<FaultId> =
-            self.in_force.iter().filter(|(_, f)| now >= f.until).map(|(id, _)| *id).collect();
-        let ends_stage = over.iter().any(|id| self.in_force[id].stage_end.is_some());
+            self.active.iter().filter(|(_, f)| now >= f.until).map(|(id, _)| *id).collect();
+        let ends_stage = over.iter().any(|id| self.active[id].stage_end.is_some());
         let first_action = out.len();
         for id in over {
-            if !self.is_given_more_time(id, now, out) {
+            if !self.extend_if_needed(id, now, out) {
                 self.heal(id, now, nodes, out);
             }
         }
-        let flaps = self.in_force.values_mut().filter_map(|fault| fault.flap.as_mut());
+        let flaps = self.active.values_mut().filter_map(|fault| fault.flap.as_mut());
         if flaps.fold(false, |changed, flap| flap.advance(now) | changed) {
             out.push(Action::PublishLinks(self.table()));
         }
-        let next_round = |fault: &mut InForce| {
+        let next_round = |fault: &mut ActiveFault| {
             fault.rounds.as_mut()?.advance(now).map(|links| fault.links = links)
         };
-        if self.in_force.values_mut().filter_map(next_round).count() > 0 {
+        if self.active.values_mut().filter_map(next_round).count() > 0 {
             out.push(Action::PublishLinks(self.table()));
         }
-        while let Some(pending) = self.agenda.pop_due(now) {
-            if !pending.is_scripted && self.starvation.is_acute(now, self.clients.len() as u64) {
+        while let Some(pending) = self.queue.pop_due(now) {
+            if !pending.is_scripted && self.starvation.is_starved(now, self.clients.len() as u64) {
                 skip(&pending, now, starvation::REASON, out);
                 continue;
             }
-            let has_patience = pending.put_off < nanos(limits::TURN_PATIENCE);
-            match pending.turn.is_some() && has_patience && !nodes.serve() {
-                true => self.put_off(pending, now),
+            let may_wait = pending.postponed < nanos(limits::TURN_TIMEOUT);
+            match pending.turn.is_some() && may_wait && !nodes.are_serving() {
+                true => self.postpone(pending, now),
                 false => self.inject(pending, now, nodes, out),
             }
         }
@@ -294,45 +289,45 @@ impl Faults {
         }
     }
 
-    /// Nodes are to return before the next one crashes: the rest of the schedule waits.
-    fn put_off(&mut self, pending: PendingFault, now: Nanos) {
-        let by = self.agenda.put_off(pending, now.saturating_add(nanos(limits::TURN_POLL)));
-        for first in self.in_force.values_mut().filter(|fault| fault.turn == Some(Turn::First)) {
+    /// Postpones a rolling crash, and the rest of the schedule, while earlier victims recover.
+    fn postpone(&mut self, pending: PendingFault, now: Nanos) {
+        let by = self.queue.postpone(pending, now.saturating_add(nanos(limits::TURN_POLL)));
+        for first in self.active.values_mut().filter(|fault| fault.turn == Some(Turn::First)) {
             first.until = first.until.saturating_add(by);
         }
     }
 
-    /// Whether a fault that is due to be healed stays in force, because it has shown nothing yet.
-    fn is_given_more_time(&mut self, id: FaultId, now: Nanos, out: &mut Vec<Action>) -> bool {
-        let Some(fault) = self.in_force.get_mut(&id) else { return false };
+    /// Extends an expired fault that has steps left or no effect yet. Returns whether it did.
+    fn extend_if_needed(&mut self, id: FaultId, now: Nanos, out: &mut Vec<Action>) -> bool {
+        let Some(fault) = self.active.get_mut(&id) else { return false };
         if self.restarts.expire(id) {
             fault.until = Nanos::MAX;
             return true;
         }
-        self.operator.liars.count(id);
+        self.operator.liars.request_counts(id);
         // A group without any effect makes the run vacuous, so the cluster gets time to recover.
-        let patience = match self.effective.contains(fault.kind.group_name()) {
+        let extension = match self.effective.contains(fault.kind.group_name()) {
             true => 0,
-            false => self.operator.patience.saturating_mul(limits::FIRST_EFFECT_FACTOR),
+            false => self.operator.timeout.saturating_mul(limits::FIRST_EFFECT_FACTOR),
         };
-        let patience = patience.max(nanos(limits::EFFECT_PATIENCE));
-        let last = match fault.shown {
-            Shown::Yes => return false,
+        let extension = extension.max(nanos(limits::EFFECT_TIMEOUT));
+        let last = match fault.effect_state {
+            EffectState::Observed => return false,
             _ if fault.stage_end.is_some() => return false,
-            // A request that is not granted yet affects no other fault.
-            Shown::Unasked if fault.links.is_empty() && !self.is_closed => {
+            // An ungranted request does not disturb other faults, so it needs no limit.
+            EffectState::Unobserved if fault.links.is_empty() && !self.is_closed => {
                 fault.until = now.saturating_add(nanos(limits::EFFECT_POLL));
                 return true;
             }
-            Shown::Unasked | Shown::Unhit => now.saturating_add(patience),
-            Shown::NotBefore(last) => last,
+            EffectState::Unobserved | EffectState::NoDiskHit => now.saturating_add(extension),
+            EffectState::ExtendedUntil(last) => last,
         };
         let longest = self.source.confirmation.map(nemesis::episodes::extended_max);
         let last = longest.map_or(last, |it| last.min(fault.since.saturating_add(nanos(it))));
         if now >= last {
             return false;
         }
-        fault.shown = Shown::NotBefore(last);
+        fault.effect_state = EffectState::ExtendedUntil(last);
         fault.until = now.saturating_add(nanos(limits::EFFECT_POLL)).min(last);
         if !fault.links.is_empty() {
             out.push(Action::Count(id));
@@ -340,38 +335,36 @@ impl Faults {
         true
     }
 
-    /// Lets nothing more come. What is in force is due to be healed, and [`Faults::advance`] does
-    /// so, except while a fault is given more time to take effect.
+    /// Ends the fault phase. The next [`Faults::advance`] heals the active faults, except those
+    /// that it extends.
     pub fn close(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        for pending in self.agenda.clear() {
+        for pending in self.queue.clear() {
             skip(&pending, now, Skip::TOO_LATE, out);
         }
         self.is_closed = true;
         self.restarts.close(now);
-        for fault in self.in_force.values_mut() {
+        for fault in self.active.values_mut() {
             fault.until = fault.until.min(now);
         }
     }
 
-    /// Whether a fault has come since this was last asked at which all clients are to do something at once.
+    /// Whether a fault injected since the last call triggers a rush of the clients.
     pub fn take_rush(&mut self) -> bool {
-        std::mem::take(&mut self.sets_off_rush)
+        std::mem::take(&mut self.triggers_rush)
     }
 
-    /// Whether nothing is in force.
     pub fn is_healed(&self) -> bool {
-        self.in_force.is_empty()
+        self.active.is_empty()
     }
 
-    /// The run is over: nothing more is injected, what is in force ends with the nodes, and what
-    /// it did until now is recorded.
+    /// At shutdown: discards pending faults, and records the active ones as ended with the run.
     pub fn end_all(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        self.agenda.clear();
-        let in_force = std::mem::take(&mut self.in_force);
-        if in_force.values().any(|fault| !fault.links.is_empty()) {
+        self.queue.clear();
+        let active = std::mem::take(&mut self.active);
+        if active.values().any(|fault| !fault.links.is_empty()) {
             out.push(Action::PublishLinks(self.table()));
         }
-        for (id, fault) in in_force {
+        for (id, fault) in active {
             if !fault.links.is_empty() {
                 out.push(Action::Count(id));
             }
@@ -382,7 +375,7 @@ impl Faults {
         }
     }
 
-    /// Evidence of a healed fault comes soon after, or never.
+    /// Remembers a bounded number of healed faults, since late evidence arrives soon or never.
     fn keep_healed(&mut self, id: FaultId, kind: &'static FaultKind) {
         self.healed.push_back((id, kind));
         if self.healed.len() > limits::HEALED_KEPT {
@@ -422,13 +415,13 @@ impl Faults {
         storage::mark_corrupt(&plan, nodes);
         let flap = Flap::begin(kind, &plan.params, now);
         let rounds = Rounds::begin(kind, &plan.params, now);
-        // What led here must be on disk before the fault is: a crash of the machine under it
-        // must not take the record along.
+        // Write-ahead: the record is flushed before the fault is applied, so that it survives a
+        // crash that the fault causes.
         let targets = plan.targets.clone();
         let (params, cause) = (Json::Object(plan.params), pending.cause);
         let mut event = event_of(id, now, FaultOp::Inject, kind, targets, params, Json::Null);
         event.trigger = cause;
-        // Where something else may end it, how long it lasted is known when it is healed.
+        // If an event may end the fault early, only the heal records its duration.
         let ends_early = pending.ends_with.is_some()
             || pending.stage_end.is_some()
             || pending.turn == Some(Turn::First);
@@ -438,16 +431,20 @@ impl Faults {
             plan.action,
             FaultAction::Restart(_, Restart::Switch { .. } | Restart::Empty | Restart::Stale)
         );
-        event.leader = leader.filter(|_| !self.is_exact && !has_fixed_targets);
+        event.leader = leader.filter(|_| !self.is_deterministic && !has_fixed_targets);
         out.push(Action::Fault(event));
         out.push(Action::Flush);
         let mut links = Vec::new();
         let mut clocks = Vec::new();
         let mut damage = None;
-        self.agenda.came(now, id, hit(&plan.action, &plan.targets, &view, nodes.leader()));
-        self.sets_off_rush |= self.source.heuristics.has(Heuristic::Rush)
+        self.queue.injected(
+            now,
+            id,
+            main_target(&plan.action, &plan.targets, &view, nodes.leader()),
+        );
+        self.triggers_rush |= self.source.heuristics.has(Heuristic::Rush)
             && self.rushes.at(u64::from(id.0)).chance(RUSH_SHARE);
-        let is_asked_for = matches!(
+        let needs_request = matches!(
             plan.action,
             FaultAction::Transfer(_)
                 | FaultAction::Members(_)
@@ -511,18 +508,22 @@ impl Faults {
         let has_links = !links.is_empty();
         let (ends_with, turn) = (pending.ends_with, pending.turn);
         let until = pending.lasts.map_or(Nanos::MAX, |lasts| now.saturating_add(lasts));
-        let shown = if has_links || is_asked_for { Shown::Unasked } else { Shown::Yes };
-        let shown = match kind.group {
-            Some(Group::Disk) => Shown::Unhit,
-            _ => shown,
+        let effect_state = if has_links || needs_request {
+            EffectState::Unobserved
+        } else {
+            EffectState::Observed
+        };
+        let effect_state = match kind.group {
+            Some(Group::Disk) => EffectState::NoDiskHit,
+            _ => effect_state,
         };
         let targets = plan.targets;
-        let fault = InForce {
+        let fault = ActiveFault {
             kind,
             since: now,
             until: pending.stage_end.unwrap_or(until),
             stage_end: pending.stage_end,
-            shown,
+            effect_state,
             flap,
             rounds,
             impact,
@@ -533,14 +534,14 @@ impl Faults {
             ends_with,
             turn,
         };
-        self.in_force.insert(id, fault);
+        self.active.insert(id, fault);
         if has_links {
             out.push(Action::PublishLinks(self.table()));
         }
         if turn == Some(Turn::Leader) {
-            // The node that crashed first returns.
-            let is_first = |fault: &InForce| fault.turn == Some(Turn::First);
-            let first = self.in_force.iter().find(|(_, fault)| is_first(fault)).map(|(id, _)| *id);
+            // The first victim of the rolling crash restarts now.
+            let is_first = |fault: &ActiveFault| fault.turn == Some(Turn::First);
+            let first = self.active.iter().find(|(_, fault)| is_first(fault)).map(|(id, _)| *id);
             if let Some(first) = first {
                 self.heal(first, now, nodes, out);
             }
@@ -573,14 +574,14 @@ impl Faults {
     }
 
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
-        let Some(fault) = self.in_force.remove(&id) else { return };
+        let Some(fault) = self.active.remove(&id) else { return };
         if !fault.links.is_empty() {
             out.push(Action::PublishLinks(self.table()));
             out.push(Action::Count(id));
         }
         for (node, _) in fault.clocks {
-            // Another fault may still have a say.
-            let others = self.in_force.values().flat_map(|fault| &fault.clocks);
+            // Another clock fault may still be active on this node.
+            let others = self.active.values().flat_map(|fault| &fault.clocks);
             let mut setting =
                 others.filter(|(other, _)| *other == node).map(|(_, setting)| *setting);
             let clock = setting.next_back().unwrap_or_default();
@@ -598,7 +599,7 @@ impl Faults {
         }
         let (continued, restarted) = nodes.release(id, out);
         let mut evidence = json!({});
-        if let Some(why) = self.operator.drop_errand(id) {
+        if let Some(why) = self.operator.cancel(id) {
             evidence["in_vain"] = json!(why);
         }
         if let Some(flap) = fault.flap {
@@ -614,10 +615,10 @@ impl Faults {
         self.keep_healed(id, fault.kind);
     }
 
-    /// The rules of all faults in force.
+    /// The link rules of all active faults.
     fn table(&self) -> LinkTable {
         let mut table = LinkTable::default();
-        for (id, fault) in &self.in_force {
+        for (id, fault) in &self.active {
             if fault.flap.is_some_and(|flap| flap.is_up) {
                 continue;
             }
@@ -629,8 +630,8 @@ impl Faults {
     }
 }
 
-/// The node that a fault is about: the leader, if it is among those that it hits or is to hand over.
-fn hit(
+/// A fault's main target: the leader if the fault affects it, else the first target.
+fn main_target(
     action: &FaultAction,
     targets: &[NodeId],
     nodes: &[NodeView],
@@ -642,7 +643,7 @@ fn hit(
     led.or(targets.first()).cloned()
 }
 
-/// The fault came, and can do nothing.
+/// Records a due fault that cannot be injected.
 fn skip(pending: &PendingFault, now: Nanos, why: &str, out: &mut Vec<Action>) {
     let evidence = json!({ "effective": false, "reason": why });
     let (id, kind, targets) = (pending.id, pending.kind, pending.targets.clone());

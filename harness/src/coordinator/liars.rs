@@ -1,8 +1,8 @@
-//! The operator's requests for the fault `lie`.
+//! The operator's requests for the `lie` fault.
 //!
-//! A node tells how often it lied only when it stops. So a fault that is due to be healed first
-//! asks its nodes to stop, and asks those that told no lie to start again. A node stops lying when
-//! its process ends, and its next incarnation is asked anew.
+//! A node reports its number of lies only in the reply to `stop_lying`. So an expired fault first
+//! stops its nodes, and restarts those that have not lied yet, with another seed. A process exit
+//! ends the lying, so the next incarnation gets a new `lie` request.
 
 use protocol::NodeId;
 use protocol::any::AnyRequest;
@@ -11,11 +11,11 @@ use serde_json::{Map, Value as Json, json};
 use super::operator::Evidence;
 use crate::net::FaultId;
 
-/// The nodes that lie, or are asked to.
+/// The nodes that lie, or have a `lie` or `stop_lying` request outstanding.
 #[derive(Default)]
-pub struct Liars(Vec<Liar>);
+pub struct LieRequests(Vec<LyingNode>);
 
-struct Liar {
+struct LyingNode {
     node: NodeId,
     fault: FaultId,
     seed: u32,
@@ -33,18 +33,18 @@ enum State {
     Stopping,
 }
 
-impl Liars {
+impl LieRequests {
     /// Whether an earlier fault is not done with this node.
     pub fn has(&self, node: &NodeId) -> bool {
         self.0.iter().any(|liar| liar.node == *node)
     }
 
     pub fn begin(&mut self, fault: FaultId, node: NodeId, seed: u32) {
-        self.0.push(Liar { node, fault, seed, state: State::Starting, is_over: false });
+        self.0.push(LyingNode { node, fault, seed, state: State::Starting, is_over: false });
     }
 
-    /// Asks the nodes of a fault for their counts.
-    pub fn count(&mut self, fault: FaultId) {
+    /// Asks the nodes of a fault to stop and report their counts.
+    pub fn request_counts(&mut self, fault: FaultId) {
         for liar in self.0.iter_mut().filter(|it| it.fault == fault && it.state == State::Lying) {
             liar.state = State::Stopping;
         }
@@ -57,14 +57,14 @@ impl Liars {
         }
     }
 
-    /// A node's process has ended.
+    /// Makes the node's next incarnation lie again, unless its fault is healed.
     pub fn exited(&mut self, node: &NodeId) {
         self.0.retain(|liar| liar.node != *node || !liar.is_over);
         self.0.iter_mut().filter(|it| it.node == *node).for_each(|it| it.state = State::Starting);
     }
 
-    /// The next request and its node. Nodes take turns, because one may be down.
-    pub fn wish(&self, turn: usize) -> Option<(&NodeId, AnyRequest)> {
+    /// The next request and its node, in round-robin order because a node may be down.
+    pub fn pending_request(&self, turn: usize) -> Option<(&NodeId, AnyRequest)> {
         let waiting = self.0.iter().filter(|liar| liar.state != State::Lying);
         let liar = waiting.clone().nth(turn.checked_rem(waiting.count())?)?;
         let request = match liar.state {
@@ -101,8 +101,8 @@ mod tests {
     const FAULT: FaultId = FaultId(3);
 
     /// Answers the next request, which must be of this type.
-    fn answer(liars: &mut Liars, kind: &str, lies: u64) -> Option<Evidence> {
-        let (node, request) = liars.wish(0).unwrap();
+    fn answer(liars: &mut LieRequests, kind: &str, lies: u64) -> Option<Evidence> {
+        let (node, request) = liars.pending_request(0).unwrap();
         assert_eq!(request.kind(), kind);
         let body = json!({ "type": format!("{kind}_ok"), "lies": lies });
         liars.answered(&node.clone(), body.as_object().unwrap())
@@ -110,16 +110,16 @@ mod tests {
 
     #[test]
     fn a_node_is_asked_again_after_a_restart_and_until_it_has_lied() {
-        let (mut liars, node) = (Liars::default(), NodeId::new("n2"));
+        let (mut liars, node) = (LieRequests::default(), NodeId::new("n2"));
         liars.begin(FAULT, node.clone(), 7);
         assert_eq!(answer(&mut liars, "lie", 0), None);
-        assert!(liars.wish(0).is_none());
+        assert!(liars.pending_request(0).is_none());
         liars.exited(&node);
         answer(&mut liars, "lie", 0);
-        liars.count(FAULT);
+        liars.request_counts(FAULT);
         assert_eq!(answer(&mut liars, "stop_lying", 0), None);
         answer(&mut liars, "lie", 0);
-        liars.count(FAULT);
+        liars.request_counts(FAULT);
         let evidence = json!({ "effective": true, "liar": "n2", "lies": 4 });
         assert_eq!(answer(&mut liars, "stop_lying", 4), Some((FAULT, evidence)));
         assert!(!liars.has(&node));
@@ -127,11 +127,11 @@ mod tests {
 
     #[test]
     fn a_heal_stops_every_node_that_may_lie() {
-        let mut liars = Liars::default();
+        let mut liars = LieRequests::default();
         ["n1", "n2"].into_iter().for_each(|node| liars.begin(FAULT, node.into(), 7));
         liars.end(FAULT);
         liars.exited(&"n1".into());
         assert_eq!(answer(&mut liars, "stop_lying", 0).unwrap().1["effective"], false);
-        assert!(liars.wish(0).is_none());
+        assert!(liars.pending_request(0).is_none());
     }
 }

@@ -1,85 +1,78 @@
-//! Limits of the coordinator, named.
+//! The coordinator's timeouts and bounds.
 
 use std::time::Duration;
 
-/// Pause of a client before it tries again where it was refused, at least and (exclusive) at most.
+/// The range of a client's back-off after a refusal.
 pub const RETRY_PAUSE_MS: std::ops::Range<u64> = 5..25;
 
-/// Hints followed at once within one operation; later ones are followed after a pause, because
-/// nodes may point at each other.
+/// Leader hints that one operation follows without a back-off. Nodes may point at each other.
 pub const HINTS_FOLLOWED_AT_ONCE: u32 = 2;
 
-/// A node that was asked to stop and has not is killed after this long.
+/// The grace period between SIGTERM and SIGKILL at shutdown.
 pub const ORDERLY_STOP: Duration = Duration::from_secs(5);
 
-/// After a kill, the kernel may take this long to end the process before the harness gives up.
-pub const KILL: Duration = Duration::from_secs(30);
+/// The harness fails if a process has not exited this long after SIGKILL.
+pub const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Processes that are to start, to end or to continue may take this long, all in all, when
-/// everything is healed; after that the harness gives up.
-pub const SETTLE: Duration = Duration::from_secs(60);
+/// The harness fails if pending starts, exits and SIGCONTs take longer than this after the last
+/// heal.
+pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The end of a try that was given up may take this long to be reported before the harness gives
-/// itself up: only an error of its own explains it.
-pub const ABANDON: Duration = Duration::from_secs(30);
+/// The harness fails if the driver takes longer to report the end of an abandoned attempt.
+pub const ABANDON_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The operator waits at least this long for an answer (two election timeouts, if that is longer),
-/// pauses after a request, and asks anew for members that an earlier request may still change.
-pub const OPERATOR: Duration = Duration::from_secs(1);
+/// The operator's minimum request timeout. Two election timeouts apply if they are longer.
+pub const OPERATOR_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause between two requests of the operator.
 pub const OPERATOR_PAUSE: Duration = Duration::from_millis(50);
-pub const ASSERT: Duration = Duration::from_secs(1);
+/// How often the operator repeats a membership that an indeterminate request may still change.
+pub const MEMBERSHIP_REFRESH: Duration = Duration::from_secs(1);
 
 /// Delay before the restart of a node that exited during a membership change.
 pub const JOIN_RETRY: Duration = Duration::from_secs(1);
 
-/// A wait for progress is extended while nodes that are behind catch up, up to this many times
-/// its limit.
+/// While lagging nodes catch up, the recovery limit is extended up to this factor.
 pub const CATCH_UP_FACTOR: u64 = 4;
 
-/// While progress is waited for, clients of a limited rate begin operations at least this often,
-/// all together.
+/// The maximum time between invocations during recovery, over all clients.
 pub const RECOVERY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// After the last heal, a client waits at most this long for turns that it took early.
-pub const BORROWED_TURNS: Duration = Duration::from_secs(2);
+/// After the last heal, rushed operations delay a client's next one by at most this long.
+pub const RUSH_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// A link fault that was due to be healed and has met no message yet stays in force until it has,
-/// up to this long.
-pub const EFFECT_PATIENCE: Duration = Duration::from_secs(5);
+/// The maximum extension of an expired fault that has had no effect yet.
+pub const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Until a fault of its group has taken effect, it stays up to this many request timeouts of the
-/// operator (8 election timeouts), if that is longer: enough for a restart and several elections.
+/// Until a fault of its group has taken effect, the extension is at least this many operator
+/// timeouts (8 election timeouts): enough for a restart and several elections.
 pub const FIRST_EFFECT_FACTOR: u64 = 4;
 
-/// How often such a fault is asked for what it did.
+/// How often an extended fault is checked for an effect.
 pub const EFFECT_POLL: Duration = Duration::from_millis(50);
 
-/// Where nodes crash in turn, the next crash waits up to this long for the nodes before it to return, and
-/// looks at them this often.
-pub const TURN_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a rolling crash waits for earlier victims to recover, and how often it checks.
+pub const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 pub const TURN_POLL: Duration = Duration::from_millis(50);
 
-/// Healed faults whose late evidence is still taken.
+/// The number of healed faults whose late evidence is still recorded.
 pub const HEALED_KEPT: usize = 64;
 
-/// Operations answered after the last heal before clients only read.
-pub const BEFORE_CALM: u64 = 3;
+/// The number of answers after the last heal before the read-only phase begins.
+pub const ANSWERS_BEFORE_READ_ONLY: u64 = 3;
 
-/// How long operations under way may take to end before the last reads, and how long the last
-/// reads may be retried.
+/// The time limit for draining pending operations, and again for the final reads.
 pub const FINAL_READS: Duration = Duration::from_secs(10);
 
 /// The pause after a final operation that made no progress.
-pub const LOOK_PAUSE: Duration = Duration::from_millis(100);
+pub const FINAL_OP_PAUSE: Duration = Duration::from_millis(100);
 
-/// Contract breaches noted of a run; more are of no further use.
+/// The maximum number of contract breaches in the manifest.
 pub const BREACHES_NOTED: usize = 20;
 
-/// Where nodes break the contract, the run ends after so many operations of unknown outcome if none
-/// had another.
-pub const NOT_UNDERSTOOD: u64 = 5;
+/// After a contract breach, a run ends at this many indeterminate operations if none was definite.
+pub const INDETERMINATE_AFTER_BREACH_MAX: u64 = 5;
 
-/// After the last heal clients wait for an answer at least this long, however short their patience was.
+/// The minimum operation timeout after the last heal.
 pub const HEALED_OP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Rejections after which an operation type that never succeeded is unsupported: if all nodes

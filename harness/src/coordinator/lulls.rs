@@ -1,4 +1,4 @@
-//! Lulls: periods in which clients skip most of their turns.
+//! Lulls: periods in which clients skip most of their operations.
 //!
 //! A steady load hides bugs. New entries and snapshots repair a stuck follower, and logs of different
 //! lengths leave few nodes that can win an election.
@@ -9,7 +9,7 @@ use super::event::Nanos;
 
 /// The shares of periods that are lulls, of which a seed draws one.
 const LULL_SHARES: [f64; 3] = [0.3, 0.7, 1.0];
-/// The shares of turns that clients take in a lull, of which each lull draws one.
+/// The shares of operations that are invoked during a lull, of which each lull draws one.
 const TURN_SHARES: [f64; 4] = [0.0, 0.15, 0.3, 0.4];
 
 #[derive(Clone, Debug)]
@@ -29,9 +29,9 @@ impl Lulls {
         *self = Lulls::new(seed, self.period, self.min_ok);
     }
 
-    /// Whether a turn at this time is skipped, after `ok` successes.
+    /// Whether an operation that is due now is skipped, after `ok` successes.
     pub fn skips(&self, now: Nanos, ok: u64) -> bool {
-        // Odd counters are periods, and even ones are turns.
+        // Odd counters key periods, and even ones key operations.
         let mut period = self.draws.at((now / self.period) << 1 | 1);
         let lull_share = self.draws.at(0).pick(&LULL_SHARES).copied().unwrap_or(0.0);
         let turn_share = period.pick(&TURN_SHARES).copied().unwrap_or(1.0);

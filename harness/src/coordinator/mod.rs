@@ -1,14 +1,12 @@
-//! The coordinator: decides everything that happens in a run, and does none of it.
+//! The coordinator: a deterministic state machine that makes all decisions of a run.
 //!
-//! It takes [`Event`]s with the time at which they happened and answers with [`Action`]s; a driver
-//! carries them out. It has no clock, socket, file or thread, and every random choice is keyed by
-//! the seed, so that the same events lead to the same actions.
+//! It consumes timestamped [`Event`]s and returns [`Action`]s, which a driver executes. It does no
+//! I/O, reads no clock, and keys every random choice by the seed, so equal events produce equal
+//! actions.
 //!
-//! A run goes through phases: nodes start and a leader is waited for; the workload runs while
-//! faults come and go; everything heals and progress is waited for, the workload still running;
-//! operations under way end and every live key is read once more; nodes are stopped.
+//! A run has five stages: startup, until the cluster serves; the workload under faults; recovery,
+//! with all faults healed and the workload still running; final reads of every live key; shutdown.
 
-mod agenda;
 mod aim;
 mod answers;
 mod client;
@@ -22,6 +20,7 @@ mod lost_data;
 mod lulls;
 mod nodes;
 mod op_script;
+mod op_source;
 mod operator;
 mod pacing;
 mod pending_fault;
@@ -71,7 +70,7 @@ use support::Support;
 pub use totals::Totals;
 use transient::Transient;
 
-/// What fixes a run.
+/// The parameters of a run.
 pub struct Plan {
     /// The members, then the twins.
     pub nodes: Vec<NodeId>,
@@ -84,22 +83,22 @@ pub struct Plan {
     pub seed: u64,
     /// Number of clients.
     pub clients: usize,
-    /// Operations a second of all clients together; `None`: closed loop.
+    /// Operations per second over all clients; `None`: closed loop.
     pub rate: Option<f64>,
-    /// After this long an operation's outcome is called unknown.
+    /// The timeout after which an operation is indeterminate.
     pub op_timeout: Duration,
     /// Kinds of faults to draw from.
     pub faults: Vec<&'static FaultKind>,
-    /// Moments that drawn faults may wait for: those that the mode can report.
+    /// The predefined triggers that the backend can report, for drawn faults to wait for.
     pub moments: Vec<&'static Moment>,
     /// The protocol family of the system.
     pub family: &'static Family,
     /// When a block is final, if the system declares it.
     pub confirmation: Option<Confirmation>,
-    /// Whether a short run uses only a few kinds of faults and moments, as in lockstep, where runs are cheap.
+    /// Whether a run uses only a few fault kinds and moments. Suits lockstep, where runs are cheap.
     pub is_focused: bool,
-    /// Whether runs are long enough for crashes in a row ([`crate::nemesis::relay`]).
-    pub has_relays: bool,
+    /// Whether runs are long enough for rolling crashes ([`crate::nemesis::relay`]).
+    pub has_rolling_crashes: bool,
     pub heuristics: Heuristics,
     /// A run with fewer successful operations is vacuous.
     pub min_ok: u64,
@@ -107,26 +106,26 @@ pub struct Plan {
     pub availability: Option<Terms>,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
-    /// Whether the same seed does the same again.
-    pub is_exact: bool,
-    /// What `adversary` knows of the protocol.
+    /// Whether the seed determines the whole run.
+    pub is_deterministic: bool,
+    /// The protocol knowledge of the `adversary` fault.
     pub aim: crate::nemesis::adversary::Aim,
-    /// Faults spelt out, with their kinds.
+    /// Scripted faults, with their kinds.
     pub script: Vec<(FaultScript, &'static FaultKind)>,
-    /// How far faults of these kinds may set a clock off from the run's time, where there is a limit.
+    /// The maximum clock offset of each fault kind that has a limit.
     pub clock_errors_max: BTreeMap<&'static str, Nanos>,
-    /// Operations spelt out: if there are any, clients begin no others.
+    /// Scripted operations. If there are any, they replace those of the workload.
     pub operations: Vec<(OpScript, Operation)>,
-    /// How long the workload runs under faults, and how often they come.
+    /// The duration of the fault phase, and the frequency and duration of faults.
     pub pace: Pace,
-    /// How long the nodes may take from their first start until they serve.
+    /// The time limit from the first start until the cluster serves.
     pub start_limit: Duration,
     /// How long the healed cluster may take to make progress.
     pub recovery_limit: Duration,
     /// How long final reads may lack an acknowledged append, if that is checked.
     pub durable_within: Option<Duration>,
-    /// Whether a node that ended by itself may be started again: its system promises that state
-    /// survives. Where it does not, the harness would make it forget what it never vowed to keep.
+    /// Whether the system promises that its state survives a crash. If not, a node that exits by
+    /// itself stays down: a restart would lose state that the system never promised to keep.
     pub durable: bool,
     /// Whether a node may forward a request to a peer that replies to the client.
     pub forwards: bool,
@@ -136,29 +135,26 @@ pub struct Plan {
     pub membership: Option<Membership>,
     /// The initial and the target version, if the client program takes `prepare_upgrade`.
     pub upgrade_hook: Option<[Option<String>; 2]>,
-    /// Whether a client's request that comes twice is applied once.
+    /// Whether the system applies a duplicated client request at most once.
     pub retry_safe: bool,
-    /// The nodes' timing.
     pub timing: Timing,
-    /// Whether nodes say what they hold themselves, so that it can be compared.
-    pub tells_replicas: bool,
-    /// What clients do.
+    /// Whether nodes support `local-read`, so that replicas can be compared.
+    pub has_local_reads: bool,
     pub workload: Behaviours,
 }
 
 impl Plan {
-    /// All senders of requests: the clients, and after them the operator, which asks for other
-    /// leaders and members.
-    pub fn speakers(&self) -> usize {
+    /// The number of request senders: the clients, followed by the operator.
+    pub fn senders(&self) -> usize {
         self.clients + 1
     }
 
-    /// A request that shows whether a node serves, and changes nothing that counts.
+    /// The readiness probe: a request without an effect on the checked state.
     pub fn probe(&self) -> AnyRequest {
         self.workload.probe()
     }
 
-    /// Whether any fault may wait for something that the cluster does.
+    /// Whether any fault may wait for a trace event or a message.
     pub fn has_triggers(&self) -> bool {
         !self.moments.is_empty()
             || self.script.iter().any(|(script, _)| stage::triggers(script).next().is_some())
@@ -188,49 +184,48 @@ pub struct Coordinator {
     /// With `availability` in real time, until the last heal.
     host_load: Option<HostLoad>,
     probes_from: Note,
-    /// How the run will be said to have ended.
     ending: Ending,
-    /// If nodes say what they hold.
+    /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
     /// `None` after an unexpected exit: a configuration error must not mask that finding.
     support: Option<Support>,
     breaches: usize,
-    /// The first of them.
+    /// The first contract breach.
     breach: Option<String>,
 }
 
-/// What a run looks like now, for people.
+/// The state of a run, for the progress display.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Snapshot {
     /// The phase, in a word or two.
     pub phase: &'static str,
     /// Outcomes so far.
     pub totals: Totals,
-    /// The leader, if a node says that it leads.
+    /// The node that reports being the leader.
     pub leader: Option<NodeId>,
-    /// Whether nodes say who leads: not all offer `status`.
-    pub tells_leader: bool,
-    /// Nodes that run and are not stopped.
+    /// Whether any node has answered `status`, which is optional.
+    pub has_status: bool,
+    /// Nodes that are running and not paused.
     pub nodes_awake: usize,
-    /// Faults in force.
+    /// The active faults.
     pub faults: Vec<String>,
-    /// While nodes start: those that keep the cluster from serving.
+    /// During startup: the nodes that keep the cluster from serving.
     pub unready: Vec<NodeId>,
-    /// And how, in a sentence; empty once the cluster serves.
+    /// During startup: why the cluster does not serve yet. Empty afterwards.
     pub waits_for: String,
     /// The first breach of the node contract.
     pub breach: Option<String>,
 }
 
 impl Coordinator {
-    /// A run that has not begun.
+    /// Creates the coordinator of a run. [`Coordinator::begin`] starts it.
     pub fn new(plan: Plan) -> Self {
-        let replicas = plan.tells_replicas.then(|| {
+        let replicas = plan.has_local_reads.then(|| {
             let mut replicas = Replicas::new(plan.clients, plan.client_nodes.clone());
             plan.workload.replica_keys().iter().for_each(|key| replicas.used(key));
             replicas
         });
-        let probes_faults = plan.availability.is_some() && !plan.is_exact;
+        let probes_faults = plan.availability.is_some() && !plan.is_deterministic;
         let members = plan.byzantine.members(&plan.nodes).to_vec();
         // Checks of progress during faults need a steady load.
         let has_lulls = plan.heuristics.has(Heuristic::Lulls)
@@ -265,7 +260,7 @@ impl Coordinator {
                 pace: plan.pace,
                 moments: plan.moments,
                 is_focused: plan.is_focused,
-                has_relays: plan.has_relays,
+                has_rolling_crashes: plan.has_rolling_crashes,
                 heuristics: plan.heuristics,
                 availability: plan.availability,
                 confirmation: plan.confirmation,
@@ -274,7 +269,7 @@ impl Coordinator {
                 nodes: members.len(),
                 clients: plan.clients,
                 can_halt: plan.can_halt,
-                is_exact: plan.is_exact,
+                is_deterministic: plan.is_deterministic,
                 operator: Operator::new(plan.clients, members, &plan.timing)
                     .with_membership(plan.membership),
             })
@@ -298,7 +293,7 @@ impl Coordinator {
         }
     }
 
-    /// Begins: starts all nodes.
+    /// Starts all nodes.
     pub fn begin(&mut self, now: Nanos) -> Vec<Action> {
         let mut out = Vec::new();
         self.phase = Phase::Starting { until: now.saturating_add(nanos(self.start_limit)) };
@@ -330,12 +325,12 @@ impl Coordinator {
         }
     }
 
-    /// Whether [`Action::Finish`] has been given.
+    /// Whether [`Action::Finish`] has been emitted.
     pub fn is_finished(&self) -> bool {
         matches!(self.phase, Phase::Finished)
     }
 
-    /// Which events triggers wait for. It changes only with events and wake-ups.
+    /// The event types that triggers wait for. Changes only in [`Coordinator::handle`].
     pub fn armed(&self) -> Armed {
         let mut armed = Armed::default();
         if self.is_under_faults() {
@@ -350,11 +345,11 @@ impl Coordinator {
         matches!(self.phase, Phase::Running { .. })
     }
 
-    /// Whether all faults are over, and the system is to show what it holds.
+    /// Whether all faults are healed and the nodes are not yet being stopped.
     pub fn is_healed(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Recovering(_) | Phase::Draining | Phase::LastReads { .. } | Phase::Comparing
+            Phase::Recovering(_) | Phase::Draining | Phase::FinalReads { .. } | Phase::Comparing
         )
     }
 
@@ -363,12 +358,12 @@ impl Coordinator {
         &self.probes_from
     }
 
-    /// Whether nodes are being ended: nothing that they still do counts.
+    /// Whether the nodes are being stopped. Their further behaviour is not judged.
     pub fn is_stopping(&self) -> bool {
         matches!(self.phase, Phase::Stopping { .. } | Phase::Finished)
     }
 
-    /// What the run looks like now.
+    /// The current state, for the progress display.
     pub fn snapshot(&self) -> Snapshot {
         let view = self.nodes.view();
         let is_starting = matches!(self.phase, Phase::Starting { .. });
@@ -376,28 +371,28 @@ impl Coordinator {
             phase: self.phase.name(),
             totals: self.clients.totals(),
             leader: self.nodes.leader().map(|at| view[at].id.clone()),
-            tells_leader: self.nodes.have_status(),
+            has_status: self.nodes.have_status(),
             nodes_awake: view.iter().filter(|node| node.up && !node.paused).count(),
-            faults: self.faults.in_force(),
+            faults: self.faults.active(),
             unready: if is_starting { self.unready() } else { Vec::new() },
             waits_for: if is_starting { self.why_not_serving() } else { String::new() },
             breach: self.breach.clone(),
         }
     }
 
-    /// Takes an event and answers with what to do.
+    /// Processes an event, and returns the actions to execute.
     pub fn handle(&mut self, now: Nanos, event: Event) -> Vec<Action> {
         let mut out = Vec::new();
         if self.is_finished() {
-            // What a fault did may be counted after the last node has gone.
+            // Fault counters may arrive after the last node has exited.
             if let Event::Counted { fault, counters } = event {
                 self.faults.counted(fault, &counters, now, &mut out);
             }
             return out;
         }
-        self.take(now, event, &mut out);
+        self.dispatch(now, event, &mut out);
         self.check_support(now, &mut out);
-        if self.understands_nothing() {
+        if self.is_contract_unusable() {
             self.stop(now, Ending::ContractBroken, &mut out);
         }
         self.advance(now, &mut out);
@@ -414,7 +409,7 @@ impl Coordinator {
         out
     }
 
-    fn take(&mut self, now: Nanos, event: Event, out: &mut Vec<Action>) {
+    fn dispatch(&mut self, now: Nanos, event: Event, out: &mut Vec<Action>) {
         match event {
             Event::Wakeup => {}
             Event::Started { node, incarnation, .. } => {
@@ -442,7 +437,7 @@ impl Coordinator {
             Event::Answered { msg_id, reply, .. } if Replicas::is_own(msg_id) => {
                 self.replicas.iter_mut().for_each(|it| it.answered(now, msg_id, &reply));
             }
-            Event::TryEnded { msg_id, why, .. } if Replicas::is_own(msg_id) => {
+            Event::AttemptEnded { msg_id, why, .. } if Replicas::is_own(msg_id) => {
                 self.replicas.iter_mut().for_each(|it| it.unanswered(now, msg_id, &why));
             }
             Event::Answered { client, msg_id, reply }
@@ -454,12 +449,12 @@ impl Coordinator {
                         self.faults.operator.answered_other(now, msg_id, &body)
                     }
                 };
-                self.faults.operated(evidence, now, out);
+                self.faults.record_evidence(evidence, now, out);
             }
-            Event::TryEnded { client, msg_id, sent, why }
+            Event::AttemptEnded { client, msg_id, sent, why }
                 if client == self.faults.operator.client() =>
             {
-                self.faults.operator.try_ended(now, msg_id, sent, &why);
+                self.faults.operator.attempt_ended(now, msg_id, sent, &why);
             }
             Event::Answered { client, msg_id, reply } => {
                 let workload = &mut self.workload;
@@ -473,9 +468,9 @@ impl Coordinator {
                 }
             }
             Event::Breached { node, what } => self.breached(node, what, out),
-            Event::TryEnded { client, msg_id, sent, why } => {
+            Event::AttemptEnded { client, msg_id, sent, why } => {
                 let workload = &mut self.workload;
-                self.clients.try_ended(client, msg_id, sent, &why, now, workload, out);
+                self.clients.attempt_ended(client, msg_id, sent, &why, now, workload, out);
             }
             Event::Polled { node, incarnation, report } => {
                 if self.nodes.polled(&node, incarnation, &report)
@@ -498,7 +493,7 @@ impl Coordinator {
                     self.stop(now, Ending::Unsupported(why), out);
                 }
             }
-            Event::Problem { node, problem } => self.nodes.has_problem(&node, problem),
+            Event::Problem { node, problem } => self.nodes.set_problem(&node, problem),
             Event::Counted { fault, counters } => self.faults.counted(fault, &counters, now, out),
             Event::Traced { node, event, late } => {
                 self.seen(now, &Seen::Trace { node: &node, event: &event }, late);
@@ -533,7 +528,7 @@ impl Coordinator {
         }
     }
 
-    /// Something that triggers may wait for.
+    /// Passes a trace event or a message to the triggers.
     fn seen(&mut self, now: Nanos, seen: &Seen<'_>, late: Nanos) {
         if self.is_under_faults() {
             self.faults.seen(now, seen, late);
@@ -558,7 +553,7 @@ impl Coordinator {
         let why = format!("node {node} could not be started: {why}");
         let ending = match self.phase {
             Phase::Starting { .. } => Ending::NeverServed(why),
-            // It did start before: something happened to the machine or the program file.
+            // The node has started before, so the machine or the executable has changed.
             _ => Ending::HarnessFailed(why),
         };
         self.stop(now, ending, out);
@@ -577,13 +572,13 @@ impl Coordinator {
         log_tail: Vec<String>,
         out: &mut Vec<Action>,
     ) {
-        let Some(struck_by) = self.nodes.exited(&node, incarnation) else { return };
+        let Some(killed_by) = self.nodes.exited(&node, incarnation) else { return };
         self.faults.operator.liars.exited(&node);
         self.faults.restarts.exited(&node, &status.to_string(), now, out);
         if by_us {
-            self.faults.killed(&node, &struck_by, &status.to_string(), now, out);
+            self.faults.killed(&node, &killed_by, &status.to_string(), now, out);
             if !matches!(self.phase, Phase::Stopping { .. }) {
-                // Its fault may have been healed before the kernel was done with the process.
+                // The fault may have been healed before the process exited.
                 self.nodes.start_if_free(&node, out);
             }
             return;
@@ -673,11 +668,11 @@ impl Coordinator {
         }
     }
 
-    /// Whether nodes break the contract and clients have not understood a single answer: it will not
-    /// get better.
-    fn understands_nothing(&self) -> bool {
+    /// Whether nodes breach the contract and several operations have ended without one definite
+    /// outcome. Such a run is not worth continuing.
+    fn is_contract_unusable(&self) -> bool {
         let Totals { ok, fail, info } = self.clients.totals();
-        ok + fail == 0 && info >= limits::NOT_UNDERSTOOD && self.breaches > 0
+        ok + fail == 0 && info >= limits::INDETERMINATE_AFTER_BREACH_MAX && self.breaches > 0
     }
 
     fn breached(&mut self, node: NodeId, what: String, out: &mut Vec<Action>) {
@@ -689,7 +684,7 @@ impl Coordinator {
     }
 }
 
-/// What a node printed last, for the end of a sentence.
+/// The tail of a node's log, as the last clause of an error message.
 pub fn end_of_log(lines: &[String]) -> String {
     match lines.is_empty() {
         true => "it printed nothing".to_owned(),

@@ -1,4 +1,4 @@
-//! The nodes: which incarnation runs, what holds it down or stopped, and how it sees itself.
+//! The coordinator's view of the nodes: incarnations, the faults that hold them, and their status.
 
 mod byzantine;
 mod processes;
@@ -23,8 +23,8 @@ pub struct Nodes {
     pub byzantine: Byzantine,
     /// The size of a quorum, if it is a Byzantine one.
     pub quorum: Option<usize>,
-    /// The last leader, and the one before it.
-    led: (Option<usize>, Option<usize>),
+    /// The current or last leader, and its predecessor.
+    leaders: (Option<usize>, Option<usize>),
     /// How many processes were started.
     starts: u64,
 }
@@ -35,39 +35,38 @@ pub struct Node {
     pub has_clients: bool,
     /// The incarnation that runs, or ran last.
     pub incarnation: u32,
-    /// What its process does.
     pub process: Process,
     /// How many processes were started before this one.
     starts_before: u64,
     /// Stopped by a signal, as the kernel confirmed.
     pub paused: bool,
     /// Faults that hold it down.
-    pub killed_by: BTreeSet<FaultId>,
-    /// Faults that hold its present incarnation stopped.
+    pub held_down_by: BTreeSet<FaultId>,
+    /// Faults that keep its current incarnation paused.
     pub paused_by: BTreeSet<FaultId>,
-    /// What it last said of itself, in this incarnation.
+    /// The latest health check of this incarnation.
     pub report: Report,
     /// Some incarnation has served a read. The replicas of some systems never do.
     has_served: bool,
-    /// What keeps it from serving, as far as a health check shows it: a clause such as `does not
-    /// answer`; empty: nothing is known.
+    /// Why it does not serve according to health checks, such as `does not answer`; empty if
+    /// unknown.
     pub problem: String,
-    /// Whether the running process was asked to end.
-    told_to_end: bool,
-    /// It is to come to a halt in its next step, which may never come.
+    /// Whether the process was sent SIGTERM or SIGKILL, or is to halt.
+    is_terminating: bool,
+    /// It is to be killed at a crash point of its next step, which may never come.
     halting: bool,
-    /// Faults that killed the process that runs now: its end is their evidence, even if they are
-    /// healed before the kernel is done with it.
-    struck_by: BTreeSet<FaultId>,
-    /// Faults whose stop signal is not confirmed yet.
-    stops_asked: BTreeSet<FaultId>,
-    /// A signal to continue was sent and is not confirmed yet.
+    /// Faults that killed the current process. Its exit is their evidence, even if they are healed
+    /// first.
+    killed_by: BTreeSet<FaultId>,
+    /// Faults whose SIGSTOP is not confirmed yet.
+    unconfirmed_stops: BTreeSet<FaultId>,
+    /// A SIGCONT is not confirmed yet.
     continuing: bool,
     /// Whether it is never started again.
     stays_down: bool,
     /// A membership change holds it down.
     is_retired: bool,
-    /// The fault that damaged its files, until it has shown what it makes of that.
+    /// The fault that corrupted its files, until the node exits or answers a health check.
     damaged_by: Option<FaultId>,
     /// It belongs to the minority that may lose durable data.
     pub is_corrupt: bool,
@@ -77,14 +76,13 @@ pub struct Node {
     supervised: processes::Supervised,
 }
 
-/// What a node's process does.
+/// The state of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Process {
-    /// There is none.
     None,
-    /// Asked for.
+    /// The start is requested, and not confirmed yet.
     Starting,
-    /// It runs (or is stopped).
+    /// Running or paused.
     Running,
 }
 
@@ -100,15 +98,15 @@ impl Nodes {
                 process: Process::None,
                 starts_before: 0,
                 paused: false,
-                killed_by: BTreeSet::new(),
+                held_down_by: BTreeSet::new(),
                 paused_by: BTreeSet::new(),
                 report: Report::Silent,
                 has_served: false,
                 problem: String::new(),
-                told_to_end: false,
+                is_terminating: false,
                 halting: false,
-                struck_by: BTreeSet::new(),
-                stops_asked: BTreeSet::new(),
+                killed_by: BTreeSet::new(),
+                unconfirmed_stops: BTreeSet::new(),
                 continuing: false,
                 stays_down: false,
                 is_retired: false,
@@ -119,10 +117,16 @@ impl Nodes {
                 supervised: processes::Supervised::default(),
             })
             .collect();
-        Nodes { nodes, byzantine: Byzantine::default(), quorum: None, led: (None, None), starts: 0 }
+        Nodes {
+            nodes,
+            byzantine: Byzantine::default(),
+            quorum: None,
+            leaders: (None, None),
+            starts: 0,
+        }
     }
 
-    /// The same nodes, of which only these serve client requests.
+    /// Restricts client requests to these nodes.
     pub fn with_clients_at(mut self, serving: &[NodeId]) -> Self {
         self.nodes.iter_mut().for_each(|node| node.has_clients = serving.contains(&node.id));
         self
@@ -137,25 +141,25 @@ impl Nodes {
         self.nodes.iter_mut().find(|node| node.id == *id)
     }
 
-    /// A health check shows what keeps a node from serving.
-    pub fn has_problem(&mut self, id: &NodeId, problem: String) {
+    /// Records why a node does not serve, according to a health check.
+    pub fn set_problem(&mut self, id: &NodeId, problem: String) {
         if let Some(node) = self.get_mut(id) {
             node.problem = problem;
         }
     }
 
-    /// The node, if this is the incarnation it is in.
-    fn present(&mut self, id: &NodeId, incarnation: u32) -> Option<&mut Node> {
+    /// The node, if this is its current incarnation.
+    fn current(&mut self, id: &NodeId, incarnation: u32) -> Option<&mut Node> {
         self.get_mut(id).filter(|node| node.incarnation == incarnation)
     }
 
-    /// What faults may see.
+    /// The nodes as fault kinds see them.
     pub fn view(&self) -> Vec<NodeView> {
         self.nodes
             .iter()
             .map(|node| NodeView {
                 id: node.id.clone(),
-                up: node.process == Process::Running && !node.told_to_end,
+                up: node.process == Process::Running && !node.is_terminating,
                 paused: node.paused || !node.paused_by.is_empty(),
                 processes: node.supervised.view(),
                 applied: match &node.report {
@@ -171,8 +175,7 @@ impl Nodes {
         self.nodes.iter().any(|node| matches!(node.report, Report::Status(_)))
     }
 
-    /// The node that says it leads, of the highest term if several do. A twin stands for its
-    /// original.
+    /// The node that reports being the leader in the highest term. A twin stands for its original.
     pub fn leader(&self) -> Option<usize> {
         (0..self.nodes.len())
             .filter(|&at| self.nodes[at].process == Process::Running)
@@ -186,13 +189,14 @@ impl Nodes {
 
     /// The leader before the current or last one.
     pub fn led_before(&self) -> Option<usize> {
-        self.led.1
+        self.leaders.1
     }
 
-    /// Whether each node that no fault holds answers, and one leads if they say who does.
-    pub fn serve(&self) -> bool {
+    /// Whether every correct node that no fault holds answers, and there is a leader if nodes
+    /// support `status`.
+    pub fn are_serving(&self) -> bool {
         let is_free = |node: &&Node| {
-            node.killed_by.is_empty()
+            node.held_down_by.is_empty()
                 && node.paused_by.is_empty()
                 && node.supervised.is_unaffected()
                 && !node.is_retired
@@ -200,17 +204,17 @@ impl Nodes {
         };
         let is_back = |node: &Node| match node.report {
             Report::Silent => false,
-            Report::Plain { serves: false } if node.has_served => false,
+            Report::NoStatus { serves: false } if node.has_served => false,
             _ => node.process == Process::Running,
         };
         let mut free = self.correct().filter(is_free);
         free.all(is_back) && (self.leader().is_some() || !self.have_status())
     }
 
-    /// The nodes whose turn it is to crash.
+    /// The next victims of a rolling crash.
     pub fn next_in_turn(&self, turn: Turn, draw: &mut Draw) -> Vec<NodeId> {
         let runs = |at: &usize| {
-            self.nodes[*at].process == Process::Running && !self.nodes[*at].told_to_end
+            self.nodes[*at].process == Process::Running && !self.nodes[*at].is_terminating
         };
         let mut running: Vec<usize> = (0..self.members()).filter(runs).collect();
         draw.shuffle(&mut running);
@@ -229,7 +233,7 @@ impl Nodes {
         running.iter().take(count).map(|&at| self.nodes[at].id.clone()).collect()
     }
 
-    /// What each correct node says of itself.
+    /// The latest `status` of each correct node.
     pub fn statuses(&self) -> impl Iterator<Item = (&Node, &Status)> {
         self.correct().filter_map(|node| match &node.report {
             Report::Status(status) => Some((node, status)),
@@ -237,32 +241,33 @@ impl Nodes {
         })
     }
 
-    /// Starts every node that is not there and not held down, also one that ended by itself.
+    /// Starts every node that is down and not held by a fault, including those that exited by
+    /// themselves.
     pub fn start_missing(&mut self, out: &mut Vec<Action>) {
         for node in &mut self.nodes {
             node.start_if_free(out);
         }
     }
 
-    /// Starts this node if it is not there and not held down.
+    /// Starts this node if it is down and not held.
     pub fn start_if_free(&mut self, id: &NodeId, out: &mut Vec<Action>) {
         if let Some(node) = self.get_mut(id) {
             node.start_if_free(out);
         }
     }
 
-    /// This node is never started again.
+    /// Keeps a node down for the rest of the run.
     pub fn stay_down(&mut self, id: &NodeId) {
         if let Some(node) = self.get_mut(id) {
             node.stays_down = true;
         }
     }
 
-    /// Kills a node that is no member, and holds it down.
+    /// Kills a removed member, and holds it down.
     pub fn retire(&mut self, id: &NodeId, out: &mut Vec<Action>) {
         let Some(node) = self.get_mut(id) else { return };
         node.is_retired = true;
-        if !node.told_to_end {
+        if !node.is_terminating {
             node.signal(NodeSignal::Kill, out);
         }
     }
@@ -276,10 +281,10 @@ impl Nodes {
         }
     }
 
-    /// A process runs.
+    /// Confirms the start of a process.
     pub fn started(&mut self, id: &NodeId, incarnation: u32) {
         let starts_before = self.starts;
-        if let Some(node) = self.present(id, incarnation)
+        if let Some(node) = self.current(id, incarnation)
             && node.process == Process::Starting
         {
             (node.process, node.starts_before) = (Process::Running, starts_before);
@@ -287,27 +292,28 @@ impl Nodes {
         }
     }
 
-    /// A process was seen stopped. Returns the faults that had asked for it and had no answer.
+    /// Confirms that a process is stopped. Returns the faults that waited for this confirmation.
     pub fn stopped(&mut self, id: &NodeId, incarnation: u32) -> BTreeSet<FaultId> {
-        let Some(node) = self.present(id, incarnation) else { return BTreeSet::new() };
+        let Some(node) = self.current(id, incarnation) else { return BTreeSet::new() };
         node.paused = true;
-        std::mem::take(&mut node.stops_asked)
+        std::mem::take(&mut node.unconfirmed_stops)
     }
 
-    /// A process was seen running again. A stop overtaken by this never shows.
+    /// Confirms that a process runs again. An earlier SIGSTOP that is still unconfirmed never will
+    /// be.
     pub fn continued(&mut self, id: &NodeId, incarnation: u32, out: &mut Vec<Action>) {
-        if let Some(node) = self.present(id, incarnation) {
+        if let Some(node) = self.current(id, incarnation) {
             node.paused = false;
             node.continuing = false;
-            node.stops_asked.clear();
+            node.unconfirmed_stops.clear();
             node.renew_pauses(out);
         }
     }
 
-    /// A process is gone; the next start is the next incarnation. Returns the faults that killed
-    /// it, or nothing if it was not the one thought to be there.
+    /// Records an exit, and advances the incarnation. Returns the faults that killed the process,
+    /// or `None` for a stale event.
     pub fn exited(&mut self, id: &NodeId, incarnation: u32) -> Option<BTreeSet<FaultId>> {
-        let node = self.present(id, incarnation)?;
+        let node = self.current(id, incarnation)?;
         if node.process == Process::None {
             return None;
         }
@@ -316,30 +322,30 @@ impl Nodes {
         node.paused = false;
         node.paused_by.clear();
         node.report = Report::Silent;
-        node.told_to_end = false;
+        node.is_terminating = false;
         node.halting = false;
         node.supervised.reset();
-        node.stops_asked.clear();
+        node.unconfirmed_stops.clear();
         node.continuing = false;
-        Some(std::mem::take(&mut node.struck_by))
+        Some(std::mem::take(&mut node.killed_by))
     }
 
-    /// A node said what it thinks of itself. Returns whether it was the process that runs.
+    /// Records a health check. Returns `false` if it is not about the running process.
     pub fn polled(&mut self, id: &NodeId, incarnation: u32, report: &Report) -> bool {
-        let node = self.present(id, incarnation).filter(|node| node.process == Process::Running);
-        let is_present = node.is_some();
+        let node = self.current(id, incarnation).filter(|node| node.process == Process::Running);
+        let is_current = node.is_some();
         if let Some(node) = node {
             node.report = report.clone();
-            node.has_served |= *report == Report::Plain { serves: true };
+            node.has_served |= *report == Report::NoStatus { serves: true };
             if *report != Report::Silent {
-                // It goes on with what it found.
+                // The node has accepted its corrupted files.
                 node.damaged_by = None;
             }
         }
-        if let Some(leader) = self.leader().filter(|leader| self.led.0 != Some(*leader)) {
-            self.led = (Some(leader), self.led.0);
+        if let Some(leader) = self.leader().filter(|leader| self.leaders.0 != Some(*leader)) {
+            self.leaders = (Some(leader), self.leaders.0);
         }
-        is_present
+        is_current
     }
 
     /// A node's files were damaged while it was down.
@@ -353,19 +359,19 @@ impl Nodes {
     /// Kills a node and holds it down for a fault.
     pub fn kill(&mut self, id: &NodeId, fault: FaultId, out: &mut Vec<Action>) {
         let Some(node) = self.get_mut(id) else { return };
-        node.killed_by.insert(fault);
+        node.held_down_by.insert(fault);
         if node.signal(NodeSignal::Kill, out) {
-            node.struck_by.insert(fault);
+            node.killed_by.insert(fault);
         }
     }
 
-    /// Lets a node be killed at a point of its work and holds it down for a fault.
+    /// Kills a node at a crash point, and holds it down for a fault.
     pub fn halt(&mut self, id: &NodeId, point: HaltPoint, fault: FaultId, out: &mut Vec<Action>) {
         let Some(node) = self.get_mut(id) else { return };
-        node.killed_by.insert(fault);
+        node.held_down_by.insert(fault);
         if node.process != Process::None {
-            node.struck_by.insert(fault);
-            node.told_to_end = true;
+            node.killed_by.insert(fault);
+            node.is_terminating = true;
             node.halting = true;
             let (node, incarnation) = (node.id.clone(), node.incarnation);
             out.push(Action::Halt { node, incarnation, point });
@@ -375,32 +381,32 @@ impl Nodes {
     /// Holds a node down for a fault once it has exited.
     pub fn hold(&mut self, id: &NodeId, fault: FaultId) {
         if let Some(node) = self.get_mut(id) {
-            node.killed_by.insert(fault);
+            node.held_down_by.insert(fault);
         }
     }
 
-    /// Stops a node for a fault, if it runs.
+    /// Pauses a running node for a fault.
     pub fn pause(&mut self, id: &NodeId, fault: FaultId, out: &mut Vec<Action>) {
         let Some(node) = self.get_mut(id) else { return };
         if node.process == Process::Running && node.signal(NodeSignal::Stop, out) {
             node.paused_by.insert(fault);
-            node.stops_asked.insert(fault);
+            node.unconfirmed_stops.insert(fault);
         }
     }
 
-    /// Ends a fault's hold on all nodes: those that nothing else stops go on, those that nothing
-    /// else holds down are started. Returns which, in this order.
+    /// Ends a fault's hold on all nodes. Returns the nodes that were resumed and those that were
+    /// restarted; other faults may still hold the rest.
     pub fn release(&mut self, fault: FaultId, out: &mut Vec<Action>) -> (Vec<NodeId>, Vec<NodeId>) {
         let mut continued = Vec::new();
         let mut started = Vec::new();
         for node in &mut self.nodes {
             node.heal_disk(fault, out);
             node.release_process(fault, out);
-            if node.paused_by.remove(&fault) && node.paused_by.is_empty() && node.go_on(out) {
+            if node.paused_by.remove(&fault) && node.paused_by.is_empty() && node.resume(out) {
                 continued.push(node.id.clone());
             }
-            // One whose process has not quite gone is started when it has.
-            if node.killed_by.remove(&fault) {
+            // A node whose process has not exited yet is restarted at its exit.
+            if node.held_down_by.remove(&fault) {
                 if std::mem::take(&mut node.halting) {
                     node.signal(NodeSignal::Kill, out);
                 }
@@ -412,49 +418,48 @@ impl Nodes {
         (continued, started)
     }
 
-    /// Lets every stopped node continue, whatever stopped it.
+    /// Resumes every stopped node, whoever stopped it.
     pub fn continue_all(&mut self, out: &mut Vec<Action>) {
         for node in self.nodes.iter_mut().filter(|node| node.paused && !node.continuing) {
-            node.go_on(out);
+            node.resume(out);
         }
     }
 
-    /// Asks every process to end.
+    /// Signals every process at shutdown.
     pub fn stop_all(&mut self, signal: NodeSignal, out: &mut Vec<Action>) {
         for node in &mut self.nodes {
             node.signal(signal, out);
         }
     }
 
-    /// What each process is still about to do, in words: to start, to end, to go on. Empty once
-    /// all is as it was asked for.
+    /// Describes each unconfirmed start, exit, SIGCONT or `init`.
     pub fn unsettled(&self) -> Vec<String> {
-        let word = |node: &Node| match node.process {
+        let describe = |node: &Node| match node.process {
             Process::None => None,
-            _ if node.told_to_end => Some(format!("{} has not ended", node.id)),
+            _ if node.is_terminating => Some(format!("{} has not exited", node.id)),
             Process::Starting => Some(format!("{} has not started", node.id)),
             Process::Running if node.paused || node.continuing => {
-                Some(format!("{} does not go on after SIGCONT", node.id))
+                Some(format!("{} has not resumed after SIGCONT", node.id))
             }
             Process::Running if node.supervised.is_initializing => {
                 Some(format!("{} has not completed `init`", node.id))
             }
             Process::Running => None,
         };
-        self.nodes.iter().filter_map(word).collect()
+        self.nodes.iter().filter_map(describe).collect()
     }
 
     /// Whether no node has a process.
-    pub fn none_left(&self) -> bool {
+    pub fn are_all_down(&self) -> bool {
         self.nodes.iter().all(|node| node.process == Process::None)
     }
 }
 
 impl Node {
-    /// Starts it if it is not there and not held down; returns whether.
+    /// Starts the node if it is down and not held. Returns whether it did.
     fn start_if_free(&mut self, out: &mut Vec<Action>) -> bool {
         let is_free = self.process == Process::None
-            && self.killed_by.is_empty()
+            && self.held_down_by.is_empty()
             && !self.stays_down
             && !self.is_retired;
         if is_free {
@@ -465,20 +470,20 @@ impl Node {
         is_free
     }
 
-    /// Lets it go on, unless it is about to end anyway; returns whether.
-    fn go_on(&mut self, out: &mut Vec<Action>) -> bool {
-        let goes_on = !self.told_to_end && self.signal(NodeSignal::Continue, out);
-        self.continuing |= goes_on;
-        goes_on
+    /// Sends SIGCONT, unless the process is terminating. Returns whether it did.
+    fn resume(&mut self, out: &mut Vec<Action>) -> bool {
+        let resumes = !self.is_terminating && self.signal(NodeSignal::Continue, out);
+        self.continuing |= resumes;
+        resumes
     }
 
-    /// Signals its process; returns whether there is one.
+    /// Signals the process. Returns `false` if there is none.
     fn signal(&mut self, signal: NodeSignal, out: &mut Vec<Action>) -> bool {
         if self.process == Process::None {
             return false;
         }
         if matches!(signal, NodeSignal::Kill | NodeSignal::Terminate) {
-            self.told_to_end = true;
+            self.is_terminating = true;
         }
         out.push(Action::Signal { node: self.id.clone(), incarnation: self.incarnation, signal });
         true
@@ -507,18 +512,18 @@ mod tests {
         nodes.start_missing(&mut Vec::new());
         for (id, serves) in ids.iter().zip([true, false]) {
             nodes.started(id, 0);
-            nodes.polled(id, 0, &Report::Plain { serves });
+            nodes.polled(id, 0, &Report::NoStatus { serves });
         }
-        assert!(nodes.serve());
+        assert!(nodes.are_serving());
         nodes.exited(&ids[0], 0);
         nodes.start_missing(&mut Vec::new());
         nodes.started(&ids[0], 1);
-        nodes.polled(&ids[0], 1, &Report::Plain { serves: false });
-        assert!(!nodes.serve());
+        nodes.polled(&ids[0], 1, &Report::NoStatus { serves: false });
+        assert!(!nodes.are_serving());
     }
 
     #[test]
-    fn nodes_crash_in_turn_and_the_one_that_returned_last_may_lead() {
+    fn a_rolling_crash_spares_the_node_that_restarted_last() {
         let ids = ["n1", "n2", "n3", "n4", "n5"].map(NodeId::new);
         let status = |role: &str| {
             let (role, leader) = (role.into(), None);
@@ -529,7 +534,7 @@ mod tests {
             let mut nodes = Nodes::new(&ids);
             nodes.start_missing(&mut Vec::new());
             ids.iter().for_each(|id| nodes.started(id, 0));
-            assert!(!nodes.serve());
+            assert!(!nodes.are_serving());
             for id in &ids {
                 nodes.polled(
                     id,
@@ -537,15 +542,15 @@ mod tests {
                     &status(if id.as_str() == "n2" { "leader" } else { "follower" }),
                 );
             }
-            assert!(nodes.serve());
+            assert!(nodes.are_serving());
             let next = nodes.next_in_turn(Turn::Follower, &mut draw);
             assert!(next.len() == 1 && next[0] != ids[1], "{next:?}");
             nodes.exited(&next[0], 0);
             nodes.start_missing(&mut Vec::new());
             nodes.started(&next[0], 1);
-            assert!(!nodes.serve());
+            assert!(!nodes.are_serving());
             nodes.polled(&next[0], 1, &status("follower"));
-            assert!(nodes.serve());
+            assert!(nodes.are_serving());
             let last = nodes.next_in_turn(Turn::Leader, &mut draw);
             assert!(last.len() == 2 && last[0] == ids[1] && last[1] != next[0], "{last:?}");
         }

@@ -1,4 +1,4 @@
-//! Operations that a scenario spells out: which client begins which, when, and where.
+//! A scenario's scripted operations: their clients, times and nodes.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,41 +9,40 @@ use workloads::behaviour::Behaviours;
 
 use super::event::{ClientIndex, Nanos, nanos};
 
-/// The operations still to come of each client.
+/// The remaining operations of each client.
 pub struct Script {
-    /// The next one first.
+    /// In order of time.
     queues: Vec<VecDeque<Scripted>>,
-    /// What touched each key first, or did the same without one, and whose that was.
-    touches: Vec<(ClientIndex, Operation)>,
+    /// The first operation on each key, and each distinct keyless operation, with its client.
+    first_accesses: Vec<(ClientIndex, Operation)>,
     /// When the workload began.
     began: Nanos,
-    /// After the last heal: reads are added, so that one sees whether the cluster serves.
+    /// Set after the last heal, when reads are added to probe for progress.
     pub probing: bool,
     probes: usize,
 }
 
-/// An operation to come.
 pub struct Scripted {
-    /// Since the workload began.
+    /// Relative to the start of the workload.
     pub at: Nanos,
     pub operation: Operation,
-    /// Where it is tried first.
+    /// The node of the first attempt.
     pub node: Option<usize>,
 }
 
 impl Script {
-    /// The operations of `clients` clients on these nodes.
+    /// Distributes the operations to `clients` clients.
     pub fn new(list: Vec<(OpScript, Operation)>, clients: usize, nodes: &[NodeId]) -> Script {
         let mut queues: Vec<VecDeque<Scripted>> = (0..clients).map(|_| VecDeque::new()).collect();
         let mut seen = BTreeSet::new();
-        let mut touches = Vec::new();
+        let mut first_accesses = Vec::new();
         for (script, operation) in list {
-            let touched = match &operation.key {
+            let accessed = match &operation.key {
                 Some(key) => key.to_string(),
                 None => format!("{} {}", operation.f, operation.value),
             };
-            if seen.insert(touched) {
-                touches.push((script.client as ClientIndex, operation.clone()));
+            if seen.insert(accessed) {
+                first_accesses.push((script.client as ClientIndex, operation.clone()));
             }
             let node = script.node.and_then(|node| nodes.iter().position(|id| *id == node));
             let at = nanos(script.at.0);
@@ -54,10 +53,10 @@ impl Script {
         for queue in &mut queues {
             queue.make_contiguous().sort_by_key(|scripted| scripted.at);
         }
-        Script { queues, touches, began: 0, probing: false, probes: 0 }
+        Script { queues, first_accesses, began: 0, probing: false, probes: 0 }
     }
 
-    /// The workload begins now.
+    /// Marks the start of the workload.
     pub fn begin(&mut self, now: Nanos) {
         self.began = now;
     }
@@ -74,38 +73,40 @@ impl Script {
         self.queues[client].front().map(|next| self.began.saturating_add(next.at))
     }
 
-    /// The client's next operation, if its time has come.
+    /// The client's next operation, if it is due.
     pub fn pop(&mut self, client: ClientIndex, now: Nanos) -> Option<Scripted> {
         self.due(client).filter(|due| now >= *due)?;
         self.queues[client].pop_front()
     }
 
-    /// Whether the workload has operations that look at what the script touches.
-    pub fn has_looks(&self, workload: &Behaviours) -> bool {
-        self.touches.iter().any(|(client, touched)| workload.look(*client, touched).is_some())
+    /// Whether the workload can read back anything that the script accesses.
+    pub fn has_final_reads(&self, workload: &Behaviours) -> bool {
+        self.first_accesses
+            .iter()
+            .any(|(client, accessed)| workload.look(*client, accessed).is_some())
     }
 
-    /// An operation of the client's that shows whether the cluster serves.
+    /// A read with which the client probes for progress.
     pub fn probe(&mut self, client: ClientIndex, workload: &Behaviours) -> Option<Operation> {
-        let looks = self.looks(workload);
-        let is_its = |(other, _): &&(ClientIndex, Operation)| {
+        let final_reads = self.final_reads(workload);
+        let is_own = |(other, _): &&(ClientIndex, Operation)| {
             other % workload.count() == client % workload.count()
         };
-        let its: Vec<&(ClientIndex, Operation)> = looks.iter().filter(is_its).collect();
+        let own: Vec<&(ClientIndex, Operation)> = final_reads.iter().filter(is_own).collect();
         let at = self.probes;
         self.probes += 1;
-        its.get(at % its.len().max(1)).map(|(_, operation)| operation.clone())
+        own.get(at % own.len().max(1)).map(|(_, operation)| operation.clone())
     }
 
-    /// Operations that look at everything that the script touches, each with a client for it.
-    pub fn looks(&self, workload: &Behaviours) -> Vec<(ClientIndex, Operation)> {
+    /// Reads of everything that the script accesses, each with a client of the right workload.
+    pub fn final_reads(&self, workload: &Behaviours) -> Vec<(ClientIndex, Operation)> {
         let (parts, clients) = (workload.count(), self.queues.len());
-        let looks = self.touches.iter().filter_map(|(client, touched)| {
-            Some((client % parts, workload.look(*client, touched)?))
+        let final_reads = self.first_accesses.iter().filter_map(|(client, accessed)| {
+            Some((client % parts, workload.look(*client, accessed)?))
         });
-        // Clients of the same workload take turns.
+        // Round-robin over the clients of each workload.
         let mut list: Vec<(ClientIndex, Operation)> = Vec::new();
-        for (part, look) in looks {
+        for (part, look) in final_reads {
             if !list.iter().any(|(_, other)| *other == look) {
                 let turn = list.len() % (clients / parts).max(1);
                 list.push((part + parts * turn, look));

@@ -1,12 +1,13 @@
-//! The operator: asks nodes to hand over the leadership and to change the cluster's members.
+//! The operator: sends administrative requests, such as leadership transfers and membership
+//! changes.
 //!
-//! Faults give it errands. It speaks as a client of its own, which no fault on links touches, and
-//! has one request under way at most. A transfer is asked for until a node says that it came about.
-//! Members are not ordered but wanted: those of the latest fault in force, all nodes when there is
-//! none; they are asked for until a node has said that they are in force. To ask twice changes
-//! nothing, so an outcome that stays unknown is settled by asking again. A request that was lost
-//! sight of may still take effect later: once there is one, what a node has said holds for a while
-//! only, and is then asked for anew.
+//! It is a separate client that link faults do not affect, with at most one request in flight. A
+//! transfer is retried until a node confirms it.
+//!
+//! Membership is reconciled towards a desired state: that of the latest active fault, or else all
+//! nodes as voters. The request is idempotent, so an indeterminate outcome is resolved by retrying.
+//! An indeterminate request may also take effect at any later time. After the first one,
+//! confirmations therefore expire, and the desired membership is requested again periodically.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use protocol::message::{Reply, Request};
 use serde_json::{Map, Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
-use super::liars::Liars;
+use super::liars::LieRequests;
 use super::limits;
 use super::nodes::ms;
 use super::rejoin::Rejoin;
@@ -26,84 +27,83 @@ use crate::nemesis::Members;
 use crate::net::FaultId;
 use crate::system::Membership;
 
-/// Asks for what faults want of the cluster.
+/// Executes the administrative requests of faults.
 pub struct Operator {
     client: ClientIndex,
     nodes: Vec<NodeId>,
-    /// How long an answer is waited for.
-    pub patience: Nanos,
+    /// The request timeout.
+    pub timeout: Nanos,
     next_msg_id: u64,
-    /// Errands of the faults in force, oldest first.
-    errands: Vec<Errand>,
+    /// The requests of the active faults, oldest first.
+    requests: Vec<AdminRequest>,
     /// The members that a node has reported as current, and when; `None`: unknown.
     members: Option<(Members, Nanos)>,
-    /// Whether a request for other members may still be about.
-    has_stray: bool,
-    asked: Option<Asked>,
-    /// When it may ask next.
+    /// Whether an indeterminate membership change may still take effect.
+    has_indeterminate: bool,
+    in_flight: Option<InFlight>,
+    /// The earliest time for the next request.
     due: Nanos,
     /// The leader that the last refusal named.
     hint: Option<usize>,
     /// Consecutive refusals in which a node named itself as the leader.
     self_hints: u32,
-    /// Requests sent so far. Without a known leader they go to each node in turn.
+    /// Requests sent so far. Without a known leader they go to the nodes in round-robin order.
     sent: usize,
-    /// Why the last request was in vain.
+    /// Why the last request failed.
     refusal: Option<String>,
     /// Set if membership changes affect processes.
     pub rejoin: Option<Rejoin>,
-    pub liars: Liars,
+    pub liars: LieRequests,
     /// The last fault that requested each node's removal; a replacement is its evidence.
     removed_by: BTreeMap<NodeId, FaultId>,
 }
 
-struct Errand {
+struct AdminRequest {
     fault: FaultId,
-    what: What,
+    goal: Goal,
     is_effective: bool,
     /// The node to ask, unless a refusal names the leader.
     node: Option<usize>,
 }
 
-enum What {
+enum Goal {
     Transfer {
         to: NodeId,
         is_done: bool,
     },
-    /// What a node is to do.
+    /// A request for one node, from `[action]` or for `prepare_upgrade`.
     Act {
         request: &'static str,
         fields: Json,
         node: NodeId,
         is_done: bool,
     },
-    /// Memberships, and the one that is asked for now.
+    /// A sequence of memberships, and the index of the current one.
     Members {
         steps: Vec<Members>,
         at: usize,
     },
 }
 
-/// A request under way.
-struct Asked {
+struct InFlight {
     msg_id: u64,
     node: usize,
-    about: About,
+    purpose: Purpose,
     until: Nanos,
-    /// Given up; its end is awaited.
+    /// The request was abandoned, and the driver has yet to report its end.
     is_abandoned: bool,
 }
 
-enum About {
+enum Purpose {
     Transfer(FaultId),
     Act(FaultId),
     Lie,
-    /// These members, for a fault or to put things right.
+    /// A membership that a fault requests, or without a fault the full one.
     Members(Option<FaultId>, Members),
 }
 
-/// A request, and the node that is to get it if not any will do.
-struct Asking {
+/// A request to send, and its node; `None`: any node.
+struct Outgoing {
     request: AnyRequest,
     node: Option<usize>,
 }
@@ -112,196 +112,200 @@ struct Asking {
 pub type Evidence = (FaultId, Json);
 
 impl Operator {
-    /// An operator of these nodes, all of them voters, that speaks as this client.
+    /// An operator with this client index, for a cluster in which all nodes are voters.
     pub fn new(client: ClientIndex, nodes: Vec<NodeId>, timing: &Timing) -> Self {
         let all = Members { voters: nodes.clone(), learners: Vec::new() };
         Operator {
             client,
             nodes,
-            patience: (2 * ms(timing.election_timeout_ms_max)).max(nanos(limits::OPERATOR)),
+            timeout: (2 * ms(timing.election_timeout_ms_max)).max(nanos(limits::OPERATOR_TIMEOUT)),
             next_msg_id: 1,
-            errands: Vec::new(),
+            requests: Vec::new(),
             members: Some((all, 0)),
-            has_stray: false,
-            asked: None,
+            has_indeterminate: false,
+            in_flight: None,
             due: 0,
             hint: None,
             self_hints: 0,
             sent: 0,
             refusal: None,
             rejoin: None,
-            liars: Liars::default(),
+            liars: LieRequests::default(),
             removed_by: BTreeMap::new(),
         }
     }
 
-    /// The same for a system with a table `[membership]`.
+    /// Sets the rules of the system file's `[membership]` table.
     pub fn with_membership(self, rules: Option<Membership>) -> Self {
         Operator { rejoin: rules.map(Rejoin::new), ..self }
     }
 
-    /// The client that it speaks as.
+    /// Its client index.
     pub fn client(&self) -> ClientIndex {
         self.client
     }
 
-    /// A fault wants another leader.
+    /// Requests a leadership transfer for a fault.
     pub fn transfer(&mut self, fault: FaultId, to: NodeId) {
-        self.take(fault, What::Transfer { to, is_done: false });
+        self.enqueue(fault, Goal::Transfer { to, is_done: false });
     }
 
-    /// A fault wants a node to do this.
+    /// Requests an action of one node for a fault.
     pub fn act(&mut self, fault: FaultId, request: &'static str, fields: Json, node: NodeId) {
-        self.take(fault, What::Act { request, fields, node, is_done: false });
+        self.enqueue(fault, Goal::Act { request, fields, node, is_done: false });
     }
 
-    /// A fault wants these members, one membership after the other.
+    /// Requests a sequence of memberships for a fault.
     pub fn change_members(&mut self, fault: FaultId, steps: Vec<Members>) {
-        self.take(fault, What::Members { steps, at: 0 });
+        self.enqueue(fault, Goal::Members { steps, at: 0 });
     }
 
     /// Sends the requests of a fault to this node, without waiting for an outstanding reply.
     pub fn direct(&mut self, now: Nanos, fault: FaultId, node: &NodeId) {
-        if let Some(errand) = self.errands.iter_mut().find(|errand| errand.fault == fault) {
-            errand.node = self.nodes.iter().position(|id| id == node);
+        if let Some(admin) = self.requests.iter_mut().find(|admin| admin.fault == fault) {
+            admin.node = self.nodes.iter().position(|id| id == node);
         }
         self.hint = None;
-        if let Some(asked) = &mut self.asked {
-            asked.until = asked.until.min(now);
+        if let Some(in_flight) = &mut self.in_flight {
+            in_flight.until = in_flight.until.min(now);
         }
     }
 
     /// Whether a fault has a request that was not granted yet.
     pub fn is_pending(&self, fault: FaultId) -> bool {
-        self.errands.iter().any(|errand| errand.fault == fault && !errand.is_effective)
+        self.requests.iter().any(|admin| admin.fault == fault && !admin.is_effective)
     }
 
-    fn take(&mut self, fault: FaultId, what: What) {
-        self.errands.push(Errand { fault, what, is_effective: false, node: None });
+    fn enqueue(&mut self, fault: FaultId, goal: Goal) {
+        self.requests.push(AdminRequest { fault, goal, is_effective: false, node: None });
     }
 
-    /// A fault is healed. If nothing came of its errand: why, as far as known.
-    pub fn drop_errand(&mut self, fault: FaultId) -> Option<String> {
+    /// Cancels the request of a healed fault. If it had no effect, returns the last known reason.
+    pub fn cancel(&mut self, fault: FaultId) -> Option<String> {
         self.liars.end(fault);
-        let at = self.errands.iter().position(|errand| errand.fault == fault)?;
-        let errand = self.errands.remove(at);
+        let at = self.requests.iter().position(|admin| admin.fault == fault)?;
+        let admin = self.requests.remove(at);
         let why = || self.refusal.clone().unwrap_or_else(|| "nobody was asked in time".to_owned());
-        (!errand.is_effective).then(why)
+        (!admin.is_effective).then(why)
     }
 
-    /// What is to be asked now, if anything. A liar that is down gets only every third request.
-    fn wish(&self, now: Nanos) -> Option<(About, Asking)> {
-        let lie = self.liars.wish(self.sent / 3).map(|(node, request)| {
-            (About::Lie, Asking { request, node: self.nodes.iter().position(|id| id == node) })
+    /// The request to send now, if any. A lying node that is down gets only every third request.
+    fn choose_request(&self, now: Nanos) -> Option<(Purpose, Outgoing)> {
+        let lie = self.liars.pending_request(self.sent / 3).map(|(node, request)| {
+            (Purpose::Lie, Outgoing { request, node: self.nodes.iter().position(|id| id == node) })
         });
         match self.sent.is_multiple_of(3) {
-            true => lie.or_else(|| self.wish_of_errands(now)),
-            false => self.wish_of_errands(now).or(lie),
+            true => lie.or_else(|| self.admin_request(now)),
+            false => self.admin_request(now).or(lie),
         }
     }
 
-    /// Actions, and leaders and members in turn.
-    fn wish_of_errands(&self, now: Nanos) -> Option<(About, Asking)> {
+    /// Actions have priority. Transfers and membership changes alternate.
+    fn admin_request(&self, now: Nanos) -> Option<(Purpose, Outgoing)> {
         // An action on a removed node fails until the node is added again.
         let members_first = self.rejoin.is_some()
             && !self.sent.is_multiple_of(2)
-            && self.wish_for_members(now).is_some();
-        if !members_first && let Some(wish) = self.wish_for_action() {
-            return Some(wish);
+            && self.membership_request(now).is_some();
+        if !members_first && let Some(action) = self.action_request() {
+            return Some(action);
         }
-        let (leader, members) = (|| self.wish_for_leader(), || self.wish_for_members(now));
-        let (about, request) = match self.sent.is_multiple_of(2) {
+        let (leader, members) = (|| self.transfer_request(), || self.membership_request(now));
+        let (purpose, request) = match self.sent.is_multiple_of(2) {
             true => leader().or_else(members),
             false => members().or_else(leader),
         }?;
-        let is_its = |errand: &&Errand| matches!(about, About::Members(Some(fault), _) if fault == errand.fault);
-        let node = self.errands.iter().find(is_its).and_then(|errand| errand.node);
+        let is_own = |admin: &&AdminRequest| matches!(purpose, Purpose::Members(Some(fault), _) if fault == admin.fault);
+        let node = self.requests.iter().find(is_own).and_then(|admin| admin.node);
         let node = node.map(|node| self.hint.unwrap_or(node));
-        Some((about, Asking { request: request.into(), node }))
+        Some((purpose, Outgoing { request: request.into(), node }))
     }
 
-    fn wish_for_action(&self) -> Option<(About, Asking)> {
-        self.errands.iter().find_map(|errand| match &errand.what {
-            What::Act { request, fields, node, is_done: false } => {
+    fn action_request(&self) -> Option<(Purpose, Outgoing)> {
+        self.requests.iter().find_map(|admin| match &admin.goal {
+            Goal::Act { request, fields, node, is_done: false } => {
                 let node = self.nodes.iter().position(|one| one == node);
                 let request = AnyRequest::new(request, fields.clone());
-                Some((About::Act(errand.fault), Asking { request, node }))
+                Some((Purpose::Act(admin.fault), Outgoing { request, node }))
             }
             _ => None,
         })
     }
 
-    fn wish_for_leader(&self) -> Option<(About, Request)> {
-        self.errands.iter().find_map(|errand| match &errand.what {
-            What::Transfer { to, is_done: false } => {
+    fn transfer_request(&self) -> Option<(Purpose, Request)> {
+        self.requests.iter().find_map(|admin| match &admin.goal {
+            Goal::Transfer { to, is_done: false } => {
                 let request = Request::TransferLeader { to: to.clone() };
-                Some((About::Transfer(errand.fault), request))
+                Some((Purpose::Transfer(admin.fault), request))
             }
             _ => None,
         })
     }
 
-    fn wish_for_members(&self, now: Nanos) -> Option<(About, Request)> {
-        let (fault, wanted) = self.wanted();
+    fn membership_request(&self, now: Nanos) -> Option<(Purpose, Request)> {
+        let (fault, wanted) = self.desired_members();
         if self.members.as_ref().is_some_and(|(members, at)| {
             *members == wanted
-                && (!self.has_stray || now < at.saturating_add(nanos(limits::ASSERT)))
+                && (!self.has_indeterminate
+                    || now < at.saturating_add(nanos(limits::MEMBERSHIP_REFRESH)))
         }) {
             return None;
         }
         let Members { voters, learners } = wanted.clone();
-        Some((About::Members(fault, wanted), Request::ChangeMembers { voters, learners }))
+        Some((Purpose::Members(fault, wanted), Request::ChangeMembers { voters, learners }))
     }
 
-    /// The members to be, and the fault that wants them.
-    fn wanted(&self) -> (Option<FaultId>, Members) {
-        let latest = self.errands.iter().rev().find_map(|errand| match &errand.what {
-            What::Members { steps, at } => Some((Some(errand.fault), steps[*at].clone())),
-            What::Transfer { .. } | What::Act { .. } => None,
+    /// The desired membership, and the fault that requests it.
+    fn desired_members(&self) -> (Option<FaultId>, Members) {
+        let latest = self.requests.iter().rev().find_map(|admin| match &admin.goal {
+            Goal::Members { steps, at } => Some((Some(admin.fault), steps[*at].clone())),
+            Goal::Transfer { .. } | Goal::Act { .. } => None,
         });
         latest
             .unwrap_or_else(|| (None, Members { voters: self.nodes.clone(), learners: Vec::new() }))
     }
 
-    /// When it has something to do.
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let restart = self.rejoin.as_ref().and_then(Rejoin::next_wakeup);
-        restart.into_iter().chain(self.next_request()).min()
+        restart.into_iter().chain(self.request_wakeup()).min()
     }
 
-    fn next_request(&self) -> Option<Nanos> {
-        if let Some(asked) = &self.asked {
-            let limit = if asked.is_abandoned { nanos(limits::ABANDON) } else { 0 };
-            return Some(asked.until.saturating_add(limit));
+    fn request_wakeup(&self) -> Option<Nanos> {
+        if let Some(in_flight) = &self.in_flight {
+            let limit = if in_flight.is_abandoned { nanos(limits::ABANDON_TIMEOUT) } else { 0 };
+            return Some(in_flight.until.saturating_add(limit));
         }
-        if self.wish(self.due).is_some() {
+        if self.choose_request(self.due).is_some() {
             return Some(self.due);
         }
-        let (_, said_at) = self.members.as_ref().filter(|_| self.has_stray)?;
-        Some(said_at.saturating_add(nanos(limits::ASSERT)).max(self.due))
+        let (_, confirmed_at) = self.members.as_ref().filter(|_| self.has_indeterminate)?;
+        Some(confirmed_at.saturating_add(nanos(limits::MEMBERSHIP_REFRESH)).max(self.due))
     }
 
-    /// Whether the end of a request that was given up is long overdue.
+    /// Whether the driver is overdue in reporting the end of an abandoned request.
     pub fn is_stuck(&self, now: Nanos) -> bool {
-        self.asked.as_ref().is_some_and(|asked| {
-            asked.is_abandoned && now >= asked.until.saturating_add(nanos(limits::ABANDON))
+        self.in_flight.as_ref().is_some_and(|in_flight| {
+            in_flight.is_abandoned
+                && now >= in_flight.until.saturating_add(nanos(limits::ABANDON_TIMEOUT))
         })
     }
 
-    /// Asks, or gives up waiting.
+    /// Sends the next request, or abandons one that has timed out.
     pub fn advance(&mut self, now: Nanos, leader: Option<usize>, out: &mut Vec<Action>) {
-        if let Some(asked) = &mut self.asked {
-            if now >= asked.until && !asked.is_abandoned {
-                asked.is_abandoned = true;
-                out.push(Action::Abandon { client: self.client, msg_id: asked.msg_id });
+        if let Some(in_flight) = &mut self.in_flight {
+            if now >= in_flight.until && !in_flight.is_abandoned {
+                in_flight.is_abandoned = true;
+                out.push(Action::Abandon { client: self.client, msg_id: in_flight.msg_id });
             }
             return;
         }
         if now < self.due {
             return;
         }
-        let Some((about, Asking { mut request, node: wanted })) = self.wish(now) else { return };
-        if let (About::Members(fault, members), Some(rejoin)) = (&about, &mut self.rejoin) {
+        let Some((purpose, Outgoing { mut request, node: wanted })) = self.choose_request(now)
+        else {
+            return;
+        };
+        if let (Purpose::Members(fault, members), Some(rejoin)) = (&purpose, &mut self.rejoin) {
             rejoin.requested(now, &self.nodes, members);
             if rejoin.replaces() {
                 // A replacement has several steps, so even a refused request may have an effect.
@@ -319,82 +323,84 @@ impl Operator {
         }
         let (msg_id, client) = (self.next_msg_id, self.client);
         self.next_msg_id += 1;
-        // A node that claims to lead may be wrong or out of reach, so others are asked, too.
+        // The reported leader may be stale or unreachable, so every third request ignores it.
         let any = self.sent % self.nodes.len();
         let known = self.hint.take().or(leader).filter(|_| self.sent % 3 != 2);
         self.sent += 1;
         let node = wanted.or(known).unwrap_or(any);
-        let until = now.saturating_add(self.patience);
-        self.asked = Some(Asked { msg_id, node, about, until, is_abandoned: false });
+        let until = now.saturating_add(self.timeout);
+        self.in_flight = Some(InFlight { msg_id, node, purpose, until, is_abandoned: false });
         let node = self.nodes[node].clone();
-        out.push(Action::Try { client, node, msg_id, request });
+        out.push(Action::Attempt { client, node, msg_id, request });
     }
 
-    /// A node has answered.
+    /// Handles a reply that the node contract defines.
     pub fn answered(&mut self, now: Nanos, msg_id: u64, reply: &Reply) -> Option<Evidence> {
-        let asked = self.end_request(now, msg_id)?;
-        let node = self.nodes[asked.node].clone();
-        match (asked.about, reply) {
-            (About::Transfer(fault), Reply::TransferLeaderOk {}) => {
-                let errand = self.errands.iter_mut().find(|errand| errand.fault == fault)?;
-                let What::Transfer { to, is_done } = &mut errand.what else { return None };
+        let in_flight = self.end_request(now, msg_id)?;
+        let node = self.nodes[in_flight.node].clone();
+        match (in_flight.purpose, reply) {
+            (Purpose::Transfer(fault), Reply::TransferLeaderOk {}) => {
+                let admin = self.requests.iter_mut().find(|admin| admin.fault == fault)?;
+                let Goal::Transfer { to, is_done } = &mut admin.goal else { return None };
                 if *to == node {
-                    // It leads anyway, and has nothing to take over: the next one may.
-                    *to = self.nodes[(asked.node + 1) % self.nodes.len()].clone();
+                    // The target already leads, so transfer to the next node instead.
+                    *to = self.nodes[(in_flight.node + 1) % self.nodes.len()].clone();
                     return None;
                 }
                 *is_done = true;
-                errand.is_effective = true;
+                admin.is_effective = true;
                 Some((fault, json!({ "effective": true, "leads": to, "said_by": node })))
             }
-            (About::Members(fault, members), Reply::ChangeMembersOk {}) => {
+            (Purpose::Members(fault, members), Reply::ChangeMembersOk {}) => {
                 self.members = Some((members.clone(), now));
                 if let Some(rejoin) = &mut self.rejoin {
-                    rejoin.committed(now, &members, !self.has_stray);
+                    rejoin.committed(now, &members, !self.has_indeterminate);
                 }
                 let fault = fault?;
-                let errand = self.errands.iter_mut().find(|errand| errand.fault == fault)?;
-                let What::Members { steps, at } = &mut errand.what else { return None };
-                errand.is_effective = true;
+                let admin = self.requests.iter_mut().find(|admin| admin.fault == fault)?;
+                let Goal::Members { steps, at } = &mut admin.goal else { return None };
+                admin.is_effective = true;
                 if *at + 1 < steps.len() {
                     *at += 1;
                     self.due = now;
                 }
                 Some((fault, json!({ "effective": true, "members": members, "said_by": node })))
             }
-            (about, Reply::Error { code, text, leader }) => {
+            (purpose, Reply::Error { code, text, leader }) => {
                 self.refusal = Some(format!("{node} answered with error {code}: {text}"));
                 self.hint = self.nodes.iter().position(|node| Some(node) == leader.as_ref());
                 // A removed leader may name itself forever.
                 self.self_hints =
-                    if self.hint == Some(asked.node) { self.self_hints + 1 } else { 0 };
+                    if self.hint == Some(in_flight.node) { self.self_hints + 1 } else { 0 };
                 self.hint.take_if(|_| self.self_hints > limits::SELF_HINTS);
                 if !error_code::is_definite(*code) {
-                    self.lose_sight(&about);
+                    self.mark_indeterminate(&purpose);
                 }
                 None
             }
-            (about, _) => {
+            (purpose, _) => {
                 self.refusal = Some(format!("{node} gave an answer to another question"));
-                self.lose_sight(&about);
+                self.mark_indeterminate(&purpose);
                 None
             }
         }
     }
 
-    /// Takes an answer that the node contract does not define: to an action, of a liar, or in a
-    /// replacement.
+    /// Handles a reply that the node contract does not define: to an action, to `lie` or
+    /// `stop_lying`, or in a member replacement.
     pub fn answered_other(
         &mut self,
         now: Nanos,
         msg_id: u64,
         body: &Map<String, Json>,
     ) -> Option<Evidence> {
-        if let About::Lie = self.asked.as_ref()?.about {
-            let asked = self.end_request(now, msg_id)?;
-            return self.liars.answered(&self.nodes[asked.node], body);
+        if let Purpose::Lie = self.in_flight.as_ref()?.purpose {
+            let in_flight = self.end_request(now, msg_id)?;
+            return self.liars.answered(&self.nodes[in_flight.node], body);
         }
-        let About::Members(..) = self.asked.as_ref()?.about else { return self.acted(now, msg_id) };
+        let Purpose::Members(..) = self.in_flight.as_ref()?.purpose else {
+            return self.acted(now, msg_id);
+        };
         let [kind, node] =
             ["type", "node"].map(|key| body.get(key).and_then(Json::as_str).unwrap_or_default());
         if kind == "change_members_ok" {
@@ -406,57 +412,57 @@ impl Operator {
             return None;
         }
         let fault = *self.removed_by.get(&NodeId::new(node))?;
-        if let Some(errand) = self.errands.iter_mut().find(|errand| errand.fault == fault) {
-            errand.is_effective = true;
+        if let Some(admin) = self.requests.iter_mut().find(|admin| admin.fault == fault) {
+            admin.is_effective = true;
         }
         Some((fault, json!({ "effective": true, kind: node })))
     }
 
-    /// A node has done what it was asked to.
+    /// Handles the confirmation of an action.
     fn acted(&mut self, now: Nanos, msg_id: u64) -> Option<Evidence> {
-        let asked = self.end_request(now, msg_id)?;
-        let About::Act(fault) = asked.about else { return None };
-        let errand = self.errands.iter_mut().find(|errand| errand.fault == fault)?;
-        if let What::Act { is_done, .. } = &mut errand.what {
+        let in_flight = self.end_request(now, msg_id)?;
+        let Purpose::Act(fault) = in_flight.purpose else { return None };
+        let admin = self.requests.iter_mut().find(|admin| admin.fault == fault)?;
+        if let Goal::Act { is_done, .. } = &mut admin.goal {
             *is_done = true;
         }
-        errand.is_effective = true;
-        Some((fault, json!({ "effective": true, "said_by": self.nodes[asked.node] })))
+        admin.is_effective = true;
+        Some((fault, json!({ "effective": true, "said_by": self.nodes[in_flight.node] })))
     }
 
-    /// A request ended without an answer.
-    pub fn try_ended(&mut self, now: Nanos, msg_id: u64, sent: bool, why: &str) {
-        let Some(asked) = self.end_request(now, msg_id) else { return };
-        self.refusal = Some(format!("no answer of {}: {why}", self.nodes[asked.node]));
+    /// Handles a request that ended without a reply.
+    pub fn attempt_ended(&mut self, now: Nanos, msg_id: u64, sent: bool, why: &str) {
+        let Some(in_flight) = self.end_request(now, msg_id) else { return };
+        self.refusal = Some(format!("no answer of {}: {why}", self.nodes[in_flight.node]));
         if sent {
-            self.lose_sight(&asked.about);
+            self.mark_indeterminate(&in_flight.purpose);
         }
     }
 
-    fn end_request(&mut self, now: Nanos, msg_id: u64) -> Option<Asked> {
-        let asked = self.asked.take_if(|asked| asked.msg_id == msg_id)?;
+    fn end_request(&mut self, now: Nanos, msg_id: u64) -> Option<InFlight> {
+        let in_flight = self.in_flight.take_if(|in_flight| in_flight.msg_id == msg_id)?;
         self.due = now.saturating_add(nanos(limits::OPERATOR_PAUSE));
-        Some(asked)
+        Some(in_flight)
     }
 
-    /// A request may take effect at any time, or never.
-    fn lose_sight(&mut self, about: &About) {
-        if let About::Members(..) = about {
+    /// Notes that a request may take effect at any later time, or never.
+    fn mark_indeterminate(&mut self, purpose: &Purpose) {
+        if let Purpose::Members(..) = purpose {
             self.members = None;
             // A program that replaces members settles its earlier requests before it confirms one.
-            self.has_stray = !self.rejoin.as_ref().is_some_and(Rejoin::replaces);
+            self.has_indeterminate = !self.rejoin.as_ref().is_some_and(Rejoin::replaces);
         }
     }
 
-    /// What keeps the cluster from having all nodes as voters, as far as known; `None` if it has.
-    pub fn unmet(&self) -> Option<String> {
-        let is_whole = self.members.as_ref().is_some_and(|(members, _)| {
+    /// Why the full membership is not restored; `None` if all nodes are known to be voters.
+    pub fn membership_problem(&self) -> Option<String> {
+        let is_full = self.members.as_ref().is_some_and(|(members, _)| {
             members.learners.is_empty() && members.voters == self.nodes
         });
-        (!is_whole).then(|| {
+        (!is_full).then(|| {
             format!(
-                "the members could not be made all nodes again: {}",
-                self.refusal.as_deref().unwrap_or("nobody has answered yet")
+                "the full membership could not be restored: {}",
+                self.refusal.as_deref().unwrap_or("no node has answered yet")
             )
         })
     }
@@ -479,21 +485,24 @@ mod tests {
         Members { voters: voters.iter().map(|&id| id.into()).collect(), learners: Vec::new() }
     }
 
-    /// What it asks now, and which node.
-    fn asks(operator: &mut Operator, now: Nanos) -> Option<(u64, NodeId, Request)> {
+    /// The request that the operator sends now, with its id and node.
+    fn sent_request(operator: &mut Operator, now: Nanos) -> Option<(u64, NodeId, Request)> {
         let mut out = Vec::new();
         operator.advance(now, Some(0), &mut out);
         match out.pop() {
-            Some(Action::Try { client: 4, node, msg_id, request: AnyRequest::Known(request) }) => {
-                Some((msg_id, node, request))
-            }
+            Some(Action::Attempt {
+                client: 4,
+                node,
+                msg_id,
+                request: AnyRequest::Known(request),
+            }) => Some((msg_id, node, request)),
             None => None,
             other => panic!("{other:?}"),
         }
     }
 
-    fn voters(asked: Option<(u64, NodeId, Request)>) -> (u64, Vec<NodeId>) {
-        match asked {
+    fn voters(in_flight: Option<(u64, NodeId, Request)>) -> (u64, Vec<NodeId>) {
+        match in_flight {
             Some((msg_id, _, Request::ChangeMembers { voters, .. })) => (msg_id, voters),
             other => panic!("{other:?}"),
         }
@@ -504,97 +513,97 @@ mod tests {
         let mut operator = operator();
         operator.change_members(FaultId(1), vec![members(&["n1"])]);
         let stale = Reply::Error { code: 11, text: String::new(), leader: Some("n3".into()) };
-        let asked = (0..limits::SELF_HINTS + 5).map(|_| {
+        let in_flight = (0..limits::SELF_HINTS + 5).map(|_| {
             let now = operator.next_wakeup().unwrap();
-            let (msg_id, node, _) = asks(&mut operator, now).unwrap();
+            let (msg_id, node, _) = sent_request(&mut operator, now).unwrap();
             operator.answered(now, msg_id, &stale);
             node
         });
-        assert!(asked.skip(1).any(|node| node.as_str() == "n1"));
+        assert!(in_flight.skip(1).any(|node| node.as_str() == "n1"));
     }
 
     #[test]
-    fn members_are_asked_for_step_by_step_and_made_whole_after_the_fault() {
+    fn memberships_are_requested_in_sequence_and_restored_after_the_heal() {
         let mut operator = operator();
-        assert_eq!((operator.next_wakeup(), operator.unmet()), (None, None));
+        assert_eq!((operator.next_wakeup(), operator.membership_problem()), (None, None));
         let (few, one) = (members(&["n1", "n2"]), members(&["n2"]));
         operator.change_members(FaultId(7), vec![few.clone(), one.clone()]);
         for step in [few, one] {
             let now = operator.next_wakeup().unwrap();
-            let (msg_id, wanted) = voters(asks(&mut operator, now));
+            let (msg_id, wanted) = voters(sent_request(&mut operator, now));
             assert_eq!(wanted, step.voters);
             let evidence = operator.answered(now, msg_id, &Reply::ChangeMembersOk {}).unwrap();
             assert_eq!((evidence.0, &evidence.1["effective"]), (FaultId(7), &json!(true)));
-            assert!(operator.unmet().is_some());
+            assert!(operator.membership_problem().is_some());
         }
         assert_eq!(operator.next_wakeup(), None);
-        assert_eq!(operator.drop_errand(FaultId(7)), None);
+        assert_eq!(operator.cancel(FaultId(7)), None);
         let now = operator.next_wakeup().unwrap();
-        let (msg_id, wanted) = voters(asks(&mut operator, now));
+        let (msg_id, wanted) = voters(sent_request(&mut operator, now));
         assert_eq!(wanted.len(), 3);
         assert!(operator.answered(now, msg_id, &Reply::ChangeMembersOk {}).is_none());
-        assert_eq!((operator.unmet(), operator.next_wakeup()), (None, None));
+        assert_eq!((operator.membership_problem(), operator.next_wakeup()), (None, None));
     }
 
     #[test]
-    fn what_was_lost_sight_of_is_settled_by_asking_again_and_again() {
+    fn an_indeterminate_change_makes_the_operator_repeat_the_membership() {
         let mut operator = operator();
         operator.change_members(FaultId(1), vec![members(&["n1"])]);
-        let (msg_id, _) = voters(asks(&mut operator, 0));
-        operator.try_ended(MS, msg_id, true, "timeout");
-        assert!(operator.drop_errand(FaultId(1)).unwrap().contains("timeout"));
-        assert!(operator.unmet().is_some(), "it may have taken effect");
+        let (msg_id, _) = voters(sent_request(&mut operator, 0));
+        operator.attempt_ended(MS, msg_id, true, "timeout");
+        assert!(operator.cancel(FaultId(1)).unwrap().contains("timeout"));
+        assert!(operator.membership_problem().is_some(), "it may have taken effect");
         for _ in 0..3 {
             let now = operator.next_wakeup().unwrap();
-            let (msg_id, wanted) = voters(asks(&mut operator, now));
+            let (msg_id, wanted) = voters(sent_request(&mut operator, now));
             assert_eq!(wanted.len(), 3);
             operator.answered(now, msg_id, &Reply::ChangeMembersOk {});
-            assert_eq!(operator.unmet(), None);
+            assert_eq!(operator.membership_problem(), None);
         }
     }
 
     #[test]
-    fn what_was_refused_or_never_sent_has_changed_nothing() {
+    fn a_refused_or_unsent_request_leaves_the_membership_known() {
         let mut operator = operator();
         operator.change_members(FaultId(1), vec![members(&["n1"])]);
-        let (msg_id, _) = voters(asks(&mut operator, 0));
-        operator.try_ended(MS, msg_id, false, "refused");
+        let (msg_id, _) = voters(sent_request(&mut operator, 0));
+        operator.attempt_ended(MS, msg_id, false, "refused");
         let now = operator.next_wakeup().unwrap();
-        let (msg_id, _) = voters(asks(&mut operator, now));
+        let (msg_id, _) = voters(sent_request(&mut operator, now));
         let (text, leader) = ("a change is under way".to_owned(), Some("n3".into()));
         operator.answered(now, msg_id, &Reply::Error { code: 11, text, leader });
-        assert!(operator.drop_errand(FaultId(1)).unwrap().contains("under way"));
-        assert_eq!((operator.unmet(), operator.next_wakeup()), (None, None));
+        assert!(operator.cancel(FaultId(1)).unwrap().contains("under way"));
+        assert_eq!((operator.membership_problem(), operator.next_wakeup()), (None, None));
     }
 
     #[test]
-    fn a_node_that_leads_anyway_hands_over_to_the_next() {
+    fn a_transfer_to_the_current_leader_moves_to_the_next_node() {
         let mut operator = operator();
         operator.transfer(FaultId(2), "n1".into());
-        let (msg_id, node, _) = asks(&mut operator, 0).unwrap();
+        let (msg_id, node, _) = sent_request(&mut operator, 0).unwrap();
         assert_eq!(node, "n1".into());
         assert_eq!(operator.answered(0, msg_id, &Reply::TransferLeaderOk {}), None);
         let now = operator.next_wakeup().unwrap();
-        let (msg_id, _, request) = asks(&mut operator, now).unwrap();
+        let (msg_id, _, request) = sent_request(&mut operator, now).unwrap();
         assert_eq!(request, Request::TransferLeader { to: "n2".into() });
         let (_, evidence) = operator.answered(now, msg_id, &Reply::TransferLeaderOk {}).unwrap();
         assert_eq!((&evidence["effective"], &evidence["leads"]), (&json!(true), &json!("n2")));
-        assert_eq!((operator.drop_errand(FaultId(2)), operator.next_wakeup()), (None, None));
+        assert_eq!((operator.cancel(FaultId(2)), operator.next_wakeup()), (None, None));
     }
 
     #[test]
-    fn an_answer_that_does_not_come_is_given_up() {
+    fn an_unanswered_request_is_abandoned() {
         let mut operator = operator();
         operator.transfer(FaultId(2), "n3".into());
-        let (msg_id, ..) = asks(&mut operator, 0).unwrap();
+        let (msg_id, ..) = sent_request(&mut operator, 0).unwrap();
         let until = operator.next_wakeup().unwrap();
         let mut out = Vec::new();
         operator.advance(until, None, &mut out);
         assert!(matches!(out[..], [Action::Abandon { client: 4, .. }]));
         let overdue = operator.next_wakeup().unwrap();
         assert!(!operator.is_stuck(until) && operator.is_stuck(overdue));
-        operator.try_ended(until, msg_id, true, "timeout");
+        operator.attempt_ended(until, msg_id, true, "timeout");
         assert!(!operator.is_stuck(overdue));
-        assert_eq!(operator.unmet(), None, "a transfer changes no members");
+        assert_eq!(operator.membership_problem(), None, "a transfer changes no members");
     }
 }

@@ -1,8 +1,8 @@
 //! Paces the final operations.
 //!
-//! A client that makes progress, such as one that drains a queue or reads key after key, continues at
-//! once. One that waits for a replica to catch up, or gets no answer, pauses. Progress is bounded by
-//! the size of the workload, so replies that keep changing cannot make a client spin either.
+//! A client that makes progress, such as one that drains a queue or reads key after key, continues
+//! at once. One that waits for a replica to catch up, or gets no answer, pauses. Progress is
+//! bounded by the size of the workload, so replies that keep changing cannot make a client spin.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};

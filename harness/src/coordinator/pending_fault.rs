@@ -1,4 +1,4 @@
-//! Faults to come: due at a time, or waiting for something that the cluster does.
+//! The queue of pending faults, each due at a time or waiting for a trigger.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -19,51 +19,49 @@ use crate::net::FaultId;
 /// The first id of follow-ups and strikes, above those of any schedule or script.
 const FOLLOW_UP_IDS: u32 = 1_000_000_000;
 
-/// A fault to come.
+/// A fault that has not been injected yet.
 #[derive(Clone, Debug)]
 pub struct PendingFault {
-    /// Its number.
     pub id: FaultId,
     pub kind: &'static FaultKind,
-    /// How long it stays in force; `None`: until everything is healed.
+    /// Its duration; `None`: until the final heal.
     pub lasts: Option<Nanos>,
     /// The nodes that a script names as its targets.
     pub targets: Vec<NodeId>,
     /// The roles that some of them had when the fault was recorded.
     roles: Roles,
-    /// What a script says of its choices.
+    /// The parameters that a script fixes.
     pub params: Map<String, Json>,
     /// What triggered it, for the record.
     pub cause: Json,
-    /// The node that caused the triggering event: the fault hits it.
+    /// The node that caused the triggering event, and the fault's preferred target.
     pub actor: Option<NodeId>,
-    /// The fault hits another node than the one that caused the event.
+    /// The fault targets the message's other end instead of the actor.
     spares_actor: bool,
-    /// It hits the nodes whose turn it is when it comes.
+    /// Its position in a rolling crash, which selects its targets at injection.
     pub turn: Option<Turn>,
-    /// How long it has waited for that.
-    pub put_off: Nanos,
-    /// The event with which it ends, if that comes before its time is up.
+    /// How long it has waited for the earlier victims of that crash.
+    pub postponed: Nanos,
+    /// The event that heals it early.
     pub ends_with: Option<Condition>,
     /// The scheduled end of a stage.
     pub stage_end: Option<Nanos>,
-    /// It comes this long after the fault before it, or at its own time if that is earlier.
+    /// It is due this long after the previous fault, or at its own time if that is earlier.
     joins_after: Option<Nanos>,
-    /// Whether a scenario spells it out.
     pub is_scripted: bool,
     /// Whether it is outside the schedule, and lapses without its event.
     is_follow_up: bool,
-    /// Since the workload began.
+    /// Its scheduled time, relative to the start of the workload.
     at: Nanos,
-    /// What it waits for from then on, and how long at most (a drawn fault then comes all the
-    /// same).
-    waits: Option<(Condition, Option<Nanos>)>,
+    /// The trigger that is armed at that time, and its timeout. At the timeout the fault is
+    /// injected without its event, unless it is a follow-up.
+    awaited: Option<(Condition, Option<Nanos>)>,
 }
 
 impl PendingFault {
-    /// A fault that was drawn.
+    /// A fault of the random schedule.
     pub fn drawn(due: Due, kinds: &[&'static FaultKind]) -> PendingFault {
-        let waits = due.moment.map(|wait| {
+        let awaited = due.moment.map(|wait| {
             let condition = condition(wait.moment, wait.count, wait.after);
             (condition, Some(nanos(wait.patience)))
         });
@@ -78,27 +76,27 @@ impl PendingFault {
             actor: None,
             spares_actor: due.moment.is_some_and(|wait| wait.spares_actor),
             turn: due.turn,
-            put_off: 0,
+            postponed: 0,
             ends_with: due.ends_with.map(|(moment, after)| condition(moment, 1, after)),
             stage_end: None,
             joins_after: due.joins_after.map(nanos),
             is_scripted: false,
             is_follow_up: false,
             at: nanos(due.at),
-            waits,
+            awaited,
         }
     }
 
-    /// A fault that a script spells out; `place` is its place there.
+    /// The fault at index `place` of a script.
     ///
     /// # Panics
-    /// If the script's condition was not checked before.
+    /// If the script's trigger is invalid. Scenarios are validated when they are loaded.
     pub fn scripted(
         mut script: FaultScript,
         kind: &'static FaultKind,
         place: usize,
     ) -> PendingFault {
-        let waits = script.when.as_ref().map(|trigger| {
+        let awaited = script.when.as_ref().map(|trigger| {
             let patience = script.patience.map(|patience| nanos(patience.0));
             (Condition::new(trigger).expect("the scenario's conditions were checked"), patience)
         });
@@ -116,18 +114,18 @@ impl PendingFault {
             actor: None,
             spares_actor: false,
             turn: None,
-            put_off: 0,
+            postponed: 0,
             ends_with,
             stage_end: stage.map(|lasts| nanos(script.at.0).saturating_add(nanos(lasts.0))),
             joins_after: None,
             is_scripted: true,
             is_follow_up: false,
             at: nanos(script.at.0),
-            waits,
+            awaited,
         }
     }
 
-    /// Replaces nodes that had a role when the fault was recorded by those that have it now.
+    /// Replaces the nodes that had a role in the recording with the current holders of those roles.
     pub fn recast(&mut self, nodes: &[NodeView], leader: Option<&NodeId>) {
         if self.roles.is_empty() {
             return;
@@ -139,8 +137,8 @@ impl PendingFault {
         self.params = role_map.of_params(&self.params);
     }
 
-    /// The nodes that a script's targets name; `@…` stand for those of the event.
-    fn settle_targets(&mut self, seen: &Seen<'_>) {
+    /// Resolves targets such as `@node` against the triggering event.
+    fn resolve_targets(&mut self, seen: &Seen<'_>) {
         for target in &mut self.targets {
             if let Some(node) = seen.named(target.as_str()) {
                 *target = node.clone();
@@ -149,7 +147,7 @@ impl PendingFault {
     }
 }
 
-/// So long after the `count`-th such event.
+/// The condition that holds `after` the `count`-th occurrence of a moment.
 fn condition(moment: &Moment, count: u32, after: Duration) -> Condition {
     let trigger = Trigger {
         count: Some(count).filter(|count| *count > 1),
@@ -159,37 +157,36 @@ fn condition(moment: &Moment, count: u32, after: Duration) -> Condition {
     Condition::new(&trigger).expect("a moment's trigger names an event")
 }
 
-/// All faults to come.
-pub struct Agenda {
-    /// When the workload began: everything counts from there. For what is yet to be drawn it is later by what
-    /// was put off.
+/// All pending faults.
+pub struct FaultQueue {
+    /// The origin of scheduled times: the start of the workload, plus all postponements.
     began: Nanos,
-    /// By the time of the run at which they are due, or begin to wait.
+    /// Keyed by the run time at which a fault is due, or its trigger is armed.
     timed: BTreeMap<(Nanos, FaultId), PendingFault>,
-    /// Those that wait for an event, each with the time at which it is injected without the event.
+    /// Faults with an armed trigger, each with its deadline.
     waiting: Vec<(Option<Nanos>, PendingFault)>,
-    /// Those that are drawn, in the order of time; the next one is in `timed`.
+    /// The rest of the random schedule, in order of time. Its next fault is already in `timed`.
     drawn: Box<dyn Iterator<Item = PendingFault> + Send>,
     /// The lowest id above those of all faults drawn so far.
     next_id: u32,
-    /// The follow-ups that do not wait yet, in the order of time.
+    /// The follow-ups that are not armed yet, in order of time.
     follow_ups: Peekable<Box<dyn Iterator<Item = PendingFault> + Send>>,
-    /// The time of the next of them, since the workload began.
+    /// The time of the first of them, relative to the start of the workload.
     next_follow_up: Option<Nanos>,
     /// The id of the next follow-up that is triggered.
     follow_up_id: u32,
 }
 
-impl Agenda {
-    /// An agenda of faults that a script spells out, and of drawn ones in the order of time. Their
-    /// times count from 0 until [`Agenda::begin`].
+impl FaultQueue {
+    /// A queue of scripted faults, and of drawn ones in order of time. Times count from 0 until
+    /// [`FaultQueue::begin`].
     pub fn new(
         scripted: impl IntoIterator<Item = PendingFault>,
         drawn: impl Iterator<Item = PendingFault> + Send + 'static,
-    ) -> Agenda {
+    ) -> FaultQueue {
         let timed = scripted.into_iter().map(|fault| ((fault.at, fault.id), fault)).collect();
         let none: Box<dyn Iterator<Item = PendingFault> + Send> = Box::new(std::iter::empty());
-        let mut agenda = Agenda {
+        let mut queue = FaultQueue {
             began: 0,
             timed,
             waiting: Vec::new(),
@@ -199,8 +196,8 @@ impl Agenda {
             next_follow_up: None,
             follow_up_id: FOLLOW_UP_IDS,
         };
-        agenda.draw();
-        agenda
+        queue.draw();
+        queue
     }
 
     /// Draws one more fault.
@@ -211,7 +208,7 @@ impl Agenda {
         }
     }
 
-    /// Replaces the random faults that are still to come with the rest of another schedule.
+    /// Replaces the pending random faults with the rest of another schedule.
     pub fn redraw(
         &mut self,
         now: Nanos,
@@ -225,7 +222,7 @@ impl Agenda {
         self.draw();
     }
 
-    /// Replaces the follow-ups that do not wait yet. Those whose slots are over are skipped.
+    /// Replaces the follow-ups that are not armed yet. Those of past slots are skipped.
     pub fn follow_up(
         &mut self,
         now: Nanos,
@@ -233,7 +230,7 @@ impl Agenda {
     ) {
         let elapsed = now.saturating_sub(self.began);
         let rest = all.filter_map(move |mut fault| {
-            let patience = fault.waits.as_mut()?.1.as_mut()?;
+            let patience = fault.awaited.as_mut()?.1.as_mut()?;
             *patience = patience.checked_sub(elapsed.saturating_sub(fault.at))?;
             Some(PendingFault { at: fault.at.max(elapsed), is_follow_up: true, ..fault })
         });
@@ -248,18 +245,18 @@ impl Agenda {
         self.timed.insert((due, id), PendingFault { id, is_follow_up: true, ..fault });
     }
 
-    /// Lets the follow-ups of the present slot wait, and drops those of earlier ones.
+    /// Arms the follow-ups of the current slot, and drops those of earlier slots.
     fn renew_follow_ups(&mut self, now: Nanos) {
         let elapsed = now.saturating_sub(self.began);
         while let Some(fault) = self.follow_ups.next_if(|fault| fault.at <= elapsed) {
-            let patience = fault.waits.as_ref().and_then(|(_, patience)| *patience);
+            let patience = fault.awaited.as_ref().and_then(|(_, patience)| *patience);
             self.waiting.push((patience.map(|it| now.saturating_add(it)), fault));
         }
         self.next_follow_up = self.follow_ups.peek().map(|fault| fault.at);
         self.waiting.retain(|(until, fault)| !fault.is_follow_up || *until > Some(now));
     }
 
-    /// The workload begins now.
+    /// Marks the start of the workload.
     pub fn begin(&mut self, now: Nanos) {
         self.began = now;
         self.timed = std::mem::take(&mut self.timed)
@@ -287,7 +284,6 @@ impl Agenda {
         }
     }
 
-    /// When something is due next.
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let timed = self.timed.keys().next().map(|(at, _)| *at);
         let expires = self.waiting.iter().filter_map(|(until, _)| *until).min();
@@ -295,10 +291,10 @@ impl Agenda {
         [timed, expires, follow_up].into_iter().flatten().min()
     }
 
-    /// Which events are waited for.
+    /// The event types that armed triggers wait for.
     pub fn armed(&self) -> Armed {
         let mut armed = Armed::default();
-        for (condition, _) in self.waiting.iter().filter_map(|(_, fault)| fault.waits.as_ref()) {
+        for (condition, _) in self.waiting.iter().filter_map(|(_, fault)| fault.awaited.as_ref()) {
             match condition.is_about_traces() {
                 true => armed.traces = true,
                 false => armed.messages = true,
@@ -307,15 +303,14 @@ impl Agenda {
         armed
     }
 
-    /// Takes the next fault whose time has come, if there is one. Those that are to wait for an
-    /// event begin to wait.
+    /// Takes the next due fault, if any, and arms the triggers whose time has come.
     pub fn pop_due(&mut self, now: Nanos) -> Option<PendingFault> {
         self.renew_follow_ups(now);
         if let Some(at) =
             self.waiting.iter().position(|(until, _)| until.is_some_and(|until| now >= until))
         {
             let (_, mut fault) = self.waiting.remove(at);
-            if let Some((condition, _)) = fault.waits.take() {
+            if let Some((condition, _)) = fault.awaited.take() {
                 let armed_ns = fault.at;
                 fault.cause =
                     json!({ "when": condition.trigger, "armed_ns": armed_ns, "expired": true });
@@ -327,7 +322,7 @@ impl Agenda {
             if !fault.is_scripted && !fault.is_follow_up {
                 self.draw();
             }
-            match &fault.waits {
+            match &fault.awaited {
                 None => return Some(fault),
                 Some((_, patience)) => {
                     let until = patience.map(|patience| now.saturating_add(patience));
@@ -341,14 +336,14 @@ impl Agenda {
         None
     }
 
-    /// An event that faults may wait for was reported, `late` nanoseconds after it happened. The faults that
-    /// it triggers are due now, or a little later.
+    /// Matches an event against the armed triggers, and schedules the faults that it fires. The
+    /// event was reported `late` nanoseconds after it happened.
     pub fn seen(&mut self, now: Nanos, seen: &Seen<'_>, late: Nanos) {
         let hit = |(_, fault): &mut (Option<Nanos>, PendingFault)| {
-            fault.waits.as_mut().is_some_and(|(condition, _)| condition.sees(seen))
+            fault.awaited.as_mut().is_some_and(|(condition, _)| condition.sees(seen))
         };
         for (_, mut fault) in Vec::from_iter(self.waiting.extract_if(.., hit)) {
-            let Some((condition, _)) = fault.waits.take() else { continue };
+            let Some((condition, _)) = fault.awaited.take() else { continue };
             fault.cause = json!({
                 "when": condition.trigger,
                 "armed_ns": fault.at,
@@ -359,7 +354,7 @@ impl Agenda {
                 true => seen.other().cloned(),
                 false => Some(seen.actor().clone()),
             };
-            fault.settle_targets(seen);
+            fault.resolve_targets(seen);
             let due = now.saturating_sub(late).saturating_add(nanos(condition.after)).max(now);
             match fault.is_follow_up {
                 true => self.add(due, fault),
@@ -368,8 +363,9 @@ impl Agenda {
         }
     }
 
-    /// A fault came now and hit this node: the next one may be to join it.
-    pub fn came(&mut self, now: Nanos, fault: FaultId, node: Option<NodeId>) {
+    /// Notes the injection of a fault on a node. If the next fault joins it, that one is
+    /// rescheduled and targets the same node.
+    pub fn injected(&mut self, now: Nanos, fault: FaultId, node: Option<NodeId>) {
         let joins = |(_, next): &(&(Nanos, FaultId), &PendingFault)| {
             next.id.0 == fault.0.wrapping_add(1) && next.joins_after.is_some()
         };
@@ -381,10 +377,11 @@ impl Agenda {
         }
     }
 
-    /// This fault comes at a later time, and so much later do all that were drawn after it. Returns how much.
-    pub fn put_off(&mut self, mut fault: PendingFault, until: Nanos) -> Nanos {
+    /// Postpones a fault to `until`, and all later drawn faults by the same amount. Returns the
+    /// amount.
+    pub fn postpone(&mut self, mut fault: PendingFault, until: Nanos) -> Nanos {
         let by = until.saturating_sub(self.began.saturating_add(fault.at));
-        fault.put_off += by;
+        fault.postponed += by;
         self.began += by;
         self.timed = std::mem::take(&mut self.timed)
             .into_iter()
@@ -397,7 +394,7 @@ impl Agenda {
         by
     }
 
-    /// Nothing more comes. Gives back those that a script spelt out and that never came.
+    /// Empties the queue, and returns the scripted faults that were never injected.
     pub fn clear(&mut self) -> Vec<PendingFault> {
         self.drawn = Box::new(std::iter::empty());
         self.follow_up(0, std::iter::empty());
@@ -430,28 +427,28 @@ mod tests {
 
     const MS: Nanos = 1_000_000;
 
-    fn leader(agenda: &mut Agenda, now: Nanos, late: Nanos) {
+    fn leader(queue: &mut FaultQueue, now: Nanos, late: Nanos) {
         let event = json!({ "ev": "leader" });
-        agenda.seen(now, &Seen::Trace { node: &"n2".into(), event: &event }, late);
+        queue.seen(now, &Seen::Trace { node: &"n2".into(), event: &event }, late);
     }
 
     #[test]
-    fn a_fault_waits_for_its_event_and_no_earlier_one_counts() {
+    fn a_trigger_ignores_events_before_it_is_armed() {
         let when = json!({ "trace": "leader", "after": "3ms" });
-        let mut agenda = Agenda::new([scripted(7, 10, Some(when))], std::iter::empty());
-        agenda.begin(100 * MS);
-        leader(&mut agenda, 105 * MS, 0);
-        assert_eq!((agenda.next_wakeup(), agenda.armed().traces), (Some(110 * MS), false));
-        assert!(agenda.pop_due(110 * MS).is_none());
-        assert_eq!((agenda.next_wakeup(), agenda.armed().traces), (None, true));
-        leader(&mut agenda, 150 * MS, MS);
-        assert_eq!((agenda.next_wakeup(), agenda.armed().traces), (Some(152 * MS), false));
-        let fault = agenda.pop_due(152 * MS).unwrap();
+        let mut queue = FaultQueue::new([scripted(7, 10, Some(when))], std::iter::empty());
+        queue.begin(100 * MS);
+        leader(&mut queue, 105 * MS, 0);
+        assert_eq!((queue.next_wakeup(), queue.armed().traces), (Some(110 * MS), false));
+        assert!(queue.pop_due(110 * MS).is_none());
+        assert_eq!((queue.next_wakeup(), queue.armed().traces), (None, true));
+        leader(&mut queue, 150 * MS, MS);
+        assert_eq!((queue.next_wakeup(), queue.armed().traces), (Some(152 * MS), false));
+        let fault = queue.pop_due(152 * MS).unwrap();
         assert_eq!(fault.targets, [NodeId::new("n2")]);
         assert_eq!(fault.cause["armed_ns"], json!(10 * MS));
         assert_eq!(fault.cause["late_ns"], json!(MS));
         assert_eq!(fault.actor, Some("n2".into()));
-        assert!(agenda.pop_due(Nanos::MAX).is_none());
+        assert!(queue.pop_due(Nanos::MAX).is_none());
     }
 
     #[test]
@@ -461,19 +458,19 @@ mod tests {
             joins_after: Some(2 * MS),
             ..scripted(id, at_ms, None)
         };
-        let mut agenda = Agenda::new([joining(4, 10), joining(6, 10)], std::iter::empty());
-        agenda.begin(0);
-        agenda.came(3 * MS, FaultId(3), Some("n5".into()));
-        assert_eq!(agenda.next_wakeup(), Some(5 * MS));
-        let joined = agenda.pop_due(5 * MS).unwrap();
+        let mut queue = FaultQueue::new([joining(4, 10), joining(6, 10)], std::iter::empty());
+        queue.begin(0);
+        queue.injected(3 * MS, FaultId(3), Some("n5".into()));
+        assert_eq!(queue.next_wakeup(), Some(5 * MS));
+        let joined = queue.pop_due(5 * MS).unwrap();
         assert_eq!((joined.id, joined.actor), (FaultId(4), Some("n5".into())));
-        // The other one has no fault to join, and comes at its own time.
-        assert_eq!(agenda.next_wakeup(), Some(10 * MS));
-        assert_eq!(agenda.pop_due(10 * MS).unwrap().actor, None);
+        // The other fault has no predecessor to join, and keeps its own time.
+        assert_eq!(queue.next_wakeup(), Some(10 * MS));
+        assert_eq!(queue.pop_due(10 * MS).unwrap().actor, None);
     }
 
     #[test]
-    fn a_fault_on_the_leader_hits_who_leads_now() {
+    fn a_recorded_fault_on_the_leader_targets_the_current_leader() {
         let kind = nemesis::by_name("partition-leader").unwrap();
         let script = serde_json::from_value(json!({
             "kind": kind.name, "targets": ["n1"], "roles": { "leader": "n1" },
@@ -494,19 +491,19 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_is_put_off_puts_off_what_was_drawn_after_it_and_no_script() {
+    fn postponing_a_fault_shifts_later_drawn_faults_but_not_scripted_ones() {
         let drawn = |id, at_ms| PendingFault { is_scripted: false, ..scripted(id, at_ms, None) };
         let all = [drawn(0, 10), drawn(1, 14), drawn(2, 30)];
-        let mut agenda = Agenda::new([scripted(7, 14, None)], all.into_iter());
-        agenda.begin(100 * MS);
+        let mut queue = FaultQueue::new([scripted(7, 14, None)], all.into_iter());
+        queue.begin(100 * MS);
         for (now, until) in [(111, 113), (114, 118)] {
-            let fault = agenda.pop_due(now * MS).unwrap();
+            let fault = queue.pop_due(now * MS).unwrap();
             assert_eq!(fault.id, FaultId(0));
-            agenda.put_off(fault, until * MS);
+            queue.postpone(fault, until * MS);
         }
         let mut times = Vec::new();
-        while let Some(at) = agenda.next_wakeup() {
-            times.push((at / MS, agenda.pop_due(at).unwrap().id.0));
+        while let Some(at) = queue.next_wakeup() {
+            times.push((at / MS, queue.pop_due(at).unwrap().id.0));
         }
         assert_eq!(times, [(114, 7), (118, 0), (122, 1), (138, 2)]);
     }
@@ -518,24 +515,24 @@ mod tests {
             "id": 7, "kind": "kill-one", "at": "10ms", "when": { "trace": "leader" },
             "patience": "5ms", "targets": ["n1"],
         }));
-        let mut agenda =
-            Agenda::new([PendingFault::scripted(script.unwrap(), kind, 0)], std::iter::empty());
-        agenda.begin(0);
-        assert!(agenda.pop_due(10 * MS).is_none());
-        assert_eq!(agenda.next_wakeup(), Some(15 * MS));
-        assert_eq!(agenda.pop_due(15 * MS).unwrap().cause["expired"], json!(true));
+        let mut queue =
+            FaultQueue::new([PendingFault::scripted(script.unwrap(), kind, 0)], std::iter::empty());
+        queue.begin(0);
+        assert!(queue.pop_due(10 * MS).is_none());
+        assert_eq!(queue.next_wakeup(), Some(15 * MS));
+        assert_eq!(queue.pop_due(15 * MS).unwrap().cause["expired"], json!(true));
     }
 
     #[test]
-    fn faults_of_one_moment_come_in_the_order_of_their_numbers() {
+    fn simultaneous_faults_are_ordered_by_id() {
         let drawn = |id, at_ms| PendingFault { is_scripted: false, ..scripted(id, at_ms, None) };
-        let mut agenda = Agenda::new(
+        let mut queue = FaultQueue::new(
             [scripted(9, 1, None), scripted(3, 1, None)],
             [drawn(1, 1), drawn(4, 1), drawn(5, 2)].into_iter(),
         );
-        agenda.begin(MS);
+        queue.begin(MS);
         let mut due = |at| -> Vec<u32> {
-            std::iter::from_fn(|| agenda.pop_due(at)).map(|fault| fault.id.0).collect()
+            std::iter::from_fn(|| queue.pop_due(at)).map(|fault| fault.id.0).collect()
         };
         assert_eq!((due(2 * MS), due(3 * MS)), (vec![1, 3, 4, 9], vec![5]));
     }
@@ -544,26 +541,26 @@ mod tests {
     fn a_follow_up_hits_the_node_of_its_event_or_lapses() {
         let waiting = |at_ms| {
             let mut fault = scripted(0, at_ms, Some(json!({ "trace": "leader" })));
-            fault.waits.as_mut().unwrap().1 = Some(10 * MS);
+            fault.awaited.as_mut().unwrap().1 = Some(10 * MS);
             PendingFault { is_scripted: false, ..fault }
         };
-        let mut agenda = Agenda::new([], std::iter::empty());
+        let mut queue = FaultQueue::new([], std::iter::empty());
         // A branch at 15 ms enters the second slot.
-        agenda.follow_up(15 * MS, [waiting(0), waiting(10), waiting(20)].into_iter());
+        queue.follow_up(15 * MS, [waiting(0), waiting(10), waiting(20)].into_iter());
         for now in [15, 20] {
-            assert_eq!(agenda.next_wakeup(), Some(now * MS));
-            assert!(agenda.pop_due(now * MS).is_none());
+            assert_eq!(queue.next_wakeup(), Some(now * MS));
+            assert!(queue.pop_due(now * MS).is_none());
         }
-        leader(&mut agenda, 22 * MS, 0);
-        let fault = agenda.pop_due(22 * MS).unwrap();
+        leader(&mut queue, 22 * MS, 0);
+        let fault = queue.pop_due(22 * MS).unwrap();
         assert_eq!((fault.id, fault.actor), (FaultId(FOLLOW_UP_IDS), Some("n2".into())));
-        assert!(agenda.pop_due(Nanos::MAX).is_none() && agenda.next_wakeup().is_none());
+        assert!(queue.pop_due(Nanos::MAX).is_none() && queue.next_wakeup().is_none());
     }
 
     #[test]
-    fn what_never_came_is_given_back_if_somebody_asked_for_it() {
+    fn clearing_returns_only_scripted_faults() {
         let when = json!({ "message": "vote" });
-        let mut agenda = Agenda::new(
+        let mut queue = FaultQueue::new(
             [
                 scripted(SCRIPT_IDS, 1, Some(when.clone())),
                 PendingFault { is_scripted: false, ..scripted(3, 1, Some(when)) },
@@ -571,10 +568,10 @@ mod tests {
             ],
             std::iter::empty(),
         );
-        agenda.begin(0);
-        assert!(agenda.pop_due(MS).is_none() && agenda.armed().messages);
-        let ids: Vec<u32> = agenda.clear().iter().map(|fault| fault.id.0).collect();
+        queue.begin(0);
+        assert!(queue.pop_due(MS).is_none() && queue.armed().messages);
+        let ids: Vec<u32> = queue.clear().iter().map(|fault| fault.id.0).collect();
         assert_eq!(ids, [SCRIPT_IDS + 1, SCRIPT_IDS]);
-        assert_eq!(agenda.next_wakeup(), None);
+        assert_eq!(queue.next_wakeup(), None);
     }
 }

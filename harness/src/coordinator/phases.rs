@@ -1,8 +1,7 @@
-//! The phases of a run, and when one gives way to the next.
+//! The phases of a run, and the transitions between them.
 //!
-//! Every phase ends: by what it waits for, or by a limit. An end that only an error of the harness
-//! explains (a process that is neither started nor ended, a client that does not answer) is a
-//! failure of the harness and never held against the cluster.
+//! Every phase has a time limit. A timeout that only the harness can cause, such as an unconfirmed
+//! start or exit, is a harness failure and never a finding.
 
 use checker::families::Progress;
 use protocol::NodeId;
@@ -12,39 +11,38 @@ use super::Coordinator;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
 use super::nodes::Node;
-use super::recovery::Wait;
+use super::recovery::RecoveryWait;
 use super::replicas::Replicas;
 use super::support::Support;
 use crate::host::guardian::NodeSignal;
 
-/// Where a run stands.
 pub(super) enum Phase {
-    /// Nodes start; a leader is waited for.
+    /// Nodes start and elect a leader.
     Starting { until: Nanos },
     /// Workload and faults.
     Running { until: Nanos },
-    /// The time for faults is over. Those that have not shown what they do are given a little more.
+    /// The fault phase is over. Faults without an effect so far are extended briefly.
     Closing,
-    /// Everything is healed; nodes held down by faults come back.
+    /// All faults are healed, and their nodes restart or resume.
     Healing { until: Nanos },
-    /// Progress is waited for, the workload goes on.
-    Recovering(Wait),
-    /// Operations under way end.
+    /// The workload continues until the cluster makes progress.
+    Recovering(RecoveryWait),
+    /// Pending operations complete.
     Draining,
     /// Clients are idle while the last blocks spread.
     Settling { until: Nanos },
     /// Each live key is read.
-    LastReads { until: Nanos },
-    /// What nodes hold by themselves is compared.
+    FinalReads { until: Nanos },
+    /// The nodes' local states are compared.
     Comparing,
-    /// Nodes end.
+    /// Nodes are stopped: with SIGTERM, or with SIGKILL if `killing`.
     Stopping { until: Nanos, killing: bool },
-    /// It is over, or has not begun.
+    /// The run is over, or has not begun.
     Finished,
 }
 
 impl Phase {
-    /// For people.
+    /// Its name in the progress display.
     pub fn name(&self) -> &'static str {
         match self {
             Phase::Starting { .. } => "starting",
@@ -53,7 +51,7 @@ impl Phase {
             Phase::Recovering(_) => "recovering",
             Phase::Draining => "draining",
             Phase::Settling { .. } => "settling",
-            Phase::LastReads { .. } => "last reads",
+            Phase::FinalReads { .. } => "final reads",
             Phase::Comparing => "comparing nodes",
             Phase::Stopping { .. } => "stopping",
             Phase::Finished => "finished",
@@ -62,7 +60,7 @@ impl Phase {
 }
 
 impl Coordinator {
-    /// When [`super::Event::Wakeup`] is wanted, at the latest, given the time.
+    /// The latest time at which the driver must report [`super::Event::Wakeup`].
     pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
         let phase = match &self.phase {
             Phase::Starting { until }
@@ -70,8 +68,8 @@ impl Coordinator {
             | Phase::Healing { until }
             | Phase::Settling { until }
             | Phase::Stopping { until, .. } => Some(*until),
-            // Once its time is up nothing is begun, and what is under way has its own limits.
-            Phase::LastReads { until } => Some(*until).filter(|until| *until > now),
+            // After the deadline no operation is invoked, and pending ones have their own timeouts.
+            Phase::FinalReads { until } => Some(*until).filter(|until| *until > now),
             Phase::Recovering(wait) => Some(wait.until(now)),
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
             Phase::Closing | Phase::Draining | Phase::Finished => None,
@@ -80,7 +78,8 @@ impl Coordinator {
             Phase::Running { .. } | Phase::Closing => self.faults.next_wakeup(),
             _ => None,
         };
-        let operator = self.is_operated().then(|| self.faults.operator.next_wakeup()).flatten();
+        let operator =
+            self.is_operator_active().then(|| self.faults.operator.next_wakeup()).flatten();
         let clients = match self.phase {
             Phase::Stopping { .. } | Phase::Finished => None,
             _ => self.clients.next_wakeup(),
@@ -88,15 +87,14 @@ impl Coordinator {
         [phase, faults, operator, clients].into_iter().flatten().min()
     }
 
-    /// Whether the operator still asks for leaders and members.
-    fn is_operated(&self) -> bool {
+    fn is_operator_active(&self) -> bool {
         matches!(
             self.phase,
             Phase::Running { .. } | Phase::Closing | Phase::Healing { .. } | Phase::Recovering(_)
         )
     }
 
-    /// Does what is due, and goes on to the next phase, or several, when its time has come.
+    /// Handles everything that is due, and takes all enabled phase transitions.
     pub(super) fn advance(&mut self, now: Nanos, out: &mut Vec<Action>) {
         loop {
             if let Phase::Running { until } = &mut self.phase
@@ -124,25 +122,25 @@ impl Coordinator {
             if let (Phase::Comparing, Some(replicas)) = (&self.phase, &mut self.replicas) {
                 replicas.advance(now, out);
             }
-            if self.is_operated() {
+            if self.is_operator_active() {
                 if let Some(rejoin) = &mut self.faults.operator.rejoin {
                     rejoin.advance(now, &mut self.nodes, out);
                 }
                 self.faults.operator.advance(now, self.nodes.leader(), out);
                 if self.faults.operator.is_stuck(now) {
-                    let why = "the operator gave up a request and was not told of its end";
+                    let why = "the end of an abandoned operator request was never reported";
                     self.stop(now, Ending::HarnessFailed(why.to_owned()), out);
                 }
             }
             if !matches!(self.phase, Phase::Stopping { .. } | Phase::Finished) {
                 if let Phase::Recovering(wait) = &mut self.phase
-                    && wait.ends_calm(
-                        self.clients.is_quiet(),
+                    && wait.ends_read_only(
+                        self.clients.is_read_only(),
                         &self.nodes,
-                        self.faults.operator.unmet(),
+                        self.faults.operator.membership_problem(),
                     )
                 {
-                    self.clients.end_calm();
+                    self.clients.end_read_only();
                 }
                 self.clients.advance(now, &mut self.workload, out);
                 if let Some(why) = self.workload.failure() {
@@ -150,8 +148,8 @@ impl Coordinator {
                 }
                 if let Some(client) = self.clients.stuck(now) {
                     let why = format!(
-                        "client {client} gave up a try and did not report its end within {} s",
-                        limits::ABANDON.as_secs()
+                        "client {client} did not report the end of an abandoned attempt within {} s",
+                        limits::ABANDON_TIMEOUT.as_secs()
                     );
                     self.stop(now, Ending::HarnessFailed(why), out);
                 }
@@ -163,12 +161,12 @@ impl Coordinator {
         }
     }
 
-    /// What follows the present phase, if its end has come, and what is to be done on the way.
+    /// The next phase, if the current one is over. Emits the actions of the transition.
     fn next_phase(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
-        let members = || self.faults.operator.unmet();
+        let members = || self.faults.operator.membership_problem();
         match &self.phase {
             Phase::Starting { until } => {
-                if let Some(why) = self.speaks_otherwise() {
+                if let Some(why) = self.version_mismatch() {
                     return Some(self.begin_stop(now, Ending::NeverServed(why), out));
                 }
                 if self.serves() {
@@ -194,11 +192,11 @@ impl Coordinator {
                 Phase::Closing
             }),
             Phase::Closing => self.faults.is_healed().then(|| {
-                // A node that ended by itself gets another chance, like one that was killed; one
-                // that somebody else stopped is let go on.
+                // Also restart nodes that exited by themselves, and resume those that were stopped
+                // from outside.
                 self.nodes.start_missing(out);
                 self.nodes.continue_all(out);
-                Phase::Healing { until: now.saturating_add(nanos(limits::SETTLE)) }
+                Phase::Healing { until: now.saturating_add(nanos(limits::SETTLE_TIMEOUT)) }
             }),
             Phase::Healing { until } => {
                 let unsettled = self.nodes.unsettled();
@@ -207,18 +205,24 @@ impl Coordinator {
                         out.push(Action::Note(Note::Overloaded(load.end(now))));
                     }
                     out.push(Action::Note(Note::Healed));
-                    self.clients.hasten(now);
-                    let wait = Wait::begin(now, self.recovery_limit, &self.timing, &self.nodes);
-                    let wait = wait.demanding(self.family.progress).forwarding(self.forwards);
+                    self.clients.begin_recovery(now);
+                    let wait =
+                        RecoveryWait::begin(now, self.recovery_limit, &self.timing, &self.nodes);
+                    let wait =
+                        wait.with_progress(self.family.progress).with_forwarding(self.forwards);
                     let wait = wait.at_least(self.confirmation.map_or(0, |it| nanos(it.quiet())));
-                    // What a script spells out is followed by reads alone anyway.
-                    let is_calm = self.clients.begin_calm();
-                    return Some(Phase::Recovering(if is_calm { wait.calmly() } else { wait }));
+                    // A script needs no read-only phase: only reads follow it.
+                    let has_read_only_phase = self.clients.begin_read_only();
+                    return Some(Phase::Recovering(if has_read_only_phase {
+                        wait.with_read_only_phase()
+                    } else {
+                        wait
+                    }));
                 }
                 (now >= *until).then(|| {
                     let why = format!(
                         "the cluster could not be healed within {} s: {}",
-                        limits::SETTLE.as_secs(),
+                        limits::SETTLE_TIMEOUT.as_secs(),
                         unsettled.join(", ")
                     );
                     self.begin_stop(now, Ending::HarnessFailed(why), out)
@@ -239,16 +243,16 @@ impl Coordinator {
             }),
             Phase::Settling { until } => (now >= *until).then(|| {
                 self.clients.exclude(|node| self.nodes.has_failed(node));
-                // Reads after everything else show a lost write even if no client read that key since.
+                // Final reads expose a lost write even if no client has read its key since.
                 let confirm_until = self.durable_within.map(|it| now.saturating_add(nanos(it)));
                 self.clients.finish(now, &self.workload, confirm_until);
                 let until = confirm_until.unwrap_or(now).saturating_add(nanos(limits::FINAL_READS));
-                Phase::LastReads { until }
+                Phase::FinalReads { until }
             }),
-            Phase::LastReads { until } => {
+            Phase::FinalReads { until } => {
                 if now >= *until {
                     self.clients.drain(now, limits::FINAL_READS);
-                    self.clients.forget_queued();
+                    self.clients.cancel_queued();
                 }
                 let is_idle = self.clients.is_idle();
                 is_idle.then(|| match &mut self.replicas {
@@ -267,19 +271,19 @@ impl Coordinator {
             }
             Phase::Stopping { until, killing } => {
                 let killing = *killing;
-                if self.nodes.none_left() {
+                if self.nodes.are_all_down() {
                     return Some(self.finish(self.ending.clone(), out));
                 }
                 (now >= *until).then(|| match killing {
                     false => {
                         self.nodes.stop_all(NodeSignal::Kill, out);
-                        let until = now.saturating_add(nanos(limits::KILL));
+                        let until = now.saturating_add(nanos(limits::KILL_TIMEOUT));
                         Phase::Stopping { until, killing: true }
                     }
                     true => {
-                        let why = "nodes did not end after SIGKILL".to_owned();
+                        let why = "nodes did not exit after SIGKILL".to_owned();
                         let ending = match self.ending.clone() {
-                            // The first failure is the one to tell.
+                            // Report the first failure.
                             first @ Ending::HarnessFailed(_) => first,
                             _ => Ending::HarnessFailed(why),
                         };
@@ -297,8 +301,9 @@ impl Coordinator {
         Phase::Finished
     }
 
-    /// Whether a leader is known to most, or, where nodes offer no status, all of them are there and
-    /// one has served a read. A family without a stable leader needs only every node's status.
+    /// Whether the cluster is ready. All nodes must answer, and a majority must name the same
+    /// leader. Without `status`, one node must have served a read instead. A family without a
+    /// stable leader needs only the answers.
     fn serves(&self) -> bool {
         let reports = || self.nodes.iter().map(|node| &node.report);
         if reports().any(|report| *report == Report::Silent) || self.nodes.in_init().is_some() {
@@ -310,17 +315,18 @@ impl Coordinator {
         }
         let Some(at) = self.nodes.leader() else {
             let mut asked = self.nodes.iter().filter(|node| node.has_clients);
-            return !offers_status && asked.any(|it| it.report == Report::Plain { serves: true });
+            return !offers_status
+                && asked.any(|it| it.report == Report::NoStatus { serves: true });
         };
         let leader = self.nodes.iter().nth(at).map(|node| &node.id);
         let named = || self.nodes.statuses().filter_map(|(_, status)| status.leader.as_ref());
-        // To name the leader is optional; nodes that never do are taken by its word.
+        // Naming the leader is optional. If no node does, the leader's own report suffices.
         let followers = named().filter(|&named| Some(named) == leader).count();
         named().next().is_none() || followers * 2 > self.nodes.statuses().count()
     }
 
-    /// A node that speaks another version of the contract, in a sentence.
-    fn speaks_otherwise(&self) -> Option<String> {
+    /// The error message for a node that implements another version of the node contract.
+    fn version_mismatch(&self) -> Option<String> {
         self.nodes.iter().find_map(|node| match node.report {
             Report::OtherVersion(version) => Some(format!(
                 "node {} speaks version {version} of the node contract, this program version {}",
@@ -331,7 +337,7 @@ impl Coordinator {
         })
     }
 
-    /// Nodes that have not answered since they were started; if there are none, all.
+    /// The nodes that have not answered since their start, or all nodes if there are none.
     pub(super) fn unready(&self) -> Vec<NodeId> {
         let is_silent = |node: &&Node| node.report == Report::Silent;
         let silent = self.nodes.iter().filter(is_silent).map(|node| node.id.clone());
@@ -342,7 +348,7 @@ impl Coordinator {
         }
     }
 
-    /// What keeps the cluster from serving, in a sentence.
+    /// Why the cluster does not serve yet.
     pub(super) fn why_not_serving(&self) -> String {
         if let Some(node) = self.nodes.in_init() {
             return format!("{node} has not completed `init` (nodes/{node}/supervisor/init.log)");
@@ -364,21 +370,22 @@ impl Coordinator {
         let views = statuses.iter().map(|(node, status)| match (leader, &status.leader) {
             (None, _) => format!("{} is {} in term {}", node.id, status.role, status.term),
             (_, Some(named)) => format!("{} names {named}", node.id),
-            (_, None) => format!("{} names nobody", node.id),
+            (_, None) => format!("{} names no leader", node.id),
         });
         let views = views.collect::<Vec<String>>().join(", ");
         match leader {
-            None => format!("no node says that it leads: {views}"),
+            None => format!("no node reports being the leader: {views}"),
             Some(leader) => {
-                format!("{} says that it leads, but most do not agree: {views}", leader.id)
+                format!("{} reports being the leader, but most do not agree: {views}", leader.id)
             }
         }
     }
 
-    /// Ends the run: orderly where it has gone as planned, at once where it has not.
+    /// Ends the run: with SIGTERM if it completed, else with SIGKILL.
     pub(super) fn stop(&mut self, now: Nanos, ending: Ending, out: &mut Vec<Action>) {
         if matches!(self.phase, Phase::Stopping { .. } | Phase::Finished) {
-            // The first failure is the one to tell; but a failure outranks what is none.
+            // A harness failure replaces an ending that is no failure. Otherwise the first one
+            // stays.
             if matches!(ending, Ending::HarnessFailed(_))
                 && matches!(
                     self.ending,
@@ -397,11 +404,11 @@ impl Coordinator {
         let support = self.support.as_ref().filter(|_| orderly);
         out.extend(support.and_then(Support::untested).map(|f| Action::Note(Note::Untested(f))));
         self.ending = support.and_then(|it| it.error(true)).map_or(ending, Ending::Unsupported);
-        self.clients.forget_queued();
+        self.clients.cancel_queued();
         self.faults.end_all(now, out);
         let signal = if orderly { NodeSignal::Terminate } else { NodeSignal::Kill };
         self.nodes.stop_all(signal, out);
-        let wait = if orderly { limits::ORDERLY_STOP } else { limits::KILL };
+        let wait = if orderly { limits::ORDERLY_STOP } else { limits::KILL_TIMEOUT };
         Phase::Stopping { until: now.saturating_add(nanos(wait)), killing: !orderly }
     }
 }

@@ -1,10 +1,10 @@
-//! After the last heal: does the cluster make progress again, and was the machine fit to show it?
+//! The liveness check after the last heal: the wait for progress, and the probes of the host.
 //!
-//! At first clients do little but read ([`Calm`]): some nodes come back only with the next snapshot, or
-//! the next write, and a busy cluster hides that.
+//! The wait begins with a [`ReadOnlyPhase`]. Some lagging nodes catch up only with the next write
+//! or snapshot, and a steady write load would hide that.
 //!
-//! Slow is not stuck: while a node that is behind catches up, the wait goes on beyond its limit
-//! (up to [`limits::CATCH_UP_FACTOR`] times), and such a node is never held against the cluster.
+//! A slow node is not a stuck node. While a lagging node keeps applying entries, the wait is
+//! extended up to [`limits::CATCH_UP_FACTOR`] times its limit, and the node is not reported.
 
 use std::collections::BTreeMap;
 
@@ -13,26 +13,26 @@ use protocol::NodeId;
 use protocol::launch::Timing;
 use protocol::message::Status;
 
-use super::answers::Answers;
+use super::answers::AnswerTally;
 use super::clients::Served;
 use super::event::{IS_SILENT, LAGS, Nanos, Recovery, Report};
 use super::limits;
 use super::nodes::{Nodes, Process, highest_commit};
 
 /// The wait for progress.
-pub struct Wait {
+pub struct RecoveryWait {
     since: Nanos,
     limit: Nanos,
-    /// A probe later than this says that the machine did not schedule normally.
+    /// A probe later than this indicates an overloaded host.
     late_after: Nanos,
-    /// What had been committed by the last heal must be applied everywhere.
+    /// The commit index that every correct node must apply.
     commit: u64,
     served: u64,
     probes: u64,
     late_probes: u64,
-    /// How far each node had applied, and when that last changed for the better.
+    /// Each node's applied index, and when it last increased.
     applied: BTreeMap<NodeId, (u64, Nanos)>,
-    calm: Calm,
+    read_only: ReadOnlyPhase,
     progress: Progress,
     /// Whether a node may leave the reply to its leader.
     forwards: bool,
@@ -40,35 +40,35 @@ pub struct Wait {
     earliest_end: Nanos,
 }
 
-/// Whether nodes are to catch up without the help of new writes.
+/// The phase in which nodes must catch up without new writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Calm {
-    /// Some operations must be answered first: only a leader that has committed an entry of its own term can
-    /// let the others apply what came before.
-    Coming,
+enum ReadOnlyPhase {
+    /// Waits for a few answers first: a leader commits entries of earlier terms only together with
+    /// one of its own term.
+    Pending,
     /// Clients only read.
-    Here,
-    /// All nodes have caught up, or this is not asked for.
+    Active,
+    /// All nodes have caught up, or the run has no such phase.
     Over,
 }
 
 /// Operations that must be served after the last heal.
-const SERVED: u64 = 10;
+const SERVED_MIN: u64 = 10;
 
 /// Conditions that do not hold yet.
 struct Unmet {
-    /// Conditions that are not getting closer.
+    /// Conditions that show no progress.
     stuck: Vec<String>,
-    /// A node is behind, but has come nearer within the last `limit`.
+    /// A node lags, but has advanced within the last `limit`.
     catching_up: bool,
-    /// A kind of operation has not been answered yet, nor asked for often enough to say more.
+    /// An operation type has not been answered yet. It is in `stuck` only after several failures.
     unanswered: bool,
 }
 
-impl Wait {
-    /// Everything was healed just now.
+impl RecoveryWait {
+    /// Begins the wait, at the last heal.
     pub fn begin(now: Nanos, limit: Nanos, timing: &Timing, nodes: &Nodes) -> Self {
-        let mut wait = Wait {
+        let mut wait = RecoveryWait {
             since: now,
             limit,
             late_after: super::host_load::late_after(timing),
@@ -77,56 +77,62 @@ impl Wait {
             probes: 0,
             late_probes: 0,
             applied: BTreeMap::new(),
-            calm: Calm::Over,
+            read_only: ReadOnlyPhase::Over,
             progress: Progress::Leader,
             forwards: false,
             earliest_end: now,
         };
-        // What was applied before the heal is no progress after it.
+        // Entries applied before the heal do not count as progress.
         for (node, status) in nodes.statuses() {
             wait.applied.insert(node.id.clone(), (status.applied, 0));
         }
         wait
     }
 
-    /// The same, for a family's notion of progress.
+    /// Sets the family's definition of progress.
     #[must_use]
-    pub fn demanding(self, progress: Progress) -> Wait {
-        Wait { progress, ..self }
+    pub fn with_progress(self, progress: Progress) -> RecoveryWait {
+        RecoveryWait { progress, ..self }
     }
 
-    /// The same, for nodes that may leave the reply to their leader.
+    /// Sets whether nodes may leave the reply to their leader.
     #[must_use]
-    pub fn forwarding(self, forwards: bool) -> Wait {
-        Wait { forwards, ..self }
+    pub fn with_forwarding(self, forwards: bool) -> RecoveryWait {
+        RecoveryWait { forwards, ..self }
     }
 
-    /// The same, with the workload going on for at least this long, within the limit.
+    /// Keeps the workload running for at least this long, within the limit.
     #[must_use]
-    pub fn at_least(self, time: Nanos) -> Wait {
-        Wait { earliest_end: self.since.saturating_add(time.min(self.limit)), ..self }
+    pub fn at_least(self, time: Nanos) -> RecoveryWait {
+        RecoveryWait { earliest_end: self.since.saturating_add(time.min(self.limit)), ..self }
     }
 
-    /// The same, with a calm before anything else.
+    /// Begins the wait with a read-only phase.
     #[must_use]
-    pub fn calmly(self) -> Wait {
-        Wait { calm: Calm::Coming, ..self }
+    pub fn with_read_only_phase(self) -> RecoveryWait {
+        RecoveryWait { read_only: ReadOnlyPhase::Pending, ..self }
     }
 
-    /// Whether the calm is over now; `is_quiet` says whether clients only read.
-    pub fn ends_calm(&mut self, is_quiet: bool, nodes: &Nodes, members: Option<String>) -> bool {
-        match self.calm {
-            Calm::Coming if is_quiet => {
+    /// Advances the read-only phase, and returns whether it ends now. `is_read_only`: whether the
+    /// clients have stopped writing.
+    pub fn ends_read_only(
+        &mut self,
+        is_read_only: bool,
+        nodes: &Nodes,
+        members: Option<String>,
+    ) -> bool {
+        match self.read_only {
+            ReadOnlyPhase::Pending if is_read_only => {
                 self.commit = self.commit.max(highest_commit(nodes));
-                self.calm = Calm::Here;
+                self.read_only = ReadOnlyPhase::Active;
                 false
             }
-            Calm::Here if members.is_none() && self.have_caught_up(nodes) => {
-                // From here on everything is to be served again, writes included.
-                (self.calm, self.served) = (Calm::Over, 0);
+            ReadOnlyPhase::Active if members.is_none() && self.have_caught_up(nodes) => {
+                // Restart the count, so that it includes writes.
+                (self.read_only, self.served) = (ReadOnlyPhase::Over, 0);
                 true
             }
-            Calm::Coming | Calm::Here | Calm::Over => false,
+            ReadOnlyPhase::Pending | ReadOnlyPhase::Active | ReadOnlyPhase::Over => false,
         }
     }
 
@@ -134,19 +140,19 @@ impl Wait {
         nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged()).all(
             |node| match &node.report {
                 Report::Status(status) => status.applied >= self.commit,
-                Report::Plain { .. } => true,
+                Report::NoStatus { .. } => true,
                 _ => false,
             },
         )
     }
 
-    /// When the wait is given up at the latest, or looked at again.
+    /// The next time at which the wait may end.
     pub fn until(&self, now: Nanos) -> Nanos {
         let limit = self.since.saturating_add(self.limit);
         [self.earliest_end, limit].into_iter().find(|time| now < *time).unwrap_or(self.last())
     }
 
-    /// Whether its limit has passed.
+    /// Whether the unextended limit has passed.
     pub fn is_late(&self, now: Nanos) -> bool {
         now >= self.since.saturating_add(self.limit)
     }
@@ -155,31 +161,32 @@ impl Wait {
         self.since.saturating_add(self.limit.saturating_mul(limits::CATCH_UP_FACTOR))
     }
 
-    /// Whether there is nothing more to wait for: all conditions hold, or time is up. `members` says
-    /// why not all nodes are known to be members.
+    /// Whether all conditions hold, or the wait has timed out. `members`: why the full membership
+    /// is not restored.
     pub fn is_over(
         &self,
         now: Nanos,
         nodes: &Nodes,
         members: Option<String>,
-        answers: &Answers,
+        answers: &AnswerTally,
     ) -> bool {
         let unmet = self.unmet(now, nodes, members, answers);
         if unmet.catching_up {
             return now >= self.last();
         }
-        let holds = self.calm == Calm::Over && unmet.stuck.is_empty() && !unmet.unanswered;
+        let holds =
+            self.read_only == ReadOnlyPhase::Over && unmet.stuck.is_empty() && !unmet.unanswered;
         (holds && now >= self.earliest_end) || self.is_late(now)
     }
 
-    /// An operation was served.
+    /// Counts a successful operation.
     pub fn served(&mut self, served: Served) {
         if served.invoked_at >= self.since {
             self.served += 1;
         }
     }
 
-    /// The machine was probed.
+    /// Counts a probe of the host.
     pub fn probed(&mut self, late: Nanos) {
         self.probes += 1;
         if late > self.late_after {
@@ -187,7 +194,7 @@ impl Wait {
         }
     }
 
-    /// A node said how far it is.
+    /// Records a node's applied index.
     pub fn polled(&mut self, now: Nanos, node: &NodeId, report: &Report) {
         let Report::Status(status) = report else { return };
         let (applied, at) = self.applied.entry(node.clone()).or_insert((0, now));
@@ -201,20 +208,20 @@ impl Wait {
         now: Nanos,
         nodes: &Nodes,
         members: Option<String>,
-        answers: &Answers,
+        answers: &AnswerTally,
     ) -> Unmet {
         let mut unmet = Unmet {
             stuck: answers.missing(),
             catching_up: false,
             unanswered: !answers.are_complete(),
         };
-        if self.served < SERVED {
+        if self.served < SERVED_MIN {
             unmet.stuck.push(format!(
-                "{} operations invoked after the last heal were served, {SERVED} are asked for",
+                "{} operations invoked after the last heal were served, fewer than the required {SERVED_MIN}",
                 self.served
             ));
         }
-        // A node that is no member does not learn what was committed.
+        // A removed node does not learn of commits, so its lag is not a condition of its own.
         if let Some(why) = members {
             let is_behind = |status: &Status| status.applied < self.commit;
             let mut others = nodes.statuses().filter(|(_, status)| is_behind(status));
@@ -222,33 +229,37 @@ impl Wait {
                 true => unmet.catching_up = true,
                 false => {
                     unmet.stuck.push(why);
-                    // Perhaps because of them, perhaps because they are no members.
+                    // Their lag may be the cause of the failed change, or its consequence.
                     let behind = nodes.statuses().filter(|(_, status)| is_behind(status));
                     let behind: Vec<String> = behind
                         .map(|(node, status)| format!("{} up to {}", node.id, status.applied))
                         .collect();
                     if !behind.is_empty() {
                         let (behind, commit) = (behind.join(", "), self.commit);
-                        unmet.stuck.push(format!("of {commit} entries are applied: {behind}"));
+                        unmet.stuck.push(format!(
+                            "of {commit} committed entries, lagging nodes have applied: {behind}"
+                        ));
                     }
                 }
             }
             return unmet;
         }
-        if nodes.iter().any(|node| node.has_clients && matches!(node.report, Report::Plain { .. }))
+        if nodes
+            .iter()
+            .any(|node| node.has_clients && matches!(node.report, Report::NoStatus { .. }))
         {
             return unmet;
         }
         if self.progress == Progress::Leader && nodes.leader().is_none() {
-            unmet.stuck.push("no node says that it leads".into());
+            unmet.stuck.push("no node reports being the leader".into());
         }
-        // A node that ended by itself is a finding of its own.
+        // An unexpected exit is a separate finding.
         for node in
             nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged())
         {
             match &node.report {
                 Report::Status(status) if status.applied >= self.commit => {}
-                Report::Plain { .. } => {}
+                Report::NoStatus { .. } => {}
                 Report::Status(_) if self.catches_up(now, &node.id) => unmet.catching_up = true,
                 Report::Status(status) => unmet.stuck.push(format!(
                     "{}{LAGS}{}, but {} was committed before the last heal",
@@ -265,13 +276,13 @@ impl Wait {
         moved > self.since && now.saturating_sub(moved) < self.limit
     }
 
-    /// The wait is over.
+    /// The result of the wait.
     pub fn end(
         &self,
         now: Nanos,
         nodes: &Nodes,
         members: Option<String>,
-        answers: &Answers,
+        answers: &AnswerTally,
     ) -> Recovery {
         let unmet = self.unmet(now, nodes, members, answers).stuck;
         let leader = nodes.byzantine_leader(answers.refusal.as_ref(), self.forwards);

@@ -58,7 +58,7 @@ impl Rejoin {
         self.states.iter().filter(|(_, it)| **it == State::Stopped).map(|(id, _)| id).collect()
     }
 
-    /// This configuration is requested.
+    /// Notes that a configuration was requested.
     pub fn requested(&mut self, now: Nanos, all: &[NodeId], members: &Members) {
         for node in all.iter().filter(|node| !members.voters.contains(node)) {
             self.states.entry(node.clone()).or_insert(State::Leaving);
@@ -68,7 +68,7 @@ impl Rejoin {
         }
     }
 
-    /// This configuration is committed. `is_final`: no earlier request can still change it.
+    /// Notes that a configuration is committed. `is_final`: no earlier request can still change it.
     pub fn committed(&mut self, now: Nanos, members: &Members, is_final: bool) {
         self.recall(now, members);
         for node in members.voters.iter().filter(|_| is_final) {

@@ -1,8 +1,8 @@
-//! Compares what each node holds by itself, once clients have done their last reads.
+//! Compares the local state of all replicas after the final reads.
 //!
-//! A node that has lost something, or has done something that the others have not, may hide it behind reads
-//! that all of them agree on. So every node is asked for each key as it has it, without asking the others. They
-//! may take a while to agree: what differs is asked again until the time is up.
+//! Reads through the consensus protocol can hide a diverged replica. So each key is read from every
+//! node with `local-read`, which involves no peer. Replicas may converge late, so a differing key
+//! is read again until a deadline.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,32 +13,32 @@ use serde_json::{Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
 
-/// The request for a key as a node has it.
+/// The request that reads a key from a node's local state.
 const LOCAL_READ: &str = "local-read";
-/// The numbers of these requests count from here; those of the operator, who is the same client, are smaller.
+/// The first message id. The operator shares the client index, and uses lower ids.
 const FIRST_MSG_ID: u64 = 1 << 32;
-/// Keys that are compared: the last ones that were used.
+/// Only this many of the most recently used keys are compared.
 const KEYS_MAX: usize = 1_000;
-/// How long nodes may take to agree.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// How long a node may take to answer.
-const ANSWER: Duration = Duration::from_secs(3);
-/// Until what differs is asked again.
-const PAUSE: Duration = Duration::from_millis(200);
+/// How long replicas may take to converge.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout of one request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause before a failed request or a differing key is retried.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Asks all nodes for all keys.
+/// Reads every key from every node.
 pub struct Replicas {
     client: ClientIndex,
     nodes: Vec<NodeId>,
-    /// By when they were used last; and when that was, by the key's text.
+    /// An LRU set: the keys by their last use, and the last use by the key's JSON text.
     keys: BTreeMap<u64, Json>,
     used: BTreeMap<String, u64>,
     next_use: u64,
-    /// What nodes have answered for the key that it is at.
+    /// The replies for the current key, in node order.
     answers: Vec<Json>,
     next_msg_id: u64,
-    /// What is asked now, and when that is given up.
-    asked: Option<(u64, Nanos)>,
+    /// The id and deadline of the request in flight.
+    in_flight: Option<(u64, Nanos)>,
     due: Nanos,
     until: Nanos,
     compared: usize,
@@ -48,7 +48,6 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    /// For these nodes; the requests are this client's.
     pub fn new(client: ClientIndex, nodes: Vec<NodeId>) -> Replicas {
         Replicas {
             client,
@@ -58,7 +57,7 @@ impl Replicas {
             next_use: 0,
             answers: Vec::new(),
             next_msg_id: FIRST_MSG_ID,
-            asked: None,
+            in_flight: None,
             due: 0,
             until: 0,
             compared: 0,
@@ -67,7 +66,7 @@ impl Replicas {
         }
     }
 
-    /// Clients use this key.
+    /// Records the use of a key.
     pub fn used(&mut self, key: &Json) {
         self.next_use += 1;
         if let Some(before) = self.used.insert(key.to_string(), self.next_use) {
@@ -81,7 +80,7 @@ impl Replicas {
         }
     }
 
-    /// Whether the number is that of a request of this kind.
+    /// Whether a message id belongs to a `local-read` request.
     pub fn is_own(msg_id: u64) -> bool {
         msg_id >= FIRST_MSG_ID
     }
@@ -91,23 +90,22 @@ impl Replicas {
         self.nodes.retain(|node| !is_excluded(node));
     }
 
-    /// Begins to ask.
+    /// Starts the comparison.
     pub fn begin(&mut self, now: Nanos) {
-        (self.due, self.until) = (now, now.saturating_add(nanos(PATIENCE)));
+        (self.due, self.until) = (now, now.saturating_add(nanos(CONVERGENCE_TIMEOUT)));
     }
 
-    /// When it has something to do.
     pub fn next_wakeup(&self) -> Option<Nanos> {
-        match self.asked {
+        match self.in_flight {
             Some((_, until)) => Some(until),
             None => (!self.keys.is_empty()).then_some(self.due),
         }
     }
 
-    /// Asks the next node, or gives up waiting.
+    /// Sends the next request, or abandons one that has timed out.
     pub fn advance(&mut self, now: Nanos, out: &mut Vec<Action>) {
         let client = self.client;
-        if let Some((msg_id, until)) = &mut self.asked {
+        if let Some((msg_id, until)) = &mut self.in_flight {
             if now >= *until {
                 *until = Nanos::MAX;
                 out.push(Action::Abandon { client, msg_id: *msg_id });
@@ -117,16 +115,15 @@ impl Replicas {
         let Some(key) = self.keys.values().next().filter(|_| now >= self.due) else { return };
         let (msg_id, node) = (self.next_msg_id, self.nodes[self.answers.len()].clone());
         self.next_msg_id += 1;
-        self.asked = Some((msg_id, now.saturating_add(nanos(ANSWER))));
+        self.in_flight = Some((msg_id, now.saturating_add(nanos(REQUEST_TIMEOUT))));
         let request = AnyRequest::new(LOCAL_READ, json!({ "key": key }));
-        out.push(Action::Try { client, node, msg_id, request });
+        out.push(Action::Attempt { client, node, msg_id, request });
     }
 
-    /// A node has answered.
     pub fn answered(&mut self, now: Nanos, msg_id: u64, reply: &AnyReply) {
         match reply {
             AnyReply::Other(body) => {
-                if self.asked.take_if(|(asked, _)| *asked == msg_id).is_some() {
+                if self.in_flight.take_if(|(id, _)| *id == msg_id).is_some() {
                     self.answers.push(body.get("value").cloned().unwrap_or_default());
                     self.compare(now);
                 }
@@ -135,15 +132,15 @@ impl Replicas {
         }
     }
 
-    /// There is no answer.
+    /// Handles a failed request: retries it, or after the deadline ends the comparison.
     pub fn unanswered(&mut self, now: Nanos, msg_id: u64, why: &str) {
-        if self.asked.take_if(|(asked, _)| *asked == msg_id).is_none() {
+        if self.in_flight.take_if(|(id, _)| *id == msg_id).is_none() {
             return;
         }
-        self.due = now.saturating_add(nanos(PAUSE));
+        self.due = now.saturating_add(nanos(RETRY_PAUSE));
         if now >= self.until {
             let node = &self.nodes[self.answers.len()];
-            self.problem = Some(format!("{node} did not say what it holds: {why}"));
+            self.problem = Some(format!("{node} did not answer `{LOCAL_READ}`: {why}"));
             self.keys.clear();
         }
     }
@@ -155,7 +152,7 @@ impl Replicas {
         let answers = std::mem::take(&mut self.answers);
         let agree = answers.iter().all(|answer| *answer == answers[0]);
         if !agree && now < self.until {
-            self.due = now.saturating_add(nanos(PAUSE));
+            self.due = now.saturating_add(nanos(RETRY_PAUSE));
             return;
         }
         let Some((_, key)) = self.keys.pop_first() else { return };
@@ -166,9 +163,9 @@ impl Replicas {
         }
     }
 
-    /// What came of it, once there is nothing more to ask.
+    /// The result, once the comparison is over.
     pub fn result(&self) -> Option<Json> {
-        let is_over = self.keys.is_empty() && self.asked.is_none();
+        let is_over = self.keys.is_empty() && self.in_flight.is_none();
         is_over.then(|| {
             json!({
                 "compared": self.compared,
@@ -183,7 +180,7 @@ impl Replicas {
 mod tests {
     use super::*;
 
-    /// Asks until nothing is left; `answer` is what a node says of a key at a time.
+    /// Runs a comparison. `answer` gives a node's value for a key at a time.
     fn ask(keys: &[&str], answer: impl Fn(&str, &str, Nanos) -> Option<Json>) -> Json {
         let mut replicas = Replicas::new(4, ["n1", "n2"].map(NodeId::new).to_vec());
         keys.iter().for_each(|key| replicas.used(&json!(key)));
@@ -196,7 +193,7 @@ mod tests {
             let mut out = Vec::new();
             replicas.advance(now, &mut out);
             match &out[..] {
-                [Action::Try { client: 4, node, msg_id, request: AnyRequest::Other(body) }] => {
+                [Action::Attempt { client: 4, node, msg_id, request: AnyRequest::Other(body) }] => {
                     let key = body["key"].as_str().unwrap();
                     if let Some(value) = answer(node.as_str(), key, now) {
                         let reply = AnyReply::new("local-read_ok", json!({ "value": value }));
@@ -210,14 +207,15 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_agree_late_agree() {
-        let late = |node: &str, _: &str, now| Some(json!(node == "n1" || now > nanos(PAUSE) * 9));
+    fn replicas_may_converge_late() {
+        let late =
+            |node: &str, _: &str, now| Some(json!(node == "n1" || now > nanos(RETRY_PAUSE) * 9));
         let result = ask(&["a", "b", "a"], late);
         assert_eq!(result, json!({ "compared": 2, "differing": [], "problem": null }));
     }
 
     #[test]
-    fn what_differs_for_good_is_told_with_all_values() {
+    fn a_lasting_difference_is_reported_with_all_values() {
         let result =
             ask(&["a", "b"], |node, key, _| Some(json!(if key == "a" { "same" } else { node })));
         let differing = json!([{ "key": "b", "values": { "n1": "n1", "n2": "n2" } }]);
@@ -227,6 +225,6 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_is_named() {
         let result = ask(&["a"], |node, _, _| (node == "n1").then_some(json!(1)));
-        assert_eq!(result["problem"], "n2 did not say what it holds: timeout");
+        assert_eq!(result["problem"], "n2 did not answer `local-read`: timeout");
     }
 }

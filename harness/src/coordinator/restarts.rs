@@ -1,7 +1,7 @@
 //! Executes `restart` and `upgrade` faults, each a sequence of steps per node.
 //!
-//! A fault stays in force until its last step. Other faults may delay a step for any time, so
-//! steps time out only after the fault phase.
+//! A fault stays active until its last step. Other faults may delay a step indefinitely, so steps
+//! time out only after the fault phase.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -138,7 +138,7 @@ impl Restarts {
         });
     }
 
-    /// Whether a `restart` fault is in force on the node.
+    /// Whether a `restart` fault is active on the node.
     pub fn is_restarting(&self, node: &NodeId) -> bool {
         self.sequences.iter().any(|it| it.node == *node && !it.is_upgrade)
     }
@@ -162,7 +162,7 @@ impl Restarts {
     fn deadline(&self, sequence: &Sequence) -> Option<Nanos> {
         let is_queued = matches!(sequence.steps.front(), Some(Step::AwaitTurn { .. }));
         let since = self.closed_at.filter(|_| !is_queued).map(|at| at.max(sequence.since));
-        sequence.timer().or(since.map(|since| since + nanos(limits::SETTLE)))
+        sequence.timer().or(since.map(|since| since + nanos(limits::SETTLE_TIMEOUT)))
     }
 
     pub fn next_wakeup(&self) -> Option<Nanos> {
@@ -202,7 +202,7 @@ impl Restarts {
         for mut it in std::mem::take(&mut self.sequences) {
             while let Some(&step) = it.steps.front() {
                 let is_aborted = it.is_upgrade && self.is_rollout_aborted;
-                if !is_aborted && self.take(step, &mut it, now, nodes, operator, out) {
+                if !is_aborted && self.run_step(step, &mut it, now, nodes, operator, out) {
                     it.steps.pop_front();
                     it.since = now;
                 } else if is_aborted || self.deadline(&it).is_some_and(|at| now >= at) {
@@ -242,7 +242,7 @@ impl Restarts {
     }
 
     /// Returns whether the step is complete. `self.sequences` holds only the earlier ones.
-    fn take(
+    fn run_step(
         &mut self,
         step: Step,
         it: &mut Sequence,
@@ -363,7 +363,7 @@ mod tests {
                 match pending.pop_front() {
                     Some(Action::Start { node, incarnation }) => {
                         nodes.started(&node, incarnation);
-                        nodes.polled(&node, incarnation, &Report::Plain { serves: true });
+                        nodes.polled(&node, incarnation, &Report::NoStatus { serves: true });
                     }
                     Some(Action::Signal { node, incarnation, signal: NodeSignal::Kill })
                         if nodes.exited(&node, incarnation).is_some() =>

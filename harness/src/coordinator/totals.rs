@@ -1,4 +1,4 @@
-//! How many operations ended, and how.
+//! Counts of operation outcomes.
 
 /// Outcomes so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -20,7 +20,7 @@ pub enum DriveError {
     Record(#[from] results::Error),
     /// No networks for nodes.
     #[error(transparent)]
-    World(#[from] crate::net::netns::WorldError),
+    Namespace(#[from] crate::net::netns::NamespaceError),
     /// The program that speaks with nodes for the clients.
     #[error("cannot start the client program: {0}")]
     Client(String),

@@ -100,7 +100,7 @@ impl HealthCheck {
     /// The next request for this incarnation.
     pub fn question(&mut self, incarnation: u32) -> Question {
         if self.has_served {
-            return Question::Known(Report::Plain { serves: true });
+            return Question::Known(Report::NoStatus { serves: true });
         }
         if !self.is_set_up {
             self.asked = Asked::Setup;
@@ -115,7 +115,7 @@ impl HealthCheck {
         };
         if self.asked == Asked::Probe && !self.has_clients {
             self.reads_next = false;
-            return Question::Known(Report::Plain { serves: true });
+            return Question::Known(Report::NoStatus { serves: true });
         }
         Question::Ask(match self.asked {
             Asked::Setup => unreachable!("it was asked above"),
@@ -151,7 +151,7 @@ impl HealthCheck {
             },
             // The node is up. Start the run, so that the breach is reported.
             Err(error) => {
-                let serves = self.polled(incarnation, Report::Plain { serves: true });
+                let serves = self.polled(incarnation, Report::NoStatus { serves: true });
                 if std::mem::replace(&mut self.breached, true) {
                     return vec![serves];
                 }
@@ -250,11 +250,11 @@ impl HealthCheck {
                 ),
             ) => {
                 self.has_served = true;
-                Some(Report::Plain { serves: true })
+                Some(Report::NoStatus { serves: true })
             }
             (Asked::Probe, _) => {
                 self.reads_next = false;
-                Some(Report::Plain { serves: false })
+                Some(Report::NoStatus { serves: false })
             }
         }
     }
@@ -266,7 +266,7 @@ impl HealthCheck {
         report: Report,
         problem: impl FnOnce() -> String,
     ) -> Vec<Event> {
-        let is_unready = matches!(report, Report::Silent | Report::Plain { serves: false });
+        let is_unready = matches!(report, Report::Silent | Report::NoStatus { serves: false });
         let problem = is_unready.then(|| self.problem(problem)).flatten();
         problem.into_iter().chain([self.polled(incarnation, report)]).collect()
     }
@@ -379,12 +379,12 @@ mod tests {
         assert_eq!(check.question(0), Question::Ask(Request::Status {}.into()));
         assert_eq!(answer(&mut check, 0, &error(10)), None);
         assert_eq!(check.question(0), Question::Ask(read()));
-        assert_eq!(answer(&mut check, 0, &error(11)), Some(Report::Plain { serves: false }));
+        assert_eq!(answer(&mut check, 0, &error(11)), Some(Report::NoStatus { serves: false }));
         assert_eq!(check.question(0), Question::Ask(Request::Status {}.into()));
         assert_eq!(report(check.unanswered(0, "")), None, "it passes over what it does not know");
         assert_eq!(check.question(0), Question::Ask(read()));
-        assert_eq!(answer(&mut check, 0, &error(20)), Some(Report::Plain { serves: true }));
-        assert_eq!(check.question(3), Question::Known(Report::Plain { serves: true }));
+        assert_eq!(answer(&mut check, 0, &error(20)), Some(Report::NoStatus { serves: true }));
+        assert_eq!(check.question(3), Question::Known(Report::NoStatus { serves: true }));
     }
 
     #[test]
@@ -428,7 +428,7 @@ mod tests {
             assert_eq!(report(check.unanswered(incarnation, "")), Some(Report::Silent));
             assert_eq!(check.question(incarnation), Question::Ask(read()));
             let refused = answer(&mut check, incarnation, &error(11));
-            assert_eq!(refused, Some(Report::Plain { serves: false }));
+            assert_eq!(refused, Some(Report::NoStatus { serves: false }));
         }
     }
 
@@ -460,7 +460,7 @@ mod tests {
             panic!("{events:?}")
         };
         assert!(what.contains("answered `read`") && what.contains("missing field"), "{what}");
-        assert_eq!(*report, Report::Plain { serves: true });
+        assert_eq!(*report, Report::NoStatus { serves: true });
     }
 
     #[test]

@@ -370,7 +370,7 @@ impl Launcher {
             cwd: folder.to_owned(),
             log_path: self.run_dir.node_log(node),
             is_piped: false,
-            world: None,
+            network: None,
             sets_clocks: self.sets_clocks,
         };
         if self.system.antithesis {

@@ -101,7 +101,7 @@ impl Tries {
                 if is_repeated && error_code::is_definite(*code) && !is_observation(*code) =>
             {
                 let why = format!("one copy of the request was refused ({text}), another was sent");
-                Event::TryEnded { client, msg_id, sent: true, why }
+                Event::AttemptEnded { client, msg_id, sent: true, why }
             }
             _ => Event::Answered { client, msg_id, reply },
         }
@@ -122,7 +122,7 @@ impl Tries {
             true => (false, "timeout: the request was lost on its way"),
             false => (true, "timeout"),
         };
-        Some(Event::TryEnded { client, msg_id, sent, why: why.to_owned() })
+        Some(Event::AttemptEnded { client, msg_id, sent, why: why.to_owned() })
     }
 
     /// A process has the request.
@@ -148,7 +148,7 @@ impl Tries {
         }
         tried.is_over = true;
         let why = format!("refused: {node} does not run");
-        Some(Event::TryEnded { client, msg_id, sent: false, why })
+        Some(Event::AttemptEnded { client, msg_id, sent: false, why })
     }
 
     /// Ends the tries at an exited process whose replies are not in flight.
@@ -160,7 +160,7 @@ impl Tries {
             if waits && !tried.is_over && !tried.is_answered {
                 tried.is_over = true;
                 let (msg_id, why) = (tried.msg_id, format!("{id} ended"));
-                ended.push(Event::TryEnded { client, msg_id, sent: true, why });
+                ended.push(Event::AttemptEnded { client, msg_id, sent: true, why });
             }
         }
         ended
@@ -188,7 +188,7 @@ mod tests {
     /// Whether the try is said to have been sent, if it has ended.
     fn sent(event: Option<Event>) -> Option<bool> {
         match event {
-            Some(Event::TryEnded { sent, .. }) => Some(sent),
+            Some(Event::AttemptEnded { sent, .. }) => Some(sent),
             None => None,
             other => panic!("{other:?}"),
         }

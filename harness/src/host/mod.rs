@@ -11,7 +11,7 @@ pub(crate) mod output_file;
 pub(crate) mod panics;
 pub(crate) mod scratch;
 pub(crate) mod shell;
-pub(crate) mod standstill;
+pub(crate) mod stalls;
 pub mod supervisor;
 pub(crate) mod time;
 pub(crate) mod words;

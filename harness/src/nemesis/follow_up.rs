@@ -64,20 +64,20 @@ const VOLLEY_MAX: usize = 3;
 
 /// The kinds for follow-ups and strikes.
 #[derive(Clone, Default)]
-pub struct Arsenal {
+pub struct FaultPool {
     /// First the aimed kinds, then those of the run.
     pub kinds: Vec<&'static FaultKind>,
     aimed: usize,
 }
 
-impl Arsenal {
+impl FaultPool {
     /// `allowed`: all kinds that the scenario selects. `focused`: those that the run keeps to.
-    pub fn new(allowed: &[&'static FaultKind], focused: &[&'static FaultKind]) -> Arsenal {
+    pub fn new(allowed: &[&'static FaultKind], focused: &[&'static FaultKind]) -> FaultPool {
         let find = |name: &&str| allowed.iter().copied().find(|kind| kind.name == *name);
         let mut kinds: Vec<_> = AIMED.iter().filter_map(find).collect();
         let aimed = kinds.len();
         kinds.extend(focused);
-        Arsenal { kinds, aimed }
+        FaultPool { kinds, aimed }
     }
 
     /// A fault that is due at `at`; `None` without kinds.
@@ -99,7 +99,7 @@ impl Arsenal {
 /// The follow-ups of a seed, in order of time. Each waits for its moment during one slot.
 pub fn draw(
     seed: u64,
-    arsenal: Arsenal,
+    pool: FaultPool,
     moments: &[&'static Moment],
     pace: Pace,
 ) -> impl Iterator<Item = Due> + use<> {
@@ -117,7 +117,7 @@ pub fn draw(
         let at = slot.checked_mul(u32::try_from(number / watched.len() as u64).ok()?)?;
         let patience = pace.length.checked_sub(at.checked_add(SHORTEST)?)?.min(slot);
         let mut draw = draws.at(number);
-        let fault = arsenal.fault(at, pace, &mut draw)?;
+        let fault = pool.fault(at, pace, &mut draw)?;
         let delay = shortly(&mut draw);
         let after = if draw.chance(AT_ONCE_SHARE) { Duration::ZERO } else { delay };
         let count = 1 + u32::from(draw.chance(SECOND_SHARE) && !RARE.contains(&moment.name));
@@ -128,12 +128,12 @@ pub fn draw(
 }
 
 /// The faults of a strike: one at once, and often more soon after it.
-pub fn volley(seed: u64, arsenal: &Arsenal, pace: Pace) -> Vec<Due> {
+pub fn volley(seed: u64, pool: &FaultPool, pace: Pace) -> Vec<Due> {
     let mut draw = Stream::new(seed, "strike").at(0);
-    let mut volley = Vec::from_iter(arsenal.fault(Duration::ZERO, pace, &mut draw));
+    let mut volley = Vec::from_iter(pool.fault(Duration::ZERO, pace, &mut draw));
     while volley.len() < VOLLEY_MAX && draw.chance(VOLLEY_SHARE) {
         let at = log_uniform(pace.interval / BRIEFEST, pace.interval.saturating_mul(2), &mut draw);
-        volley.extend(arsenal.fault(at, pace, &mut draw));
+        volley.extend(pool.fault(at, pace, &mut draw));
     }
     volley
 }
@@ -169,15 +169,15 @@ mod tests {
     #[test]
     fn follow_ups_wait_for_transitions_and_use_only_the_selected_kinds() {
         let kinds = select(&["pause".into(), "transfer".into()]).unwrap();
-        let arsenal = Arsenal::new(&kinds, &kinds);
+        let pool = FaultPool::new(&kinds, &kinds);
         let (mut awaited, mut briefest) = (BTreeSet::new(), Duration::MAX);
         for seed in 0..50 {
             let all: Vec<Due> =
-                draw(seed, arsenal.clone(), &moments::of_family("raft"), PACE).collect();
+                draw(seed, pool.clone(), &moments::of_family("raft"), PACE).collect();
             assert!(all.is_sorted_by_key(|due| due.at));
             for due in all {
                 let wait = due.moment.unwrap();
-                assert!(kinds.iter().any(|kind| kind.name == arsenal.kinds[due.kind].name));
+                assert!(kinds.iter().any(|kind| kind.name == pool.kinds[due.kind].name));
                 assert!(due.at + wait.patience + SHORTEST <= PACE.length);
                 awaited.insert(wait.moment.name);
                 briefest = briefest.min(due.lasts);
@@ -193,7 +193,7 @@ mod tests {
         let seeds_awaiting = |name: &str| {
             let awaits = |seed: &u64| {
                 let all =
-                    draw(*seed, Arsenal::new(&kinds, &kinds), &moments::of_family("raft"), PACE);
+                    draw(*seed, FaultPool::new(&kinds, &kinds), &moments::of_family("raft"), PACE);
                 let first = all.filter_map(|due| due.moment).find(|it| it.moment.name == name);
                 first.is_some_and(|it| it.count == 1)
             };
@@ -209,9 +209,9 @@ mod tests {
     fn there_are_none_without_kinds_or_moments() {
         let kinds = select(&["kill".into()]).unwrap();
         for seed in 0..10 {
-            assert_eq!(draw(seed, Arsenal::new(&kinds, &kinds), &[], PACE).count(), 0);
+            assert_eq!(draw(seed, FaultPool::new(&kinds, &kinds), &[], PACE).count(), 0);
             assert_eq!(
-                draw(seed, Arsenal::default(), &moments::of_family("raft"), PACE).count(),
+                draw(seed, FaultPool::default(), &moments::of_family("raft"), PACE).count(),
                 0
             );
         }

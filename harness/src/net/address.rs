@@ -1,10 +1,11 @@
-//! Addresses of a run: a subnet of loopback of its own, and who listens where in it.
+//! Allocates a run's loopback subnet, and the addresses of its nodes and proxies.
 //!
-//! Two runs never share a subnet: a run holds a majority of three fixed ports on the subnet's `.1`
-//! by open listeners, so two claims of one subnet cannot both succeed, and a stranger that sits on
-//! one of those ports with a wildcard listener does no harm. Ports lie below the ephemeral range,
-//! so no outgoing connection can take one. A node's own addresses are probed, not held: the node
-//! has to bind them itself.
+//! A run locks its subnet by listening on a majority of three fixed ports on host `.1`. Two claims
+//! of one subnet thus cannot both succeed, and an unrelated wildcard listener on one of the ports
+//! is harmless.
+//!
+//! Node ports lie below the ephemeral range, so no outgoing connection can take them. They are
+//! probed but not held, because the node must bind them itself.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -16,14 +17,14 @@ use super::limits;
 
 /// A run holds a majority of these on its subnet's `.1`.
 const GUARD_PORTS: [u16; 3] = [9_471, 9_472, 9_473];
-/// Begin of the ephemeral range when the kernel does not say.
+/// The start of the ephemeral port range, if `/proc` does not give it.
 const EPHEMERAL_MIN_DEFAULT: u16 = 32_768;
 
-/// No addresses could be had.
+/// Address allocation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    /// Every subnet that was drawn is held by someone.
-    #[error("no free 127.x.y.0/24 in {draws} draws; last refusal: {last}")]
+    /// Every subnet that was tried is in use.
+    #[error("no free 127.x.y.0/24 in {draws} draws; last error: {last}")]
     NoSubnet {
         /// Subnets tried.
         draws: u64,
@@ -33,13 +34,13 @@ pub enum AddressError {
     /// Every port that was tried for a node is taken.
     #[error(
         "no free port below {ephemeral_min} for node {node} on {ip} in {draws} draws; \
-         last refusal: {last}"
+         last error: {last}"
     )]
     NoPort {
         node: NodeId,
-        /// The address that refused.
+        /// The address of the last failed bind.
         ip: Ipv4Addr,
-        /// Begin of the ephemeral range.
+        /// The start of the ephemeral port range.
         ephemeral_min: u16,
         /// Ports tried.
         draws: u64,
@@ -49,21 +50,21 @@ pub enum AddressError {
     /// The ephemeral range leaves no ports below it.
     #[error(
         "net.ipv4.ip_local_port_range begins at {ephemeral_min}, which leaves no ports for nodes; \
-         let it begin at 32768"
+         set its start to 32768"
     )]
     NoPortsBelow {
-        /// Begin of the ephemeral range.
+        /// The start of the ephemeral port range.
         ephemeral_min: u16,
     },
     /// More nodes than a /24 has room for.
     #[error("{nodes} nodes do not fit into one 127.x.y.0/24; at most {} do", limits::NODES_MAX)]
     TooManyNodes {
-        /// Nodes asked for.
+        /// The requested number of nodes.
         nodes: usize,
     },
-    /// The same node twice.
-    #[error("node {node} is named twice")]
-    TwiceNamed { node: NodeId },
+    /// A node id occurs twice.
+    #[error("duplicate node id {node}")]
+    DuplicateName { node: NodeId },
 }
 
 /// A 127.x.y.0/24 that no other run uses for as long as this value lives.
@@ -76,8 +77,7 @@ pub struct Subnet {
 }
 
 impl Subnet {
-    /// Claims a subnet; `entropy` should differ between runs (it is no seed of the run: two runs
-    /// of one seed get different subnets).
+    /// Claims a subnet. `entropy` should differ between runs, including runs with the same seed.
     ///
     /// # Errors
     /// [`AddressError::NoSubnet`].
@@ -85,7 +85,7 @@ impl Subnet {
         let subnets = Stream::new(entropy, "subnet");
         let mut last = None;
         for draw in 0..limits::SUBNET_DRAWS_MAX {
-            // Numbers from 1 to 65535, so never x = y = 0, where 127.0.0.1 lives.
+            // Excludes x = y = 0, the subnet of 127.0.0.1.
             let number = subnets.at(draw).range(1..1 << 16) as u16;
             let [x, y] = number.to_be_bytes();
             match guard(Ipv4Addr::new(127, x, y, 1)) {
@@ -109,14 +109,14 @@ impl Subnet {
 /// Listeners on a majority of the guard ports.
 fn guard(ip: Ipv4Addr) -> std::io::Result<Vec<TcpListener>> {
     let mut held = Vec::new();
-    let mut refusal = None;
+    let mut last_error = None;
     for port in GUARD_PORTS {
         match TcpListener::bind((ip, port)) {
             Ok(listener) => held.push(listener),
-            Err(error) => refusal = Some(error),
+            Err(error) => last_error = Some(error),
         }
     }
-    match refusal {
+    match last_error {
         Some(error) if held.len() * 2 <= GUARD_PORTS.len() => Err(error),
         _ => Ok(held),
     }
@@ -125,13 +125,13 @@ fn guard(ip: Ipv4Addr) -> std::io::Result<Vec<TcpListener>> {
 /// Where a node listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeAddresses {
-    /// For clients and the harness; they come through the harness's client links.
+    /// For clients and health checks.
     pub client: SocketAddr,
-    /// For peers; they come through the harness's proxies.
+    /// For the peer proxies.
     pub peer: SocketAddr,
 }
 
-/// Who listens where in a run.
+/// The addresses of a run's nodes and proxies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Addresses {
     nodes: BTreeMap<NodeId, NodeAddresses>,
@@ -139,8 +139,8 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// Nodes that are reached at their own addresses by all others.
-    pub(super) fn same_for_all(nodes: impl Iterator<Item = (NodeId, NodeAddresses)>) -> Addresses {
+    /// The layout with network namespaces, in which every node dials its peers' own addresses.
+    pub(super) fn direct(nodes: impl Iterator<Item = (NodeId, NodeAddresses)>) -> Addresses {
         let nodes: BTreeMap<NodeId, NodeAddresses> = nodes.collect();
         let others = |from: &NodeId| {
             let others = nodes.iter().filter(|(to, _)| *to != from);
@@ -155,18 +155,18 @@ impl Addresses {
         self.nodes.get(node).copied()
     }
 
-    /// What node `from` dials to reach node `to`: the proxy between the two.
+    /// The address that `from` dials to reach `to`, which is that of their proxy.
     pub fn dial(&self, from: &NodeId, to: &NodeId) -> Option<SocketAddr> {
         self.proxies.get(from)?.get(to).copied()
     }
 
-    /// What node `from` dials to reach each other node: the `peers` of its launch file.
+    /// The addresses that `from` dials to reach each peer: the `peers` of its launch file.
     pub fn peers(&self, from: &NodeId) -> BTreeMap<NodeId, SocketAddr> {
         self.proxies.get(from).cloned().unwrap_or_default()
     }
 }
 
-/// The proxies' open listeners: who dials, whom it means to reach, and where.
+/// The bound listeners of the proxies, each with its source and destination node.
 pub(super) type ProxyListeners = Vec<(NodeId, NodeId, TcpListener)>;
 
 /// Lays out the addresses of a run, and opens the listeners of its peer proxies.
@@ -187,7 +187,7 @@ pub(super) fn lay_out(
     if ephemeral_min < limits::PORT_MIN + 1_000 {
         return Err(AddressError::NoPortsBelow { ephemeral_min });
     }
-    let mut picker = PortPicker { draw: subnet.ports.at(0), ephemeral_min, given: Vec::new() };
+    let mut picker = PortPicker { draw: subnet.ports.at(0), ephemeral_min, allocated: Vec::new() };
     let mut addresses = Addresses { nodes: BTreeMap::new(), proxies: BTreeMap::new() };
     let mut listeners = Vec::new();
     for (index, node) in nodes.iter().enumerate() {
@@ -212,7 +212,7 @@ pub(super) fn lay_out(
         let own =
             NodeAddresses { client: (own, client).into(), peer: SocketAddr::from((own, peer)) };
         if addresses.nodes.insert(node.clone(), own).is_some() {
-            return Err(AddressError::TwiceNamed { node: node.clone() });
+            return Err(AddressError::DuplicateName { node: node.clone() });
         }
     }
     Ok((addresses, listeners))
@@ -221,11 +221,11 @@ pub(super) fn lay_out(
 struct PortPicker {
     draw: Draw,
     ephemeral_min: u16,
-    given: Vec<u16>,
+    allocated: Vec<u16>,
 }
 
 impl PortPicker {
-    /// A port never given before that can be bound on all `ips`, with the listeners that show it.
+    /// A port that was not allocated before and can be bound on all `ips`, with its listeners.
     fn pick(
         &mut self,
         node: &NodeId,
@@ -235,7 +235,7 @@ impl PortPicker {
         for _ in 0..limits::PORT_DRAWS_MAX {
             let range = u64::from(limits::PORT_MIN)..u64::from(self.ephemeral_min);
             let port = self.draw.range(range) as u16;
-            if self.given.contains(&port) {
+            if self.allocated.contains(&port) {
                 continue;
             }
             let opened: Result<Vec<_>, _> = ips
@@ -244,10 +244,10 @@ impl PortPicker {
                 .collect();
             match opened {
                 Ok(listeners) => {
-                    self.given.push(port);
+                    self.allocated.push(port);
                     return Ok((port, listeners));
                 }
-                Err(refusal) => last = refusal,
+                Err(last_error) => last = last_error,
             }
         }
         Err(AddressError::NoPort {
@@ -260,7 +260,7 @@ impl PortPicker {
     }
 }
 
-/// Where the range of ports for outgoing connections begins.
+/// The start of the ephemeral port range.
 fn ephemeral_min() -> u16 {
     std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
         .ok()
@@ -279,13 +279,13 @@ mod tests {
         (1..=count).map(|i| NodeId::new(format!("n{i}"))).collect()
     }
 
-    /// Differs between processes, so that test runs side by side do not meet.
+    /// Differs between processes, so that concurrent test runs do not collide.
     fn entropy(number: u64) -> u64 {
         u64::from(std::process::id()) << 32 | number
     }
 
     #[test]
-    fn a_subnet_is_given_once_even_to_the_same_draws() {
+    fn equal_entropy_still_gives_distinct_subnets() {
         let first = Subnet::claim(entropy(7)).unwrap();
         let second = Subnet::claim(entropy(7)).unwrap();
         assert_ne!(first.ip(1), second.ip(1));
@@ -296,16 +296,16 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_on_one_guard_port_does_no_harm() {
+    fn a_foreign_listener_on_one_guard_port_is_harmless() {
         // An address that no subnet's guard uses; the listener stands in for a wildcard one.
         let subnet = Subnet::claim(entropy(3)).unwrap();
         let ip = subnet.ip(77);
-        let stranger = TcpListener::bind((ip, GUARD_PORTS[1])).unwrap();
+        let foreign = TcpListener::bind((ip, GUARD_PORTS[1])).unwrap();
         let held = guard(ip).unwrap();
         assert_eq!(held.len(), 2);
         assert!(guard(ip).is_err());
-        // The port that the stranger leaves behind is no majority.
-        drop(stranger);
+        // The freed port alone is no majority.
+        drop(foreign);
         assert!(guard(ip).is_err());
     }
 
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn an_occupied_port_is_passed_over() {
+    fn an_occupied_port_is_skipped() {
         let subnet = Subnet::claim(entropy(13)).unwrap();
         let first = lay_out(&subnet, &nodes(1)).unwrap().0.node(&"n1".into()).unwrap();
         let _occupied = TcpListener::bind(first.client).unwrap();
@@ -342,11 +342,11 @@ mod tests {
     }
 
     #[test]
-    fn too_many_nodes_and_twins_are_refused() {
+    fn too_many_nodes_and_duplicate_ids_are_rejected() {
         let subnet = Subnet::claim(entropy(17)).unwrap();
         let error = lay_out(&subnet, &nodes(121)).unwrap_err();
         assert!(matches!(error, AddressError::TooManyNodes { nodes: 121 }));
         let error = lay_out(&subnet, &["n1".into(), "n1".into()]).unwrap_err();
-        assert!(matches!(error, AddressError::TwiceNamed { .. }), "{error}");
+        assert!(matches!(error, AddressError::DuplicateName { .. }), "{error}");
     }
 }

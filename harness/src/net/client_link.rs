@@ -1,8 +1,8 @@
-//! A client's connection to a node: lines out, lines in, under the same rules as peers.
+//! A client's line-based connection to a node, subject to the same link rules as peer traffic.
 //!
-//! The node is dialled before anything is sent, and every [`ConnectError`] proves that nothing
-//! was. Afterwards a sent line waits where its link is blocked, and may still reach the node after
-//! the client gave up, as with any real connection.
+//! The connection is established before anything is sent, so every [`ConnectError`] is a definite
+//! failure. A sent line waits while its link is blocked, and may reach the node after the client
+//! has timed out, as on a real network.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,29 +12,28 @@ use protocol::framing::{FrameDecoder, Framing};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
-use super::connection::{Broken, ClientSide, carry};
+use super::connection::{Broken, ClientSide, proxy_connection};
 use super::counters::LiveCounters;
 use super::effect::{FaultId, Link};
 use super::limits;
 use super::route::Route;
 use super::shared::{LinkState, Registration, Shared};
 
-/// There is no connection, and nothing was sent.
+/// The connection failed, so nothing was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The node does not listen, or did not take the connection in time.
+    /// The node does not listen, or the connect timed out.
     #[error("node {node} at {address} refuses connections: {source}")]
     Refused {
         node: NodeId,
         /// Its client address.
         address: std::net::SocketAddr,
-        /// What the kernel said.
         source: io::Error,
     },
     /// A fault refuses connections between the two.
     #[error("fault {fault} refuses connections between {client} and {node}")]
     Cut { fault: FaultId, client: NodeId, node: NodeId },
-    /// A connection was cut while it was being made.
+    /// A fault cut the connection during the connect.
     #[error("the connection from {client} to {node} was cut while it was being made")]
     Broken { client: NodeId, node: NodeId },
     /// The client or the node is not part of this network.
@@ -45,7 +44,7 @@ pub enum ConnectError {
     ShutDown,
 }
 
-/// A line was not sent, or not surely.
+/// A line was not sent, or only in part.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// The line contains a line break. Nothing of it was sent.
@@ -69,16 +68,16 @@ impl SendError {
     }
 }
 
-/// No further line will come. Whatever was asked and not answered may have happened.
+/// The connection delivers no further lines. Unanswered requests are indeterminate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecvError {
-    /// The node ended the connection in order.
+    /// The node closed the connection.
     #[error("the node closed the connection")]
     Closed,
-    /// The node ended the connection in order, but within a line.
+    /// The node closed the connection in the middle of a line.
     #[error("the node closed the connection within a line, after {bytes} bytes of it")]
     TornLine {
-        /// Length of the piece.
+        /// The length of the partial line.
         bytes: usize,
     },
     /// The connection was reset.
@@ -87,15 +86,15 @@ pub enum RecvError {
     /// The harness cut the connection.
     #[error("the connection was cut")]
     Cut,
-    /// The node sent a line that is no UTF-8.
+    /// The node sent invalid UTF-8.
     #[error("the node sent a line that is not UTF-8")]
     NotUtf8,
-    /// The node sent a line beyond all measure.
+    /// The node sent a line that exceeds the frame size limit.
     #[error("the node sent {0}")]
     TooLong(protocol::framing::FrameTooLong),
 }
 
-/// A client's open connection to a node. Dropping it closes the connection in order.
+/// A client's open connection to a node. Dropping it closes the connection with a FIN.
 #[derive(Debug)]
 pub struct ClientConnection {
     pub sender: LineSender,
@@ -129,13 +128,12 @@ pub struct LineSender {
 }
 
 impl LineSender {
-    /// Hands a line, without its line break, to the link. `Ok` means that it is on its way.
+    /// Sends a line, which must not contain a line break. `Ok` does not imply delivery.
     ///
-    /// If the future is dropped before it is done, a part of the line may have been sent; every
-    /// later line is then refused.
+    /// Not cancel safe: a cancelled call may have sent part of the line, so all later calls fail.
     ///
     /// # Errors
-    /// [`SendError::nothing_sent`] tells those that prove that the node will never see the line.
+    /// [`SendError::nothing_sent`] identifies the errors that are definite.
     pub async fn send(&mut self, line: &str) -> Result<(), SendError> {
         if line.contains('\n') {
             return Err(SendError::NotALine);
@@ -170,10 +168,10 @@ pub struct LineReceiver {
 }
 
 impl LineReceiver {
-    /// The next line, without its line break. Dropping the future loses nothing.
+    /// The next line, without its line break. Cancel safe.
     ///
     /// # Errors
-    /// See [`RecvError`]; none of them says anything about what was asked before.
+    /// See [`RecvError`]. No error implies that an earlier request had no effect.
     pub async fn recv(&mut self) -> Result<String, RecvError> {
         loop {
             if let Some(line) = self.decoder.next_frame().map_err(RecvError::TooLong)? {
@@ -201,18 +199,18 @@ impl LineReceiver {
     }
 }
 
-/// Dials a node's client address under the rules of the two links between them.
+/// Connects to a node's client address, subject to the rules of both links.
 pub(super) async fn connect(
     shared: &Arc<Shared>,
-    (forth, back): (&Arc<LinkState>, &Arc<LinkState>),
+    (forward, reverse): (&Arc<LinkState>, &Arc<LinkState>),
     route: &Route,
     alive: &mpsc::Sender<()>,
 ) -> Result<ClientConnection, ConnectError> {
-    let (client, node) = (forth.link.from.clone(), forth.link.to.clone());
-    let Some(mut registration) = Registration::new(shared, forth, back) else {
+    let (client, node) = (forward.link.from.clone(), forward.link.to.clone());
+    let Some(mut registration) = Registration::new(shared, forward, reverse) else {
         return Err(ConnectError::ShutDown);
     };
-    if let Some(fault) = shared.cut_by(forth, back) {
+    if let Some(fault) = shared.cut_by(forward, reverse) {
         if registration.withdraw() {
             LiveCounters::add(&shared.counters.of(fault).connections_refused, 1);
         }
@@ -222,7 +220,7 @@ pub(super) async fn connect(
         let count = |fault: FaultId| {
             LiveCounters::add(&shared.counters.of(fault).dials_held, 1);
         };
-        shared.unblocked(&[forth, back], count).await;
+        shared.unblocked(&[forward, reverse], count).await;
         route.dial().await
     };
     let far = tokio::select! {
@@ -240,10 +238,10 @@ pub(super) async fn connect(
     let (receiver, to_client) = tokio::io::duplex(limits::CLIENT_PIPE_BYTES);
     let broken = Arc::new(Mutex::new(None));
     let near = ClientSide::new(from_client, to_client, Arc::clone(&broken));
-    let (shared, forth, back) = (Arc::clone(shared), Arc::clone(forth), Arc::clone(back));
+    let (shared, forward, reverse) = (Arc::clone(shared), Arc::clone(forward), Arc::clone(reverse));
     let alive = alive.clone();
     tokio::spawn(async move {
-        carry(&shared, (&forth, &back), near, far, &mut registration.cut).await;
+        proxy_connection(&shared, (&forward, &reverse), near, far, &mut registration.cut).await;
         drop(registration);
         drop(alive);
     });

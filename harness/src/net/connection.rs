@@ -1,8 +1,7 @@
-//! One connection through the harness: two flows, and how its end is passed on.
+//! A proxied connection: two flows, and the propagation of its end.
 //!
-//! An orderly end of one direction is passed on as an orderly end of that direction (half-close);
-//! a broken side becomes a reset of the other side. Both travel along a link and wait while that
-//! link is blocked. A cut resets both sides at once.
+//! A FIN in one direction is forwarded as a half-close, and an error on one side resets the other.
+//! Both travel along a link, and wait while it is blocked. A cut resets both sides at once.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,25 +18,22 @@ use super::shared::{CutReason, LinkState, Shared};
 
 /// One side of a connection.
 pub(super) trait Side: Send {
-    /// The half that is read.
     type Reader<'a>: AsyncRead + Unpin + Send
     where
         Self: 'a;
-    /// The half that is written.
     type Writer<'a>: AsyncWrite + Unpin + Send
     where
         Self: 'a;
 
-    /// Both halves.
     fn halves(&mut self) -> (Self::Reader<'_>, Self::Writer<'_>);
 
-    /// Ends this side in order. Merely dropping it is a reset.
+    /// Closes this side gracefully. Merely dropping it is a reset.
     fn finish(self);
 
-    /// Ends this side so that it cannot be taken for an orderly end.
+    /// Resets this side.
     fn reset(self, why: Broken);
 
-    /// Its socket. A side without one is reset.
+    /// The TCP socket of this side. A side without one is reset.
     fn into_socket(self) -> Option<TcpStream>;
 }
 
@@ -64,28 +60,28 @@ impl Side for TcpStream {
 
     fn finish(self) {
         let linger = nix::libc::linger { l_onoff: 0, l_linger: 0 };
-        // It fails only for a socket that is gone.
+        // This fails only if the socket is gone.
         let _ = setsockopt(&self, sockopt::Linger, &linger);
     }
 
     fn reset(self, _why: Broken) {
-        // [`reset_when_dropped`] has seen to it.
+        // `reset_when_dropped` has set a zero linger time.
         drop(self);
     }
 }
 
-/// Makes the drop of this connection a reset, so that whatever ends its task, a cancelled dial and
-/// a panic included, cannot look like an orderly end. [`Side::finish`] takes it back.
+/// Makes dropping this socket send an RST, so that a cancelled or panicking task cannot look like a
+/// graceful close. [`Side::finish`] undoes it.
 pub(super) fn reset_when_dropped(stream: TcpStream) -> io::Result<TcpStream> {
     stream.set_zero_linger()?;
     Ok(stream)
 }
 
-/// The harness's end of a client's connection: two pipes within the process.
+/// The harness's end of a client's connection: two in-process pipes.
 pub(super) struct ClientSide {
     from_client: DuplexStream,
     to_client: DuplexStream,
-    /// Tells the client how the connection ended; `None`: in order.
+    /// Tells the client how the connection ended; `None`: gracefully.
     broken: Arc<Mutex<Option<Broken>>>,
     on_drop: Option<Broken>,
 }
@@ -124,7 +120,7 @@ impl ClientSide {
 
 impl Drop for ClientSide {
     fn drop(&mut self) {
-        // This comes before the pipes close, so the client finds it when it sees their end.
+        // Set before the pipes close, so that the client finds it at EOF.
         *self.broken.lock().unwrap_or_else(PoisonError::into_inner) = self.on_drop;
     }
 }
@@ -134,11 +130,11 @@ enum BrokenSide {
     Far,
 }
 
-/// Carries a connection from `near`, who dialled, to `far`, until it ends. `forth` is the link
-/// from near to far, `back` its reverse.
-pub(super) async fn carry<S: Side>(
+/// Proxies a connection between the dialling side `near` and `far` until it ends. `forward` is the
+/// link from `near` to `far`.
+pub(super) async fn proxy_connection<S: Side>(
     shared: &Arc<Shared>,
-    (forth, back): (&Arc<LinkState>, &Arc<LinkState>),
+    (forward, reverse): (&Arc<LinkState>, &Arc<LinkState>),
     mut near: S,
     mut far: TcpStream,
     cut: &mut oneshot::Receiver<CutReason>,
@@ -146,20 +142,20 @@ pub(super) async fn carry<S: Side>(
     let end = tokio::select! {
         biased;
         why = &mut *cut => Err(why.ok()),
-        end = both_flows(shared, (forth, back), &mut near, &mut far) => Ok(end),
+        end = both_flows(shared, (forward, reverse), &mut near, &mut far) => Ok(end),
     };
     let why = match end {
-        // Both directions were ended in order, and both sides know.
+        // Both FINs have been forwarded.
         Ok(None) => {
             near.finish();
             far.finish();
             return;
         }
         Ok(Some(broken)) => {
-            // The news of it travels on the link away from the side that broke.
+            // The RST travels on the link that leads away from the broken side.
             let links: [&LinkState; 1] = match broken {
-                BrokenSide::Near => [forth],
-                BrokenSide::Far => [back],
+                BrokenSide::Near => [forward],
+                BrokenSide::Far => [reverse],
             };
             tokio::select! {
                 biased;
@@ -169,13 +165,13 @@ pub(super) async fn carry<S: Side>(
         }
         Err(Some(CutReason::HalfOpen { fault, link })) => {
             // The other side is dropped, which resets it.
-            let (links, survivor) = match link == forth.index {
-                true => ([forth, back], Some(far)),
-                false => ([back, forth], near.into_socket()),
+            let (links, survivor) = match link == forward.index {
+                true => ([forward, reverse], Some(far)),
+                false => ([reverse, forward], near.into_socket()),
             };
             if let Some(socket) = survivor {
                 LiveCounters::add(&shared.counters.of(fault).connections_half_open, 1);
-                shared.carriers.spawn(half_open::hold(
+                shared.io_threads.spawn(half_open::hold(
                     Arc::clone(shared),
                     links.map(Arc::clone),
                     fault,
@@ -192,27 +188,27 @@ pub(super) async fn carry<S: Side>(
 
 async fn both_flows<S: Side>(
     shared: &Arc<Shared>,
-    (forth, back): (&Arc<LinkState>, &Arc<LinkState>),
+    (forward, reverse): (&Arc<LinkState>, &Arc<LinkState>),
     near: &mut S,
     far: &mut TcpStream,
 ) -> Option<BrokenSide> {
     let tapped =
-        shared.tap.get().and_then(|tap| tap.open(&forth.link, far.peer_addr().ok()?.port()));
+        shared.tap.get().and_then(|tap| tap.open(&forward.link, far.peer_addr().ok()?.port()));
     let (near_reader, near_writer) = near.halves();
     let (far_reader, far_writer) = far.split();
-    let forward = Flow::new(shared, forth, tapped).run(near_reader, far_writer);
-    let backward = Flow::new(shared, back, tapped).run(far_reader, near_writer);
-    tokio::pin!(forward, backward);
-    let (mut forward_ended, mut backward_ended) = (false, false);
-    while !(forward_ended && backward_ended) {
+    let outbound = Flow::new(shared, forward, tapped).run(near_reader, far_writer);
+    let inbound = Flow::new(shared, reverse, tapped).run(far_reader, near_writer);
+    tokio::pin!(outbound, inbound);
+    let (mut outbound_ended, mut inbound_ended) = (false, false);
+    while !(outbound_ended && inbound_ended) {
         let broken = tokio::select! {
-            end = &mut forward, if !forward_ended => {
-                forward_ended = true;
-                broken_side(shared, forth, end, BrokenSide::Near, BrokenSide::Far)
+            end = &mut outbound, if !outbound_ended => {
+                outbound_ended = true;
+                broken_side(shared, forward, end, BrokenSide::Near, BrokenSide::Far)
             }
-            end = &mut backward, if !backward_ended => {
-                backward_ended = true;
-                broken_side(shared, back, end, BrokenSide::Far, BrokenSide::Near)
+            end = &mut inbound, if !inbound_ended => {
+                inbound_ended = true;
+                broken_side(shared, reverse, end, BrokenSide::Far, BrokenSide::Near)
             }
         };
         if broken.is_some() {

@@ -1,4 +1,4 @@
-//! What each fault really did: the evidence that it took effect.
+//! Per-fault counters of network effects: the evidence that a fault took effect.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -8,11 +8,11 @@ use super::effect::FaultId;
 
 macro_rules! counters {
     ($($(#[doc = $doc:literal])+ $name:ident),+ $(,)?) => {
-        /// What one fault did so far. Every figure only grows.
+        /// The effects of one fault so far. All counters are monotonic.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct FaultCounters {
             $($(#[doc = $doc])+ pub $name: u64,)+
-            /// The first message that was decrypted, after the name of its link.
+            /// The first decrypted message, prefixed with its link.
             pub plaintext: Option<Arc<str>>,
         }
 
@@ -23,7 +23,7 @@ macro_rules! counters {
             }
         }
 
-        /// The same figures, as the data tasks count them.
+        /// The atomic counters that the proxies update.
         #[derive(Debug, Default)]
         pub(super) struct LiveCounters {
             $(pub(super) $name: AtomicU64,)+
@@ -48,16 +48,16 @@ counters! {
     messages_delayed,
     /// Messages that arrived twice.
     messages_duplicated,
-    /// Messages that were held back while later ones went by.
+    /// Messages that later ones were allowed to overtake.
     messages_reordered,
     /// Messages of which a copy arrived later.
     messages_replayed,
-    /// Messages (of an opaque stream: pieces) that met a block or were withheld, and waited.
+    /// Messages, or chunks of an opaque stream, that were blocked or withheld.
     messages_held,
-    /// Bytes of those.
+    /// The size of the held messages.
     bytes_held,
-    /// Time that flows with something to deliver stood still, in nanoseconds, counted when a stall
-    /// ends and added up over flows.
+    /// How long held data waited, in nanoseconds. The proxies add up their flows' stalls, and the
+    /// router keeps the longest.
     stall_ns,
     /// Connections that were reset.
     connections_cut,
@@ -82,35 +82,34 @@ counters! {
 }
 
 impl FaultCounters {
-    /// Whether the fault was felt by anything at all. A substituted key may never have arrived.
+    /// Whether the fault affected any traffic. A substituted key does not count, as it may never
+    /// have arrived.
     pub fn took_effect(&self) -> bool {
         FaultCounters { keys_substituted: 0, ..self.clone() } != FaultCounters::default()
     }
 }
 
 impl LiveCounters {
-    /// Adds `n` to a figure.
-    pub(super) fn add(figure: &AtomicU64, n: u64) {
-        figure.fetch_add(n, Relaxed);
+    pub(super) fn add(counter: &AtomicU64, n: u64) {
+        counter.fetch_add(n, Relaxed);
     }
 }
 
 /// The counters of all faults of a run.
 #[derive(Debug, Default)]
-pub(super) struct CounterBook {
+pub(super) struct CounterRegistry {
     by_fault: Mutex<BTreeMap<FaultId, Arc<LiveCounters>>>,
 }
 
-impl CounterBook {
-    /// The counters of `fault`, fresh ones if it is new.
+impl CounterRegistry {
+    /// The counters of `fault`, created on first use.
     pub(super) fn of(&self, fault: FaultId) -> Arc<LiveCounters> {
-        let mut book = self.by_fault.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(book.entry(fault).or_default())
+        let mut by_fault = self.by_fault.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(by_fault.entry(fault).or_default())
     }
 
-    /// What `fault` did so far.
     pub(super) fn snapshot(&self, fault: FaultId) -> FaultCounters {
-        let book = self.by_fault.lock().unwrap_or_else(PoisonError::into_inner);
-        book.get(&fault).map(|live| live.snapshot()).unwrap_or_default()
+        let by_fault = self.by_fault.lock().unwrap_or_else(PoisonError::into_inner);
+        by_fault.get(&fault).map(|live| live.snapshot()).unwrap_or_default()
     }
 }

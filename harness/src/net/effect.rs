@@ -1,4 +1,4 @@
-//! What faults do to links.
+//! The effects of faults on links.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use workloads::random::Draw;
 
 use super::shaper::TcpEffect;
 
-/// Longest time that an effect may hold a message back.
+/// The maximum delay of any effect.
 const HELD_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Identifies one fault of a run; evidence is counted under it.
@@ -21,28 +21,27 @@ impl fmt::Display for FaultId {
     }
 }
 
-/// What the receiver of a flow relies on.
+/// The delivery guarantee that the receiver of a flow relies on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// Whole messages are known and each may be lost or come twice.
+    /// Message boundaries are known, and each message may be lost or duplicated.
     Lossy,
-    /// A stream: what arrives is a prefix of what was sent. It can be held up, never thinned out.
+    /// The receiver gets a prefix of the sent data. It can be delayed, but has no gaps.
     Stream,
 }
 
-/// How the delays of an [`Effect::Delay`] are spread between its shortest and its longest.
+/// The distribution of an [`Effect::Delay`] between its minimum and maximum.
 ///
-/// All are drawn with whole numbers alone, so that they are the same on every machine.
+/// Draws use integer arithmetic only, so that they are equal on all machines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DelayShape {
-    /// Each equally likely.
+    /// Uniform over the range.
     #[default]
     Uniform,
-    /// Many short ones, few long ones: the chance halves with each eighth of the range (a geometric
-    /// distribution, evenly spread within each eighth).
+    /// The probability halves with each eighth of the range, and is uniform within an eighth.
     Exponential,
-    /// Mostly next to nothing, now and then the whole range: the chance of exceeding the longest
-    /// over 2^k is 2^(k-8) (a Pareto distribution of index 1).
+    /// A discrete Pareto distribution of index 1: a delay exceeds 1/2^(k+1) of the range with a
+    /// probability of about 2^(k-8).
     HeavyTailed,
 }
 
@@ -80,37 +79,36 @@ impl DelayShape {
     }
 }
 
-/// What a fault does to a link while it is in force.
+/// The effect of an active fault on a link.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Effect {
-    /// Nothing gets through. A lossy flow loses its messages; a stream stalls and goes on where it
-    /// was once the rule is lifted. The end of a connection does not get through either.
+    /// Nothing is delivered, not even a FIN or RST. A lossy flow drops its messages; a stream
+    /// stalls, and resumes when the rule is lifted.
     Block,
     /// Each message is lost with this probability. Lossy flows only.
     Drop {
         /// Between 0 and 1.
         probability: f64,
     },
-    /// Connections between the two endpoints are reset, and new ones refused while it is in force.
+    /// Connections between the two endpoints are reset, and new ones are refused.
     Cut,
-    /// Messages wait until the rule is lifted. On a lossy flow the others overtake them; on a
-    /// stream, all that is behind one waits, too.
+    /// Messages wait until the rule is lifted. On a lossy flow, others overtake them; on a stream,
+    /// all later data waits too.
     Withhold {
         /// The types of these messages, separated by spaces. Empty: all messages.
         types: &'static str,
     },
-    /// A man in the middle substitutes its public key, and re-encrypts what is sealed to it.
+    /// A man in the middle substitutes its public key, and re-encrypts messages for that key.
     Intercept,
     /// A fault of the byte stream or of its connection.
     Tcp(TcpEffect),
-    /// Each message arrives later, by a time drawn from `min..=max`. Order within a connection is
-    /// kept, as TCP keeps it. What still waits when the rule is lifted is released at once.
+    /// Each message is delayed by a time drawn from `min..=max`. Order within a connection is
+    /// preserved, as in TCP. The proxies release waiting messages when the rule is lifted.
     Delay {
         /// Shortest delay.
         min: Duration,
         /// Longest delay.
         max: Duration,
-        /// How they are spread.
         shape: DelayShape,
     },
     /// Each message arrives twice with this probability. Lossy flows only.
@@ -118,39 +116,34 @@ pub enum Effect {
         /// Between 0 and 1.
         probability: f64,
     },
-    /// Each message is held back with this probability, for a time of at most `max`, and those
-    /// behind it overtake it. Lossy flows only.
+    /// With this probability a message is delayed by at most `max`, and later ones overtake it.
+    /// Lossy flows only.
     Reorder {
         /// Between 0 and 1.
         probability: f64,
-        /// Longest time that one is held back.
         max: Duration,
     },
-    /// Each message arrives, and with this probability once more, later by at most `max`. Lossy
-    /// flows only.
+    /// With this probability a copy of a message arrives up to `max` later. Lossy flows only.
     Replay {
         /// Between 0 and 1.
         probability: f64,
-        /// Longest time from the message to its copy.
         max: Duration,
     },
-    /// The link's message of this number is lost. Lossy flows only.
+    /// The message with this number is dropped. Lossy flows only.
     DropOne {
         /// Counted from 0 on the link, over the whole run.
         number: u64,
     },
-    /// The link's message of this number is held back for this long, and those behind it overtake
-    /// it. Lossy flows only.
+    /// The message with this number is delayed, and later ones overtake it. Lossy flows only.
     DelayOne {
         /// Counted from 0 on the link, over the whole run.
         number: u64,
-        /// For how long.
         by: Duration,
     },
 }
 
 impl Effect {
-    /// Why this effect cannot be had on a flow of this delivery; `None` when it can.
+    /// Why this effect is invalid on a flow with this delivery guarantee; `None` if it is valid.
     pub fn refusal(&self, delivery: Delivery) -> Option<&'static str> {
         let lossy_only = "it needs whole messages that may be lost: a declared peer framing and \
                           `peer_delivery = \"lossy\"`";

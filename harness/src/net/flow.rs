@@ -1,8 +1,9 @@
-//! One direction of one connection: reads, asks the rules for each message's fate, writes.
+//! One direction of a proxied connection: reads messages, applies the link's rules, and writes
+//! them.
 //!
-//! Guarantees, without TCP faults: a message is forwarded whole or not at all; what is forwarded keeps its order, but
-//! for what a rule lets be overtaken; a new table counts for every message decided after it was published and wakes what waits. What
-//! was already written when a block begins is in flight and arrives.
+//! Without TCP faults, a message is forwarded whole or not at all, and in order unless a rule lets
+//! it be overtaken. A new table applies to every later decision, and wakes waiting messages. Data
+//! that was written before a block began is in flight, and still arrives.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,9 +15,9 @@ use protocol::framing::{FrameDecoder, Framing};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 
-use super::carriers;
 use super::counters::LiveCounters;
 use super::effect::{Delivery, FaultId};
+use super::io_threads;
 use super::limits;
 use super::record::{MessageFate, MessageRecord, message_kind};
 use super::rule::Fate;
@@ -25,7 +26,7 @@ use super::shared::{LinkState, Published, Shared};
 /// How a flow ended.
 #[derive(Debug)]
 pub(super) enum FlowEnd {
-    /// The source ended its stream in order, and so did the connection to the destination.
+    /// The source's FIN was forwarded to the destination.
     Finished,
     /// The source's side of the connection is broken.
     SourceBroke(io::Error),
@@ -42,13 +43,13 @@ pub(super) struct Flow {
     table: watch::Receiver<Arc<Published>>,
     pending: Pending,
     kinds: Vec<Arc<str>>,
-    /// Bytes that may leave now.
+    /// Bytes that are ready to be written.
     out: Vec<u8>,
-    /// Records of what `out` holds and of what was dropped.
+    /// Log records of the messages in `out`, and of dropped ones.
     records: Vec<MessageRecord>,
     stalled_since: Option<(u64, FaultId)>,
-    /// The sender's incarnation when the connection was made, until it has sent something.
-    silent: Option<u32>,
+    /// The sender's incarnation when the connection was made. Taken at the first byte.
+    unreported_sender: Option<u32>,
     /// The connection's id at the tap.
     tapped: Option<u64>,
 }
@@ -61,7 +62,7 @@ impl Drop for Flow {
     }
 }
 
-/// A message, or a piece of an opaque stream, that waits.
+/// A queued message, or a chunk of an opaque stream.
 struct Item {
     bytes: Vec<u8>,
     record: MessageRecord,
@@ -71,20 +72,20 @@ struct Item {
     duplicated_by: Option<FaultId>,
 }
 
-/// What waits. If the connection ends first, it is logged as lost.
+/// The queued messages. If the connection ends first, they are logged as lost.
 struct Pending {
     items: VecDeque<Item>,
-    /// What may be overtaken, and copies yet to come, in no order.
+    /// Messages that may be overtaken, and pending replays, in no particular order.
     late: Vec<Late>,
     bytes: usize,
     sink: Option<mpsc::Sender<MessageRecord>>,
 }
 
-/// A message out of its order.
+/// A message that is delivered out of order.
 struct Late {
     item: Item,
     by: FaultId,
-    /// It is a copy of one that was delivered.
+    /// It is a replay of another message.
     is_copy: bool,
 }
 
@@ -99,19 +100,19 @@ impl Drop for Pending {
         for item in self.items.drain(..) {
             let fault = item.held_by.or(item.delayed_by);
             let record = MessageRecord { fate: MessageFate::Lost, fault, ..item.record };
-            // A destructor cannot wait; the log's owner sees a full channel as lost lines.
+            // A destructor cannot wait, so the record is lost if the channel is full.
             let _ = sink.try_send(record);
         }
     }
 }
 
-/// What the front of the queue waits for.
+/// The condition that the front of the queue waits for.
 enum Wait {
-    /// Nothing waits.
+    /// The queue is empty.
     Empty,
-    /// A time of the run.
+    /// A run time, in nanoseconds.
     Until(u64),
-    /// A block to be lifted.
+    /// The end of a block.
     Block,
 }
 
@@ -135,7 +136,7 @@ impl Flow {
             records: Vec::new(),
             stalled_since: None,
             tapped,
-            silent: Some(shared.speakers.present(&link.link.from)),
+            unreported_sender: Some(shared.senders.current(&link.link.from)),
         }
     }
 
@@ -149,8 +150,8 @@ impl Flow {
         let mut buffer = vec![0; limits::READ_BYTES];
         let mut ended = false;
         loop {
-            if self.is_plain() && !ended {
-                match self.pass_on(&mut source, &mut destination, &mut buffer).await {
+            if self.has_fast_path() && !ended {
+                match self.forward_chunks(&mut source, &mut destination, &mut buffer).await {
                     Ok(0) => ended = true,
                     Ok(len) => {
                         decoder.push(&buffer[..len]);
@@ -193,11 +194,11 @@ impl Flow {
                 got = source.read(&mut buffer), if read => match got {
                     Ok(0) => {
                         ended = true;
-                        self.take_torn_tail(&decoder);
+                        self.queue_partial_tail(&decoder);
                     }
                     Ok(len) => {
-                        if let Some(incarnation) = self.silent.take() {
-                            self.shared.speakers.spoke(&self.link.link.from, incarnation);
+                        if let Some(incarnation) = self.unreported_sender.take() {
+                            self.shared.senders.record_send(&self.link.link.from, incarnation);
                         }
                         self.rewrite(&mut buffer[..len]);
                         decoder.push(&buffer[..len]);
@@ -211,17 +212,17 @@ impl Flow {
         }
     }
 
-    /// Whether nothing waits, and what comes is not cut into messages.
-    fn is_plain(&self) -> bool {
+    /// Whether the fast path applies: the stream is opaque, and nothing is queued.
+    fn has_fast_path(&self) -> bool {
         self.link.framing == Framing::Opaque
             && self.pending.is_empty()
             && self.out.is_empty()
             && self.stalled_since.is_none()
     }
 
-    /// Passes pieces on as they come, as long as no rule is in force. Gives the length of the first one for which
-    /// there is one, 0 at the end.
-    async fn pass_on<R, W>(
+    /// The fast path: forwards chunks directly while the link has no rules. Returns the length of
+    /// the first chunk that is read under a rule, or 0 at EOF.
+    async fn forward_chunks<R, W>(
         &mut self,
         source: &mut R,
         destination: &mut W,
@@ -236,8 +237,8 @@ impl Flow {
             if len == 0 {
                 return Ok(0);
             }
-            if let Some(incarnation) = self.silent.take() {
-                self.shared.speakers.spoke(&self.link.link.from, incarnation);
+            if let Some(incarnation) = self.unreported_sender.take() {
+                self.shared.senders.record_send(&self.link.link.from, incarnation);
             }
             self.rewrite(&mut buffer[..len]);
             if !self.table.borrow().rules(self.link.index).is_empty() {
@@ -247,9 +248,9 @@ impl Flow {
             self.copy_to_tap(&buffer[..len], number, Fate::PASS);
             let written = destination.write_all(&buffer[..len]).await;
             written.map_err(FlowEnd::DestinationBroke)?;
-            carriers::passed_on();
+            io_threads::note_forwarded();
             if len == buffer.len() && len < limits::READ_BYTES_MAX {
-                // Much comes at once.
+                // Grow the buffer for bulk transfers.
                 buffer.resize(2 * len, 0);
             }
         }
@@ -278,8 +279,8 @@ impl Flow {
         }
     }
 
-    /// Whether more should be read now. A stalled stream reads one piece, as evidence that the
-    /// stall was felt, and then leaves the rest to back-pressure.
+    /// Whether to read more. A stalled stream reads one chunk, as evidence of the stall, and then
+    /// applies back-pressure.
     fn may_read(&self) -> bool {
         let pending = &self.pending;
         pending.is_empty()
@@ -292,7 +293,7 @@ impl Flow {
         self.table.borrow().rules(self.link.index).blocked_by()
     }
 
-    /// Decides the fate of every whole message that has arrived.
+    /// Decides the fate of every complete message in the decoder.
     fn take_frames(&mut self, decoder: &mut FrameDecoder) -> Result<(), String> {
         let now_ns = (self.shared.clock)();
         let table = Arc::clone(&self.table.borrow());
@@ -332,12 +333,12 @@ impl Flow {
             }
         };
         if let Some((due_ns, fault)) = replay {
-            self.put_aside(frame, record.clone(), due_ns, fault, true);
+            self.queue_out_of_order(frame, record.clone(), due_ns, fault, true);
         }
         if let Some((due_ns, fault)) = overtaken {
-            // A delay that stands beside it comes on top.
+            // A concurrent delay fault adds to the reordering delay.
             let due_ns = due.map_or(due_ns, |(until_ns, _)| due_ns + (until_ns - now_ns));
-            self.put_aside(frame, record, due_ns, fault, false);
+            self.queue_out_of_order(frame, record, due_ns, fault, false);
             return;
         }
         let nothing_ahead = self.pending.items.is_empty();
@@ -350,7 +351,7 @@ impl Flow {
         if let Some((_, fault)) = due {
             LiveCounters::add(&self.shared.counters.of(fault).messages_delayed, 1);
         }
-        // Only the front of the queue is ever released, so order is kept whatever was drawn.
+        // Only the front of the queue is released, so delays preserve order.
         let (due_ns, delayed_by) =
             due.map_or((now_ns, None), |(due_ns, fault)| (due_ns, Some(fault)));
         self.push(Item {
@@ -379,8 +380,8 @@ impl Flow {
         }
     }
 
-    /// The stream ended within a message: pass on the torn piece, as the kernel would have.
-    fn take_torn_tail(&mut self, decoder: &FrameDecoder) {
+    /// Queues the partial message at the end of a stream: a direct connection would deliver it too.
+    fn queue_partial_tail(&mut self, decoder: &FrameDecoder) {
         let rest = decoder.rest();
         if rest.is_empty() {
             return;
@@ -401,7 +402,7 @@ impl Flow {
         self.push(item);
     }
 
-    fn put_aside(
+    fn queue_out_of_order(
         &mut self,
         frame: &[u8],
         record: MessageRecord,
@@ -416,8 +417,8 @@ impl Flow {
         self.pending.late.push(Late { item, by, is_copy });
     }
 
-    /// Moves to `out` what is out of order and due, or whose fault was lifted; says when the next
-    /// one is.
+    /// Moves out-of-order messages to `out` if they are due or their fault is healed. Returns the
+    /// next due time.
     fn release_late(&mut self) -> Option<u64> {
         if self.pending.late.is_empty() {
             return None;
@@ -461,7 +462,7 @@ impl Flow {
         self.pending.items.push_back(item);
     }
 
-    /// Notes that the message last taken waits for a block to end.
+    /// Marks the last queued message as held by a block.
     fn hold_last(&mut self, fault: FaultId, now_ns: u64) {
         if let Some(item) = self.pending.items.back_mut() {
             hold(item, fault, &self.shared);
@@ -469,7 +470,8 @@ impl Flow {
         self.stalled_since.get_or_insert((now_ns, fault));
     }
 
-    /// Moves to `out` what may leave now; says what the rest waits for.
+    /// Moves the deliverable prefix of the queue to `out`. Returns the condition for the next
+    /// message.
     fn release(&mut self) -> Wait {
         let table = Arc::clone(&self.table.borrow_and_update());
         let rules = table.rules(self.link.index);
@@ -538,11 +540,11 @@ impl Flow {
         }
     }
 
-    /// Writes the log's lines, then the bytes.
+    /// Writes the log records, then the data.
     async fn flush<W: AsyncWrite + Unpin>(&mut self, destination: &mut W) -> io::Result<()> {
         if let Some(sink) = &self.pending.sink {
             for record in self.records.drain(..) {
-                // The log's reader may have ended first; the network goes on without it.
+                // The log's reader may have exited, which must not stop the network.
                 let _ = sink.send(record).await;
             }
         }
@@ -599,7 +601,7 @@ impl Flow {
             return Some(Arc::clone(known));
         }
         let kind: Arc<str> = Arc::from(kind);
-        if self.kinds.len() < limits::KINDS_REMEMBERED_MAX {
+        if self.kinds.len() < limits::KINDS_INTERNED_MAX {
             self.kinds.push(Arc::clone(&kind));
         }
         Some(kind)

@@ -12,34 +12,34 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::door::{drops, silence};
 use super::effect::FaultId;
 use super::limits;
+use super::listener::{drop_incoming, drops};
 use super::shared::{CutReason, LinkState, Registration, Shared};
 
 /// Holds the socket until its RST is due. `link` leads to the surviving node.
 pub(super) async fn hold(
     shared: Arc<Shared>,
-    [link, back]: [Arc<LinkState>; 2],
+    [link, reverse]: [Arc<LinkState>; 2],
     fault: FaultId,
     socket: TcpStream,
 ) {
     let cut = async {
-        while let Some(mut registration) = Registration::new(&shared, &link, &back)
+        while let Some(mut registration) = Registration::new(&shared, &link, &reverse)
             && matches!((&mut registration.cut).await, Ok(CutReason::HalfOpen { .. }))
         {}
     };
     let detected = async {
         // A dropped ACK would cause retransmissions, which restart the node's keepalive timer.
         let _ = timeout(limits::DELAYED_ACK_MAX, until(|| !has_unacked_data(&socket))).await;
-        let before = drops(&socket).filter(|_| silence(&socket, true));
+        let before = drops(&socket).filter(|_| drop_incoming(&socket, true));
         let mut table = shared.table.subscribe();
         let _ =
             table.wait_for(|it| it.rules(link.index).half_open_by().all(|by| by != fault)).await;
         // Without the filter or the counter, probes are invisible: the heal resets the connection.
         let has_sent = || before.is_none() || drops(&socket) != before || is_readable(&socket);
         let _ = timeout(limits::HALF_OPEN_MAX, until(has_sent)).await;
-        shared.unblocked(&[&link, &back], |_| {}).await;
+        shared.unblocked(&[&link, &reverse], |_| {}).await;
     };
     tokio::select! {
         () = cut => {}

@@ -1,35 +1,34 @@
-//! Every bound of this room, in one place.
+//! The network's timeouts and bounds.
 
 use std::time::Duration;
 
 /// Bytes read from a connection at once.
 pub(super) const READ_BYTES: usize = 32 << 10;
-/// The same on a connection that has always more, and no rules.
+/// The read buffer grows to this size on a busy connection without rules.
 pub(super) const READ_BYTES_MAX: usize = 512 << 10;
-/// A flow whose waiting messages amount to more than this reads no further.
+/// A flow stops reading when this many bytes are queued.
 pub(super) const PENDING_BYTES_MAX: usize = 4 << 20;
-/// A flow with more waiting messages than this reads no further.
+/// A flow stops reading when this many messages are queued.
 pub(super) const PENDING_MESSAGES_MAX: usize = 8 << 10;
-/// Beyond so many withheld messages, or bytes of them, a router delivers the oldest.
+/// Beyond this many withheld messages or bytes, a router delivers the oldest.
 pub(super) const WITHHELD_MESSAGES_MAX: usize = 32 << 10;
 pub(super) const WITHHELD_BYTES_MAX: usize = 64 << 20;
 /// Shared secrets that a man in the middle caches.
 pub(super) const SECRETS_CACHED_MAX: usize = 1024;
 /// Characters of a decrypted message that are kept as evidence.
 pub(super) const PLAINTEXT_CHARS_MAX: usize = 400;
-/// Bytes a client's line may wait in before its link's task takes them up.
+/// The buffer size of the pipes between a client and its connection task.
 pub(super) const CLIENT_PIPE_BYTES: usize = 64 << 10;
-/// Connections one peer proxy carries at once; further ones wait in the kernel's backlog.
+/// Concurrent connections of one peer proxy. Further ones wait in the kernel's backlog.
 pub(super) const CONNECTIONS_PER_PROXY_MAX: usize = 128;
-/// Most threads that carry connections between nodes.
-pub(super) const CARRIERS_MAX: usize = 8;
-/// How long after a message a thread that carries connections waits for the next one without sleeping.
-pub(super) const AWAKE: Duration = Duration::from_micros(30);
-/// How long a dial over loopback may take before it counts as refused.
+pub(super) const IO_THREADS_MAX: usize = 8;
+/// How long an I/O thread busy-polls for the next message of a burst.
+pub(super) const BUSY_POLL: Duration = Duration::from_micros(30);
+/// A connect over loopback that takes longer counts as refused.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failed `accept`, which mostly means that descriptors ran out.
 pub(super) const ACCEPT_RETRY: Duration = Duration::from_millis(20);
-/// Most nodes one /24 has room for.
+/// The number of nodes that fit into one /24.
 pub(super) const NODES_MAX: usize = 120;
 /// Subnets tried before giving up.
 pub(super) const SUBNET_DRAWS_MAX: u64 = 256;
@@ -39,11 +38,11 @@ pub(super) const PORT_DRAWS_MAX: u64 = 512;
 pub(super) const PORT_MIN: u16 = 10_000;
 /// Bytes of a message searched for its `type`.
 pub(super) const KIND_SCAN_BYTES_MAX: usize = 64 << 10;
-/// Longest `type` that is taken for one.
+/// A longer `type` is ignored.
 pub(super) const KIND_BYTES_MAX: usize = 64;
-/// Different kinds one flow remembers, so that their names are shared.
-pub(super) const KINDS_REMEMBERED_MAX: usize = 32;
-/// Breaches of the declared framing that are kept with their text.
+/// The number of message types that one flow interns.
+pub(super) const KINDS_INTERNED_MAX: usize = 32;
+/// The number of framing breaches that are recorded.
 pub(super) const BREACHES_MAX: usize = 16;
 /// Longest wait for a node's delayed ACK; Linux's `TCP_DELACK_MAX` is 200 ms.
 pub(super) const DELAYED_ACK_MAX: Duration = Duration::from_millis(250);

@@ -1,7 +1,8 @@
 //! A man in the middle of the key exchange of PROTOCOL.md, "Encrypted links".
 //!
-//! It knows no secret of any node. It announces its own public key instead of the sender's, and
-//! leaves the signature as it is. What a node then seals to that key, it opens and seals again.
+//! It knows no node's secret key. It replaces the sender's public key with its own, and leaves the
+//! signature unchanged. It then decrypts each message for its key, and re-encrypts it for the
+//! receiver.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -24,7 +25,7 @@ const SECRET: Key = *b"whitewater's man in the middle..";
 static PUBLIC: LazyLock<Key> =
     LazyLock::new(|| *SecretKey::new(SECRET).recover_public_key().expect("a valid scalar"));
 
-/// What it has learnt in a run.
+/// The attacker's state.
 #[derive(Debug, Default)]
 pub(super) struct Mitm {
     /// Each node's latest public key.
@@ -60,7 +61,7 @@ impl Mitm {
         self.evidence.get(&fault).cloned().unwrap_or_default()
     }
 
-    /// Reads a message that is sealed to the substituted key, and seals it to its receiver's.
+    /// Decrypts a message for the substituted key, and re-encrypts it for its receiver.
     fn reseal(&mut self, fault: FaultId, link: &Link, key: Key, body: &mut Json) -> Option<()> {
         key_of(&body["peer_key"]).filter(|to| *to == *PUBLIC)?;
         let (counter, aad) = (body["counter"].as_u64()?, body["type"].as_str()?.as_bytes());
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn it_reads_and_forwards_only_what_is_sealed_to_its_key() {
+    fn only_messages_for_the_substituted_key_are_decrypted() {
         let mut mitm = Mitm::default();
         let exchange = json!({ "type": "key_exchange", "key": hex(&public(2)) });
         let substituted = key_of(&pass(&mut mitm, "n2->n1", &exchange).unwrap()["key"]).unwrap();
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_messages_are_survived() {
+    fn malformed_messages_pass_unchanged() {
         let (link, line) = (Link::new("n1", "n2"), json!({ "body": sealed(*PUBLIC) }).to_string());
         let mut mitm = Mitm::default();
         for body in ["7", "[]", "{\"body\":7}", "{\"body\":[]}"] {

@@ -1,34 +1,30 @@
-//! The network between nodes, and between clients and nodes: every byte passes through here.
+//! The network between nodes, and between clients and nodes. All traffic passes through this
+//! module.
 //!
-//! A [`Network`] claims a subnet of loopback, runs a proxy for each ordered pair of nodes, and
-//! gives clients their connections. What happens to a message is decided on its link by the rules
-//! of the [`LinkTable`] in force ([`rule`]); data tasks apply them and count what they did
-//! ([`FaultCounters`]), which is a fault's evidence. No byte passes through the coordinator.
+//! A [`Network`] claims a loopback subnet, runs a TCP proxy for each ordered pair of nodes, and
+//! opens the clients' connections. If nodes have their own network namespaces ([`netns`]), the
+//! proxies listen on the peers' addresses there. In stdio mode and in lockstep, a [`Router`]
+//! delivers whole messages instead.
 //!
-//! Guarantees: nothing is lost, cut short or reordered that no rule asked for; a broken connection
-//! is passed on as a reset, an orderly end as an orderly end; a rule on a->b leaves b->a alone; a
-//! published table counts for old and new connections.
+//! Both decide each message's fate by the link rules ([`rule`]) of the current [`LinkTable`], and
+//! count the effects as evidence ([`FaultCounters`]). No traffic passes through the coordinator.
 //!
-//! Where nodes have networks of their own ([`crate::net::netns`]), the proxies stand in them with the addresses of
-//! the other nodes.
+//! Guarantees: only a rule loses, truncates or reorders data; a reset is forwarded as a reset, and
+//! a FIN as a FIN; a rule on a->b does not affect b->a; a new table applies to existing connections
+//! too.
 //!
-//! On stdio and in lockstep there are no connections: a [`Router`] carries whole messages, by the
-//! same rules.
-//!
-//! Left out: what happens below the stream (packets, congestion), reordering within a
-//! connection.
+//! Not modelled: packets, congestion, and reordering of bytes within a connection.
 
 mod address;
-mod carriers;
 mod client_link;
 mod connection;
 mod counters;
-mod datagrams;
-mod door;
 mod effect;
 mod flow;
 mod half_open;
+mod io_threads;
 mod limits;
+mod listener;
 mod mitm;
 pub mod netns;
 mod network;
@@ -37,11 +33,12 @@ mod record;
 mod route;
 mod router;
 pub mod rule;
+mod senders;
 mod shaper;
 mod shared;
-mod speakers;
 mod table;
 mod tap;
+mod udp_proxy;
 
 pub use address::{AddressError, Addresses, NodeAddresses, Subnet};
 pub use client_link::{
@@ -49,9 +46,9 @@ pub use client_link::{
 };
 pub use counters::FaultCounters;
 pub use effect::{DelayShape, Delivery, Effect, FaultId, Link};
-pub use network::{NetError, Network, NetworkConfig, Place, Worlds};
+pub use network::{Namespaces, NetError, Network, NetworkConfig, Placement};
 pub use record::{MessageFate, MessageRecord, message_kind};
-pub use route::Way;
+pub use route::DirectRoute;
 pub use router::{Arrival, Decision, Endpoint, Latency, Payload, Router, RouterConfig};
 pub use shaper::TcpEffect;
 #[cfg(target_arch = "x86_64")]

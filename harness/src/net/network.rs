@@ -1,4 +1,4 @@
-//! The network of a run: started once, ruled by tables, read by counters.
+//! The TCP network of a run: starts the proxies, publishes link tables, and reports counters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
@@ -11,79 +11,74 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::address::{AddressError, Addresses, NodeAddresses, Subnet, lay_out};
-use super::carriers::Carriers;
 use super::client_link::{self, ClientConnection, ConnectError};
-use super::counters::{CounterBook, FaultCounters, LiveCounters};
-use super::datagrams::Datagrams;
-use super::door::Doors;
+use super::counters::{CounterRegistry, FaultCounters, LiveCounters};
 use super::effect::{Delivery, FaultId, Link};
-use super::netns::{CLIENTS, World};
+use super::io_threads::IoThreads;
+use super::listener::PeerListeners;
+use super::netns::{CLIENTS, NetNamespace};
 use super::proxy::Proxy;
 use super::record::MessageRecord;
-use super::route::{Route, Way};
+use super::route::{DirectRoute, Route};
 use super::rule::CompiledRules;
 use super::shared::{CutReason, FramingBreach, LinkState, OpenConnections, Published, Shared};
 use super::table::{LinkTable, TableError};
 use super::tap::{Rewrite, Tap};
+use super::udp_proxy::UdpProxy;
 use crate::system::{Ports, Protocol};
 
-/// What a network is made of.
+/// The parameters of a [`Network`].
 #[derive(Debug)]
 pub struct NetworkConfig {
     /// The nodes; each pair of them gets two proxies.
     pub nodes: Vec<NodeId>,
-    /// Everyone who connects to nodes from within the harness: clients, probes.
+    /// The harness's own endpoints that connect to nodes: clients and health checks.
     pub clients: Vec<NodeId>,
-    /// How messages lie in peer streams. Client links carry lines.
+    /// The framing of peer streams. Client links always carry lines.
     pub framing: Framing,
-    /// Whether peers bear the loss of single messages (`peer_delivery = "lossy"`). Without a
-    /// framing this has no meaning and peer flows are streams.
+    /// Whether peers tolerate the loss of single messages (`peer_delivery = "lossy"`). Ignored
+    /// without a framing.
     pub lossy: bool,
     /// The run's seed.
     pub seed: u64,
-    /// Where the nodes live; held until the network is dropped.
-    pub place: Place,
+    /// Held until the network is dropped.
+    pub placement: Placement,
 }
 
-/// Where the nodes of a run live.
+/// Where the nodes of a run have their addresses.
 #[derive(Debug)]
-pub enum Place {
-    /// All of them on loopback, in a part of it that belongs to the run. They dial addresses that they are given.
+pub enum Placement {
+    /// In the run's loopback subnet. Nodes must dial the proxy addresses that they are given.
     Loopback(Subnet),
-    /// Each of them in a network of its own.
-    Worlds(Worlds),
+    /// Each in its own network namespace.
+    Namespaces(Namespaces),
 }
 
-/// Networks of nodes.
+/// The network namespaces of a run.
 #[derive(Debug)]
-pub struct Worlds {
-    /// By node.
-    pub nodes: BTreeMap<NodeId, Arc<World>>,
-    /// That of the program that clients use, if there is one, and its name as an end of links.
-    pub clients: Option<(NodeId, Arc<World>)>,
-    /// Where all nodes listen.
+pub struct Namespaces {
+    pub nodes: BTreeMap<NodeId, Arc<NetNamespace>>,
+    /// The client program's endpoint name and namespace, if the system has such a program.
+    pub clients: Option<(NodeId, Arc<NetNamespace>)>,
+    /// The ports that every node listens on.
     pub ports: Ports,
 }
 
 /// The network could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum NetError {
-    /// No addresses could be had.
+    /// Address allocation failed.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// A listener could not be handed to the runtime.
+    /// A listener could not be registered with the runtime.
     #[error("the proxy listener for {link} cannot be used: {source}")]
-    Listener {
-        link: Link,
-        /// What the kernel said.
-        source: std::io::Error,
-    },
-    /// The threads that carry connections could not be started.
+    Listener { link: Link, source: std::io::Error },
+    /// The I/O threads could not be started.
     #[error("cannot start threads for the network: {0}")]
-    Carriers(std::io::Error),
-    /// A client has a node's name, or a name comes twice.
-    #[error("{0} is named twice among nodes and clients")]
-    TwiceNamed(NodeId),
+    IoThreads(std::io::Error),
+    /// Two endpoints have the same name.
+    #[error("duplicate name {0} among nodes and clients")]
+    DuplicateName(NodeId),
 }
 
 /// A running network. Dropping it ends all connections.
@@ -95,13 +90,13 @@ pub struct Network {
     acceptors: Vec<JoinHandle<()>>,
     alive: Option<mpsc::Sender<()>>,
     all_gone: mpsc::Receiver<()>,
-    /// Orders publications, so that the table and the cuts that it asks for stay together.
+    /// Serialises publications, so that a table and its cuts are applied together.
     publishing: Mutex<()>,
-    /// The ways of clients and of the harness.
+    /// The route to each node's client port.
     routes: BTreeMap<NodeId, Route>,
-    worlds: BTreeMap<NodeId, Arc<World>>,
-    datagrams: Option<Arc<Datagrams>>,
-    /// The client program, as an end of links.
+    namespaces: BTreeMap<NodeId, Arc<NetNamespace>>,
+    udp_proxy: Option<Arc<UdpProxy>>,
+    /// The client program's endpoint name.
     program: Option<NodeId>,
     _subnet: Option<Subnet>,
 }
@@ -113,9 +108,9 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Network {
-    /// Sets up all links and starts the proxies. Nothing is dialled yet, so nodes may start later.
-    /// `clock` gives the run's time in ns. Every message that is seen whole is sent to `sink`; when
-    /// that is full the network waits for it.
+    /// Sets up all links and starts the proxies. Nodes may start later. `clock` gives the run time
+    /// in nanoseconds. Every framed message is logged to `sink`, which applies back-pressure when
+    /// it is full.
     ///
     /// Must be called within a tokio runtime with time and I/O.
     ///
@@ -126,25 +121,29 @@ impl Network {
         clock: impl Fn() -> u64 + Send + Sync + 'static,
         sink: Option<mpsc::Sender<MessageRecord>>,
     ) -> Result<Network, NetError> {
-        let NetworkConfig { nodes, clients, framing, lossy, seed, place } = config;
+        let NetworkConfig { nodes, clients, framing, lossy, seed, placement } = config;
         let mut names = BTreeSet::new();
         for name in nodes.iter().chain(&clients) {
             if !names.insert(name) {
-                return Err(NetError::TwiceNamed(name.clone()));
+                return Err(NetError::DuplicateName(name.clone()));
             }
         }
-        let (addresses, listeners, worlds, subnet) = match place {
-            Place::Loopback(subnet) => {
+        let (addresses, listeners, namespaces, subnet) = match placement {
+            Placement::Loopback(subnet) => {
                 let (addresses, listeners) = lay_out(&subnet, &nodes)?;
                 (addresses, listeners, None, Some(subnet))
             }
-            Place::Worlds(worlds) => (worlds.addresses(), Vec::new(), Some(worlds), None),
+            Placement::Namespaces(namespaces) => {
+                (namespaces.addresses(), Vec::new(), Some(namespaces), None)
+            }
         };
-        // Several protocols on one link cannot be cut into messages by one rule.
-        let is_mixed = worlds.as_ref().is_some_and(|worlds| worlds.ports.has_others());
+        // One framing cannot split the several protocols of such a link.
+        let is_mixed = namespaces.as_ref().is_some_and(|namespaces| namespaces.ports.has_others());
         let framing = if is_mixed { Framing::Opaque } else { framing };
         let mut links = all_links(&nodes, &clients, framing, lossy);
-        if let Some((program, _)) = worlds.iter().find_map(|worlds| worlds.clients.as_ref()) {
+        if let Some((program, _)) =
+            namespaces.iter().find_map(|namespaces| namespaces.clients.as_ref())
+        {
             add_program(&mut links, &nodes, program);
         }
         let published = compile(&links, &LinkTable::new(), seed);
@@ -154,13 +153,13 @@ impl Network {
             table: watch::Sender::new(Arc::new(published)),
             links,
             open: OpenConnections::default(),
-            counters: CounterBook::default(),
+            counters: CounterRegistry::default(),
             mitm: Mutex::default(),
             breaches: Mutex::new(Vec::new()),
-            speakers: Default::default(),
+            senders: Default::default(),
             tap: Default::default(),
             rewrite: Default::default(),
-            carriers: Carriers::start().map_err(NetError::Carriers)?,
+            io_threads: IoThreads::start().map_err(NetError::IoThreads)?,
         });
         let (alive, all_gone) = mpsc::channel(1);
         let mut network = Network {
@@ -172,17 +171,20 @@ impl Network {
             all_gone,
             publishing: Mutex::new(()),
             routes: BTreeMap::new(),
-            worlds: BTreeMap::new(),
-            datagrams: None,
+            namespaces: BTreeMap::new(),
+            udp_proxy: None,
             program: None,
             _subnet: subnet,
         };
         for node in &nodes {
             let address = network.addresses.node(node).expect("every node has addresses").client;
-            let route = match worlds.as_ref().and_then(|worlds| worlds.nodes.get(node)) {
-                Some(world) => {
-                    Route::World { world: Arc::clone(world), from: CLIENTS, port: address.port() }
-                }
+            let route = match namespaces.as_ref().and_then(|namespaces| namespaces.nodes.get(node))
+            {
+                Some(netns) => Route::Namespace {
+                    netns: Arc::clone(netns),
+                    from: CLIENTS,
+                    port: address.port(),
+                },
                 None => Route::Loopback(address),
             };
             network.routes.insert(node.clone(), route);
@@ -190,12 +192,12 @@ impl Network {
         for (from, to, listener) in listeners {
             network.start_proxy(from, to, listener, alive.clone())?;
         }
-        if let Some(worlds) = worlds {
-            network.open_doors(&worlds, &alive);
-            let ports = worlds.ports.of(Protocol::Udp).collect();
-            network.datagrams = Some(Datagrams::begin(&network.shared, &worlds.nodes, ports));
-            network.worlds = worlds.nodes;
-            network.program = worlds.clients.map(|(name, _)| name);
+        if let Some(namespaces) = namespaces {
+            network.start_listeners(&namespaces, &alive);
+            let ports = namespaces.ports.of(Protocol::Udp).collect();
+            network.udp_proxy = Some(UdpProxy::begin(&network.shared, &namespaces.nodes, ports));
+            network.namespaces = namespaces.nodes;
+            network.program = namespaces.clients.map(|(name, _)| name);
         }
         Ok(network)
     }
@@ -210,28 +212,28 @@ impl Network {
         self.shared.tap.get_or_init(|| tap);
     }
 
-    /// Stands in for every node in the networks of all others, and in that of the clients.
-    fn open_doors(&mut self, worlds: &Worlds, alive: &mpsc::Sender<()>) {
-        let clients = worlds.clients.iter().map(|(name, world)| (name, world));
-        for (from, world) in worlds.nodes.iter().chain(clients) {
-            for (to, target) in worlds.nodes.iter().filter(|(to, _)| *to != from) {
-                let Some((forth, back)) = self.shared.pair(from, to) else { continue };
+    /// Starts listeners for every node in the namespaces of its peers and of the client program.
+    fn start_listeners(&mut self, namespaces: &Namespaces, alive: &mpsc::Sender<()>) {
+        let clients = namespaces.clients.iter().map(|(name, netns)| (name, netns));
+        for (from, netns) in namespaces.nodes.iter().chain(clients) {
+            for (to, target) in namespaces.nodes.iter().filter(|(to, _)| *to != from) {
+                let Some((forward, reverse)) = self.shared.pair(from, to) else { continue };
                 let (shared, alive) = (Arc::clone(&self.shared), alive.clone());
-                let (from, far) = (world.address, Arc::clone(target));
-                let doors = Doors {
+                let (from, far) = (netns.address, Arc::clone(target));
+                let listeners = PeerListeners {
                     proxy: Box::new(move |port| Proxy {
                         shared: Arc::clone(&shared),
-                        forth: Arc::clone(&forth),
-                        back: Arc::clone(&back),
-                        target: Route::World { world: Arc::clone(&far), from, port },
+                        forward: Arc::clone(&forward),
+                        reverse: Arc::clone(&reverse),
+                        target: Route::Namespace { netns: Arc::clone(&far), from, port },
                         alive: alive.clone(),
                     }),
-                    world: Arc::clone(world),
+                    netns: Arc::clone(netns),
                     address: target.address,
                     ports: target.ports(),
-                    declared: worlds.ports.of(Protocol::Tcp).collect(),
+                    declared: namespaces.ports.of(Protocol::Tcp).collect(),
                 };
-                self.acceptors.push(tokio::spawn(doors.keep()));
+                self.acceptors.push(tokio::spawn(listeners.run()));
             }
         }
     }
@@ -244,7 +246,7 @@ impl Network {
         alive: mpsc::Sender<()>,
     ) -> Result<(), NetError> {
         let link = Link { from, to };
-        let (Some((forth, back)), Some(target)) =
+        let (Some((forward, reverse)), Some(target)) =
             (self.shared.pair(&link.from, &link.to), self.addresses.node(&link.to))
         else {
             unreachable!("the layout and the links come from the same nodes");
@@ -255,21 +257,21 @@ impl Network {
             .map_err(|source| NetError::Listener { link, source })?;
         let shared = Arc::clone(&self.shared);
         let target = Route::Loopback(target.peer);
-        let proxy = Arc::new(Proxy { shared, forth, back, target, alive });
+        let proxy = Arc::new(Proxy { shared, forward, reverse, target, alive });
         self.acceptors.push(tokio::spawn(async move { proxy.accept(&listener).await }));
         Ok(())
     }
 
-    /// Who listens where.
+    /// The addresses of the nodes and proxies.
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
     }
 
-    /// Puts a table in force, in place of the last. When this returns, every message decided from
-    /// now on is judged by it, what waits was woken, and connections that it cuts are cut.
+    /// Replaces the link table. On return it applies to all further messages, waiting flows have
+    /// been woken, and its cuts have been signalled.
     ///
     /// # Errors
-    /// See [`TableError`]; the last table then stays in force.
+    /// See [`TableError`]. The previous table then stays active.
     pub fn publish(&self, table: &LinkTable) -> Result<(), TableError> {
         let is_node = |id: &NodeId| self.routes.contains_key(id);
         let moved = self.program.as_ref().map(|program| table.through_program(program, is_node));
@@ -299,21 +301,23 @@ impl Network {
         let faults: BTreeSet<FaultId> = cuts.values().copied().collect();
         for fault in faults {
             let by = |link: &LinkState| cuts.get(&link.index) == Some(&fault);
-            let count = self.shared.open.cut(CutReason::Fault, |forth, back| by(forth) || by(back));
+            let count = self
+                .shared
+                .open
+                .cut(CutReason::Fault, |forward, reverse| by(forward) || by(reverse));
             self.count_cut(fault, count);
         }
         Ok(())
     }
 
-    /// Resets the connections that are open now between the two endpoints of any of these pairs,
-    /// whichever end dialled, and counts them for `fault`. Returns how many.
+    /// Resets the open connections between each pair of endpoints, whichever end dialled, and
+    /// counts them for `fault`. Returns their number.
     pub fn cut(&self, pairs: &[(NodeId, NodeId)], fault: FaultId) -> usize {
         let named: BTreeSet<(&NodeId, &NodeId)> =
             pairs.iter().flat_map(|(a, b)| [(a, b), (b, a)]).collect();
-        let count = self
-            .shared
-            .open
-            .cut(CutReason::Fault, |forth, _| named.contains(&(&forth.link.from, &forth.link.to)));
+        let count = self.shared.open.cut(CutReason::Fault, |forward, _| {
+            named.contains(&(&forward.link.from, &forward.link.to))
+        });
         self.count_cut(fault, count);
         count
     }
@@ -325,7 +329,9 @@ impl Network {
                 |fault: &FaultId| previous.rules(link).half_open_by().all(|by| by != *fault);
             for fault in rules.half_open_by().filter(is_new) {
                 let why = CutReason::HalfOpen { fault, link };
-                self.shared.open.cut(why, |forth, back| forth.index == link || back.index == link);
+                self.shared
+                    .open
+                    .cut(why, |forward, reverse| forward.index == link || reverse.index == link);
             }
         }
     }
@@ -334,15 +340,15 @@ impl Network {
         LiveCounters::add(&self.shared.counters.of(fault).connections_cut, count as u64);
     }
 
-    /// What a fault did so far.
+    /// A fault's effects so far.
     pub fn counters(&self, fault: FaultId) -> FaultCounters {
         let mut counters = self.shared.counters.snapshot(fault);
         counters += self.shared.mitm.lock().unwrap_or_else(PoisonError::into_inner).counters(fault);
         counters
     }
 
-    /// Connects a client to a node. The node is dialled here, and waits while one of the two links
-    /// is blocked, so bound it by a timeout; dropping the future gives up, and nothing was sent.
+    /// Connects a client to a node. This waits while either link is blocked, so callers need a
+    /// timeout. Cancel safe: nothing has been sent.
     ///
     /// # Errors
     /// Every [`ConnectError`] proves that nothing was sent.
@@ -352,23 +358,23 @@ impl Network {
         node: &NodeId,
     ) -> Result<ClientConnection, ConnectError> {
         let Some(alive) = &self.alive else { return Err(ConnectError::ShutDown) };
-        let (Some((forth, back)), Some(route)) =
+        let (Some((forward, reverse)), Some(route)) =
             (self.shared.pair(client, node), self.routes.get(node))
         else {
             let link = Link { from: client.clone(), to: node.clone() };
             return Err(ConnectError::UnknownLink(link));
         };
-        client_link::connect(&self.shared, (&forth, &back), route, alive).await
+        client_link::connect(&self.shared, (&forward, &reverse), route, alive).await
     }
 
-    /// The way to a node's port for clients, past all faults.
-    pub fn way(&self, node: &NodeId) -> Option<Way> {
-        self.routes.get(node).cloned().map(Way)
+    /// A route to a node's client port that bypasses all faults.
+    pub fn direct_route(&self, node: &NodeId) -> Option<DirectRoute> {
+        self.routes.get(node).cloned().map(DirectRoute)
     }
 
-    /// The network that a node is to run in, if it has one of its own.
-    pub fn world(&self, node: &NodeId) -> Option<&Arc<World>> {
-        self.worlds.get(node)
+    /// The node's network namespace, if it has one.
+    pub fn namespace(&self, node: &NodeId) -> Option<&Arc<NetNamespace>> {
+        self.namespaces.get(node)
     }
 
     /// How many connections are open.
@@ -376,30 +382,29 @@ impl Network {
         self.shared.open.len()
     }
 
-    /// Breaches of the declared peer framing, the first few.
+    /// The first few breaches of the declared peer framing.
     pub fn breaches(&self) -> Vec<FramingBreach> {
         self.shared.breaches.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Connections made from now on belong to this incarnation of the node. To be called before
-    /// it is started.
+    /// Attributes the node's new connections to this incarnation. Call this before starting it.
     pub fn set_incarnation(&self, node: &NodeId, incarnation: u32) {
-        self.shared.speakers.set(node, incarnation);
-        if let Some(world) = self.worlds.get(node) {
-            world.set_running(true);
+        self.shared.senders.set(node, incarnation);
+        if let Some(netns) = self.namespaces.get(node) {
+            netns.set_running(true);
         }
     }
 
-    /// A node has ended: its ports take no more connections.
+    /// Closes the listeners that represent a node, after its exit.
     pub fn has_ended(&self, node: &NodeId) {
-        if let Some(world) = self.worlds.get(node) {
-            world.set_running(false);
+        if let Some(netns) = self.namespaces.get(node) {
+            netns.set_running(false);
         }
     }
 
     /// Whether this incarnation of the node has sent a byte to a peer or a client.
     pub fn has_sent(&self, node: &NodeId, incarnation: u32) -> bool {
-        self.shared.speakers.has_sent(node, incarnation)
+        self.shared.senders.has_sent(node, incarnation)
     }
 
     /// Ends all connections, stops all tasks and waits until they are gone.
@@ -413,8 +418,8 @@ impl Network {
         for acceptor in self.acceptors.drain(..) {
             acceptor.abort();
         }
-        if let Some(datagrams) = self.datagrams.take() {
-            datagrams.stop();
+        if let Some(udp_proxy) = self.udp_proxy.take() {
+            udp_proxy.stop();
         }
         self.shared.open.close();
         self.alive = None;
@@ -427,19 +432,21 @@ impl Drop for Network {
     }
 }
 
-impl Worlds {
-    /// The same addresses everywhere.
+impl Namespaces {
+    /// The nodes' addresses, which are the same in every namespace.
     fn addresses(&self) -> Addresses {
-        let at = |world: &World, name| (world.address, self.ports.number(name).unwrap_or(0)).into();
-        let of = |world: &Arc<World>| NodeAddresses {
-            client: at(world, Ports::CLIENT),
-            peer: at(world, Ports::PEER),
+        let at = |netns: &NetNamespace, name| {
+            (netns.address, self.ports.number(name).unwrap_or(0)).into()
         };
-        Addresses::same_for_all(self.nodes.iter().map(|(node, world)| (node.clone(), of(world))))
+        let of = |netns: &Arc<NetNamespace>| NodeAddresses {
+            client: at(netns, Ports::CLIENT),
+            peer: at(netns, Ports::PEER),
+        };
+        Addresses::direct(self.nodes.iter().map(|(node, netns)| (node.clone(), of(netns))))
     }
 }
 
-/// Adds the links between nodes and the program that clients use, whose protocol is unknown.
+/// Adds the links between the nodes and the client program, whose protocol is opaque.
 fn add_program(links: &mut BTreeMap<Link, Arc<LinkState>>, nodes: &[NodeId], program: &NodeId) {
     for node in nodes {
         for (from, to) in [(program, node), (node, program)] {

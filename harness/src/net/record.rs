@@ -1,4 +1,4 @@
-//! One line of the message log: a message that reached a link, and what became of it.
+//! The records of the message log.
 
 use std::sync::Arc;
 
@@ -7,35 +7,32 @@ use protocol::NodeId;
 use super::effect::FaultId;
 use super::limits;
 
-/// A message that was seen whole on a link.
+/// A complete message on a link, and its fate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageRecord {
-    /// When it reached the link, in ns of the run.
+    /// When it reached the link, in nanoseconds of run time.
     pub time_ns: u64,
-    /// When it left the link towards its receiver, in ns of the run; `None`: never.
+    /// When it was forwarded to its receiver; `None`: never.
     pub delivered_ns: Option<u64>,
-    /// The endpoint that sent it.
     pub src: NodeId,
-    /// The endpoint it was sent to.
     pub dest: NodeId,
     /// Its number on this link, from 0; random decisions are keyed by it.
     pub number: u64,
     /// Its length in bytes, delimiter or prefix included.
     pub bytes: usize,
-    /// The `"type"` of a JSON message, as far as one was found.
+    /// The `"type"` of a JSON message, if it has one.
     pub kind: Option<Arc<str>>,
-    /// What became of it.
     pub fate: MessageFate,
     /// The fault that caused this fate.
     pub fault: Option<FaultId>,
 }
 
-/// What became of a message.
+/// The fate of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageFate {
     /// Delivered at once.
     Passed,
-    /// Taken by a fault.
+    /// Dropped by a fault.
     Dropped,
     /// Delivered after a drawn delay.
     Delayed,
@@ -43,16 +40,16 @@ pub enum MessageFate {
     Held,
     /// Delivered twice.
     Duplicated,
-    /// Delivered after others that it came before.
+    /// Delivered late, possibly after later messages.
     Reordered,
     /// A copy of a message that was delivered earlier.
     Replayed,
-    /// Still waiting when its connection ended.
+    /// Still queued when its connection ended.
     Lost,
 }
 
 impl MessageFate {
-    /// The word that stands for it in the message log.
+    /// Its name in the message log.
     pub fn name(self) -> &'static str {
         match self {
             MessageFate::Passed => "passed",
@@ -69,8 +66,8 @@ impl MessageFate {
 
 /// Finds the `"type"` of a JSON message without parsing the rest.
 ///
-/// Looks at the members of the outermost object and of the objects directly in it, which is where
-/// an envelope's body lies; deeper ones belong to payloads. A message that is no JSON has none.
+/// Searches the top-level object and its direct children, where an envelope has its body. Deeper
+/// fields belong to payloads. Returns `None` for a message that is not JSON.
 pub fn message_kind(message: &[u8]) -> Option<&str> {
     let start = message.iter().position(|&byte| byte == b'{')?;
     if message[..start].iter().any(|byte| !byte.is_ascii_whitespace()) {
@@ -131,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kind_is_the_type_of_the_body_and_of_nothing_else() {
+    fn the_kind_ignores_type_fields_in_payloads() {
         let cases: &[(&str, Option<&str>)] = &[
             (r#"{"src":"c1","dest":"n1","body":{"type":"read","msg_id":1}}"#, Some("read")),
             (r#"{"body":{"value":{"type":"trap"},"type" : "write"}}"#, Some("write")),
@@ -152,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn any_bytes_are_survived() {
+    fn arbitrary_bytes_cause_no_panic() {
         proptest::proptest!(|(bytes: Vec<u8>)| {
             let mut framed = b"{\"type\":".to_vec();
             framed.extend(&bytes);

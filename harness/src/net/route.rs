@@ -1,4 +1,4 @@
-//! How a node is reached: on loopback, or in a network of its own.
+//! Routes to nodes: over loopback, or into their network namespaces.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,59 +7,63 @@ use std::sync::Arc;
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::limits;
-use super::netns::World;
+use super::netns::NetNamespace;
 
-/// A way to a port of a node.
+/// A route to one port of a node.
 #[derive(Clone, Debug)]
 pub(super) enum Route {
-    /// To this address on loopback.
     Loopback(SocketAddr),
-    /// Into its own network, from the address of another node or of the clients.
-    World { world: Arc<World>, from: Ipv4Addr, port: u16 },
+    /// Into the node's namespace, with the source address of a peer or of the clients.
+    Namespace {
+        netns: Arc<NetNamespace>,
+        from: Ipv4Addr,
+        port: u16,
+    },
 }
 
-/// A way to a node past all faults.
+/// A route to a node that bypasses all faults.
 #[derive(Clone, Debug)]
-pub struct Way(pub(super) Route);
+pub struct DirectRoute(pub(super) Route);
 
-impl Way {
+impl DirectRoute {
     /// Connects to the node.
     ///
     /// # Errors
-    /// It takes no connection.
+    /// The connection is refused or times out.
     pub async fn connect(&self) -> io::Result<TcpStream> {
         self.0.dial().await
     }
 
-    /// Whether a node with a network of its own takes connections anywhere.
+    /// Whether the node listens on any port. Always `false` without a network namespace.
     pub fn listens(&self) -> bool {
         match &self.0 {
             Route::Loopback(_) => false,
-            Route::World { world, .. } => !world.ports().borrow().is_empty(),
+            Route::Namespace { netns, .. } => !netns.ports().borrow().is_empty(),
         }
     }
 }
 
 impl Route {
-    /// Where it leads.
+    /// The destination address.
     pub(super) fn address(&self) -> SocketAddr {
         match self {
             Route::Loopback(address) => *address,
-            Route::World { world, port, .. } => SocketAddr::from((world.address, *port)),
+            Route::Namespace { netns, port, .. } => SocketAddr::from((netns.address, *port)),
         }
     }
 
-    /// Connects without Nagle's delay, within a bounded time. Dropping the connection resets it, see
-    /// [`super::connection::reset_when_dropped`].
+    /// Connects with `TCP_NODELAY` and a timeout. Dropping the socket resets the connection, as
+    /// with [`super::connection::reset_when_dropped`].
     pub(super) async fn dial(&self) -> io::Result<TcpStream> {
         match self {
-            Route::World { world, from, port } => world.dial(*from, *port).await,
+            Route::Namespace { netns, from, port } => netns.dial(*from, *port).await,
             Route::Loopback(address) => {
                 let socket = match address {
                     SocketAddr::V4(_) => TcpSocket::new_v4()?,
                     SocketAddr::V6(_) => TcpSocket::new_v6()?,
                 };
-                // Set before the dial: a dial given up may already be a connection for the other side.
+                // Set before connecting: a cancelled attempt may already be established at the
+                // node.
                 socket.set_zero_linger()?;
                 socket.set_nodelay(true)?;
                 tokio::time::timeout(limits::DIAL_TIMEOUT, socket.connect(*address)).await?

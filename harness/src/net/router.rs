@@ -1,18 +1,16 @@
-//! Routes whole messages where the harness carries each of them itself: stdio and lockstep.
+//! Routes whole messages in stdio mode and in lockstep.
 //!
-//! Pure: time and seed come in as arguments, arrivals go out as data. The rules of a link decide a
-//! message's fate as they do on TCP ([`CompiledRules`]); on top of them each message takes a
-//! latency drawn for it alone, keyed by (seed, link, number).
+//! The router is pure: it takes the time as an argument, and returns arrivals as data. Link rules
+//! decide each message's fate as on TCP ([`CompiledRules`]). Each message also gets a latency that
+//! is keyed by the seed, the link, and its number or time.
 //!
-//! Guarantees: messages of one link arrive in the order in which they were sent (a copy comes later,
-//! and holds nothing up), unless a rule lets one be overtaken; what a rule on
-//! a->b does leaves b->a alone; the number of a message on its link, and with it everything drawn
-//! for it, does not depend on what other links do.
+//! Guarantees: links are FIFO unless a rule reorders them (duplicates arrive later, and delay
+//! nothing); a rule on a->b does not affect b->a; a message's number and draws are independent of
+//! all other links.
 //!
-//! A link between nodes loses messages where the system bears it ([`Delivery::Lossy`]); else it
-//! keeps them while it is blocked and delivers them afterwards. A link to or from a client always
-//! loses them: a client whose request or answer is lost waits in vain, and that is all. A cut does
-//! what a block does, since there are no connections to reset.
+//! A blocked peer link drops messages if the system tolerates loss ([`Delivery::Lossy`]), and
+//! otherwise holds them until the heal. A blocked client link always drops them, so the client
+//! times out. There are no connections to reset, so a cut acts as a block.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -32,37 +30,34 @@ use super::table::{LinkTable, TableError};
 /// Number of an endpoint: nodes first, in order, then clients.
 pub type Endpoint = u32;
 
-/// What rules can see of a routed message. Packets and datagrams show nothing.
+/// The part of a routed message that rules can inspect. Packets and datagrams are opaque.
 pub trait Payload: Clone {
-    /// Its type.
+    /// The message's type.
     fn kind(&self) -> Option<&str> {
         None
     }
 
-    /// A copy with another line of JSON, if it is one and `edit` changes it.
+    /// A copy with its JSON line replaced, if it has one and `edit` returns a replacement.
     fn edited(&self, _edit: impl FnOnce(&[u8]) -> Option<Vec<u8>>) -> Option<Self> {
         None
     }
 }
 
-/// How long a message is under way when no fault touches it.
+/// The latency of a link without faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latency {
-    /// Shortest, in ns.
     pub min_ns: u64,
-    /// Longest, in ns.
     pub max_ns: u64,
-    /// Arrivals are put off to the next multiple of this many ns, so that several coincide.
+    /// Arrival times are rounded up to a multiple of this, so that some arrivals coincide.
     pub grid_ns: u64,
 }
 
-/// With draws by time, the latency of a link stays the same for so long, and so does what a fault that takes
-/// some of the messages does.
+/// With [`Draws::ByTime`], all messages of a link in one slot share their latency and loss draws.
 const LATENCY_SLOT_NS: u64 = 10_000_000;
 const LOSS_SLOT_NS: u64 = 1_000_000;
 
-/// What a draw for the message with this number is keyed by.
-fn drawn_by(draws: Draws, number: u64, now_ns: u64, slot_ns: u64) -> u64 {
+/// The counter that keys the draws for a message.
+fn draw_key(draws: Draws, number: u64, now_ns: u64, slot_ns: u64) -> u64 {
     match draws {
         Draws::ByTime => now_ns / slot_ns,
         _ => number,
@@ -70,49 +65,45 @@ fn drawn_by(draws: Draws, number: u64, now_ns: u64, slot_ns: u64) -> u64 {
 }
 
 impl Latency {
-    /// Messages arrive when they are sent: where real pipes take real time.
+    /// No added latency, for real-time mode.
     pub const NONE: Latency = Latency { min_ns: 0, max_ns: 0, grid_ns: 1 };
 }
 
-/// What a router is made of.
+/// The parameters of a [`Router`].
 #[derive(Clone, Debug)]
 pub struct RouterConfig {
     pub nodes: Vec<NodeId>,
     pub clients: Vec<NodeId>,
-    /// What peers rely on.
+    /// The delivery guarantee of peer links.
     pub peers: Delivery,
-    /// Without faults.
     pub latency: Latency,
     /// The run's seed.
     pub seed: u64,
-    /// What draws are keyed by, beside the seed.
+    /// Whether draws are keyed by message number or by time.
     pub draws: Draws,
 }
 
-/// A message arrives.
+/// The delivery of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival<M> {
-    /// When, in ns of the run.
+    /// In nanoseconds of run time.
     pub at_ns: u64,
-    /// Who sent it.
     pub from: Endpoint,
-    /// To whom.
     pub to: Endpoint,
     pub message: M,
 }
 
-/// What was decided about a message.
+/// The router's decision about a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// Its number on its link, from 0.
     pub number: u64,
-    /// What becomes of it.
     pub fate: MessageFate,
-    /// Whose doing that is, if a fault's.
+    /// The fault that caused this fate, if any.
     pub fault: Option<FaultId>,
-    /// How often it arrives.
+    /// The number of deliveries.
     pub copies: usize,
-    /// When it arrives first; `None`: never, or not before its link is open again.
+    /// The time of the first delivery; `None` if it is dropped or held.
     pub arrives_ns: Option<u64>,
 }
 
@@ -134,7 +125,7 @@ impl Decision {
     }
 }
 
-/// Decides about every message of a run.
+/// Decides the fate and arrival time of every message of a run.
 #[derive(Debug)]
 pub struct Router<M> {
     names: Vec<NodeId>,
@@ -144,10 +135,10 @@ pub struct Router<M> {
     seed: u64,
     draws: Draws,
     table: LinkTable,
-    /// Counts publications; a link whose rules are older compiles them anew.
-    edition: u64,
+    /// The version of `table`. Links recompile their rules lazily when it changes.
+    version: u64,
     links: FxHashMap<(Endpoint, Endpoint), LinkState>,
-    /// Messages that wait for a blocked link or are withheld, in the order in which they were sent.
+    /// Blocked and withheld messages, in send order.
     held: VecDeque<Held<M>>,
     held_bytes: usize,
     counters: BTreeMap<FaultId, FaultCounters>,
@@ -158,9 +149,9 @@ pub struct Router<M> {
 struct LinkState {
     latency: Stream,
     sent: u64,
-    /// No message arrives before the one ahead of it.
+    /// Keeps the link FIFO.
     last_arrival_ns: u64,
-    edition: u64,
+    version: u64,
     rules: Option<CompiledRules>,
     /// On a stream, the fault that withholds an earlier message.
     behind: Option<FaultId>,
@@ -188,7 +179,7 @@ impl<M: Payload> Router<M> {
             seed: config.seed,
             draws: config.draws,
             table: LinkTable::default(),
-            edition: 0,
+            version: 0,
             links: FxHashMap::default(),
             held: VecDeque::new(),
             held_bytes: 0,
@@ -200,7 +191,7 @@ impl<M: Payload> Router<M> {
     /// Draws the latency and fate of all further messages from this seed.
     pub fn reseed(&mut self, seed: u64) {
         self.seed = seed;
-        self.edition += 1;
+        self.version += 1;
         let name = |end: Endpoint| self.names[end as usize].clone();
         for (&(from, to), link) in &mut self.links {
             link.latency = latency_stream(seed, &Link::new(name(from), name(to)));
@@ -220,11 +211,10 @@ impl<M: Payload> Router<M> {
         self.names.iter().position(|known| known.as_str() == name).map(|at| at as Endpoint)
     }
 
-    /// Puts rules in force for messages sent from now on. Messages held by a link that is open
-    /// again arrive through `out`.
+    /// Replaces the link table. Held messages that it no longer blocks are appended to `out`.
     ///
     /// # Errors
-    /// [`TableError`]; then nothing was changed.
+    /// See [`TableError`]. The previous table then stays active.
     pub fn publish(
         &mut self,
         table: &LinkTable,
@@ -249,7 +239,7 @@ impl<M: Payload> Router<M> {
             }
         }
         self.table = table.clone();
-        self.edition += 1;
+        self.version += 1;
         self.links.values_mut().for_each(|link| link.behind = None);
         for held in std::mem::take(&mut self.held) {
             let withheld_by = self.withheld_by(held.from, held.to, &held.message);
@@ -285,7 +275,7 @@ impl<M: Payload> Router<M> {
         }
     }
 
-    /// The fault that withholds this message, which is the link's next.
+    /// The fault that withholds the link's next message, if any.
     fn withheld_by(&mut self, from: Endpoint, to: Endpoint, message: &M) -> Option<FaultId> {
         let is_stream = self.delivery(from, to) == Delivery::Stream;
         let link = self.link(from, to);
@@ -294,7 +284,7 @@ impl<M: Payload> Router<M> {
         fault
     }
 
-    /// Sends a message of so many bytes. What arrives is put into `out`.
+    /// Routes a message of size `bytes`, and appends its arrivals to `out`.
     pub fn send(
         &mut self,
         now_ns: u64,
@@ -319,7 +309,7 @@ impl<M: Payload> Router<M> {
             (Some(fault), Delivery::Lossy) => Fate::Drop { fault },
             (Some(fault), Delivery::Stream) => Fate::Hold { fault },
             (None, _) => {
-                rules.decide_by(drawn_by(draws, number, now_ns, LOSS_SLOT_NS), number, now_ns)
+                rules.decide_by(draw_key(draws, number, now_ns, LOSS_SLOT_NS), number, now_ns)
             }
         };
         let forged = rules.intercepted_by().and_then(|fault| {
@@ -369,9 +359,9 @@ impl<M: Payload> Router<M> {
                     Some((until_ns, fault)) => {
                         self.counters.entry(fault).or_default().messages_reordered += 1;
                         decided = (MessageFate::Reordered, Some(fault));
-                        // A delay that stands beside it comes on top.
+                        // A concurrent delay fault adds to the reordering delay.
                         let leaves_ns = until_ns.saturating_add(leaves_ns - now_ns);
-                        self.under_way(from, to, number, 0, leaves_ns)
+                        self.unordered_arrival(from, to, number, 0, leaves_ns)
                     }
                     None => self.arrival(from, to, number, now_ns, leaves_ns),
                 };
@@ -379,7 +369,7 @@ impl<M: Payload> Router<M> {
                 if let Some(fault) = duplicate {
                     self.counters.entry(fault).or_default().messages_duplicated += 1;
                     decided = (MessageFate::Duplicated, Some(fault));
-                    let later = self.under_way(from, to, number, 1, at_ns);
+                    let later = self.unordered_arrival(from, to, number, 1, at_ns);
                     let message = message.clone();
                     out.push(Arrival { at_ns: later, from, to, message });
                     copies += 1;
@@ -387,7 +377,7 @@ impl<M: Payload> Router<M> {
                 if let Some((until_ns, fault)) = replay {
                     self.counters.entry(fault).or_default().messages_replayed += 1;
                     decided = (MessageFate::Replayed, Some(fault));
-                    let later = self.under_way(from, to, number, 2, at_ns.max(until_ns));
+                    let later = self.unordered_arrival(from, to, number, 2, at_ns.max(until_ns));
                     let message = message.clone();
                     out.push(Arrival { at_ns: later, from, to, message });
                     copies += 1;
@@ -399,14 +389,14 @@ impl<M: Payload> Router<M> {
         }
     }
 
-    /// What a fault did so far.
+    /// A fault's effects so far.
     pub fn counters(&self, fault: FaultId) -> FaultCounters {
         let mut counters = self.counters.get(&fault).cloned().unwrap_or_default();
         counters += self.mitm.counters(fault);
         counters
     }
 
-    /// The rules in force on a link, if it has any.
+    /// The active rules of a link, if it has any.
     pub fn rules(&mut self, from: Endpoint, to: Endpoint) -> Option<&CompiledRules> {
         self.link(from, to).rules.as_ref()
     }
@@ -416,7 +406,7 @@ impl<M: Payload> Router<M> {
         if is_node(from) && is_node(to) { self.peers } else { Delivery::Lossy }
     }
 
-    /// The link, with the rules in force.
+    /// The state of a link, with up-to-date rules.
     fn link(&mut self, from: Endpoint, to: Endpoint) -> &mut LinkState {
         let (delivery, seed) = (self.delivery(from, to), self.seed);
         let name = || Link::new(self.names[from as usize].clone(), self.names[to as usize].clone());
@@ -424,12 +414,12 @@ impl<M: Payload> Router<M> {
             latency: latency_stream(seed, &name()),
             sent: 0,
             last_arrival_ns: 0,
-            edition: 0,
+            version: 0,
             rules: None,
             behind: None,
         });
-        if link.edition != self.edition {
-            link.edition = self.edition;
+        if link.version != self.version {
+            link.version = self.version;
             let name = name();
             let rules = self.table.of(&name);
             link.rules =
@@ -443,7 +433,7 @@ impl<M: Payload> Router<M> {
         rules.blocked_by().or(rules.cut_by())
     }
 
-    /// When a message that leaves then arrives, behind what is ahead of it.
+    /// The arrival time of a message that leaves at `leaves_ns`, in FIFO order.
     fn arrival(
         &mut self,
         from: Endpoint,
@@ -452,14 +442,14 @@ impl<M: Payload> Router<M> {
         now_ns: u64,
         leaves_ns: u64,
     ) -> u64 {
-        let at_ns = self.under_way(from, to, number, 0, leaves_ns.max(now_ns));
+        let at_ns = self.unordered_arrival(from, to, number, 0, leaves_ns.max(now_ns));
         let link = self.link(from, to);
         link.last_arrival_ns = link.last_arrival_ns.max(at_ns);
         link.last_arrival_ns
     }
 
-    /// When a copy of a message that leaves then arrives, if nothing is ahead of it.
-    fn under_way(
+    /// The arrival time of one copy of a message that leaves at `leaves_ns`, ignoring FIFO order.
+    fn unordered_arrival(
         &mut self,
         from: Endpoint,
         to: Endpoint,
@@ -471,7 +461,7 @@ impl<M: Payload> Router<M> {
         if max_ns == 0 {
             return leaves_ns;
         }
-        let counter = drawn_by(self.draws, number, leaves_ns, LATENCY_SLOT_NS);
+        let counter = draw_key(self.draws, number, leaves_ns, LATENCY_SLOT_NS);
         let mut draw = self.link(from, to).latency.at(counter);
         let mut takes = min_ns;
         for _ in 0..=copy {
@@ -520,7 +510,7 @@ mod tests {
         table
     }
 
-    /// Sends messages `0..count`, a microsecond apart; what arrives.
+    /// Sends messages `0..count`, a microsecond apart, and returns their arrivals.
     fn send(router: &mut Router<u32>, from: u32, to: u32, count: u32) -> Vec<Arrival<u32>> {
         let mut out = Vec::new();
         for message in 0..count {
@@ -544,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_link_draws_does_not_depend_on_the_others() {
+    fn the_draws_of_a_link_are_independent_of_other_links() {
         let alone = send(&mut router(Delivery::Lossy), 0, 1, 50);
         let mut busy = router(Delivery::Lossy);
         send(&mut busy, 1, 0, 30);
@@ -553,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn with_draws_by_time_messages_that_are_left_out_change_nothing_for_the_rest() {
+    fn with_draws_by_time_omitted_messages_do_not_affect_the_rest() {
         let losses = table(&[("n1", "n2", 1, Effect::Drop { probability: 0.4 })]);
         let arrivals = |draws: Draws, left_out: u32| {
             let mut router = Router { draws, ..router(Delivery::Lossy) };
@@ -572,7 +562,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_loses_what_may_be_lost_and_keeps_the_rest_until_it_is_lifted() {
+    fn a_block_drops_lossy_messages_and_holds_streams_until_the_heal() {
         let block = table(&[("n1", "n2", 3, Effect::Block), ("c0", "n1", 4, Effect::Block)]);
         for (peers, held) in [(Delivery::Lossy, 0), (Delivery::Stream, 5)] {
             let mut router = router(peers);
@@ -593,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delayed_message_holds_up_those_behind_it_and_a_copy_comes_later() {
+    fn a_delay_preserves_order_and_a_duplicate_arrives_later() {
         let (min, max) = (Duration::from_millis(20), Duration::from_millis(20));
         let mut delayed = router(Delivery::Lossy);
         let mut out = Vec::new();

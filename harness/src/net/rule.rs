@@ -1,11 +1,11 @@
-//! The rules of a link, and the one function that decides a message's fate.
+//! The rules of a link, and the decision of a message's fate.
 //!
-//! A fate is a pure function of the rules in force, the seed, the link's name and the message's
-//! number on that link. Each fault draws from a stream of its own, keyed by the link and the
-//! fault's id, so that taking one fault away leaves the decisions of the others as they were.
+//! The fate is a pure function of the active rules, the seed, the link's name and the message's
+//! number. Each fault has its own random stream, keyed by the link and the fault's id, so removing
+//! one fault does not change the decisions of the others.
 //!
-//! A message that is to be delivered may still be withheld for its type. A [`TcpEffect`] applies
-//! last, to the bytes that are delivered.
+//! A deliverable message may still be withheld because of its type. A [`TcpEffect`] applies last,
+//! to the delivered bytes.
 
 use workloads::random::Stream;
 
@@ -15,45 +15,37 @@ use super::shaper::TcpEffect;
 /// One effect of one fault on a link.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LinkRule {
-    /// The fault that this rule belongs to.
     pub fault: FaultId,
-    /// What it does.
     pub effect: Effect,
 }
 
-/// What becomes of a message.
+/// The fate of a message. Times are in nanoseconds of run time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is delivered, perhaps late, perhaps more than once.
+    /// It is delivered, possibly late or more than once.
     Deliver {
-        /// Not before this time of the run (ns), and neither is what is behind it.
+        /// The earliest delivery time. Later messages wait behind it.
         delay: Option<(u64, FaultId)>,
-        /// Not before this time of the run (ns); what is behind it need not wait.
+        /// The earliest delivery time. Later messages may overtake it.
         overtaken: Option<(u64, FaultId)>,
-        /// Twice in a row.
+        /// It is delivered twice in a row.
         duplicate: Option<FaultId>,
-        /// Once more at this time of the run (ns).
+        /// The time at which a copy is delivered.
         replay: Option<(u64, FaultId)>,
     },
-    /// It waits, and all that is behind it, until the link is not blocked any more.
-    Hold {
-        /// Whose block it is.
-        fault: FaultId,
-    },
+    /// It waits, with all later messages, until the link is unblocked.
+    Hold { fault: FaultId },
     /// It never arrives.
-    Drop {
-        /// The fault that took it.
-        fault: FaultId,
-    },
+    Drop { fault: FaultId },
 }
 
 impl Fate {
-    /// Delivered once and at once.
+    /// Delivered once, without delay.
     pub const PASS: Fate =
         Fate::Deliver { delay: None, overtaken: None, duplicate: None, replay: None };
 }
 
-/// The rules in force on one link, ready to decide.
+/// The active rules of one link, each with its random stream.
 #[derive(Debug)]
 pub struct CompiledRules {
     delivery: Delivery,
@@ -84,9 +76,9 @@ impl CompiledRules {
         self.decide_by(number, number, now_ns)
     }
 
-    /// The same, with `counter` as what random choices are keyed by.
+    /// Like [`CompiledRules::decide`], with the draws keyed by `counter`.
     ///
-    /// A block wins over a loss, a loss over everything else; delays add up.
+    /// A block takes precedence over a drop, and a drop over everything else. Delays add up.
     pub fn decide_by(&self, counter: u64, message: u64, now_ns: u64) -> Fate {
         if let Some(fault) = self.blocked_by() {
             return match self.delivery {
@@ -99,7 +91,7 @@ impl CompiledRules {
         let mut duplicate = None;
         let mut replay = None;
         let mut dropped = None;
-        // Held back by several faults, it comes when all of them let it.
+        // The delays of several faults add up, and are attributed to the first.
         let add = |to: &mut Option<(u64, FaultId)>, by_ns: u64, fault: FaultId| {
             let (until, first) = to.unwrap_or((now_ns, fault));
             *to = Some((until.saturating_add(by_ns), first));
@@ -147,8 +139,7 @@ impl CompiledRules {
                 Effect::DelayOne { number, by } if number == message => {
                     add(&mut overtaken, by.as_nanos() as u64, fault);
                 }
-                // Where whole messages are routed there is no connection to reset: what a cut takes
-                // is lost.
+                // A routed link has no connection to reset, so a cut drops the message.
                 Effect::Cut if self.delivery == Delivery::Lossy => {
                     dropped = dropped.or(Some(fault));
                 }
@@ -193,7 +184,7 @@ impl CompiledRules {
         })
     }
 
-    /// Whether any rule of `fault` that holds messages back is in force.
+    /// Whether `fault` has an active rule that delays messages.
     pub fn delays(&self, fault: FaultId) -> bool {
         self.rules.iter().any(|(rule, _)| {
             rule.fault == fault
@@ -261,7 +252,7 @@ mod tests {
         (0..64).filter(|&n| matches!(rules.decide(n, 0), Fate::Drop { .. })).collect()
     }
 
-    /// Saved seeds depend on these figures: if one changes, the change is wrong.
+    /// Saved seeds depend on these values, so they must never change.
     #[test]
     fn golden_decisions() {
         let half = [rule(1, Effect::Drop { probability: 0.25 })];
@@ -281,7 +272,7 @@ mod tests {
         [2, 4, 5, 15, 22, 28, 29, 32, 39, 44, 46, 47, 48, 51, 53, 58, 61];
     const GOLDEN_DELAYS: [u64; 4] = [4771075, 3565404, 3242169, 1630684];
 
-    /// The times at which the first eight messages come or come again, in microseconds.
+    /// The delayed or replayed delivery times of the first eight messages, in microseconds.
     fn times(effect: Effect) -> Vec<Option<u64>> {
         let rules = compiled(&[rule(3, effect)], Delivery::Lossy);
         (0..8)
@@ -294,7 +285,7 @@ mod tests {
             .collect()
     }
 
-    /// Saved seeds depend on these figures, too.
+    /// Saved seeds depend on these values too.
     #[test]
     fn golden_times() {
         let (min, max) = (Duration::from_millis(1), Duration::from_millis(17));
@@ -323,7 +314,7 @@ mod tests {
         };
         let (even, short) = (mean(DelayShape::Uniform), mean(DelayShape::Exponential));
         assert!((range / 2 - range / 20..range / 2 + range / 20).contains(&even), "{even}");
-        // One and a half eighths.
+        // The mean is one and a half eighths of the range.
         assert!((range / 6..range / 5).contains(&short), "{short}");
         let tail = mean(DelayShape::HeavyTailed);
         assert!((range / 100..range / 20).contains(&tail), "{tail}");
@@ -369,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_of_delay_and_a_delay_of_nothing() {
+    fn delays_of_zero_and_of_an_hour_are_exact() {
         let hour = Duration::from_secs(3600);
         for span in [Duration::ZERO, hour] {
             let delay = compiled(&[rule(1, delay(span, span))], Delivery::Stream);
@@ -417,7 +408,7 @@ mod tests {
         })
     }
 
-    /// The earliest and the latest time to which all delays together may put off.
+    /// The bounds of the delivery time under all delay rules together.
     fn delay_bounds(rules: &[LinkRule], now: u64) -> std::ops::RangeInclusive<u64> {
         let (mut least, mut most) = (now, now);
         for rule in rules {
@@ -431,7 +422,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_stream_loses_and_doubles_nothing(rules in any_rules(), number: u64) {
+        fn a_stream_never_drops_duplicates_or_reorders(rules in any_rules(), number: u64) {
             let kept_whole = match compiled(&rules, Delivery::Stream).decide(number, 0) {
                 Fate::Hold { .. } => true,
                 Fate::Deliver { duplicate, overtaken, replay, .. } => {
@@ -443,7 +434,7 @@ mod tests {
         }
 
         #[test]
-        fn a_fate_is_one_that_a_rule_asked_for(
+        fn every_fate_is_justified_by_a_rule(
             rules in any_rules(), number: u64, now in 0..1u64 << 60,
         ) {
             let asked = |fault: FaultId, names: &[&str]| {
@@ -474,11 +465,11 @@ mod tests {
         }
 
         #[test]
-        fn taking_a_fault_away_leaves_the_others_decisions(
+        fn removing_a_fault_preserves_the_decisions_of_the_others(
             rules in any_rules(), victim in 0usize..6, number: u64,
         ) {
-            // Drops only: every message that the rest takes was taken with the victim there, too,
-            // and what is taken besides was the victim's.
+            // With drop rules only: removing one causes no new drop, and spares only messages that
+            // it had dropped.
             let drops: Vec<LinkRule> = rules
                 .into_iter()
                 .filter(|rule| matches!(rule.effect, Effect::Drop { .. }))

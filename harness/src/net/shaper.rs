@@ -10,14 +10,14 @@ use super::rule::CompiledRules;
 const SECOND_NS: u64 = 1_000_000_000;
 /// A throttled link sends at least this many pieces a second, so a heal takes effect promptly.
 const PIECES_PER_SECOND: u64 = 100;
-/// Most splits of one write. Each costs the receiver a wakeup.
+/// The maximum number of splits of one write. Each costs the receiver a wakeup.
 const SPLITS_MAX: u32 = 8;
 /// The share of splits at an arbitrary offset, so that tiny segments occur throughout a write.
 const SKIP_SHARE: f64 = 0.25;
 /// The gap in which the receiver can read a segment by itself.
 const SEGMENT_GAP_NS: u64 = 20_000;
 
-/// What a fault does to the connections of a link. Probabilities are per write.
+/// The effect of a fault on the TCP connections of a link. Probabilities are per write.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum TcpEffect {

@@ -1,4 +1,4 @@
-//! What all tasks of the network share: links, the table in force, open connections, counters.
+//! The state that all tasks of the network share: links, rules, open connections and counters.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -8,21 +8,21 @@ use protocol::NodeId;
 use protocol::framing::Framing;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::carriers::Carriers;
-use super::counters::CounterBook;
+use super::counters::CounterRegistry;
 use super::effect::{Delivery, FaultId, Link};
+use super::io_threads::IoThreads;
 use super::limits;
 use super::mitm::Mitm;
 use super::record::MessageRecord;
 use super::rule::CompiledRules;
+use super::senders::SenderSet;
 use super::shaper::Shaper;
-use super::speakers::Speakers;
 use super::tap::{Rewrite, Tap};
 
-/// A link and what its flows have in common.
+/// A link, and the state that its flows share.
 #[derive(Debug)]
 pub(super) struct LinkState {
-    /// Its place in the published table.
+    /// Its index in the published table.
     pub(super) index: usize,
     pub(super) link: Link,
     pub(super) framing: Framing,
@@ -32,7 +32,7 @@ pub(super) struct LinkState {
     pub(super) shaper: Mutex<Shaper>,
 }
 
-/// The table in force, compiled: one entry for each link, by [`LinkState::index`].
+/// The compiled link table, indexed by [`LinkState::index`].
 #[derive(Debug)]
 pub(super) struct Published {
     pub(super) links: Vec<CompiledRules>,
@@ -44,47 +44,46 @@ impl Published {
     }
 }
 
-/// A peer stream that could not be cut into messages as its system declares.
+/// A peer stream that does not follow the system's declared framing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FramingBreach {
-    /// The link; its sender breached.
+    /// The link, whose sender is at fault.
     pub link: Link,
-    /// What was wrong.
+    /// A description of the breach.
     pub problem: String,
 }
 
-/// What all tasks of the network share.
 pub(super) struct Shared {
     pub(super) clock: Box<dyn Fn() -> u64 + Send + Sync>,
     pub(super) sink: Option<mpsc::Sender<MessageRecord>>,
     pub(super) table: watch::Sender<Arc<Published>>,
     pub(super) links: BTreeMap<Link, Arc<LinkState>>,
     pub(super) open: OpenConnections,
-    pub(super) counters: CounterBook,
+    pub(super) counters: CounterRegistry,
     pub(super) mitm: Mutex<Mitm>,
     pub(super) breaches: Mutex<Vec<FramingBreach>>,
-    pub(super) speakers: Speakers,
-    pub(super) carriers: Carriers,
+    pub(super) senders: SenderSet,
+    pub(super) io_threads: IoThreads,
     pub(super) tap: OnceLock<Arc<dyn Tap>>,
     pub(super) rewrite: OnceLock<Rewrite>,
 }
 
 impl Shared {
-    /// The two links between these endpoints, forth and back.
+    /// The forward and the reverse link between these endpoints.
     pub(super) fn pair(
         &self,
         from: &NodeId,
         to: &NodeId,
     ) -> Option<(Arc<LinkState>, Arc<LinkState>)> {
-        let forth = Link { from: from.clone(), to: to.clone() };
-        let back = forth.reversed();
-        Some((Arc::clone(self.links.get(&forth)?), Arc::clone(self.links.get(&back)?)))
+        let forward = Link { from: from.clone(), to: to.clone() };
+        let reverse = forward.reversed();
+        Some((Arc::clone(self.links.get(&forward)?), Arc::clone(self.links.get(&reverse)?)))
     }
 
     /// The first fault that cuts one of the two links.
-    pub(super) fn cut_by(&self, forth: &LinkState, back: &LinkState) -> Option<FaultId> {
+    pub(super) fn cut_by(&self, forward: &LinkState, reverse: &LinkState) -> Option<FaultId> {
         let table = self.table.borrow();
-        table.rules(forth.index).cut_by().or_else(|| table.rules(back.index).cut_by())
+        table.rules(forward.index).cut_by().or_else(|| table.rules(reverse.index).cut_by())
     }
 
     /// Waits until none of `links` is blocked; calls `on_block` the first time one is.
@@ -128,7 +127,7 @@ pub(super) enum CutReason {
     Shutdown,
 }
 
-/// The connections that are open, so that they can be cut.
+/// The registry of open connections, through which they are cut.
 #[derive(Debug, Default)]
 pub(super) struct OpenConnections {
     state: Mutex<OpenState>,
@@ -143,12 +142,12 @@ struct OpenState {
 
 #[derive(Debug)]
 struct OpenConnection {
-    forth: Arc<LinkState>,
-    back: Arc<LinkState>,
+    forward: Arc<LinkState>,
+    reverse: Arc<LinkState>,
     cut: oneshot::Sender<CutReason>,
 }
 
-/// An entry among the open connections, for as long as it lives.
+/// A connection's entry in [`OpenConnections`]. Dropping it removes the entry.
 pub(super) struct Registration {
     shared: Arc<Shared>,
     id: u64,
@@ -157,11 +156,11 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    /// Enters a connection; `None` when the network is shutting down.
+    /// Registers a connection; `None` if the network is shutting down.
     pub(super) fn new(
         shared: &Arc<Shared>,
-        forth: &Arc<LinkState>,
-        back: &Arc<LinkState>,
+        forward: &Arc<LinkState>,
+        reverse: &Arc<LinkState>,
     ) -> Option<Self> {
         let (sender, cut) = oneshot::channel();
         let mut state = shared.open.lock();
@@ -170,14 +169,17 @@ impl Registration {
         }
         let id = state.next;
         state.next += 1;
-        let entry =
-            OpenConnection { forth: Arc::clone(forth), back: Arc::clone(back), cut: sender };
+        let entry = OpenConnection {
+            forward: Arc::clone(forward),
+            reverse: Arc::clone(reverse),
+            cut: sender,
+        };
         state.by_id.insert(id, entry);
         drop(state);
         Some(Registration { shared: Arc::clone(shared), id, cut })
     }
 
-    /// Takes the entry out; false if someone cut it before.
+    /// Removes the entry. Returns `false` if the connection was already cut.
     pub(super) fn withdraw(&self) -> bool {
         self.shared.open.lock().by_id.remove(&self.id).is_some()
     }
@@ -194,7 +196,7 @@ impl OpenConnections {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Cuts the connections whose two links `chosen` picks; returns how many were cut.
+    /// Cuts the connections whose pair of links satisfies `chosen`, and returns their number.
     pub(super) fn cut(
         &self,
         why: CutReason,
@@ -204,24 +206,23 @@ impl OpenConnections {
         let ids: Vec<u64> = state
             .by_id
             .iter()
-            .filter(|(_, open)| chosen(&open.forth, &open.back))
+            .filter(|(_, open)| chosen(&open.forward, &open.reverse))
             .map(|(&id, _)| id)
             .collect();
         let taken = ids.iter().filter_map(|id| state.by_id.remove(id));
         taken.filter_map(|open| open.cut.send(why).ok()).count()
     }
 
-    /// Ends all connections and lets no new ones in.
+    /// Cuts all connections, and refuses further registrations.
     pub(super) fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
         for (_, open) in std::mem::take(&mut state.by_id) {
-            // The connection may be ending by itself.
+            // The connection's task may have ended already.
             let _ = open.cut.send(CutReason::Shutdown);
         }
     }
 
-    /// How many are open.
     pub(super) fn len(&self) -> usize {
         self.lock().by_id.len()
     }

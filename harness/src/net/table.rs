@@ -1,4 +1,4 @@
-//! Which rules are in force on every link: immutable, published as a whole.
+//! The active rules of all links, published as a whole.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,19 @@ use super::effect::{Effect, FaultId, Link};
 use super::rule::LinkRule;
 use super::shaper::TcpEffect;
 
-/// The rules in force on every link. A link without an entry passes everything.
+/// The active rules of every link. A link without an entry delivers everything.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LinkTable {
     rules: BTreeMap<Link, Vec<LinkRule>>,
 }
 
 impl LinkTable {
-    /// A table without rules: everything passes.
+    /// A table without rules.
     pub fn new() -> Self {
         LinkTable::default()
     }
 
-    /// Puts an effect of a fault in force on a link, beside those that are there.
+    /// Adds an effect of a fault to a link's rules.
     pub fn add(&mut self, link: Link, fault: FaultId, effect: Effect) {
         self.rules.entry(link).or_default().push(LinkRule { fault, effect });
     }
@@ -46,7 +46,7 @@ impl LinkTable {
         table
     }
 
-    /// Takes away all rules of a fault.
+    /// Removes all rules of a fault.
     pub fn remove(&mut self, fault: FaultId) {
         self.rules.retain(|_, rules| {
             rules.retain(|rule| rule.fault != fault);
@@ -70,26 +70,19 @@ impl LinkTable {
     }
 }
 
-/// A table that cannot be put in force; nothing was changed.
+/// An invalid link table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
     /// The link's endpoints are not both known, or it joins two clients or a node to itself.
     #[error("fault {fault}: there is no link {link} in this network")]
-    UnknownLink {
-        /// The fault whose rule it is.
-        fault: FaultId,
-        /// The link that does not exist.
-        link: Link,
-    },
-    /// The effect cannot be had on this link.
+    UnknownLink { fault: FaultId, link: Link },
+    /// The effect is not possible on this link.
     #[error("fault {fault}: cannot {effect} on link {link}: {reason}")]
     Refused {
-        /// The fault whose rule it is.
         fault: FaultId,
         link: Link,
         /// The effect's name.
         effect: &'static str,
-        /// What it would need.
         reason: &'static str,
     },
 }

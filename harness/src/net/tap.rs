@@ -6,7 +6,7 @@ use super::record::MessageRecord;
 /// Edits the bytes that an endpoint sends, before they are forwarded.
 pub type Rewrite = std::sync::Arc<dyn Fn(&protocol::NodeId, &mut [u8]) + Send + Sync>;
 
-/// Is called on the proxies' threads, and must not block.
+/// Called on the I/O threads, so its methods must not block.
 pub trait Tap: Send + Sync {
     /// `link.from` dials a port. Returns a connection id if the port is tapped.
     fn open(&self, link: &Link, port: u16) -> Option<u64>;

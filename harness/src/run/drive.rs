@@ -248,10 +248,10 @@ impl Prepared {
             family: self.system.family(),
             confirmation: self.system.promises.confirmation(),
             is_focused: can.virtual_time,
-            has_relays: can.draws_rolling_crashes,
+            has_rolling_crashes: can.draws_rolling_crashes,
             heuristics: self.heuristics,
             min_ok: scenario.min_ok,
-            is_exact: can.virtual_time,
+            is_deterministic: can.virtual_time,
             can_halt: self.can_halt(),
             script: [self.script.clone(), rollout].concat(),
             upgrade_hook: self.system.upgrade.clone().filter(|_| has_hook).map(|it| it.versions),
@@ -271,7 +271,7 @@ impl Prepared {
             membership: self.system.membership.clone(),
             retry_safe: self.system.model.retry_safe,
             timing: self.timing(),
-            tells_replicas: self.system.client.as_ref().is_some_and(|it| it.offers("local-read")),
+            has_local_reads: self.system.client.as_ref().is_some_and(|it| it.offers("local-read")),
             workload,
         }
     }

@@ -1,4 +1,4 @@
-//! What faults are known to have changed.
+//! Records evidence that faults took effect.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use serde_json::{Value as Json, json};
 
 use super::super::event::{Action, ClockSetting, Nanos};
 use super::super::operator::Evidence;
-use super::{Faults, Shown, record};
+use super::{EffectState, Faults, record};
 use crate::host::supervisor::{Operation, Request};
 use crate::net::{FaultCounters, FaultId};
 
 impl Faults {
-    /// A process that these faults killed is gone: that is what they did.
+    /// Records the exit of a process that these faults killed.
     pub fn killed(
         &mut self,
         node: &NodeId,
@@ -32,7 +32,7 @@ impl Faults {
         }
     }
 
-    /// A process that these faults asked to stop was seen stopped.
+    /// Records the confirmed stop of a process that these faults paused.
     pub fn stopped(
         &mut self,
         node: &NodeId,
@@ -55,7 +55,7 @@ impl Faults {
         self.evidence(FaultId(*id), now, seen, out);
     }
 
-    /// A node's clock was set: the evidence of the faults that asked for it.
+    /// Records a clock change for the faults that requested it.
     pub fn clock_set(
         &mut self,
         node: &NodeId,
@@ -63,11 +63,11 @@ impl Faults {
         now: Nanos,
         out: &mut Vec<Action>,
     ) {
-        let asked = (node.clone(), setting);
+        let requested = (node.clone(), setting);
         let by: Vec<FaultId> = self
-            .in_force
+            .active
             .iter()
-            .filter(|(_, fault)| fault.clocks.contains(&asked))
+            .filter(|(_, fault)| fault.clocks.contains(&requested))
             .map(|(id, _)| *id)
             .collect();
         for id in by {
@@ -76,7 +76,7 @@ impl Faults {
         }
     }
 
-    /// A node's files were damaged for a fault, or it had none that could be.
+    /// Records the corruption of a node's file, or that it had no suitable one.
     pub fn damaged(
         &mut self,
         node: &NodeId,
@@ -91,7 +91,7 @@ impl Faults {
         self.evidence(fault, now, evidence, out);
     }
 
-    /// A node ended by itself rather than go on after a storage fault.
+    /// Records that a node exited by itself because of a storage fault.
     pub fn refused(
         &mut self,
         node: &NodeId,
@@ -104,21 +104,26 @@ impl Faults {
         self.evidence(fault, now, evidence, out);
     }
 
-    /// What a node said to the operator, if it shows what a fault did.
-    pub fn operated(&mut self, said: Option<Evidence>, now: Nanos, out: &mut Vec<Action>) {
-        let Some((id, evidence)) = said else { return };
-        if let Some(fault) = self.in_force.get_mut(&id)
-            && fault.shown != Shown::Yes
+    /// Records evidence, if any. Proof of an effect also ends the fault's extension.
+    pub fn record_evidence(
+        &mut self,
+        evidence: Option<Evidence>,
+        now: Nanos,
+        out: &mut Vec<Action>,
+    ) {
+        let Some((id, evidence)) = evidence else { return };
+        if let Some(fault) = self.active.get_mut(&id)
+            && fault.effect_state != EffectState::Observed
             && evidence["effective"] == true
         {
-            fault.shown = Shown::Yes;
+            fault.effect_state = EffectState::Observed;
             fault.until = fault.until.max(now);
         }
         self.evidence(id, now, evidence, out);
     }
 
-    /// What a fault did to messages and connections. Of one in force it is asked whether it may be
-    /// healed; the record is made when it has been.
+    /// Takes a fault's network counters. For an active fault they decide whether it can be healed;
+    /// for a healed one they are recorded as evidence.
     pub fn counted(
         &mut self,
         id: FaultId,
@@ -126,9 +131,9 @@ impl Faults {
         now: Nanos,
         out: &mut Vec<Action>,
     ) {
-        if let Some(fault) = self.in_force.get_mut(&id) {
+        if let Some(fault) = self.active.get_mut(&id) {
             if counters.took_effect() {
-                fault.shown = Shown::Yes;
+                fault.effect_state = EffectState::Observed;
                 fault.until = now;
             }
             return;
@@ -167,7 +172,7 @@ impl Faults {
 
     fn evidence(&mut self, id: FaultId, now: Nanos, evidence: Json, out: &mut Vec<Action>) {
         let healed = || self.healed.iter().rev().find(|it| it.0 == id).map(|it| it.1);
-        let kind = self.in_force.get(&id).map(|fault| fault.kind).or_else(healed);
+        let kind = self.active.get(&id).map(|fault| fault.kind).or_else(healed);
         if let Some(kind) = kind {
             if evidence["effective"] == true {
                 self.effective.insert(kind.group_name());

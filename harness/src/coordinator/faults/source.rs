@@ -9,7 +9,7 @@ use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::pending_fault::PendingFault;
 use crate::nemesis::availability::Terms;
 use crate::nemesis::focus::{Focus, focus};
-use crate::nemesis::follow_up::{self, Arsenal};
+use crate::nemesis::follow_up::{self, FaultPool};
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::moments::Moment;
 use crate::nemesis::relay::Relay;
@@ -24,11 +24,11 @@ pub(super) struct Source {
     /// All moments that the backend reports.
     pub moments: Vec<&'static Moment>,
     pub pace: Pace,
-    pub has_relays: bool,
+    pub has_rolling_crashes: bool,
     pub availability: Option<Terms>,
     pub confirmation: Option<Confirmation>,
     pub heuristics: Heuristics,
-    pub arsenal: Arsenal,
+    pub pool: FaultPool,
 }
 
 impl Source {
@@ -41,20 +41,21 @@ impl Source {
                 false => Focus { kinds, moments: moments.clone() },
             };
         awaited.retain(|_| heuristics.has(Heuristic::Moments));
-        // Nodes need others to catch up from, and short runs have no time for that.
-        let has_relays =
-            setup.nodes > 2 && setup.has_relays && heuristics.has(Heuristic::RollingCrashes);
-        let arsenal = Arsenal::new(&setup.kinds, &kinds);
+        // A rolling crash needs peers to catch up from, and more time than a short run has.
+        let has_rolling_crashes = setup.nodes > 2
+            && setup.has_rolling_crashes
+            && heuristics.has(Heuristic::RollingCrashes);
+        let pool = FaultPool::new(&setup.kinds, &kinds);
         Source {
             kinds,
             awaited,
             moments,
             pace,
-            has_relays,
+            has_rolling_crashes,
             availability,
             confirmation,
             heuristics,
-            arsenal,
+            pool,
         }
     }
 
@@ -67,7 +68,7 @@ impl Source {
                 Box::new(episodes::draw(seed, kinds.len(), self.pace))
             }
             None => {
-                let relay = Relay::new(seed, &kinds).filter(|_| self.has_relays);
+                let relay = Relay::new(seed, &kinds).filter(|_| self.has_rolling_crashes);
                 let drawn = schedule(seed, kinds.len(), self.pace, &self.awaited).with_relay(relay);
                 Box::new(follow(drawn, seed, kinds.clone(), self.moments.clone(), self.heuristics))
             }
@@ -80,15 +81,15 @@ impl Source {
         let is_free = self.availability.is_none() && self.confirmation.is_none();
         let are_wanted = is_free && self.heuristics.has(Heuristic::FollowUps);
         let moments = if are_wanted { &self.moments[..] } else { &[] };
-        let kinds = self.arsenal.kinds.clone();
-        follow_up::draw(seed, self.arsenal.clone(), moments, self.pace)
+        let kinds = self.pool.kinds.clone();
+        follow_up::draw(seed, self.pool.clone(), moments, self.pace)
             .map(move |due| PendingFault::drawn(due, &kinds))
     }
 
-    /// The faults with which a branch hits a node, each with its delay.
+    /// The faults of a branch's `strike` on a node, each with its delay.
     pub fn strikes(&self, branch: Branch, node: &NodeId) -> Vec<(Nanos, PendingFault)> {
-        let kinds = &self.arsenal.kinds;
-        let mut volley = follow_up::volley(branch.seed, &self.arsenal, self.pace);
+        let kinds = &self.pool.kinds;
+        let mut volley = follow_up::volley(branch.seed, &self.pool, self.pace);
         let kill = kinds.iter().position(|kind| kind.name == "kill-one");
         if branch.halt_after.is_some() {
             // Another fault could keep the node from its crash point.

@@ -5,16 +5,16 @@ use super::{Action, Faults, Nanos};
 impl Faults {
     /// Skips the remainder of the stages that have ended early, and returns the time saved.
     pub fn fast_forward(&mut self, now: Nanos) -> Nanos {
-        let ended = self.in_force.values().filter(|fault| now >= fault.until);
+        let ended = self.active.values().filter(|fault| now >= fault.until);
         let saved = ended.filter_map(|fault| fault.stage_end?.checked_sub(now)).max().unwrap_or(0);
         if saved > 0 {
-            for fault in self.in_force.values_mut() {
+            for fault in self.active.values_mut() {
                 if let Some(end) = &mut fault.stage_end {
                     *end = end.saturating_sub(saved);
                     fault.until = fault.until.min(*end);
                 }
             }
-            self.agenda.fast_forward(now, saved);
+            self.queue.fast_forward(now, saved);
         }
         saved
     }

@@ -9,7 +9,7 @@ use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::totals::Totals;
 
 /// Twice the span from which `vacuity` demands a success, so that short runs keep their schedules.
-const PATIENCE: Duration = Duration::from_secs(20);
+const OUTAGE_MIN: Duration = Duration::from_secs(20);
 /// Fewer unsuccessful operations per client show a lack of load, not an outage.
 const FAILURES_MIN: u64 = 3;
 
@@ -32,11 +32,11 @@ impl Starvation {
         self.first_effect.get_or_insert((now, self.totals));
     }
 
-    /// Whether drawn faults must wait. Each client may have had one operation in flight.
-    pub fn is_acute(&self, now: Nanos, clients: u64) -> bool {
+    /// Whether drawn faults are skipped. Each client may have had one operation in flight.
+    pub fn is_starved(&self, now: Nanos, clients: u64) -> bool {
         self.first_effect.is_some_and(|(since, before)| {
             let ok = self.totals.ok - before.ok;
-            now.saturating_sub(since) >= nanos(PATIENCE)
+            now.saturating_sub(since) >= nanos(OUTAGE_MIN)
                 && ok <= clients
                 && self.totals.all() - before.all() - ok >= FAILURES_MIN * clients
         })
@@ -49,16 +49,16 @@ mod tests {
 
     #[test]
     fn only_a_long_outage_under_load_suspends_faults() {
-        let late = 5 + nanos(PATIENCE);
+        let late = 5 + nanos(OUTAGE_MIN);
         for (now, ok, info, expected) in
             [(late, 2, 6, true), (late - 1, 2, 6, false), (late, 3, 6, false), (late, 0, 5, false)]
         {
             let mut starvation = Starvation::default();
             starvation.count(Totals { ok: 40, fail: 1, info: 0 });
-            assert!(!starvation.is_acute(late, 2), "no fault has taken effect");
+            assert!(!starvation.is_starved(late, 2), "no fault has taken effect");
             starvation.took_effect(5);
             starvation.count(Totals { ok: 40 + ok, fail: 1, info });
-            assert_eq!(starvation.is_acute(now, 2), expected, "{ok} {info}");
+            assert_eq!(starvation.is_starved(now, 2), expected, "{ok} {info}");
         }
     }
 }

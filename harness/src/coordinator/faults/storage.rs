@@ -40,8 +40,8 @@ impl Faults {
             FaultAction::Damage(_, damage) if damage.kind != DamageKind::EarlyFlip => damage,
             _ => return Ok(plan),
         };
-        if self.operator.unmet().is_some()
-            || self.in_force.values().any(|it| it.kind.group == Some(Group::Membership))
+        if self.operator.membership_problem().is_some()
+            || self.active.values().any(|it| it.kind.group == Some(Group::Membership))
         {
             return Err(Skip("a membership change is in progress".into()));
         }
@@ -64,11 +64,11 @@ impl Faults {
         nodes: &mut Nodes,
         out: &mut Vec<Action>,
     ) {
-        if self.in_force.contains_key(&hit.fault) {
+        if self.active.contains_key(&hit.fault) {
             nodes.disk_hit(hit, out);
         }
         let evidence = json!({ "effective": true, "disk_of": hit.node, "file": hit.file });
-        self.operated(Some((hit.fault, evidence)), now, out);
+        self.record_evidence(Some((hit.fault, evidence)), now, out);
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
                 nodes: 3,
                 clients: 1,
                 is_focused: false,
-                has_relays: false,
+                has_rolling_crashes: false,
                 heuristics: Default::default(),
                 availability: Some(Terms {
                     tolerates,
@@ -108,7 +108,7 @@ mod tests {
                 confirmation: None,
                 clock_errors_max: Default::default(),
                 can_halt: false,
-                is_exact: true,
+                is_deterministic: true,
                 operator: Operator::new(1, ids.to_vec(), &Default::default()),
             });
             let (mut nodes, out) = (Nodes::new(&ids), &mut Vec::new());

@@ -23,10 +23,10 @@ impl Faults {
             // It takes no node and no link down.
             return Ok(Some(impact));
         }
-        if self.operator.unmet().is_some() {
+        if self.operator.membership_problem().is_some() {
             return Err(Skip("a membership change may have reduced the tolerance".into()));
         }
-        let active = self.in_force.values().filter_map(|fault| fault.impact.as_ref());
+        let active = self.active.values().filter_map(|fault| fault.impact.as_ref());
         let mut total = active.fold(impact.clone(), Impact::and);
         for (at, (node, view)) in nodes.iter().zip(nodes.view()).enumerate() {
             let is_starting = node.incarnation > 0 && node.report == Report::Silent;

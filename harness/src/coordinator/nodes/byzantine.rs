@@ -1,4 +1,4 @@
-//! Byzantine nodes and twins among the nodes. Nothing that they say or suffer counts.
+//! Byzantine nodes and twins. Their status and their exits do not count against the cluster.
 
 use protocol::NodeId;
 
@@ -11,12 +11,12 @@ use crate::system::Byzantine;
 const RESTARTS_MAX: u32 = 10;
 
 impl Nodes {
-    /// The same nodes, of which these are Byzantine.
+    /// Sets the Byzantine nodes and the quorum size.
     pub fn with_byzantine(self, byzantine: Byzantine, quorum: Option<usize>) -> Self {
         Nodes { byzantine, quorum, ..self }
     }
 
-    /// The nodes that are held to the protocol.
+    /// The nodes that must follow the protocol.
     pub fn correct(&self) -> impl Iterator<Item = &Node> {
         self.iter().filter(|node| !self.byzantine.contains(&node.id))
     }

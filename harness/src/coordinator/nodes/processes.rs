@@ -15,7 +15,7 @@ use crate::net::FaultId;
 pub(super) struct Supervised {
     /// Empty unless the node has several processes.
     names: Vec<String>,
-    /// The fault in force on each process.
+    /// The active fault on each process.
     hits: BTreeMap<String, (FaultId, Hit)>,
     pub(super) is_initializing: bool,
 }
@@ -38,7 +38,7 @@ impl Supervised {
 }
 
 impl Nodes {
-    /// The same nodes, with these names of their processes.
+    /// Sets the process names of the nodes that have several.
     pub fn with_processes(mut self, mut names: BTreeMap<NodeId, Vec<String>>) -> Nodes {
         for node in &mut self.nodes {
             node.supervised.names = names.remove(&node.id).unwrap_or_default();
@@ -48,12 +48,12 @@ impl Nodes {
 
     /// An incarnation begins or completes its `init`.
     pub fn initializing(&mut self, id: &NodeId, incarnation: u32, is_done: bool) {
-        if let Some(node) = self.present(id, incarnation) {
+        if let Some(node) = self.current(id, incarnation) {
             node.supervised.is_initializing = !is_done;
         }
     }
 
-    /// A node that runs its `init`.
+    /// A node whose `init` has not completed.
     pub fn in_init(&self) -> Option<&NodeId> {
         self.iter().find(|node| node.supervised.is_initializing).map(|node| &node.id)
     }

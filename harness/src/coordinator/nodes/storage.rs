@@ -50,13 +50,13 @@ impl Nodes {
     pub fn has_failed(&self, id: &NodeId) -> bool {
         self.iter().filter(|it| it.id == *id && it.is_damaged()).any(|node| match &node.report {
             Report::Status(status) => status.applied < highest_commit(self),
-            report => *report != Report::Plain { serves: true },
+            report => *report != Report::NoStatus { serves: true },
         })
     }
 
     /// An active disk fault affected a node.
     pub fn disk_hit(&mut self, hit: &DiskHit, out: &mut Vec<Action>) {
-        let Some(node) = self.present(&hit.node, hit.incarnation) else { return };
+        let Some(node) = self.current(&hit.node, hit.incarnation) else { return };
         node.exposure.hits.insert(hit.fault, hit.is_error);
         if hit.is_error {
             out.push(Action::Excuse { node: node.id.clone(), incarnation: hit.incarnation });
@@ -74,7 +74,7 @@ impl Nodes {
         let node = self.get_mut(id)?;
         let Exposure { hits, healed, corruption } = &mut node.exposure;
         if let Some(fault) = hits.keys().next().copied().or(*healed) {
-            node.killed_by.extend(hits.keys());
+            node.held_down_by.extend(hits.keys());
             out.push(Action::Excuse { node: id.clone(), incarnation });
             return Some(fault);
         }
@@ -84,7 +84,7 @@ impl Nodes {
             node.stays_down |= *exits > RESTARTS_MAX;
             fault = Some(*by);
         }
-        out.extend(fault.map(|_| Action::Mend(id.clone())));
+        out.extend(fault.map(|_| Action::Repair(id.clone())));
         fault
     }
 }
@@ -99,7 +99,7 @@ impl Node {
     pub(super) fn heal_disk(&mut self, fault: FaultId, out: &mut Vec<Action>) {
         if self.exposure.hits.remove(&fault) == Some(true) {
             self.exposure.healed = Some(fault);
-            if !self.told_to_end {
+            if !self.is_terminating {
                 self.signal(NodeSignal::Kill, out);
             }
         }

@@ -1,20 +1,20 @@
-//! The coordinator against a simulated world, and its parts alone.
+//! Tests of the coordinator in a simulated cluster, and of its parts.
 
 use workloads::behaviour::Behaviours;
 use workloads::catalogue::{self, Common};
 use workloads::{Keys, Settings};
 
-mod judge;
-mod more_time;
+mod auditor;
+mod extension;
 mod overlap;
 mod recovery;
 mod routing;
 mod scripted_links;
 mod simulation;
-mod world;
+mod simulator;
 
-/// Clients of registers.
+/// The register workload.
 fn register(settings: &Settings) -> Behaviours {
     let common = Common { settings, keys: Keys::Text, nodes: &[], has_stale_reads: false };
-    catalogue::begin(&[catalogue::named("register").expect("it is there")], &common)
+    catalogue::begin(&[catalogue::named("register").expect("a built-in workload")], &common)
 }

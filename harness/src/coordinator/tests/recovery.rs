@@ -4,12 +4,12 @@ use protocol::NodeId;
 use protocol::launch::Timing;
 use protocol::message::Status;
 
-use super::world::MS;
-use crate::coordinator::answers::Answers;
+use super::simulator::MS;
+use crate::coordinator::answers::AnswerTally;
 use crate::coordinator::clients::Served;
 use crate::coordinator::event::{Nanos, Report};
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::recovery::Wait;
+use crate::coordinator::recovery::RecoveryWait;
 
 const LIMIT: Nanos = 10_000 * MS;
 const BEGAN: Nanos = 5_000 * MS;
@@ -23,7 +23,7 @@ fn status(role: &str, applied: u64) -> Report {
     Report::Status(Status { role, term: 3, leader, commit: 40, applied })
 }
 
-/// Three nodes that run and say this.
+/// Three running nodes with these health checks.
 fn nodes(reports: [Report; 3]) -> Nodes {
     let mut nodes = Nodes::new(&[id(1), id(2), id(3)]);
     nodes.start_missing(&mut Vec::new());
@@ -34,11 +34,11 @@ fn nodes(reports: [Report; 3]) -> Nodes {
     nodes
 }
 
-fn begin(nodes: &Nodes) -> Wait {
-    Wait::begin(BEGAN, LIMIT, &Timing::default(), nodes)
+fn begin(nodes: &Nodes) -> RecoveryWait {
+    RecoveryWait::begin(BEGAN, LIMIT, &Timing::default(), nodes)
 }
 
-fn serve(wait: &mut Wait, count: u64, invoked_at: Nanos) {
+fn serve(wait: &mut RecoveryWait, count: u64, invoked_at: Nanos) {
     (0..count).for_each(|_| wait.served(Served { invoked_at }));
 }
 
@@ -50,85 +50,94 @@ fn progress_is_served_operations_a_leader_and_everyone_caught_up() {
     serve(&mut wait, 9, BEGAN);
     serve(&mut wait, 50, BEGAN - 1);
     assert!(
-        !wait.is_over(BEGAN, &all, None, &Answers::default()),
+        !wait.is_over(BEGAN, &all, None, &AnswerTally::default()),
         "operations from before the heal do not count"
     );
     serve(&mut wait, 1, BEGAN);
-    assert!(wait.is_over(BEGAN, &all, None, &Answers::default()));
-    assert!(wait.end(BEGAN + MS, &all, None, &Answers::default()).unmet.is_empty());
+    assert!(wait.is_over(BEGAN, &all, None, &AnswerTally::default()));
+    assert!(wait.end(BEGAN + MS, &all, None, &AnswerTally::default()).unmet.is_empty());
 
     let [leader, one, other] = good();
     let cases = [
-        ([status("follower", 40), one.clone(), other.clone()], "leads"),
+        ([status("follower", 40), one.clone(), other.clone()], "no node reports being the leader"),
         ([leader.clone(), status("follower", 39), other.clone()], "n2 has applied up to 39"),
         ([leader.clone(), one.clone(), Report::Silent], "n3 does not answer"),
     ];
     for (reports, why) in cases {
         let lacking = nodes(reports);
-        assert!(!wait.is_over(BEGAN + LIMIT - 1, &lacking, None, &Answers::default()), "{why}");
-        assert!(wait.is_over(BEGAN + LIMIT, &lacking, None, &Answers::default()), "{why}");
-        let unmet = wait.end(BEGAN + LIMIT, &lacking, None, &Answers::default()).unmet;
+        assert!(!wait.is_over(BEGAN + LIMIT - 1, &lacking, None, &AnswerTally::default()), "{why}");
+        assert!(wait.is_over(BEGAN + LIMIT, &lacking, None, &AnswerTally::default()), "{why}");
+        let unmet = wait.end(BEGAN + LIMIT, &lacking, None, &AnswerTally::default()).unmet;
         assert!(unmet.len() == 1 && unmet[0].contains(why), "{unmet:?}");
     }
 }
 
 #[test]
-fn nodes_catch_up_in_a_calm_and_everything_is_served_after_it() {
+fn nodes_must_catch_up_without_writes_before_operations_count() {
     let at = |applied| nodes([status("leader", 40), status("follower", 40), applied]);
     let (behind, caught_up) = (at(status("follower", 39)), at(status("follower", 40)));
-    let mut wait = begin(&caught_up).calmly();
+    let mut wait = begin(&caught_up).with_read_only_phase();
     serve(&mut wait, 10, BEGAN);
-    let is_over = |wait: &Wait, nodes, now| wait.is_over(now, nodes, None, &Answers::default());
-    assert!(!wait.ends_calm(false, &caught_up, None), "it has not begun");
-    assert!(!wait.ends_calm(true, &caught_up, None), "it begins");
-    assert!(!wait.ends_calm(true, &behind, None));
-    assert!(!wait.ends_calm(true, &caught_up, Some("n3 is no member".into())));
+    let is_over =
+        |wait: &RecoveryWait, nodes, now| wait.is_over(now, nodes, None, &AnswerTally::default());
+    assert!(!wait.ends_read_only(false, &caught_up, None), "it has not begun");
+    assert!(!wait.ends_read_only(true, &caught_up, None), "it begins");
+    assert!(!wait.ends_read_only(true, &behind, None));
+    assert!(!wait.ends_read_only(true, &caught_up, Some("n3 is no member".into())));
     assert!(!is_over(&wait, &caught_up, BEGAN) && is_over(&wait, &behind, BEGAN + LIMIT));
-    let unmet = wait.end(BEGAN + LIMIT, &behind, None, &Answers::default()).unmet;
+    let unmet = wait.end(BEGAN + LIMIT, &behind, None, &AnswerTally::default()).unmet;
     assert!(unmet.len() == 1 && unmet[0].contains("n3 has applied up to 39"), "{unmet:?}");
-    assert!(wait.ends_calm(true, &caught_up, None) && !wait.ends_calm(true, &caught_up, None));
-    assert!(!is_over(&wait, &caught_up, BEGAN), "what was served in the calm says little");
+    assert!(
+        wait.ends_read_only(true, &caught_up, None) && !wait.ends_read_only(true, &caught_up, None)
+    );
+    assert!(!is_over(&wait, &caught_up, BEGAN), "successes in the read-only phase do not count");
     serve(&mut wait, 10, BEGAN);
     assert!(is_over(&wait, &caught_up, BEGAN));
 }
 
 #[test]
-fn a_node_that_ended_is_not_waited_for_and_one_without_status_is_not_asked() {
+fn exited_nodes_and_nodes_without_status_need_not_catch_up() {
     let mut all = nodes([status("leader", 40), status("follower", 40), status("follower", 2)]);
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
-    assert!(!wait.is_over(BEGAN, &all, None, &Answers::default()));
+    assert!(!wait.is_over(BEGAN, &all, None, &AnswerTally::default()));
     all.exited(&id(3), 0);
-    assert!(wait.is_over(BEGAN, &all, None, &Answers::default()));
+    assert!(wait.is_over(BEGAN, &all, None, &AnswerTally::default()));
 
     let plain = nodes([
-        Report::Plain { serves: true },
-        Report::Plain { serves: true },
-        Report::Plain { serves: true },
+        Report::NoStatus { serves: true },
+        Report::NoStatus { serves: true },
+        Report::NoStatus { serves: true },
     ]);
     let mut wait = begin(&plain);
-    assert!(!wait.is_over(BEGAN, &plain, None, &Answers::default()));
+    assert!(!wait.is_over(BEGAN, &plain, None, &AnswerTally::default()));
     serve(&mut wait, 10, BEGAN);
-    assert!(wait.is_over(BEGAN, &plain, None, &Answers::default()));
+    assert!(wait.is_over(BEGAN, &plain, None, &AnswerTally::default()));
 }
 
 #[test]
-fn a_node_that_is_no_member_is_not_accused_but_members_that_stay_away_are_told() {
+fn a_failed_membership_restore_is_reported_instead_of_the_lagging_node() {
     let all = nodes([status("leader", 40), status("follower", 40), status("follower", 2)]);
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
     let why = || Some("n3 was not taken back".to_owned());
-    assert!(!wait.is_over(BEGAN, &all, why(), &Answers::default()));
-    let unmet = wait.end(BEGAN + LIMIT, &all, why(), &Answers::default()).unmet;
-    assert_eq!(unmet, ["n3 was not taken back", "of 40 entries are applied: n3 up to 2"]);
-    // It gets the log before it votes.
+    assert!(!wait.is_over(BEGAN, &all, why(), &AnswerTally::default()));
+    let unmet = wait.end(BEGAN + LIMIT, &all, why(), &AnswerTally::default()).unmet;
+    assert_eq!(
+        unmet,
+        [
+            "n3 was not taken back",
+            "of 40 committed entries, lagging nodes have applied: n3 up to 2"
+        ]
+    );
+    // A learner that is catching up extends the wait.
     wait.polled(BEGAN + LIMIT / 2, &id(3), &status("follower", 20));
     let learning = nodes([status("leader", 40), status("follower", 40), status("follower", 20)]);
-    assert!(!wait.is_over(BEGAN + LIMIT, &learning, why(), &Answers::default()));
+    assert!(!wait.is_over(BEGAN + LIMIT, &learning, why(), &AnswerTally::default()));
 }
 
 #[test]
-fn a_node_that_catches_up_slowly_is_waited_for_and_one_that_is_stuck_is_told() {
+fn a_slow_node_extends_the_wait_and_a_stuck_one_is_reported() {
     let at = |applied| [status("leader", 40), status("follower", 40), status("follower", applied)];
     let mut wait = begin(&nodes(at(2)));
     serve(&mut wait, 10, BEGAN);
@@ -137,26 +146,26 @@ fn a_node_that_catches_up_slowly_is_waited_for_and_one_that_is_stuck_is_told() {
         now += LIMIT / 3;
         wait.polled(now, &id(3), &status("follower", applied));
         assert!(
-            !wait.is_over(now, &nodes(at(applied)), None, &Answers::default()),
-            "it has just moved"
+            !wait.is_over(now, &nodes(at(applied)), None, &AnswerTally::default()),
+            "it has just advanced"
         );
     }
     assert!(
-        wait.end(now, &nodes(at(9)), None, &Answers::default()).unmet.is_empty(),
+        wait.end(now, &nodes(at(9)), None, &AnswerTally::default()).unmet.is_empty(),
         "slow is not stuck"
     );
-    // It answers, and moves no more.
+    // The node still answers, but no longer advances.
     now += LIMIT;
     wait.polled(now, &id(3), &status("follower", 9));
-    assert!(wait.is_over(now, &nodes(at(9)), None, &Answers::default()));
+    assert!(wait.is_over(now, &nodes(at(9)), None, &AnswerTally::default()));
     assert!(
-        wait.end(now, &nodes(at(9)), None, &Answers::default()).unmet[0]
+        wait.end(now, &nodes(at(9)), None, &AnswerTally::default()).unmet[0]
             .contains("n3 has applied up to 9")
     );
-    // One that moves for ever is left alone at last.
+    // The extension is bounded, even for a node that keeps advancing.
     let last = BEGAN + 4 * LIMIT;
     wait.polled(last, &id(3), &status("follower", 10));
-    assert!(wait.is_over(last, &nodes(at(10)), None, &Answers::default()));
+    assert!(wait.is_over(last, &nodes(at(10)), None, &AnswerTally::default()));
     assert_eq!(wait.until(BEGAN + LIMIT), last);
 }
 
@@ -167,20 +176,20 @@ fn probes_are_late_beyond_a_quarter_of_the_shortest_election_timeout() {
     for late in [0, 75 * MS, 75 * MS + 1, Nanos::MAX] {
         wait.probed(late);
     }
-    let recovery = wait.end(BEGAN + LIMIT, &all, None, &Answers::default());
+    let recovery = wait.end(BEGAN + LIMIT, &all, None, &AnswerTally::default());
     assert_eq!((recovery.probes, recovery.late_probes), (4, 2));
     assert_eq!((recovery.waited, recovery.limit), (LIMIT, LIMIT));
 }
 
 /// A cluster that writes and never reads again makes no progress.
 #[test]
-fn each_kind_of_operation_that_is_asked_for_has_to_be_answered() {
+fn every_invoked_operation_type_must_be_answered() {
     let all = nodes([status("leader", 40), status("follower", 40), status("follower", 40)]);
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
-    let mut answers = Answers::default();
+    let mut answers = AnswerTally::default();
     answers.begin(BEGAN);
-    let is_over = |answers: &Answers, now| wait.is_over(now, &all, None, answers);
+    let is_over = |answers: &AnswerTally, now| wait.is_over(now, &all, None, answers);
     answers.invoked("write");
     answers.answered("write", BEGAN);
     assert!(is_over(&answers, BEGAN));
@@ -191,7 +200,7 @@ fn each_kind_of_operation_that_is_asked_for_has_to_be_answered() {
     answers.ended("read", BEGAN);
     let at_last = BEGAN + LIMIT;
     assert!(is_over(&answers, at_last));
-    assert!(wait.end(at_last, &all, None, &answers).unmet.is_empty(), "two say little");
+    assert!(wait.end(at_last, &all, None, &answers).unmet.is_empty(), "two failures are too few");
     answers.ended("read", BEGAN);
     let unmet = wait.end(at_last, &all, None, &answers).unmet;
     assert!(unmet.len() == 1 && unmet[0].contains("none of 3 operations `read`"), "{unmet:?}");

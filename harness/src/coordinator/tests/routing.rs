@@ -1,4 +1,4 @@
-//! Where clients try, how often, and what they claim.
+//! The clients' routing, retries and outcomes.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use workloads::behaviour::Behaviours;
 use workloads::{Outcome, Settings};
 
 use super::register;
-use super::world::MS;
+use super::simulator::MS;
 use crate::coordinator::clients::Clients;
 use crate::coordinator::event::{Action, Nanos};
 use crate::coordinator::limits;
@@ -17,49 +17,49 @@ use crate::coordinator::limits;
 const TIMEOUT: Nanos = 500 * MS;
 
 /// One client of three nodes.
-struct Bench {
+struct Fixture {
     clients: Clients,
     workload: Behaviours,
     now: Nanos,
     out: Vec<Action>,
 }
 
-impl Bench {
-    fn new(rate: Option<f64>) -> Bench {
-        Bench::of(rate, false)
+impl Fixture {
+    fn new(rate: Option<f64>) -> Fixture {
+        Fixture::of(rate, false)
     }
 
-    fn of(rate: Option<f64>, retry_safe: bool) -> Bench {
+    fn of(rate: Option<f64>, retry_safe: bool) -> Fixture {
         let settings =
             Settings { seed: 1, clients: 1, keys: 2, ops_per_key: 1_000, unknowns_per_key: 9 };
         let nodes = (1..=3).map(|n| NodeId::new(format!("n{n}"))).collect();
         let timeout = Duration::from_nanos(TIMEOUT);
-        let mut bench = Bench {
+        let mut fixture = Fixture {
             clients: Clients::new(1, 1, nodes, timeout, rate).with_retries(retry_safe),
             workload: register(&settings),
             now: MS,
             out: Vec::new(),
         };
-        bench.clients.begin(bench.now);
-        bench.advance();
-        bench
+        fixture.clients.begin(fixture.now);
+        fixture.advance();
+        fixture
     }
 
     fn advance(&mut self) {
         self.clients.advance(self.now, &mut self.workload, &mut self.out);
     }
 
-    /// The last try and its node.
-    fn last_try(&self) -> (u64, NodeId) {
-        let tries = self.out.iter().rev().find_map(|action| match action {
-            Action::Try { msg_id, node, .. } => Some((*msg_id, node.clone())),
+    /// The message id and node of the last attempt.
+    fn last_attempt(&self) -> (u64, NodeId) {
+        let attempts = self.out.iter().rev().find_map(|action| match action {
+            Action::Attempt { msg_id, node, .. } => Some((*msg_id, node.clone())),
             _ => None,
         });
-        tries.expect("there was a try")
+        attempts.expect("there was an attempt")
     }
 
-    fn tries(&self) -> usize {
-        self.out.iter().filter(|action| matches!(action, Action::Try { .. })).count()
+    fn attempts(&self) -> usize {
+        self.out.iter().filter(|action| matches!(action, Action::Attempt { .. })).count()
     }
 
     fn outcomes(&self) -> Vec<&Outcome> {
@@ -81,126 +81,127 @@ impl Bench {
             text: String::new(),
             leader: leader.map(NodeId::new),
         };
-        let (msg_id, _) = self.last_try();
+        let (msg_id, _) = self.last_attempt();
         self.answer(msg_id, &reply);
     }
 
     fn end(&mut self, sent: bool) {
-        let (msg_id, _) = self.last_try();
+        let (msg_id, _) = self.last_attempt();
         let workload = &mut self.workload;
-        self.clients.try_ended(0, msg_id, sent, "x", self.now, workload, &mut self.out);
+        self.clients.attempt_ended(0, msg_id, sent, "x", self.now, workload, &mut self.out);
     }
 
     fn wake(&mut self) {
-        self.now = self.clients.next_wakeup().expect("something is due").max(self.now);
+        self.now = self.clients.next_wakeup().expect("a timer is set").max(self.now);
         self.advance();
     }
 }
 
 #[test]
-fn hints_that_lead_in_circles_are_followed_at_a_walk_and_end_in_a_proven_fail() {
-    let mut bench = Bench::new(None);
-    let at_once = |bench: &mut Bench| {
-        let before = bench.tries();
-        let (_, node) = bench.last_try();
-        bench.refuse(Some(if node.as_str() == "n1" { "n2" } else { "n1" }));
-        bench.tries() > before
+fn circular_hints_cause_back_off_and_end_in_a_definite_failure() {
+    let mut fixture = Fixture::new(None);
+    let at_once = |fixture: &mut Fixture| {
+        let before = fixture.attempts();
+        let (_, node) = fixture.last_attempt();
+        fixture.refuse(Some(if node.as_str() == "n1" { "n2" } else { "n1" }));
+        fixture.attempts() > before
     };
-    assert!(at_once(&mut bench));
-    assert!(at_once(&mut bench));
-    assert!(!at_once(&mut bench), "the third hint waits");
+    assert!(at_once(&mut fixture));
+    assert!(at_once(&mut fixture));
+    assert!(!at_once(&mut fixture), "the third hint waits");
     for _ in 0..1_000 {
-        bench.wake();
-        if !bench.outcomes().is_empty() {
+        fixture.wake();
+        if !fixture.outcomes().is_empty() {
             break;
         }
-        if bench.last_try().0 as usize == bench.tries() {
-            at_once(&mut bench);
+        if fixture.last_attempt().0 as usize == fixture.attempts() {
+            at_once(&mut fixture);
         }
     }
-    assert!(matches!(bench.outcomes()[0], Outcome::Fail(_)), "{:?}", bench.outcomes());
-    assert!(bench.tries() < 3 + (TIMEOUT / (5 * MS)) as usize + 2, "{}", bench.tries());
+    assert!(matches!(fixture.outcomes()[0], Outcome::Fail(_)), "{:?}", fixture.outcomes());
+    assert!(fixture.attempts() < 3 + (TIMEOUT / (5 * MS)) as usize + 2, "{}", fixture.attempts());
 }
 
 #[test]
-fn a_hint_at_itself_or_at_nobody_is_no_hint() {
+fn a_hint_at_the_same_or_an_unknown_node_is_ignored() {
     for hint in ["self", "n99"] {
-        let mut bench = Bench::new(None);
-        let (_, node) = bench.last_try();
-        bench.refuse(Some(if hint == "self" { node.as_str() } else { hint }));
-        assert_eq!(bench.tries(), 1);
-        bench.wake();
-        assert_eq!(bench.tries(), 2);
-        assert_ne!(bench.last_try().1, node, "another node is tried");
+        let mut fixture = Fixture::new(None);
+        let (_, node) = fixture.last_attempt();
+        fixture.refuse(Some(if hint == "self" { node.as_str() } else { hint }));
+        assert_eq!(fixture.attempts(), 1);
+        fixture.wake();
+        assert_eq!(fixture.attempts(), 2);
+        assert_ne!(fixture.last_attempt().1, node, "another node is tried");
     }
 }
 
 #[test]
-fn one_try_that_was_sent_ends_the_operation_as_unknown_and_is_never_repeated() {
-    let mut bench = Bench::new(None);
-    bench.end(false);
-    assert!(bench.outcomes().is_empty(), "nothing was sent: another try");
-    bench.wake();
-    let process = |bench: &Bench| match bench.out.iter().rev().find_map(|action| match action {
+fn an_unanswered_attempt_is_indeterminate_and_not_repeated() {
+    let mut fixture = Fixture::new(None);
+    fixture.end(false);
+    assert!(fixture.outcomes().is_empty(), "an unsent attempt is retried");
+    fixture.wake();
+    let process = |fixture: &Fixture| match fixture.out.iter().rev().find_map(|action| match action
+    {
         Action::Invoke(invoke) => Some(invoke.process),
         _ => None,
     }) {
         Some(process) => process,
         None => panic!("nothing was invoked"),
     };
-    let before = process(&bench);
-    bench.end(true);
-    assert!(matches!(bench.outcomes()[..], [Outcome::Info(_)]));
-    assert_ne!(process(&bench), before, "a process is not used after an unknown outcome");
-    // The late answer to the try that was given up changes nothing.
-    let tries = bench.tries();
-    bench.answer(2, &Reply::WriteOk {});
-    assert_eq!((bench.outcomes().len(), bench.tries()), (1, tries));
+    let before = process(&fixture);
+    fixture.end(true);
+    assert!(matches!(fixture.outcomes()[..], [Outcome::Info(_)]));
+    assert_ne!(process(&fixture), before, "a process is not used after an unknown outcome");
+    // A late reply to the ended attempt is ignored.
+    let attempts = fixture.attempts();
+    fixture.answer(2, &Reply::WriteOk {});
+    assert_eq!((fixture.outcomes().len(), fixture.attempts()), (1, attempts));
 }
 
 #[test]
-fn unanswered_requests_are_asked_again_once_where_that_is_safe_and_a_refusal_proves_nothing() {
-    let mut bench = Bench::of(None, true);
+fn with_retry_safe_a_request_is_resent_once_and_a_refusal_is_indeterminate() {
+    let mut fixture = Fixture::of(None, true);
     let (mut again, mut refused) = (0, 0);
     for _ in 0..200 {
-        bench.now += MS;
-        let (asked, ended) = (bench.last_try().0, bench.outcomes().len());
-        bench.end(true);
-        if bench.outcomes().len() > ended {
+        fixture.now += MS;
+        let (asked, ended) = (fixture.last_attempt().0, fixture.outcomes().len());
+        fixture.end(true);
+        if fixture.outcomes().len() > ended {
             continue;
         }
-        assert_eq!(bench.last_try().0, asked, "the same request, so under the same id");
+        assert_eq!(fixture.last_attempt().0, asked, "a resend keeps its id");
         again += 1;
         if again % 2 == 0 {
-            bench.end(true);
-            assert_eq!(bench.outcomes().len(), ended + 1, "only once");
+            fixture.end(true);
+            assert_eq!(fixture.outcomes().len(), ended + 1, "only once");
         } else {
-            while bench.outcomes().len() == ended {
-                bench.refuse(None);
-                bench.wake();
+            while fixture.outcomes().len() == ended {
+                fixture.refuse(None);
+                fixture.wake();
             }
             refused += 1;
         }
         assert!(
-            matches!(bench.outcomes()[ended], Outcome::Info(_)),
+            matches!(fixture.outcomes()[ended], Outcome::Info(_)),
             "{:?}",
-            bench.outcomes()[ended]
+            fixture.outcomes()[ended]
         );
     }
     assert!((60..140).contains(&again) && refused > 0, "{again}");
 }
 
 #[test]
-fn a_try_that_outlives_its_time_is_given_up_once_and_what_comes_decides() {
+fn a_timed_out_attempt_is_abandoned_once_and_fails_only_if_unsent() {
     for sent in [true, false] {
-        let mut bench = Bench::new(None);
-        bench.wake();
-        bench.advance();
-        let abandons = bench.out.iter().filter(|a| matches!(a, Action::Abandon { .. })).count();
+        let mut fixture = Fixture::new(None);
+        fixture.wake();
+        fixture.advance();
+        let abandons = fixture.out.iter().filter(|a| matches!(a, Action::Abandon { .. })).count();
         assert_eq!(abandons, 1);
-        assert!(bench.outcomes().is_empty());
-        bench.end(sent);
-        match (sent, bench.outcomes()[0]) {
+        assert!(fixture.outcomes().is_empty());
+        fixture.end(sent);
+        match (sent, fixture.outcomes()[0]) {
             (true, Outcome::Info(_)) | (false, Outcome::Fail(_)) => {}
             other => panic!("{other:?}"),
         }
@@ -208,62 +209,62 @@ fn a_try_that_outlives_its_time_is_given_up_once_and_what_comes_decides() {
 }
 
 #[test]
-fn a_client_of_a_limited_rate_does_not_catch_up() {
-    let mut bench = Bench::new(Some(10.0));
-    // The first operation takes four turns and a half.
-    bench.now += 450 * MS;
-    bench.end(true);
-    assert_eq!(bench.tries(), 2, "one turn has come, and is taken");
-    bench.end(true);
-    assert_eq!(bench.tries(), 2, "the turns missed are lost");
-    let before = bench.now;
-    bench.wake();
-    assert_eq!((bench.tries(), bench.now - before), (3, 50 * MS));
-    bench.end(true);
-    bench.wake();
-    assert_eq!(bench.now - before, 150 * MS);
+fn a_rate_limited_client_skips_missed_slots() {
+    let mut fixture = Fixture::new(Some(10.0));
+    // The first operation takes four and a half slots.
+    fixture.now += 450 * MS;
+    fixture.end(true);
+    assert_eq!(fixture.attempts(), 2, "one overdue slot is used");
+    fixture.end(true);
+    assert_eq!(fixture.attempts(), 2, "the other missed slots are skipped");
+    let before = fixture.now;
+    fixture.wake();
+    assert_eq!((fixture.attempts(), fixture.now - before), (3, 50 * MS));
+    fixture.end(true);
+    fixture.wake();
+    assert_eq!(fixture.now - before, 150 * MS);
 }
 
 #[test]
-fn last_operations_are_done_again_until_they_are_answered_or_forgotten() {
-    let mut bench = Bench::new(None);
-    bench.clients.drain(bench.now, Duration::from_secs(1));
-    bench.end(true);
-    assert!(bench.clients.is_idle());
+fn final_operations_are_repeated_until_answered_or_cancelled() {
+    let mut fixture = Fixture::new(None);
+    fixture.clients.drain(fixture.now, Duration::from_secs(1));
+    fixture.end(true);
+    assert!(fixture.clients.is_idle());
     let count = 2;
-    bench.clients.finish(bench.now, &bench.workload, None);
-    bench.advance();
-    bench.end(true);
-    assert!(!bench.clients.is_idle(), "it is done again");
-    let answer = |bench: &mut Bench| {
-        bench.wake();
-        let (msg_id, _) = bench.last_try();
-        bench.answer(msg_id, &Reply::ReadOk { value: serde_json::json!(1) });
+    fixture.clients.finish(fixture.now, &fixture.workload, None);
+    fixture.advance();
+    fixture.end(true);
+    assert!(!fixture.clients.is_idle(), "the operation is repeated");
+    let answer = |fixture: &mut Fixture| {
+        fixture.wake();
+        let (msg_id, _) = fixture.last_attempt();
+        fixture.answer(msg_id, &Reply::ReadOk { value: serde_json::json!(1) });
     };
     for _ in 0..count {
-        answer(&mut bench);
+        answer(&mut fixture);
     }
-    assert!(bench.clients.is_idle());
-    let mut bench = Bench::new(None);
-    bench.clients.drain(bench.now, Duration::from_secs(1));
-    bench.end(true);
-    bench.clients.finish(bench.now, &bench.workload, None);
-    bench.advance();
-    bench.clients.forget_queued();
-    bench.end(true);
-    assert!(bench.clients.is_idle());
+    assert!(fixture.clients.is_idle());
+    let mut fixture = Fixture::new(None);
+    fixture.clients.drain(fixture.now, Duration::from_secs(1));
+    fixture.end(true);
+    fixture.clients.finish(fixture.now, &fixture.workload, None);
+    fixture.advance();
+    fixture.clients.cancel_queued();
+    fixture.end(true);
+    assert!(fixture.clients.is_idle());
 }
 
 #[test]
-fn a_client_that_does_not_say_that_it_gave_up_is_noticed_in_time() {
-    let mut bench = Bench::new(None);
-    bench.wake();
-    assert_eq!(bench.clients.stuck(bench.now), None);
-    let given_up = bench.now;
-    bench.wake();
-    assert_eq!(bench.clients.stuck(bench.now), Some(0));
-    assert_eq!(bench.now - given_up, limits::ABANDON.as_nanos() as Nanos);
-    assert_eq!(bench.clients.stuck(bench.now - 1), None);
+fn an_unreported_abandoned_attempt_is_detected_at_its_timeout() {
+    let mut fixture = Fixture::new(None);
+    fixture.wake();
+    assert_eq!(fixture.clients.stuck(fixture.now), None);
+    let given_up = fixture.now;
+    fixture.wake();
+    assert_eq!(fixture.clients.stuck(fixture.now), Some(0));
+    assert_eq!(fixture.now - given_up, limits::ABANDON_TIMEOUT.as_nanos() as Nanos);
+    assert_eq!(fixture.clients.stuck(fixture.now - 1), None);
 }
 
 #[test]
@@ -271,39 +272,39 @@ fn an_aimed_read_goes_to_the_deposed_leader_and_outwaits_its_pause() {
     use crate::coordinator::aim::Aim;
     use crate::host::guardian::NodeSignal;
 
-    let mut bench = Bench::new(Some(0.001));
+    let mut fixture = Fixture::new(Some(0.001));
     let (old, new) = (NodeId::new("n2"), NodeId::new("n3"));
     let mut aim = Aim::new(1, &[]);
     // The only client is busy, so these elections aim nothing.
-    aim.polled(&old, &mut bench.clients);
-    aim.polled(&new, &mut bench.clients);
-    bench.end(true);
-    let Some(Action::Complete(mut served)) = bench.out.pop() else { panic!("{:?}", bench.out) };
+    aim.polled(&old, &mut fixture.clients);
+    aim.polled(&new, &mut fixture.clients);
+    fixture.end(true);
+    let Some(Action::Complete(mut served)) = fixture.out.pop() else { panic!("{:?}", fixture.out) };
     (served.outcome, served.node) = (Outcome::Ok(1.into()), Some(new));
     let signal = |signal| Action::Signal { node: old.clone(), incarnation: 0, signal };
-    aim.follow(&[signal(NodeSignal::Stop), Action::Complete(served)], &mut bench.clients);
-    bench.out.clear();
-    bench.wake();
-    assert!(matches!(&bench.out[0], Action::Invoke(it) if it.f == "read" && it.node == old));
-    let gives_up = |bench: &mut Bench| {
-        bench.wake();
-        matches!(bench.out.last(), Some(Action::Abandon { .. }))
+    aim.follow(&[signal(NodeSignal::Stop), Action::Complete(served)], &mut fixture.clients);
+    fixture.out.clear();
+    fixture.wake();
+    assert!(matches!(&fixture.out[0], Action::Invoke(it) if it.f == "read" && it.node == old));
+    let gives_up = |fixture: &mut Fixture| {
+        fixture.wake();
+        matches!(fixture.out.last(), Some(Action::Abandon { .. }))
     };
-    assert!(!gives_up(&mut bench) && !gives_up(&mut bench));
-    aim.follow(&[signal(NodeSignal::Continue)], &mut bench.clients);
-    assert!(gives_up(&mut bench));
+    assert!(!gives_up(&mut fixture) && !gives_up(&mut fixture));
+    aim.follow(&[signal(NodeSignal::Continue)], &mut fixture.clients);
+    assert!(gives_up(&mut fixture));
 }
 
 #[test]
-fn turns_taken_early_do_not_silence_a_client_after_the_last_heal() {
-    let mut bench = Bench::new(Some(10.0));
+fn rushes_do_not_delay_a_client_beyond_the_recovery_limit() {
+    let mut fixture = Fixture::new(Some(10.0));
     for _ in 0..1_000 {
-        bench.end(true);
-        bench.clients.rush();
-        bench.advance();
+        fixture.end(true);
+        fixture.clients.rush();
+        fixture.advance();
     }
-    bench.end(true);
-    assert!(bench.clients.next_wakeup() > Some(90_000 * MS));
-    bench.clients.hasten(bench.now);
-    assert!(bench.clients.next_wakeup() < Some(3_000 * MS));
+    fixture.end(true);
+    assert!(fixture.clients.next_wakeup() > Some(90_000 * MS));
+    fixture.clients.begin_recovery(fixture.now);
+    assert!(fixture.clients.next_wakeup() < Some(3_000 * MS));
 }

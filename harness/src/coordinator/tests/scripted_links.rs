@@ -5,7 +5,7 @@ use protocol::launch::Timing;
 use results::FaultEvent;
 use serde_json::{Value as Json, json};
 
-use super::more_time::scripted;
+use super::extension::scripted;
 use crate::coordinator::event::Action;
 use crate::coordinator::nodes::Nodes;
 

@@ -1,46 +1,48 @@
-//! Hundreds of runs in a simulated world: no seed and no mishap leads to a wrong record.
+//! Simulated runs: no seed and no malfunction may lead to a wrong record.
 
-use super::world::{Done, MS, Mishaps, World};
+use super::simulator::{MS, RunResult, SimOptions, Simulator};
 use crate::coordinator::event::Ending;
 use crate::coordinator::limits;
 
 const SECOND: u64 = 1_000 * MS;
 
-fn plain(seed: u64) -> Done {
-    World::run(seed, 6, Mishaps::default())
+fn plain(seed: u64) -> RunResult {
+    Simulator::run(seed, 6, SimOptions::default())
 }
 
 fn logged(seed: u64) -> Vec<String> {
-    World::run(seed, 6, Mishaps { keep_log: true, ..Mishaps::default() }).log
+    Simulator::run(seed, 6, SimOptions { keep_log: true, ..SimOptions::default() }).log
 }
 
 #[test]
-fn a_correct_cluster_is_never_accused() {
+fn a_correct_cluster_causes_no_false_alarm() {
     let mut seen = std::collections::BTreeMap::new();
     let mut ok = 0;
     for seed in 0..60 {
-        let done = plain(seed);
-        assert_eq!(done.ending, Ending::Completed, "seed {seed}");
-        let recovery = done.judge.recovery.as_ref().expect("it was waited for");
+        let result = plain(seed);
+        assert_eq!(result.ending, Ending::Completed, "seed {seed}");
+        let recovery = result.auditor.recovery.as_ref().expect("the run reached recovery");
         assert!(recovery.unmet.is_empty(), "seed {seed}: {recovery:?}");
-        assert!(done.judge.exits.is_empty(), "seed {seed}: {:?}", done.judge.exits);
-        ok += done.judge.totals["ok"];
-        for (kind, count) in &done.judge.effective {
+        assert!(result.auditor.exits.is_empty(), "seed {seed}: {:?}", result.auditor.exits);
+        ok += result.auditor.totals["ok"];
+        for (kind, count) in &result.auditor.effective {
             *seen.entry(kind.clone()).or_insert(0) += count;
         }
     }
     assert!(ok > 10_000, "{ok}");
-    for kind in super::world::plan(0, 1, None).faults {
+    for kind in super::simulator::plan(0, 1, None).faults {
         assert!(seen.contains_key(kind.name), "{} never took effect: {seen:?}", kind.name);
     }
 }
 
 #[test]
 fn only_families_with_a_stable_leader_wait_for_one() {
-    let run = |family| World::run(1, 0, Mishaps { leaderless: Some(family), ..Mishaps::default() });
+    let run = |family| {
+        Simulator::run(1, 0, SimOptions { leaderless: Some(family), ..SimOptions::default() })
+    };
     let rotating = run("hotstuff");
     assert_eq!(rotating.ending, Ending::Completed);
-    assert_eq!(rotating.judge.recovery.unwrap().unmet, [""; 0]);
+    assert_eq!(rotating.auditor.recovery.unwrap().unmet, [""; 0]);
     assert_ne!(run("zab").ending, Ending::Completed);
 }
 
@@ -56,103 +58,109 @@ fn the_same_seed_gives_the_same_actions() {
 fn an_interrupt_ends_every_phase_at_once() {
     for step in 0..60 {
         let at = step * 150 * MS;
-        let done = World::run(step, 4, Mishaps { interrupt_at: Some(at), ..Mishaps::default() });
-        if done.ending != Ending::Completed {
-            assert_eq!(done.ending, Ending::Interrupted);
-            assert!(done.at <= at + 3 * SECOND, "{step}: {}", done.at - at);
+        let result =
+            Simulator::run(step, 4, SimOptions { interrupt_at: Some(at), ..SimOptions::default() });
+        if result.ending != Ending::Completed {
+            assert_eq!(result.ending, Ending::Interrupted);
+            assert!(result.at <= at + 3 * SECOND, "{step}: {}", result.at - at);
         }
     }
 }
 
 #[test]
-fn the_first_failure_of_the_harness_is_told_from_every_phase() {
+fn a_harness_failure_is_reported_from_every_phase() {
     for step in 0..40 {
         let at = step * 220 * MS;
-        let mishaps = Mishaps { harness_fails_at: Some(at), ..Mishaps::default() };
-        let done = World::run(step, 4, mishaps);
+        let options = SimOptions { harness_fails_at: Some(at), ..SimOptions::default() };
+        let result = Simulator::run(step, 4, options);
         assert!(
-            matches!(&done.ending, Ending::HarnessFailed(why) if why == "a test")
-                || done.ending == Ending::Completed && done.at <= at,
+            matches!(&result.ending, Ending::HarnessFailed(why) if why == "a test")
+                || result.ending == Ending::Completed && result.at <= at,
             "{step}: {:?}",
-            done.ending
+            result.ending
         );
     }
 }
 
 #[test]
-fn whatever_never_comes_ends_as_a_failure_of_the_harness() {
+fn a_missing_confirmation_is_a_harness_failure() {
     for seed in 0..4 {
         let at = Some(1_500 * MS + seed * 400 * MS);
-        let none = Mishaps::default();
-        for mishaps in [
-            Mishaps { client_wedged_at: at, ..none },
-            Mishaps { starts_lost_at: at, ..none },
-            Mishaps { immortal_at: at, ..none },
-            Mishaps { continue_lost_at: at, ..none },
+        let none = SimOptions::default();
+        for options in [
+            SimOptions { client_wedged_at: at, ..none },
+            SimOptions { starts_lost_at: at, ..none },
+            SimOptions { immortal_at: at, ..none },
+            SimOptions { continue_lost_at: at, ..none },
         ] {
-            let done = World::run(seed, 5, mishaps);
-            let unharmed = done.ending == Ending::Completed && mishaps.client_wedged_at.is_none();
+            let result = Simulator::run(seed, 5, options);
+            let unharmed = result.ending == Ending::Completed && options.client_wedged_at.is_none();
             assert!(
-                unharmed || matches!(done.ending, Ending::HarnessFailed(_)),
-                "{seed} {mishaps:?}: {:?}",
-                done.ending
+                unharmed || matches!(result.ending, Ending::HarnessFailed(_)),
+                "{seed} {options:?}: {:?}",
+                result.ending
             );
-            let waits = limits::SETTLE + limits::ABANDON + 2 * limits::KILL;
+            let waits = limits::SETTLE_TIMEOUT + limits::ABANDON_TIMEOUT + 2 * limits::KILL_TIMEOUT;
             let recovery = 20 * SECOND * limits::CATCH_UP_FACTOR;
             // The start limit and the length of the run come first.
             let limit = 65 * SECOND + waits.as_nanos() as u64 + recovery;
-            assert!(done.at < limit, "{seed} {mishaps:?}: {}", done.at);
-            // The harness's failure is not held against the cluster.
-            assert!(done.judge.recovery.is_none_or(|r| r.unmet.is_empty()), "{mishaps:?}");
+            assert!(result.at < limit, "{seed} {options:?}: {}", result.at);
+            // A harness failure must not become a liveness violation.
+            assert!(result.auditor.recovery.is_none_or(|r| r.unmet.is_empty()), "{options:?}");
         }
     }
 }
 
 #[test]
-fn a_client_that_does_not_answer_while_the_cluster_starts_no_run() {
-    let mishaps = Mishaps { starts_lost_at: Some(0), immortal_at: Some(0), ..Mishaps::default() };
-    let done = World::run(1, 5, mishaps);
-    assert!(matches!(done.ending, Ending::HarnessFailed(_)), "{:?}", done.ending);
-    assert_eq!(done.judge.invoked, 0);
+fn lost_start_and_exit_events_fail_the_run_before_any_operation() {
+    let options =
+        SimOptions { starts_lost_at: Some(0), immortal_at: Some(0), ..SimOptions::default() };
+    let result = Simulator::run(1, 5, options);
+    assert!(matches!(result.ending, Ending::HarnessFailed(_)), "{:?}", result.ending);
+    assert_eq!(result.auditor.invoked, 0);
 }
 
 #[test]
-fn a_node_that_ends_by_itself_is_noted_once() {
+fn an_unexpected_exit_is_noted_once() {
     let mut noted = 0;
     for seed in 0..30 {
-        let mishaps = Mishaps { node_exits_at: Some(2 * SECOND), ..Mishaps::default() };
-        let done = World::run(seed, 5, mishaps);
-        assert_eq!(done.ending, Ending::Completed);
-        assert!(done.judge.exits.len() <= 1);
-        assert!(done.judge.exits.iter().all(|(node, why)| node.as_str() == "n2" && why.is_none()));
-        noted += done.judge.exits.len();
+        let options = SimOptions { node_exits_at: Some(2 * SECOND), ..SimOptions::default() };
+        let result = Simulator::run(seed, 5, options);
+        assert_eq!(result.ending, Ending::Completed);
+        assert!(result.auditor.exits.len() <= 1);
+        assert!(
+            result.auditor.exits.iter().all(|(node, why)| node.as_str() == "n2" && why.is_none())
+        );
+        noted += result.auditor.exits.len();
     }
     assert!(noted > 10, "{noted}");
 }
 
 #[test]
-fn a_cluster_that_does_not_come_back_is_told() {
-    let mut told = 0;
+fn a_cluster_that_never_recovers_is_reported() {
+    let mut reported = 0;
     for seed in 0..10 {
-        let mishaps = Mishaps { never_recovers: true, ..Mishaps::default() };
-        let done = World::run(seed, 5, mishaps);
-        assert_eq!(done.ending, Ending::Completed);
-        let recovery = done.judge.recovery.as_ref().unwrap();
-        told += usize::from(!recovery.unmet.is_empty());
+        let options = SimOptions { never_recovers: true, ..SimOptions::default() };
+        let result = Simulator::run(seed, 5, options);
+        assert_eq!(result.ending, Ending::Completed);
+        let recovery = result.auditor.recovery.as_ref().unwrap();
+        reported += usize::from(!recovery.unmet.is_empty());
         assert!(recovery.unmet.is_empty() || recovery.probes > 100);
     }
-    assert!(told > 5, "{told}");
+    assert!(reported > 5, "{reported}");
 }
 
 #[test]
-fn a_limited_rate_is_kept_and_still_shows_that_the_cluster_recovers() {
+fn a_rate_limit_is_kept_and_does_not_hide_recovery() {
     for seed in 0..10 {
-        let done = World::run(seed, 10, Mishaps { rate: Some(20.0), ..Mishaps::default() });
-        let begin = done.judge.invokes_at[0];
+        let result =
+            Simulator::run(seed, 10, SimOptions { rate: Some(20.0), ..SimOptions::default() });
+        let begin = result.auditor.invokes_at[0];
         let under_faults = |at: &&u64| **at >= begin && **at < begin + 10 * SECOND;
-        let count = done.judge.invokes_at.iter().filter(under_faults).count();
+        let count = result.auditor.invokes_at.iter().filter(under_faults).count();
         assert!((100..=204).contains(&count), "{count}");
-        let slow = World::run(seed, 5, Mishaps { rate: Some(0.05), ..Mishaps::default() });
-        assert!(slow.judge.recovery.unwrap().unmet.is_empty(), "seed {seed}");
+        let slow =
+            Simulator::run(seed, 5, SimOptions { rate: Some(0.05), ..SimOptions::default() });
+        assert!(slow.auditor.recovery.unwrap().unmet.is_empty(), "seed {seed}");
     }
 }

@@ -1,7 +1,7 @@
 //! A client's connections: one task a client, one connection and one try at a time.
 //!
 //! The task alone knows whether a byte of a request may have left, so it alone says so: every try
-//! ends in exactly one `Answered` or `TryEnded`.
+//! ends in exactly one `Answered` or `AttemptEnded`.
 
 use std::sync::Arc;
 
@@ -76,7 +76,7 @@ impl ClientTask {
                 End::HealthTimeout { sent, why } => {
                     // Whatever still comes on this connection belongs to the past.
                     self.connection = None;
-                    Event::TryEnded { client, msg_id, sent, why }
+                    Event::AttemptEnded { client, msg_id, sent, why }
                 }
             };
             if self.events.send(event).await.is_err() {

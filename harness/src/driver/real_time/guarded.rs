@@ -9,7 +9,7 @@ use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Ending, Event};
 use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::host::guardian::{Exited, GuardianEvent};
-use crate::net::netns::is_keeper;
+use crate::net::netns::is_holder;
 
 impl RealTime {
     pub(super) fn take_guardian_event(&mut self, event: Option<GuardianEvent>) -> Option<Event> {
@@ -89,8 +89,8 @@ impl RealTime {
             self.unready = None;
         }
         let sent = self.transport.has_sent(&node, incarnation);
-        if let Transport::Stdio(switchboard) = &mut self.transport {
-            self.follow_ups.extend(switchboard.ended(&node, incarnation));
+        if let Transport::Stdio(stdio_router) = &mut self.transport {
+            self.follow_ups.extend(stdio_router.ended(&node, incarnation));
         }
         self.records.exited(node, incarnation, status, by_us, sent, &[self.launcher.run_dir.path()])
     }
@@ -114,5 +114,5 @@ impl RealTime {
 
 /// Whether this is a process that helps to run the nodes, and no node.
 pub(super) fn is_helper(name: &NodeId) -> bool {
-    is_keeper(name) || name.as_str() == CLIENT_PROGRAM
+    is_holder(name) || name.as_str() == CLIENT_PROGRAM
 }

@@ -9,8 +9,8 @@ mod piped_node;
 mod poller;
 mod probe;
 mod processor_supply;
+mod stdio_router;
 mod supervisors;
-mod switchboard;
 mod transport;
 mod trigger_watch;
 
@@ -34,14 +34,14 @@ use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Action, Ending, Event, Nanos};
 use crate::coordinator::{Coordinator, Plan, Snapshot};
 use crate::host::guardian::{
-    Guardian, GuardianCommand, GuardianError, GuardianEvent, NodeWorld, StartNode,
+    Guardian, GuardianCommand, GuardianError, GuardianEvent, NodeNetwork, StartNode,
 };
-use crate::host::standstill::Measuring;
-use crate::net::{Delivery, Latency, NetworkConfig, Place, RouterConfig, Subnet, Worlds};
+use crate::host::stalls::StallDetector;
+use crate::net::{Delivery, Latency, Namespaces, NetworkConfig, Placement, RouterConfig, Subnet};
 use client_task::{Command, client_name};
 use node_pipes::NodeOutput;
 use observing::{Observing, Outlets};
-use switchboard::Switchboard;
+use stdio_router::StdioRouter;
 use transport::{Connections, Transport};
 use trigger_watch::Wanted;
 
@@ -142,9 +142,9 @@ impl RealTime {
         let mut flush = ticks(limits::FLUSH);
         let mut mark = ticks(limits::MARK);
         let mut show = ticks(limits::SHOW);
-        let mut standstill = Measuring::begin();
+        let mut stalls = StallDetector::begin();
         while self.ending.is_none() {
-            standstill.at_work(self.coordinator.is_healed());
+            stalls.tick(self.coordinator.is_healed());
             let wakeup = self.coordinator.next_wakeup(self.now());
             let until = wakeup.map(|at| Duration::from_nanos(at.saturating_sub(self.now())));
             let due = self
@@ -197,9 +197,9 @@ impl RealTime {
                 self.dispatch(failure).await;
             }
         }
-        standstill.at_work(true);
-        if standstill.is_any() {
-            self.records.write(|recorder| recorder.update(|manifest| standstill.note(manifest)));
+        stalls.tick(true);
+        if stalls.is_any() {
+            self.records.write(|recorder| recorder.update(|manifest| stalls.note(manifest)));
         }
         self.end(inbox).await
     }
@@ -212,7 +212,7 @@ impl RealTime {
         let mut records = Records::new(recorder);
         let (guardian, guardian_events) = Guardian::spawn(Default::default()).await?;
         let messages = records.recorder.start_messages()?;
-        let names: Vec<NodeId> = (0..plan.speakers()).map(client_name).collect();
+        let names: Vec<NodeId> = (0..plan.senders()).map(client_name).collect();
         let read = plan.probe();
         let has_program = launcher.system.client.is_some();
         let check = |node: &NodeId| {
@@ -225,7 +225,7 @@ impl RealTime {
             let run_dir = launcher.run_dir.clone();
             trigger_watch::watch_traces(run_dir, node.clone(), &wanted, events.clone(), began);
         }
-        // The switchboard reports its messages itself.
+        // The stdio router reports its messages itself.
         let messages = match has_triggers && !matches!(transport, RealTransport::Stdio(_)) {
             true => trigger_watch::watch_messages(messages, &wanted, events.clone(), began)
                 .map_err(DriveError::Scratch)?,
@@ -236,22 +236,22 @@ impl RealTime {
             Observing::start(settings, &launcher, Outlets { wanted, events, messages }, began)
         });
         let observing = observing.transpose()?;
-        let place = match &transport {
+        let placement = match &transport {
             RealTransport::OwnNetworks => {
-                let worlds = own_networks::open(&guardian, &launcher, &plan.nodes).await?;
-                Some(Place::Worlds(worlds))
+                let namespaces = own_networks::open(&guardian, &launcher, &plan.nodes).await?;
+                Some(Placement::Namespaces(namespaces))
             }
             _ => None,
         };
         let transport = match transport {
             RealTransport::Tcp(_) | RealTransport::OwnNetworks => {
-                let place = match (transport, place) {
-                    (RealTransport::Tcp(subnet), _) => Place::Loopback(subnet),
-                    (_, place) => place.expect("the networks were made"),
+                let placement = match (transport, placement) {
+                    (RealTransport::Tcp(subnet), _) => Placement::Loopback(subnet),
+                    (_, placement) => placement.expect("the networks were made"),
                 };
-                let program = match &place {
-                    Place::Worlds(Worlds { clients: Some((_, world)), .. }) => {
-                        Some(own_networks::start_program(&guardian, &launcher, world, &events)?)
+                let program = match &placement {
+                    Placement::Namespaces(Namespaces { clients: Some((_, netns)), .. }) => {
+                        Some(own_networks::start_program(&guardian, &launcher, netns, &events)?)
                     }
                     _ => None,
                 };
@@ -261,7 +261,7 @@ impl RealTime {
                     framing: launcher.system.peer_framing,
                     lossy: launcher.system.is_lossy(Mode::Tcp),
                     seed: plan.seed,
-                    place,
+                    placement,
                 };
                 let connections =
                     Connections::begin(config, check, began, messages, program, &events, clients)?;
@@ -282,7 +282,7 @@ impl RealTime {
                     seed: plan.seed,
                     draws: Draws::ByNumber,
                 };
-                Transport::Stdio(Box::new(Switchboard::new(
+                Transport::Stdio(Box::new(StdioRouter::new(
                     config,
                     &launcher.byzantine,
                     check,
@@ -395,11 +395,11 @@ impl RealTime {
                     self.records.write(|r| r.excuse_exited(node, incarnation));
                 }
                 Action::Damage { node, .. }
-                | Action::Mend(node)
+                | Action::Repair(node)
                 | Action::FailDisk { node, .. } => {
                     self.fail(format!("the files of {node} cannot be damaged in real time"));
                 }
-                Action::Try { client, node, msg_id, request } => {
+                Action::Attempt { client, node, msg_id, request } => {
                     self.tell(client, Command::Try { node, msg_id, request }, now).await;
                 }
                 Action::Abandon { client, msg_id } => {
@@ -453,19 +453,19 @@ impl RealTime {
         match prepared {
             Ok((start, None)) => {
                 self.running.insert(node.clone(), incarnation);
-                let world = match &self.transport {
-                    Transport::Tcp(connections) => connections.network.world(&node),
+                let netns = match &self.transport {
+                    Transport::Tcp(connections) => connections.network.namespace(&node),
                     Transport::Stdio(_) => None,
                 };
-                let namespace = world.map(|world| world.namespace()).transpose();
+                let namespace = netns.map(|netns| netns.fd()).transpose();
                 let started = match (self.connect_supervisor(&node), namespace) {
                     (Ok(mut descriptors), Ok(namespace)) => {
                         let hosts = self.launcher.run_dir.hosts();
-                        let world = namespace.is_some().then_some(NodeWorld { hosts });
+                        let network = namespace.is_some().then_some(NodeNetwork { hosts });
                         let is_piped = !descriptors.is_empty();
                         descriptors.extend(namespace);
                         self.guardian
-                            .start_with(StartNode { world, is_piped, ..start }, descriptors)
+                            .start_with(StartNode { network, is_piped, ..start }, descriptors)
                     }
                     (Err(error), _) | (_, Err(error)) => Err(GuardianError::Prepare(error)),
                 };
@@ -476,9 +476,9 @@ impl RealTime {
             Ok((start, Some(config))) => {
                 self.running.insert(node.clone(), incarnation);
                 let begun = match (&mut self.transport, self.guardian.start_piped(start)) {
-                    (Transport::Stdio(switchboard), Ok(pipes)) => {
+                    (Transport::Stdio(stdio_router), Ok(pipes)) => {
                         let launch = (!self.launcher.system.maelstrom).then(|| Box::new(config));
-                        switchboard
+                        stdio_router
                             .begin(&node, incarnation, launch, pipes)
                             .map_err(|e| e.to_string())
                     }
@@ -514,8 +514,8 @@ impl RealTime {
                     self.fail(format!("client {client} has ended"));
                 }
             }
-            Transport::Stdio(switchboard) => {
-                let events = switchboard.tell(client, command, now, armed);
+            Transport::Stdio(stdio_router) => {
+                let events = stdio_router.tell(client, command, now, armed);
                 self.follow_ups.extend(events);
             }
         }
@@ -529,8 +529,8 @@ impl RealTime {
             rewrite(&self.launcher.nodes[*node], line);
         }
         let (now, armed) = (self.now(), self.coordinator.armed());
-        if let Transport::Stdio(switchboard) = &mut self.transport {
-            let events = switchboard.take(spoken, now, armed);
+        if let Transport::Stdio(stdio_router) = &mut self.transport {
+            let events = stdio_router.take(spoken, now, armed);
             self.follow_ups.extend(events);
         }
         self.follow_up().await;
@@ -606,7 +606,7 @@ impl RealTime {
                 }
             }
             // Closes the message log's channel.
-            Transport::Stdio(switchboard) => drop(switchboard),
+            Transport::Stdio(stdio_router) => drop(stdio_router),
         }
         match observing.map(Observing::finish) {
             Some(Ok(traces)) => records.recorder.add_traces(traces),

@@ -11,9 +11,9 @@ use crate::coordinator::event::Event;
 use crate::driver::client_program::{CLIENT_PROGRAM, ClientProgram};
 use crate::driver::drive_error::DriveError;
 use crate::driver::node_files::Launcher;
-use crate::host::guardian::{Guardian, NodeWorld, StartNode};
-use crate::net::Worlds;
-use crate::net::netns::{self, Opening, World};
+use crate::host::guardian::{Guardian, NodeNetwork, StartNode};
+use crate::net::Namespaces;
+use crate::net::netns::{self, NetNamespace, PendingNamespace};
 
 /// Makes the networks of these nodes.
 ///
@@ -23,35 +23,38 @@ pub(super) async fn open(
     guardian: &Guardian,
     launcher: &Launcher,
     nodes: &[NodeId],
-) -> Result<Worlds, DriveError> {
+) -> Result<Namespaces, DriveError> {
     let hosts = hosts(nodes);
     let path = launcher.run_dir.hosts();
     std::fs::write(&path, hosts).map_err(DriveError::Scratch)?;
     let log = launcher.run_dir.path().join("harness.log");
     let addresses: Vec<_> = (1..=nodes.len()).map(netns::address).collect();
-    let mut opening = Vec::new();
+    let mut pending = Vec::new();
     for (node, own) in nodes.iter().zip(&addresses) {
         let others = addresses.iter().copied().filter(|other| other != own);
         let others = others.chain([netns::CLIENTS]);
-        opening.push((node.clone(), Opening::begin(guardian, node, *own, others, log.clone())?));
+        pending.push((
+            node.clone(),
+            PendingNamespace::begin(guardian, node, *own, others, log.clone())?,
+        ));
     }
     let program = NodeId::new(CLIENT_PROGRAM);
     let clients = match &launcher.system.client {
         Some(_) => {
             let others = addresses.iter().copied();
-            Some(Opening::begin(guardian, &program, netns::CLIENTS, others, log)?)
+            Some(PendingNamespace::begin(guardian, &program, netns::CLIENTS, others, log)?)
         }
         None => None,
     };
     let mut by_node = std::collections::BTreeMap::new();
-    for (node, opening) in opening {
-        by_node.insert(node, opening.finish().await?);
+    for (node, pending) in pending {
+        by_node.insert(node, pending.finish().await?);
     }
     let clients = match clients {
-        Some(opening) => Some((program, opening.finish().await?)),
+        Some(pending) => Some((program, pending.finish().await?)),
         None => None,
     };
-    Ok(Worlds { nodes: by_node, clients, ports: launcher.system.ports.clone() })
+    Ok(Namespaces { nodes: by_node, clients, ports: launcher.system.ports.clone() })
 }
 
 /// The content of `/etc/hosts` in every network namespace.
@@ -71,7 +74,7 @@ fn hosts(nodes: &[NodeId]) -> String {
 pub(super) fn start_program(
     guardian: &Guardian,
     launcher: &Launcher,
-    world: &Arc<World>,
+    namespace: &Arc<NetNamespace>,
     events: &mpsc::Sender<Event>,
 ) -> Result<Arc<ClientProgram>, DriveError> {
     let argv = launcher.client_command().map_err(|error| DriveError::Client(error.to_string()))?;
@@ -87,10 +90,10 @@ pub(super) fn start_program(
         cwd: launcher.run_dir.path().to_owned(),
         log_path: launcher.run_dir.client_log(),
         is_piped: true,
-        world: Some(NodeWorld { hosts: launcher.run_dir.hosts() }),
+        network: Some(NodeNetwork { hosts: launcher.run_dir.hosts() }),
         sets_clocks: false,
     };
-    let namespace = world.namespace().map_err(failed)?;
+    let namespace = namespace.fd().map_err(failed)?;
     let descriptors = vec![OwnedFd::from(node_input), OwnedFd::from(node_output), namespace];
     guardian.start_with(start, descriptors)?;
     ClientProgram::begin(input.into(), output.into(), events.clone()).map_err(failed)

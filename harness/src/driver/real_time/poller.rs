@@ -18,7 +18,7 @@ use crate::driver::client_program::ClientProgram;
 use crate::driver::health_check::{HealthCheck, Question};
 use crate::driver::limits;
 use crate::driver::reply::Answer;
-use crate::net::Way;
+use crate::net::DirectRoute;
 
 /// Longest answer that is read, in bytes.
 const ANSWER_BYTES_MAX: u64 = 64 << 10;
@@ -29,7 +29,7 @@ pub struct Poller {
     /// Where it listens for clients.
     pub address: SocketAddr,
     /// The way there.
-    pub way: Way,
+    pub route: DirectRoute,
     /// The client program, if the system has one.
     pub program: Option<Arc<ClientProgram>>,
     /// The sender name of health checks.
@@ -91,7 +91,7 @@ impl Poller {
                 // Reconnect: an idle connection may be stale.
                 *connection = None;
                 if self.program.is_some() {
-                    let listens = self.way.listens();
+                    let listens = self.route.listens();
                     let report = if listens { report } else { Report::Silent };
                     return vec![Event::Polled { node: self.node.clone(), incarnation, report }];
                 }
@@ -112,7 +112,7 @@ impl Poller {
     }
 
     async fn connect(&self) -> io::Result<Connection> {
-        let stream = timeout(limits::POLL_ANSWER, self.way.connect()).await??;
+        let stream = timeout(limits::POLL_ANSWER, self.route.connect()).await??;
         Ok(BufReader::new(stream))
     }
 

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::client_task::{self, Command, client_name};
 use super::poller::Poller;
-use super::switchboard::Switchboard;
+use super::stdio_router::StdioRouter;
 use crate::coordinator::event::{Event, Nanos};
 use crate::driver::client_program::ClientProgram;
 use crate::driver::health_check::HealthCheck;
@@ -24,7 +24,7 @@ use crate::net::{
 /// One of the two.
 pub(super) enum Transport {
     Tcp(Connections),
-    Stdio(Box<Switchboard>),
+    Stdio(Box<StdioRouter>),
 }
 
 /// Everything that connects on TCP.
@@ -64,7 +64,7 @@ impl Connections {
             let poller = Poller {
                 node: node.clone(),
                 address,
-                way: network.way(node).expect("every node has addresses"),
+                route: network.direct_route(node).expect("every node has addresses"),
                 program: program.clone(),
                 client: harness.clone(),
                 next_msg_id: Arc::clone(&next_msg_id),
@@ -90,7 +90,7 @@ impl Transport {
     pub(super) fn next_due(&self) -> Option<Nanos> {
         match self {
             Transport::Tcp(_) => None,
-            Transport::Stdio(switchboard) => switchboard.next_due(),
+            Transport::Stdio(stdio_router) => stdio_router.next_due(),
         }
     }
 
@@ -98,7 +98,7 @@ impl Transport {
     pub(super) fn publish(&mut self, table: &LinkTable, now: Nanos) -> Result<(), TableError> {
         match self {
             Transport::Tcp(connections) => connections.network.publish(table),
-            Transport::Stdio(switchboard) => switchboard.publish(table, now),
+            Transport::Stdio(stdio_router) => stdio_router.publish(table, now),
         }
     }
 
@@ -106,7 +106,7 @@ impl Transport {
     pub(super) fn counters(&self, fault: FaultId) -> FaultCounters {
         match self {
             Transport::Tcp(connections) => connections.network.counters(fault),
-            Transport::Stdio(switchboard) => switchboard.counters(fault),
+            Transport::Stdio(stdio_router) => stdio_router.counters(fault),
         }
     }
 
@@ -114,7 +114,7 @@ impl Transport {
     pub(super) fn has_sent(&self, node: &NodeId, incarnation: u32) -> bool {
         match self {
             Transport::Tcp(connections) => connections.network.has_sent(node, incarnation),
-            Transport::Stdio(switchboard) => switchboard.has_sent(node, incarnation),
+            Transport::Stdio(stdio_router) => stdio_router.has_sent(node, incarnation),
         }
     }
 

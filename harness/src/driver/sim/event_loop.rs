@@ -233,8 +233,8 @@ pub(super) trait Driver {
                 }
                 return done.err().map(Event::HarnessFailed);
             }
-            Action::Mend(node) => sim.repair(&node),
-            Action::Try { client, node, msg_id, request } => {
+            Action::Repair(node) => sim.repair(&node),
+            Action::Attempt { client, node, msg_id, request } => {
                 self.begin_try(client, &node, msg_id, request);
             }
             Action::Abandon { client, msg_id } => return self.abandon(client, msg_id),

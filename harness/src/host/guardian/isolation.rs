@@ -36,7 +36,7 @@ impl Isolation {
         let words = start.args.iter().chain(start.env.values()).map(OsString::from);
         let inherited = std::env::vars_os().map(|(_, value)| value);
         Isolation {
-            network: network.zip(start.world.as_ref().map(|world| world.hosts.clone())),
+            network: network.zip(start.network.as_ref().map(|it| it.hosts.clone())),
             hostname: is_hostname.then(|| name.to_owned()),
             named: NamedPaths::new(paths.chain(words).chain(inherited)),
             cwd: std::path::absolute(&start.cwd).unwrap_or_else(|_| start.cwd.clone()),

@@ -71,19 +71,19 @@ pub struct StartNode {
     /// and output. Set by [`super::Guardian::start_piped`].
     #[serde(default)]
     pub is_piped: bool,
-    /// Where it is to live, if not in the harness's own network. The command then travels with the descriptor of
-    /// a network namespace, behind those of the pipes.
+    /// Set if it runs in its own network namespace. The command then carries the namespace's
+    /// descriptor, after those of the pipes.
     #[serde(default)]
-    pub world: Option<NodeWorld>,
+    pub network: Option<NodeNetwork>,
     /// Whether its clocks can be set.
     #[serde(default)]
     pub sets_clocks: bool,
 }
 
-/// What a node sees of the world.
+/// The configuration of a node's network namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeWorld {
-    /// The file that is `/etc/hosts` there.
+pub struct NodeNetwork {
+    /// The file to mount as `/etc/hosts`.
     pub hosts: PathBuf,
 }
 

@@ -41,7 +41,7 @@ pub use fds::{receive as receive_with, send as send_with};
 pub use handle::{Guardian, GuardianError, NodePipes, Options};
 pub use init::{SUBCOMMAND, main, run_if_asked};
 pub use message::{
-    ExitStatus, Exited, GuardianCommand, GuardianEvent, Mode, NodeSignal, NodeWorld, StartNode,
+    ExitStatus, Exited, GuardianCommand, GuardianEvent, Mode, NodeNetwork, NodeSignal, StartNode,
 };
 pub use process::{Process, descendants_of, kill_tree, process_table};
 pub use sweep::{SweepReport, become_subreaper};

@@ -141,7 +141,7 @@ fn explain(start: &StartNode, error: &io::Error) -> String {
     let is_refused = error.raw_os_error() == Some(nix::libc::EPERM);
     match (error.kind(), &metadata) {
         // A program that may not be executed is EACCES.
-        _ if is_refused && start.world.is_some() => {
+        _ if is_refused && start.network.is_some() => {
             "cannot enter its network namespace: that requires root, or a guardian in namespace \
              mode"
                 .to_owned()

@@ -40,7 +40,7 @@ use super::history::{durability, events, questions};
 use super::signature::causes;
 use super::watch::{Ended, Watch};
 use super::{By, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
-use crate::host::standstill;
+use crate::host::stalls;
 use crate::nemesis::episodes;
 use crate::programs;
 use whole_files::Losses;
@@ -297,7 +297,7 @@ fn judge_history_of(
         // Copies that stood still as well are that much older.
         reads_within: part
             .reads_within
-            .map(|span| span.0 + Duration::from_nanos(standstill::of(manifest).run_ns)),
+            .map(|span| span.0 + Duration::from_nanos(stalls::of(manifest).run_ns)),
     };
     let is_tried_later = has_claim && model == Model::Standard(ModelKind::CasRegister);
     let time = if is_tried_later { limits.time / 2 } else { limits.time };

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::under_faults;
 use crate::coordinator::event::{IS_SILENT, LAGS};
-use crate::host::{crash_log, standstill};
+use crate::host::{crash_log, stalls};
 use crate::judge::JudgeError;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
@@ -264,7 +264,7 @@ pub fn is_settled(manifest: &Manifest) -> bool {
     };
     manifest.outcome == RunOutcome::Completed
         && manifest.recovery.as_ref().is_none_or(is_fit)
-        && standstill::of(manifest).healed_ns <= STANDSTILL_MAX_NS
+        && stalls::of(manifest).healed_ns <= STANDSTILL_MAX_NS
 }
 
 fn has_late_probes(recovery: &Recovery) -> bool {
@@ -300,7 +300,7 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
             least.as_secs_f64()
         ));
     }
-    let stood_still_ns = standstill::of(manifest).healed_ns;
+    let stood_still_ns = stalls::of(manifest).healed_ns;
     if stood_still_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
         let stood_still_s = stood_still_ns as f64 / 1e9;
         return Some(format!("the harness or the machine stood still for {stood_still_s:.1} s"));
@@ -389,17 +389,17 @@ mod tests {
     fn missing_progress_is_held_against_a_cluster_only_on_a_fit_machine() {
         use CheckVerdict::{Skipped, Unknown, Valid, Violation};
         assert_eq!(liveness(&manifest()).verdict, Skipped);
-        let stuck: &[&str] = &["no node says that it leads"];
+        let stuck: &[&str] = &["no node reports being the leader"];
         for (recovery, verdict, why) in [
             (recovery(&[], 2, 0, 0), Valid, "progress 2.00 s"),
-            (recovery(stuck, 30, 600, 0), Violation, "no node says"),
+            (recovery(stuck, 30, 600, 0), Violation, "no node reports"),
             // 5 % of late probes are borne.
-            (recovery(stuck, 30, 600, 30), Violation, "no node says"),
+            (recovery(stuck, 30, 600, 30), Violation, "no node reports"),
             (recovery(stuck, 30, 600, 31), Unknown, "31 of 600 probes"),
             (recovery(stuck, 30, 19, 0), Unknown, "0 of 19 probes"),
             (recovery(stuck, 30, 0, 0), Unknown, "0 of 0 probes"),
             // Twenty of the longest election timeouts are 12 s.
-            (recovery(stuck, 12, 600, 0), Violation, "no node says"),
+            (recovery(stuck, 12, 600, 0), Violation, "no node reports"),
             (recovery(stuck, 11, 600, 0), Unknown, "12.0 s"),
         ] {
             let manifest = Manifest { recovery: Some(recovery.clone()), ..manifest() };
@@ -420,13 +420,13 @@ mod tests {
         assert!(one.detail().starts_with("n3 made no progress within"), "{one:?}");
         let two = check(&["n2 does not answer `status`", lags]);
         assert_eq!(two.evidence["nodes"], json!(["n2", "n3"]));
-        let all = check(&["no node says that it leads", lags]);
+        let all = check(&["no node reports being the leader", lags]);
         assert!(all.reason.starts_with("no progress within"), "{all:?}");
     }
 
     #[test]
     fn progress_is_waited_for_by_the_election_timeouts_that_nodes_really_have() {
-        let recovery = Some(recovery(&["no node says that it leads"], 30, 600, 0));
+        let recovery = Some(recovery(&["no node reports being the leader"], 30, 600, 0));
         let mut manifest = Manifest { recovery, ..manifest() };
         manifest.set_election_timeout_ms_max(2_000);
         let check = liveness(&manifest);

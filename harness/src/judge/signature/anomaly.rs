@@ -101,9 +101,9 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
     (
         "liveness",
         &[
-            ("no node says that it leads", "no-leader"),
+            ("no node reports being the leader", "no-leader"),
             ("were served", "no-progress"),
-            ("could not be made all nodes", "membership"),
+            ("membership could not be restored", "membership"),
             ("was answered", "unanswered-operation"),
             ("has applied up to", "lagging-replica"),
             ("does not answer", "unresponsive-node"),

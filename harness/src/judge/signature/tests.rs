@@ -80,7 +80,8 @@ fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
         let exit = || exit("exit code 2", &format!("serving 12 keys\n{log}"));
         assert_eq!(signatures(vec![exit()]), expected);
         assert_eq!(signatures(vec![alarm(log)]), expected);
-        let stuck = violated(LIVENESS, "", json!({ "unmet": ["no node says that it leads"] }));
+        let stuck =
+            violated(LIVENESS, "", json!({ "unmet": ["no node reports being the leader"] }));
         assert_eq!(signatures(vec![exit(), stuck, alarm(log)]), expected);
     }
 }

@@ -5,21 +5,21 @@
 //! there and forwarded to j with i's source address. Nodes thus use an ordinary configuration, and
 //! advertised addresses cannot bypass the proxies.
 //!
-//! A [`keeper`] process creates both namespaces and passes sockets to the harness. Running without
+//! A [`holder`] process creates both namespaces and passes sockets to the harness. Running without
 //! root needs a user namespace, which only a single-threaded process can enter.
 //!
 //! There is no default route: a node reaches only its peers and the clients.
 
-mod keeper;
-mod listening;
+mod holder;
+mod namespace;
 mod request;
-mod world;
+mod sock_diag;
 
 use std::net::Ipv4Addr;
 
-pub use keeper::{run_if_asked, try_to_make};
-pub use listening::Listening;
-pub use world::{Opening, World, WorldError, is_keeper};
+pub use holder::{run_if_asked, try_to_make};
+pub use namespace::{NamespaceError, NetNamespace, PendingNamespace, is_holder};
+pub use sock_diag::SockDiag;
 
 /// The maximum number of nodes in the subnet.
 pub const NODES_MAX: usize = 200;

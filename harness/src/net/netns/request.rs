@@ -1,4 +1,4 @@
-//! The protocol between the harness and a keeper. Replies carry descriptors (`SCM_RIGHTS`).
+//! The protocol between the harness and a holder. Replies carry descriptors (`SCM_RIGHTS`).
 
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -15,7 +15,7 @@ pub(super) enum Kind {
     /// A bound, unconnected TCP socket.
     Client = 2,
     /// A UDP socket.
-    Datagrams = 3,
+    Udp = 3,
 }
 
 /// A request for a socket in the proxy namespace.
@@ -43,7 +43,7 @@ impl Request {
         let kind = match kind {
             1 => Kind::Listener,
             2 => Kind::Client,
-            3 => Kind::Datagrams,
+            3 => Kind::Udp,
             _ => return Err(io::ErrorKind::InvalidData.into()),
         };
         let (ip, port) = (Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low]));
@@ -76,10 +76,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_and_answers_are_read_as_they_were_written() {
+    fn requests_and_replies_round_trip() {
         let (mut ours, mut theirs) = UnixStream::pair().unwrap();
         let address = SocketAddrV4::new(Ipv4Addr::new(10, 77, 0, 3), 2380);
-        for kind in [Kind::Listener, Kind::Client, Kind::Datagrams] {
+        for kind in [Kind::Listener, Kind::Client, Kind::Udp] {
             let request = Request { kind, address };
             ours.write_all(&request.bytes()).unwrap();
             assert_eq!(Request::read(&mut theirs).unwrap(), Some(request));

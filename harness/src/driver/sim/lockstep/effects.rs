@@ -380,7 +380,7 @@ impl Lockstep {
                 self.dispatch(Event::Breached { node: id, what });
                 self.tries.end(client);
                 let why = "node-contract".to_owned();
-                self.dispatch(Event::TryEnded { client, msg_id, sent: true, why });
+                self.dispatch(Event::AttemptEnded { client, msg_id, sent: true, why });
             }
         }
     }

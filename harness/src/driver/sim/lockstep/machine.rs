@@ -115,7 +115,7 @@ impl Lockstep {
         guardian_events: mpsc::Receiver<GuardianEvent>,
     ) -> Result<Self, DriveError> {
         let LockstepSetup { ref plan, ref launcher, peers, draws, can_halt, .. } = setup;
-        let clients = (0..plan.speakers()).map(client_name);
+        let clients = (0..plan.senders()).map(client_name);
         let clients: Vec<NodeId> = clients.chain(services::NAMES.map(NodeId::new)).collect();
         let router = Router::new(RouterConfig {
             nodes: plan.nodes.clone(),
@@ -125,7 +125,7 @@ impl Lockstep {
             seed: plan.seed,
             draws,
         });
-        let names = Names::new(plan.nodes.iter().chain(&clients), client_name(plan.speakers()));
+        let names = Names::new(plan.nodes.iter().chain(&clients), client_name(plan.senders()));
         let read = plan.probe();
         let node = |id: &NodeId| {
             let identity = launcher.byzantine.identity(id).clone();
@@ -142,9 +142,9 @@ impl Lockstep {
             twins: Twins::new(&plan.nodes, &launcher.byzantine),
             nodes: plan.nodes.iter().map(node).collect(),
             services: Services::new(plan.seed),
-            first_service: plan.nodes.len() + plan.speakers(),
+            first_service: plan.nodes.len() + plan.senders(),
             traces: plan.nodes.iter().map(|_| None).collect(),
-            tries: Tries::new(plan.speakers()),
+            tries: Tries::new(plan.senders()),
             guardian,
             guardian_events,
             runtime: tokio::runtime::Handle::current(),

@@ -112,7 +112,12 @@ impl Driver for Traced {
 
     fn abandon(&mut self, client: usize, msg_id: u64) -> Option<Event> {
         let was_pending = self.client.forget(&client_name(client), msg_id);
-        was_pending.then(|| Event::TryEnded { client, msg_id, sent: true, why: "timeout".into() })
+        was_pending.then(|| Event::AttemptEnded {
+            client,
+            msg_id,
+            sent: true,
+            why: "timeout".into(),
+        })
     }
 
     fn publish_links(&mut self, table: &LinkTable) -> Result<(), TableError> {

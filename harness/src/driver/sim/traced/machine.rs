@@ -387,7 +387,7 @@ impl Traced {
                         let line = String::from_utf8_lossy(&line);
                         self.breach(&format!("a line that is no reply ({error}): {line}"));
                         let why = "node-contract".to_owned();
-                        self.dispatch(Event::TryEnded { client, msg_id, sent: true, why });
+                        self.dispatch(Event::AttemptEnded { client, msg_id, sent: true, why });
                     }
                 },
             }

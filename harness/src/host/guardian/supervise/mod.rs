@@ -229,7 +229,7 @@ impl Supervisor {
             },
             false => Ok(None),
         };
-        let network = match start.world.is_some() {
+        let network = match start.network.is_some() {
             true => self
                 .descriptors
                 .pop_front()

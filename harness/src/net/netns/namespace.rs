@@ -15,9 +15,9 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket, UnixStream};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::keeper::SUBCOMMAND;
-use super::listening::Listening;
+use super::holder::SUBCOMMAND;
 use super::request::{Kind, REPLY_BYTES, Request, decode_reply};
+use super::sock_diag::SockDiag;
 use crate::host::guardian::{Guardian, GuardianError, StartNode, receive_with};
 
 /// Generous, for loaded machines.
@@ -28,8 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A node's namespaces could not be created.
 #[derive(Debug, thiserror::Error)]
-pub enum WorldError {
-    /// Its keeper could not be started.
+pub enum NamespaceError {
+    /// The holder could not be started.
     #[error("cannot create a network namespace for {node}: {source}")]
     Guardian {
         node: NodeId,
@@ -52,10 +52,10 @@ pub enum WorldError {
 
 /// A node's network namespace and its proxy namespace.
 #[derive(Debug)]
-pub struct World {
+pub struct NetNamespace {
     /// The node's address.
     pub address: Ipv4Addr,
-    keeper: Arc<AsyncMutex<UnixStream>>,
+    holder: Arc<AsyncMutex<UnixStream>>,
     namespace: OwnedFd,
     /// The ports on which the node listens.
     ports: watch::Sender<BTreeSet<u16>>,
@@ -64,14 +64,14 @@ pub struct World {
 }
 
 /// Namespaces whose setup is in progress.
-pub struct Opening {
+pub struct PendingNamespace {
     node: NodeId,
     address: Ipv4Addr,
-    keeper: StdUnixStream,
+    holder: StdUnixStream,
 }
 
-impl Opening {
-    /// Starts a keeper for a node with this address and these peers.
+impl PendingNamespace {
+    /// Starts a holder for a node with this address and these peers.
     ///
     /// # Errors
     /// The guardian has ended.
@@ -81,17 +81,17 @@ impl Opening {
         address: Ipv4Addr,
         others: impl IntoIterator<Item = Ipv4Addr>,
         log: PathBuf,
-    ) -> Result<Opening, WorldError> {
-        let failed = |source| WorldError::Guardian { node: node.clone(), source };
+    ) -> Result<PendingNamespace, NamespaceError> {
+        let failed = |source| NamespaceError::Guardian { node: node.clone(), source };
         let pair = StdUnixStream::pair().and_then(|(ours, theirs)| {
             ours.set_nonblocking(true)?;
             Ok((ours, OwnedFd::from(theirs)))
         });
-        let (keeper, theirs) = pair.map_err(|error| failed(GuardianError::Prepare(error)))?;
+        let (holder, theirs) = pair.map_err(|error| failed(GuardianError::Prepare(error)))?;
         let output = theirs.try_clone().map_err(|error| failed(GuardianError::Prepare(error)))?;
         let addresses = [address].into_iter().chain(others).map(|address| address.to_string());
         let start = StartNode {
-            node: keeper_name(node),
+            node: holder_name(node),
             incarnation: 0,
             program: Path::new("/proc/self/exe").to_owned(),
             args: [SUBCOMMAND.to_owned()].into_iter().chain(addresses).collect(),
@@ -99,60 +99,60 @@ impl Opening {
             cwd: "/".into(),
             log_path: log,
             is_piped: true,
-            world: None,
+            network: None,
             sets_clocks: false,
         };
         guardian.start_with(start, vec![theirs, output]).map_err(failed)?;
-        Ok(Opening { node: node.clone(), address, keeper })
+        Ok(PendingNamespace { node: node.clone(), address, holder })
     }
 
     /// Waits for the setup to complete.
     ///
     /// # Errors
-    /// The keeper reports an error or has exited.
-    pub async fn finish(self) -> Result<Arc<World>, WorldError> {
+    /// The holder reports an error or has exited.
+    pub async fn finish(self) -> Result<Arc<NetNamespace>, NamespaceError> {
         let node = &self.node;
-        let refused = |(source, what)| WorldError::Refused { node: node.clone(), what, source };
-        let keeper = UnixStream::from_std(self.keeper)
+        let refused = |(source, what)| NamespaceError::Refused { node: node.clone(), what, source };
+        let holder = UnixStream::from_std(self.holder)
             .map_err(|error| refused((error, "cannot connect to the helper process".to_owned())))?;
-        let made = timeout(SETUP_TIMEOUT, receive(&keeper)).await.unwrap_or_else(|_| {
+        let descriptors = timeout(SETUP_TIMEOUT, receive(&holder)).await.unwrap_or_else(|_| {
             Err((io::ErrorKind::TimedOut.into(), "the helper process timed out".to_owned()))
         });
-        let descriptors = made.map_err(refused)?;
-        let [namespace, listening] = <[OwnedFd; 2]>::try_from(descriptors).map_err(|_| {
+        let descriptors = descriptors.map_err(refused)?;
+        let [namespace, sock_diag] = <[OwnedFd; 2]>::try_from(descriptors).map_err(|_| {
             refused((
                 io::ErrorKind::InvalidData.into(),
                 "the helper process sent too few descriptors".to_owned(),
             ))
         })?;
-        let world = Arc::new(World {
+        let netns = Arc::new(NetNamespace {
             address: self.address,
-            keeper: Arc::new(AsyncMutex::new(keeper)),
+            holder: Arc::new(AsyncMutex::new(holder)),
             namespace,
             ports: watch::Sender::default(),
             is_running: Mutex::new(false),
         });
-        tokio::spawn(poll_ports(Arc::downgrade(&world), Listening::new(listening)));
-        Ok(world)
+        tokio::spawn(poll_ports(Arc::downgrade(&netns), SockDiag::new(sock_diag)));
+        Ok(netns)
     }
 }
 
-/// The guardian's name for a keeper. It cannot collide with a node ID.
-fn keeper_name(node: &NodeId) -> NodeId {
-    NodeId::new(format!("keeper of {node}"))
+/// The guardian's name for a holder. It cannot collide with a node ID.
+fn holder_name(node: &NodeId) -> NodeId {
+    NodeId::new(format!("namespace holder of {node}"))
 }
 
-/// Whether a guardian process name denotes a keeper.
-pub fn is_keeper(name: &NodeId) -> bool {
-    name.as_str().starts_with("keeper of ")
+/// Whether a guardian process name denotes a holder.
+pub fn is_holder(name: &NodeId) -> bool {
+    name.as_str().starts_with("namespace holder of ")
 }
 
-impl World {
+impl NetNamespace {
     /// The node namespace, for setns(2).
     ///
     /// # Errors
     /// The descriptor limit is reached.
-    pub fn namespace(&self) -> io::Result<OwnedFd> {
+    pub fn fd(&self) -> io::Result<OwnedFd> {
         self.namespace.try_clone()
     }
 
@@ -176,7 +176,7 @@ impl World {
     /// Listens on a peer's address in the proxy namespace.
     ///
     /// # Errors
-    /// The keeper reports an error or has exited.
+    /// The holder reports an error or has exited.
     pub async fn listen(&self, address: SocketAddrV4) -> io::Result<TcpListener> {
         let listener = self.open(Request { kind: Kind::Listener, address }).await?;
         TcpListener::from_std(listener.into())
@@ -185,9 +185,9 @@ impl World {
     /// Binds a UDP socket to a peer's address in the proxy namespace.
     ///
     /// # Errors
-    /// The keeper reports an error or has exited.
-    pub async fn datagrams(&self, address: SocketAddrV4) -> io::Result<UdpSocket> {
-        let socket = self.open(Request { kind: Kind::Datagrams, address }).await?;
+    /// The holder reports an error or has exited.
+    pub async fn bind_udp(&self, address: SocketAddrV4) -> io::Result<UdpSocket> {
+        let socket = self.open(Request { kind: Kind::Udp, address }).await?;
         UdpSocket::from_std(socket.into())
     }
 
@@ -207,27 +207,27 @@ impl World {
     }
 
     async fn open(&self, request: Request) -> io::Result<OwnedFd> {
-        let keeper = Arc::clone(&self.keeper);
+        let holder = Arc::clone(&self.holder);
         // A separate task for cancellation safety: an unread reply would go to the next request.
         let opened = tokio::spawn(async move {
-            let mut keeper = keeper.lock().await;
-            keeper.write_all(&request.bytes()).await?;
-            let mut descriptors = receive(&keeper).await.map_err(|(error, _)| error)?;
+            let mut holder = holder.lock().await;
+            holder.write_all(&request.bytes()).await?;
+            let mut descriptors = receive(&holder).await.map_err(|(error, _)| error)?;
             descriptors.pop().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
         });
         opened.await.unwrap_or_else(|error| Err(io::Error::other(error)))
     }
 }
 
-/// Reads a keeper's reply.
-async fn receive(keeper: &UnixStream) -> Result<Vec<OwnedFd>, (io::Error, String)> {
+/// Reads a holder's reply.
+async fn receive(holder: &UnixStream) -> Result<Vec<OwnedFd>, (io::Error, String)> {
     let broken = |error| (error, "the helper process exited".to_owned());
     let (mut bytes, mut descriptors) = ([0; REPLY_BYTES], Default::default());
     let mut filled = 0;
     while filled < REPLY_BYTES {
-        keeper.readable().await.map_err(broken)?;
-        let read = keeper.try_io(Interest::READABLE, || {
-            receive_with(keeper.as_fd(), &mut bytes[filled..], &mut descriptors)
+        holder.readable().await.map_err(broken)?;
+        let read = holder.try_io(Interest::READABLE, || {
+            receive_with(holder.as_fd(), &mut bytes[filled..], &mut descriptors)
         });
         match read {
             Ok(0) => return Err(broken(io::ErrorKind::UnexpectedEof.into())),
@@ -241,30 +241,30 @@ async fn receive(keeper: &UnixStream) -> Result<Vec<OwnedFd>, (io::Error, String
 }
 
 /// Polls the node's listening ports until the namespace is dropped.
-async fn poll_ports(world: std::sync::Weak<World>, listening: Listening) {
+async fn poll_ports(netns: std::sync::Weak<NetNamespace>, sock_diag: SockDiag) {
     let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let Some(world) = world.upgrade() else { return };
-        if !world.is_running() {
+        let Some(netns) = netns.upgrade() else { return };
+        if !netns.is_running() {
             continue;
         }
-        match listening.ports() {
+        match sock_diag.ports() {
             Ok(now) => {
                 // The node may have exited since the query.
                 let changes = |ports: &mut BTreeSet<u16>| {
-                    let changes = *ports != now && world.is_running();
+                    let changes = *ports != now && netns.is_running();
                     if changes {
                         *ports = now;
                     }
                     changes
                 };
-                world.ports.send_if_modified(changes);
+                netns.ports.send_if_modified(changes);
             }
             Err(error) => {
                 tracing::warn!(%error, "sock_diag failed: all ports count as open");
-                world.ports.send_replace((1..=u16::MAX).collect());
+                netns.ports.send_replace((1..=u16::MAX).collect());
                 return;
             }
         }

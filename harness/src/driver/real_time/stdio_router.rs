@@ -80,7 +80,7 @@ impl Payload for Arc<Message> {
 }
 
 /// Routes all messages of a run.
-pub(super) struct Switchboard {
+pub(super) struct StdioRouter {
     router: Router<Arc<Message>>,
     nodes: Vec<PipedNode>,
     byzantine: Byzantine,
@@ -103,20 +103,20 @@ struct Waiting {
     number: u64,
 }
 
-impl Switchboard {
-    /// A switchboard for these nodes and clients; `check` makes the health checks of a node.
+impl StdioRouter {
+    /// A router for these nodes and clients; `check` makes the health checks of a node.
     pub(super) fn new(
         mut config: RouterConfig,
         byzantine: &Byzantine,
         check: impl Fn(&NodeId) -> HealthCheck,
         messages: mpsc::Sender<MessageRecord>,
         spoken: mpsc::Sender<NodeOutput>,
-    ) -> Switchboard {
+    ) -> StdioRouter {
         let clients = config.clients.len();
         config.clients.extend(services::NAMES.map(NodeId::new));
         let node =
             |id: &NodeId| PipedNode::new(id.clone(), byzantine.identity(id).clone(), check(id));
-        Switchboard {
+        StdioRouter {
             nodes: config.nodes.iter().map(node).collect(),
             twins: Twins::new(&config.nodes, byzantine),
             byzantine: byzantine.clone(),
@@ -494,7 +494,7 @@ impl Switchboard {
                 events.push(Event::Breached { node: id, what });
                 self.tries.end(client);
                 let why = "node-contract".to_owned();
-                events.push(Event::TryEnded { client, msg_id, sent: true, why });
+                events.push(Event::AttemptEnded { client, msg_id, sent: true, why });
             }
         }
     }

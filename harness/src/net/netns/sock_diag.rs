@@ -20,7 +20,7 @@ const REQUEST_BYTES: usize = 56;
 
 /// A sock_diag socket, tied to the namespace in which it was opened.
 #[derive(Debug)]
-pub struct Listening {
+pub struct SockDiag {
     kernel: OwnedFd,
 }
 
@@ -30,9 +30,9 @@ pub(super) fn open() -> nix::Result<OwnedFd> {
     socket(AddressFamily::Netlink, kind, flags, SockProtocol::NetlinkSockDiag)
 }
 
-impl Listening {
-    pub(super) fn new(kernel: OwnedFd) -> Listening {
-        Listening { kernel }
+impl SockDiag {
+    pub(super) fn new(kernel: OwnedFd) -> SockDiag {
+        SockDiag { kernel }
     }
 
     /// The TCP ports in state LISTEN.
@@ -66,12 +66,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_listed_while_something_listens_there() {
-        let listening = Listening::new(open().unwrap());
+    fn a_port_is_listed_only_while_it_has_a_listener() {
+        let sock_diag = SockDiag::new(open().unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        assert!(listening.ports().unwrap().contains(&port));
+        assert!(sock_diag.ports().unwrap().contains(&port));
         drop(listener);
-        assert!(!listening.ports().unwrap().contains(&port));
+        assert!(!sock_diag.ports().unwrap().contains(&port));
     }
 }

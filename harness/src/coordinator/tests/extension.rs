@@ -1,4 +1,4 @@
-//! A link fault that met no message is not healed before it has, within limits.
+//! A fault without an effect so far is extended, up to a limit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 
 use crate::coordinator::event::{Action, Nanos, nanos};
 use crate::coordinator::faults::{Faults, Setup};
-use crate::coordinator::limits::{EFFECT_PATIENCE, EFFECT_POLL};
+use crate::coordinator::limits::{EFFECT_POLL, EFFECT_TIMEOUT};
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::operator::Operator;
 use crate::nemesis::schedule::Pace;
@@ -21,15 +21,15 @@ use crate::net::{FaultCounters, FaultId};
 const MS: Nanos = 1_000_000;
 const FAULT: FaultId = FaultId(1);
 
-/// A partition in force, due to be healed at 10 ms.
+/// An active partition that expires at 10 ms.
 fn partition() -> (Faults, Nodes) {
-    in_force(json!({
+    active(json!({
         "id": FAULT.0, "kind": "partition-one", "at": "0s", "for": "10ms", "targets": ["n1"],
         "params": { "links": ["n1->n2"], "effect": "block" }
     }))
 }
 
-fn in_force(script: Json) -> (Faults, Nodes) {
+fn active(script: Json) -> (Faults, Nodes) {
     all_in_force(&[script], &Timing::default())
 }
 
@@ -50,13 +50,13 @@ pub(super) fn scripted(scripts: &[Json], timing: &Timing) -> Faults {
         nodes: 2,
         clients: 1,
         is_focused: false,
-        has_relays: true,
+        has_rolling_crashes: true,
         heuristics: Default::default(),
         availability: None,
         confirmation: None,
         clock_errors_max: BTreeMap::new(),
         can_halt: false,
-        is_exact: true,
+        is_deterministic: true,
         operator: Operator::new(1, ["n1", "n2"].map(NodeId::new).to_vec(), timing),
     })
 }
@@ -71,7 +71,7 @@ fn all_in_force(scripts: &[Json], timing: &Timing) -> (Faults, Nodes) {
     (faults, nodes)
 }
 
-/// How often the fault was asked for what it did, and how often it was healed.
+/// Advances the faults. Returns the number of counter requests and of heals.
 fn advance(faults: &mut Faults, nodes: &mut Nodes, now: Nanos) -> (usize, usize) {
     let mut out = Vec::new();
     faults.advance(now, nodes, &mut out);
@@ -83,24 +83,24 @@ fn advance(faults: &mut Faults, nodes: &mut Nodes, now: Nanos) -> (usize, usize)
 }
 
 #[test]
-fn it_is_healed_as_soon_as_it_met_a_message() {
+fn an_extended_partition_is_healed_once_it_affects_a_message() {
     let (mut faults, mut nodes) = partition();
     assert_eq!(advance(&mut faults, &mut nodes, 10 * MS), (1, 0));
     let mut out = Vec::new();
     faults.counted(FAULT, &FaultCounters::default(), 10 * MS, &mut out);
     assert_eq!(advance(&mut faults, &mut nodes, 11 * MS), (0, 0));
-    let next = faults.next_wakeup().expect("it is asked again");
+    let next = faults.next_wakeup().expect("the counters are polled again");
     assert_eq!(advance(&mut faults, &mut nodes, next), (1, 0));
     let met = FaultCounters { messages_held: 1, ..FaultCounters::default() };
     faults.counted(FAULT, &met, next, &mut out);
-    assert!(out.is_empty(), "what it did is recorded once, when it is over: {out:?}");
+    assert!(out.is_empty(), "evidence is recorded once, after the heal: {out:?}");
     assert_eq!(advance(&mut faults, &mut nodes, next), (1, 1));
     faults.counted(FAULT, &met, next, &mut out);
     assert!(matches!(&out[..], [Action::Fault(event)] if event.shows_effect()));
 }
 
 #[test]
-fn it_is_healed_in_the_end_if_it_never_did() {
+fn an_ineffective_partition_is_healed_at_the_limit() {
     let (mut faults, mut nodes) = partition();
     faults.close(5 * MS, &mut Vec::new());
     let mut now = 5 * MS;
@@ -109,41 +109,41 @@ fn it_is_healed_in_the_end_if_it_never_did() {
         faults.counted(FAULT, &FaultCounters::default(), now, &mut Vec::new());
         now = faults.next_wakeup().unwrap_or(now);
     }
-    assert_eq!(now, 5 * MS + nanos(EFFECT_PATIENCE));
+    assert_eq!(now, 5 * MS + nanos(EFFECT_TIMEOUT));
 }
 
 #[test]
-fn a_request_stands_until_it_is_granted_and_a_little_longer_than_the_time_for_faults() {
+fn a_transfer_is_extended_until_granted_or_shortly_after_the_fault_phase() {
     let transfer = json!({
         "id": FAULT.0, "kind": "transfer-leader", "at": "0s", "for": "10ms", "targets": ["n2"],
     });
-    let (mut faults, mut nodes) = in_force(transfer.clone());
+    let (mut faults, mut nodes) = active(transfer.clone());
     let mut out = Vec::new();
     faults.operator.advance(0, Some(0), &mut out);
-    let late = 10 * nanos(EFFECT_PATIENCE);
+    let late = 10 * nanos(EFFECT_TIMEOUT);
     assert_eq!(advance(&mut faults, &mut nodes, late), (0, 0));
     let evidence = faults.operator.answered(late, 1, &Reply::TransferLeaderOk {});
-    faults.operated(evidence, late, &mut out);
-    let next = faults.next_wakeup().expect("it is over soon");
+    faults.record_evidence(evidence, late, &mut out);
+    let next = faults.next_wakeup().expect("the heal is scheduled");
     assert!(next <= late + nanos(EFFECT_POLL));
     assert_eq!(advance(&mut faults, &mut nodes, next), (0, 1));
 
-    let (mut faults, mut nodes) = in_force(transfer);
+    let (mut faults, mut nodes) = active(transfer);
     faults.close(late, &mut out);
     assert_eq!(advance(&mut faults, &mut nodes, late), (0, 0));
-    assert_eq!(advance(&mut faults, &mut nodes, late + nanos(EFFECT_PATIENCE)), (0, 1));
+    assert_eq!(advance(&mut faults, &mut nodes, late + nanos(EFFECT_TIMEOUT)), (0, 1));
 }
 
 #[test]
 fn a_group_without_an_effect_outlasts_the_elections_of_a_slow_cluster() {
     let transfer = |id: u32| json!({ "id": id, "kind": "transfer-leader", "at": "0s", "for": "10ms", "targets": ["n2"] });
     let timing = Timing { election_timeout_ms_max: 9_000, ..Timing::default() };
-    for (is_one_granted, last) in [(false, 72_000 * MS), (true, nanos(EFFECT_PATIENCE))] {
+    for (is_one_granted, last) in [(false, 72_000 * MS), (true, nanos(EFFECT_TIMEOUT))] {
         let (mut faults, mut nodes) = all_in_force(&[transfer(1), transfer(2)], &timing);
         if is_one_granted {
             faults.operator.advance(0, Some(0), &mut Vec::new());
             let evidence = faults.operator.answered(0, 1, &Reply::TransferLeaderOk {});
-            faults.operated(evidence, 0, &mut Vec::new());
+            faults.record_evidence(evidence, 0, &mut Vec::new());
         }
         faults.close(0, &mut Vec::new());
         advance(&mut faults, &mut nodes, 0);

@@ -1,4 +1,4 @@
-//! The keeper: a helper process that creates a node's namespaces and opens proxy sockets in them.
+//! The holder: a helper process that creates a node's namespaces and opens proxy sockets in them.
 
 use std::fs::File;
 use std::io;
@@ -14,19 +14,19 @@ use nix::sys::socket::{
 };
 use tracer::{netlink, unshare_as_allowed};
 
-use super::listening;
 use super::request::{Kind, Request, encode_reply};
+use super::sock_diag;
 use crate::host::guardian::send_with;
 
-/// The hidden subcommand of the keeper.
-pub(super) const SUBCOMMAND: &str = "__keeper";
+/// The hidden subcommand of the holder.
+pub(super) const SUBCOMMAND: &str = "__netns-holder";
 
 /// The ends of the veth pair, in the node and the proxy namespace.
 const INSIDE: &str = "eth0";
 const OUTSIDE: &str = "others";
 const PREFIX_LENGTH: u8 = 24;
 
-/// Runs the keeper if `argv[1]` selects it. Call this before starting any thread.
+/// Runs the holder if `argv[1]` selects it. Call this before starting any thread.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut args = std::env::args().skip(1);
     if args.next()? != SUBCOMMAND {
@@ -52,18 +52,18 @@ pub fn try_to_make() -> Result<(), String> {
 }
 
 fn serve(mut harness: UnixStream, own: Ipv4Addr, others: &[Ipv4Addr]) -> ExitCode {
-    let made = match create_namespaces(own, others) {
-        Ok(made) => made,
+    let descriptors = match create_namespaces(own, others) {
+        Ok(descriptors) => descriptors,
         Err((errno, what)) => {
             // The harness reports the error, if it is still running.
             let _ = send_with(harness.as_fd(), &encode_reply(errno as i32, &what), &[]);
             return ExitCode::from(1);
         }
     };
-    if send_with(harness.as_fd(), &encode_reply(0, ""), &made).is_err() {
+    if send_with(harness.as_fd(), &encode_reply(0, ""), &descriptors).is_err() {
         return ExitCode::from(1);
     }
-    drop(made);
+    drop(descriptors);
     while let Ok(Some(request)) = Request::read(&mut harness) {
         let sent = match open(request) {
             Ok(socket) => send_with(harness.as_fd(), &encode_reply(0, ""), &[socket]),
@@ -94,7 +94,7 @@ fn create_namespaces(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 2],
     unshare_as_allowed(network)
         .map_err(|[_, errno]| failed("create a network namespace")(errno))?;
     let inner = namespace()?;
-    let listening = listening::open().map_err(failed("open a sock_diag socket"))?;
+    let sock_diag = sock_diag::open().map_err(failed("open a sock_diag socket"))?;
     nix::sched::unshare(network).map_err(failed("create the proxy namespace"))?;
     let outer = namespace()?;
     netlink::create_veth_pair(OUTSIDE, INSIDE, inner.as_fd())
@@ -110,7 +110,7 @@ fn create_namespaces(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 2],
     }
     netlink::add_address(INSIDE, own, PREFIX_LENGTH).map_err(failed("set the node's address"))?;
     setns(&outer, network).map_err(failed("leave the node's namespace"))?;
-    Ok([inner, listening])
+    Ok([inner, sock_diag])
 }
 
 fn open(request: Request) -> io::Result<OwnedFd> {
@@ -121,16 +121,16 @@ fn open(request: Request) -> io::Result<OwnedFd> {
             listener.set_nonblocking(true)?;
             Ok(listener.into())
         }
-        Kind::Datagrams => {
-            let datagrams = UdpSocket::bind(address)?;
-            datagrams.set_nonblocking(true)?;
-            Ok(datagrams.into())
+        Kind::Udp => {
+            let socket = UdpSocket::bind(address)?;
+            socket.set_nonblocking(true)?;
+            Ok(socket.into())
         }
         Kind::Client => Ok(client_socket(address)?),
     }
 }
 
-/// A bound socket. The harness connects it, so that the keeper never blocks.
+/// A bound socket. The harness connects it, so that the holder never blocks.
 fn client_socket(address: SocketAddrV4) -> nix::Result<OwnedFd> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let client_socket = socket(AddressFamily::Inet, SockType::Stream, flags, None)?;

@@ -1,7 +1,7 @@
-//! Stands in for a node in the network of another one: takes connections there, as long as that node does.
+//! The TCP listeners that represent a peer in a node's proxy namespace.
 //!
-//! While one of the two links is blocked, the kernel drops what arrives at the listener, so that a node that
-//! dials hears nothing, as in a network that is cut.
+//! A listener is open only while the peer listens on that port. While either link is blocked, a
+//! socket filter drops incoming SYNs, so that a connect times out as in a real partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -15,26 +15,27 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::counters::LiveCounters;
 use super::limits;
-use super::netns::World;
+use super::netns::NetNamespace;
 use super::proxy::Proxy;
 
-/// Stands in for all TCP ports of one node.
-pub(super) struct Doors {
-    /// The proxy to a port of that node.
+/// The listeners for all TCP ports of one peer.
+pub(super) struct PeerListeners {
+    /// Creates the proxy to a port of the peer.
     pub(super) proxy: Box<dyn Fn(u16) -> Proxy + Send>,
-    /// The network of the node that dials.
-    pub(super) world: Arc<World>,
-    /// The address that it dials.
+    /// The namespace of the dialling node.
+    pub(super) netns: Arc<NetNamespace>,
+    /// The peer's address.
     pub(super) address: Ipv4Addr,
-    /// The ports on which the node listens that it means to reach.
+    /// The ports on which the peer listens.
     pub(super) ports: watch::Receiver<BTreeSet<u16>>,
     /// The ports of the system file.
     pub(super) declared: BTreeSet<u16>,
 }
 
-impl Doors {
-    /// Keeps a door for each declared port, and for any other while the node listens on it.
-    pub(super) async fn keep(mut self) {
+impl PeerListeners {
+    /// Runs a [`ProxyListener`] for each declared port, and for any other while the peer listens on
+    /// it.
+    pub(super) async fn run(mut self) {
         let (mut tasks, mut open) = (JoinSet::new(), BTreeMap::<u16, AbortHandle>::new());
         loop {
             let mut wanted = self.declared.clone();
@@ -46,13 +47,13 @@ impl Doors {
             open.extract_if(.., |port, _| !wanted.contains(port)).for_each(|(_, it)| it.abort());
             for port in wanted {
                 open.entry(port).or_insert_with(|| {
-                    let door = Door {
+                    let listener = ProxyListener {
                         proxy: Arc::new((self.proxy)(port)),
-                        world: Arc::clone(&self.world),
+                        netns: Arc::clone(&self.netns),
                         address: SocketAddrV4::new(self.address, port),
                         ports: self.ports.clone(),
                     };
-                    tasks.spawn(door.keep())
+                    tasks.spawn(listener.run())
                 });
             }
             while tasks.try_join_next().is_some() {}
@@ -63,35 +64,35 @@ impl Doors {
     }
 }
 
-/// Stands in for one port of a node.
-struct Door {
+/// The listener for one port of a peer.
+struct ProxyListener {
     proxy: Arc<Proxy>,
-    world: Arc<World>,
+    netns: Arc<NetNamespace>,
     address: SocketAddrV4,
     ports: watch::Receiver<BTreeSet<u16>>,
 }
 
-impl Door {
-    /// Opens and closes for ever.
-    async fn keep(mut self) {
+impl ProxyListener {
+    /// Opens and closes the listener whenever the peer does.
+    async fn run(mut self) {
         let port = self.address.port();
         loop {
             if self.ports.wait_for(|ports| ports.contains(&port)).await.is_err() {
                 return;
             }
-            match self.world.listen(self.address).await {
+            match self.netns.listen(self.address).await {
                 Ok(listener) => {
                     let has_closed = async {
                         let _ = self.ports.wait_for(|ports| !ports.contains(&port)).await;
                     };
                     tokio::select! {
                         () = Arc::clone(&self.proxy).accept(&listener) => return,
-                        () = self.proxy.fall_silent(&listener) => return,
+                        () = self.proxy.filter_while_blocked(&listener) => return,
                         () = has_closed => {}
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(address = %self.address, %error, "cannot stand in for a node");
+                    tracing::warn!(address = %self.address, %error, "cannot listen on a peer's address");
                     tokio::time::sleep(limits::ACCEPT_RETRY).await;
                 }
             }
@@ -100,53 +101,55 @@ impl Door {
 }
 
 impl Proxy {
-    /// Silences the listener whenever one of the links is blocked, and counts the SYNs that it drops.
-    async fn fall_silent(&self, listener: &TcpListener) {
+    /// Drops the listener's SYNs while either link is blocked, and counts them.
+    async fn filter_while_blocked(&self, listener: &TcpListener) {
         let mut table = self.shared.table.subscribe();
-        let (mut silenced_by, mut counted) = (None, 0);
+        let (mut filtered_by, mut counted) = (None, 0);
         loop {
             let dropped = drops(listener).unwrap_or(counted);
-            if let Some(fault) = silenced_by {
+            if let Some(fault) = filtered_by {
                 let new = dropped.wrapping_sub(counted).into();
                 LiveCounters::add(&self.shared.counters.of(fault).dials_held, new);
             }
             counted = dropped;
             let blocked_by = {
                 let now = table.borrow_and_update();
-                [&self.forth, &self.back].iter().find_map(|link| now.rules(link.index).blocked_by())
+                [&self.forward, &self.reverse]
+                    .iter()
+                    .find_map(|link| now.rules(link.index).blocked_by())
             };
-            if blocked_by.is_some() != silenced_by.is_some() {
-                silence(listener, blocked_by.is_some());
+            if blocked_by.is_some() != filtered_by.is_some() {
+                drop_incoming(listener, blocked_by.is_some());
             }
-            silenced_by = blocked_by;
+            filtered_by = blocked_by;
             tokio::select! {
                 changed = table.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(limits::DROPPED_SYN_POLL), if silenced_by.is_some() => {}
+                () = tokio::time::sleep(limits::DROPPED_SYN_POLL), if filtered_by.is_some() => {}
             }
         }
     }
 }
 
-/// Has the kernel drop every packet that arrives at a socket, or none any more; see socket(7).
-/// Returns whether it succeeded.
-pub(super) fn silence(socket: &impl AsRawFd, is_silent: bool) -> bool {
+/// Attaches or detaches a socket filter that drops every incoming packet; see socket(7). Returns
+/// whether it succeeded.
+pub(super) fn drop_incoming(socket: &impl AsRawFd, drops_all: bool) -> bool {
     // One instruction: return 0, the number of bytes to keep.
     let mut drop_all =
         [libc::sock_filter { code: (libc::BPF_RET | libc::BPF_K) as u16, jt: 0, jf: 0, k: 0 }];
     let program = libc::sock_fprog { len: 1, filter: drop_all.as_mut_ptr() };
     let none: libc::c_int = 0;
-    let (option, value, length) = match is_silent {
+    let (option, value, length) = match drops_all {
         true => (libc::SO_ATTACH_FILTER, (&raw const program).cast(), size_of_val(&program)),
         false => (libc::SO_DETACH_FILTER, (&raw const none).cast(), size_of_val(&none)),
     };
     let length = length as libc::socklen_t;
-    // SAFETY: the kernel reads `length` bytes behind `value`, and the instruction that the program points to;
-    // all of them live until the call returns.
+    // SAFETY: the kernel reads `length` bytes at `value`, and the instruction that `program` points
+    // to. Both outlive the call.
     let set =
         unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, option, value, length) };
     if set != 0 {
-        // Dials then wait behind an accepted connection, as on loopback.
-        tracing::warn!(error = %std::io::Error::last_os_error(), "cannot silence a socket");
+        // Connects then succeed and stall, as with the loopback proxies.
+        tracing::warn!(error = %std::io::Error::last_os_error(), "cannot change a socket filter");
     }
     set == 0
 }

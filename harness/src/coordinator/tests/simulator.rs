@@ -1,5 +1,5 @@
-//! A simulated world: a driver in virtual time that plays nodes, their processes, and a store that
-//! is linearizable whatever goes wrong. Everything it does is drawn from a seed.
+//! A simulated driver in virtual time. It models the nodes' processes and a store that is always
+//! linearizable, and draws all of its behaviour from a seed.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
 
@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 use workloads::Settings;
 use workloads::random::{Draw, Stream};
 
-use super::judge::Judge;
+use super::auditor::Auditor;
 use super::register;
 use crate::coordinator::event::{Action, Ending, Event, Nanos, Note, Report};
 use crate::coordinator::{Coordinator, Plan};
@@ -24,27 +24,27 @@ use crate::net::FaultCounters;
 
 pub const MS: Nanos = 1_000_000;
 const NODES: usize = 5;
-/// Number of clients; the operator speaks as the one after the last.
+/// The number of clients, and so the operator's client index.
 pub const CLIENTS: usize = 4;
 
-/// What goes wrong beyond faults.
+/// The options of a simulated run: malfunctions other than faults, each with its start time.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Mishaps {
-    /// The user stops the run then.
+pub struct SimOptions {
+    /// The user interrupts the run.
     pub interrupt_at: Option<Nanos>,
-    /// The harness fails then.
+    /// The harness fails.
     pub harness_fails_at: Option<Nanos>,
-    /// A client no longer reports the ends of its tries from then on.
+    /// Client 0 stops reporting the ends of its attempts.
     pub client_wedged_at: Option<Nanos>,
-    /// Starts are no longer reported from then on.
+    /// Starts are no longer reported.
     pub starts_lost_at: Option<Nanos>,
-    /// No process ends from then on, whatever it is sent.
+    /// Processes ignore SIGTERM and SIGKILL.
     pub immortal_at: Option<Nanos>,
-    /// SIGCONT does nothing from then on.
+    /// SIGCONT has no effect.
     pub continue_lost_at: Option<Nanos>,
-    /// A node ends by itself then.
+    /// Node n2 exits by itself.
     pub node_exits_at: Option<Nanos>,
-    /// Nodes that were restarted are never heard of again.
+    /// Restarted nodes never answer.
     pub never_recovers: bool,
     /// No node ever leads, and the system is of this family.
     pub leaderless: Option<&'static str>,
@@ -54,26 +54,26 @@ pub struct Mishaps {
     pub rate: Option<f64>,
 }
 
-/// A process as it is, not as the coordinator knows it.
+/// The true state of a process, which the coordinator learns with a delay.
 #[derive(Clone, Debug)]
 pub struct Process {
     pub incarnation: u32,
     pub stopped: bool,
-    /// Dead; the coordinator does not know yet.
+    /// It has exited, and the exit is not reported yet.
     pub dead: bool,
 }
 
 #[derive(Debug)]
 enum Due {
     Coordinator(Event),
-    /// A request takes effect in the store, and is answered (if its try is still waited for).
+    /// A request takes effect in the store, and is answered after `answer_after`.
     Serve {
         client: usize,
         msg_id: u64,
         request: Request,
         answer_after: Option<Nanos>,
     },
-    /// A try ends so, if it is still waited for.
+    /// An attempt ends with this event, unless it has ended already.
     End(usize, u64, Event),
     Die {
         node: NodeId,
@@ -108,35 +108,35 @@ impl Ord for Entry {
     }
 }
 
-/// What came of a simulated run.
-pub struct Done {
+/// The result of a simulated run.
+pub struct RunResult {
     pub ending: Ending,
     pub at: Nanos,
-    pub judge: Judge,
-    /// Every action with its time, as text, if it was asked for.
+    pub auditor: Auditor,
+    /// Every action with its time, if `keep_log` is set.
     pub log: Vec<String>,
 }
 
-pub struct World {
+pub struct Simulator {
     pub coordinator: Coordinator,
     now: Nanos,
     seq: u64,
     queue: BinaryHeap<Entry>,
     random: Stream,
     draws: u64,
-    mishaps: Mishaps,
+    options: SimOptions,
     pub processes: BTreeMap<NodeId, Process>,
     waiting: HashMap<usize, u64>,
     store: BTreeMap<String, Json>,
-    /// Who votes.
+    /// The voters.
     members: Vec<NodeId>,
-    /// How far nodes were when they left.
+    /// The applied index of each removed node at its removal.
     left_at: BTreeMap<NodeId, u64>,
     applied: u64,
     healed: bool,
-    /// Nodes whose files were damaged, and who have not started with them yet.
+    /// Nodes with corrupted files that no incarnation has accepted yet.
     damaged: BTreeSet<NodeId>,
-    judge: Judge,
+    auditor: Auditor,
     log: Vec<String>,
     ending: Option<Ending>,
 }
@@ -163,7 +163,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         moments: nemesis::moments::of_family("raft"),
         family: &checker::families::raft::FAMILY,
         is_focused: false,
-        has_relays: true,
+        has_rolling_crashes: true,
         heuristics: Default::default(),
         min_ok: 0,
         aim: Default::default(),
@@ -171,7 +171,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         confirmation: None,
         clock_errors_max: BTreeMap::new(),
         can_halt: true,
-        is_exact: true,
+        is_deterministic: true,
         script: Vec::new(),
         operations: Vec::new(),
         pace: Pace {
@@ -188,25 +188,25 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         membership: None,
         upgrade_hook: None,
         retry_safe: false,
-        tells_replicas: false,
+        has_local_reads: false,
         timing: Timing::default(),
         workload: register(&settings),
     }
 }
 
-impl World {
-    pub fn run(seed: u64, length_s: u64, mishaps: Mishaps) -> Done {
-        let mut plan = plan(seed, length_s, mishaps.rate);
+impl Simulator {
+    pub fn run(seed: u64, length_s: u64, options: SimOptions) -> RunResult {
+        let mut plan = plan(seed, length_s, options.rate);
         plan.family =
-            mishaps.leaderless.and_then(checker::families::by_name).unwrap_or(plan.family);
-        let world = World {
+            options.leaderless.and_then(checker::families::by_name).unwrap_or(plan.family);
+        let simulator = Simulator {
             coordinator: Coordinator::new(plan),
             now: 0,
             seq: 0,
             queue: BinaryHeap::new(),
             random: Stream::new(seed, "world"),
             draws: 0,
-            mishaps,
+            options,
             processes: BTreeMap::new(),
             waiting: HashMap::new(),
             store: BTreeMap::new(),
@@ -215,31 +215,31 @@ impl World {
             applied: 0,
             healed: false,
             damaged: BTreeSet::new(),
-            judge: Judge::default(),
+            auditor: Auditor::default(),
             log: Vec::new(),
             ending: None,
         };
-        world.go()
+        simulator.run_to_end()
     }
 
-    fn go(mut self) -> Done {
+    fn run_to_end(mut self) -> RunResult {
         for node in 1..=NODES {
             let node = NodeId::new(format!("n{node}"));
-            self.later(node.as_str().len() as Nanos, Due::Poll(node));
+            self.schedule(node.as_str().len() as Nanos, Due::Poll(node));
         }
-        if let Some(at) = self.mishaps.interrupt_at {
-            self.later(at, Due::Coordinator(Event::Interrupted));
+        if let Some(at) = self.options.interrupt_at {
+            self.schedule(at, Due::Coordinator(Event::Interrupted));
         }
-        if let Some(at) = self.mishaps.harness_fails_at {
-            self.later(at, Due::Coordinator(Event::HarnessFailed("a test".into())));
+        if let Some(at) = self.options.harness_fails_at {
+            self.schedule(at, Due::Coordinator(Event::HarnessFailed("a test".into())));
         }
-        if let Some(at) = self.mishaps.node_exits_at {
+        if let Some(at) = self.options.node_exits_at {
             let (node, status) = (NodeId::new("n2"), ExitStatus::Code { code: 101 });
             let die = Due::Die { node, incarnation: u32::MAX, status, by_us: false };
-            self.later(at, die);
+            self.schedule(at, die);
         }
         let first = self.coordinator.begin(0);
-        self.carry_out(first);
+        self.execute(first);
         while self.ending.is_none() {
             let wakeup = self.coordinator.next_wakeup(self.now);
             let next = self.queue.peek().map(|entry| entry.0);
@@ -247,19 +247,24 @@ impl World {
                 (Some(wakeup), next) if next.is_none_or(|next| wakeup <= next) => {
                     assert!(wakeup > self.now, "a wakeup in the past: the driver would spin");
                     self.now = wakeup;
-                    self.hand_over(Event::Wakeup);
+                    self.deliver(Event::Wakeup);
                 }
                 (_, Some(_)) => {
                     let Entry(at, _, due) = self.queue.pop().unwrap();
                     self.now = at;
-                    self.happen(due);
+                    self.process_due(due);
                 }
                 (_, None) => panic!("nothing is due: the run hangs"),
             }
             assert!(self.now < 1_000_000 * MS, "the run does not end");
         }
-        self.judge.finish(self.ending.as_ref().unwrap());
-        Done { ending: self.ending.unwrap(), at: self.now, judge: self.judge, log: self.log }
+        self.auditor.finish(self.ending.as_ref().unwrap());
+        RunResult {
+            ending: self.ending.unwrap(),
+            at: self.now,
+            auditor: self.auditor,
+            log: self.log,
+        }
     }
 
     fn draw(&mut self) -> Draw {
@@ -267,7 +272,7 @@ impl World {
         self.random.at(self.draws)
     }
 
-    fn later(&mut self, after: Nanos, due: Due) {
+    fn schedule(&mut self, after: Nanos, due: Due) {
         self.seq += 1;
         self.queue.push(Entry(self.now + after, self.seq, due));
     }
@@ -276,10 +281,10 @@ impl World {
         at.is_some_and(|at| self.now >= at)
     }
 
-    fn hand_over(&mut self, event: Event) {
+    fn deliver(&mut self, event: Event) {
         let mut events = std::collections::VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
-            self.judge.event(&event);
+            self.auditor.event(&event);
             let actions = self.coordinator.handle(self.now, event);
             for action in &actions {
                 if let Action::Count(fault) = action {
@@ -288,39 +293,39 @@ impl World {
                     events.push_back(Event::Counted { fault: *fault, counters });
                 }
             }
-            self.carry_out(actions);
+            self.execute(actions);
             if self.ending.is_none() {
                 let wakeup = self.coordinator.next_wakeup(self.now);
-                assert!(wakeup.is_none_or(|at| at > self.now), "something due was not done");
+                assert!(wakeup.is_none_or(|at| at > self.now), "a due timer was not handled");
             }
         }
     }
 
-    fn carry_out(&mut self, actions: Vec<Action>) {
+    fn execute(&mut self, actions: Vec<Action>) {
         for action in actions {
-            if self.mishaps.keep_log {
+            if self.options.keep_log {
                 self.log.push(format!("{} {action:?}", self.now));
             }
-            self.judge.action(&action, &self.processes, self.now);
+            self.auditor.action(&action, &self.processes, self.now);
             match action {
                 Action::Start { node, incarnation } => self.start(node, incarnation),
                 Action::Signal { node, incarnation, signal } => {
                     self.signal(node, incarnation, signal);
                 }
-                Action::Try { client, node, msg_id, request: AnyRequest::Known(request) } => {
+                Action::Attempt { client, node, msg_id, request: AnyRequest::Known(request) } => {
                     self.waiting.insert(client, msg_id);
                     self.attempt(client, node, msg_id, request);
                 }
-                Action::Try { request, .. } => panic!("registers need no {request:?}"),
+                Action::Attempt { request, .. } => panic!("registers need no {request:?}"),
                 Action::Abandon { client, msg_id } => {
                     let why = "timeout".to_owned();
-                    let sent = self.judge.was_sent(client, msg_id);
-                    let ended = Event::TryEnded { client, msg_id, sent, why };
+                    let sent = self.auditor.was_sent(client, msg_id);
+                    let ended = Event::AttemptEnded { client, msg_id, sent, why };
                     let after = self.draw().below(2) * MS / 10;
-                    self.later(after, Due::End(client, msg_id, ended));
+                    self.schedule(after, Due::End(client, msg_id, ended));
                 }
                 Action::Halt { node, incarnation, .. } => {
-                    // One that is stopped, or has nothing to do, never comes to its halt.
+                    // A paused or idle node never reaches its crash point.
                     let comes = self.draw().chance(0.8);
                     let process = self.alive(&node, incarnation);
                     if comes && process.is_some_and(|process| !process.stopped) {
@@ -328,7 +333,7 @@ impl World {
                     }
                 }
                 Action::SetClock { node, clock } => {
-                    self.later(0, Due::Coordinator(Event::ClockSet { node, clock }));
+                    self.schedule(0, Due::Coordinator(Event::ClockSet { node, clock }));
                 }
                 Action::FailDisk { node, id: fault, .. } => {
                     let incarnation = self.processes.get(&node).map_or(0, |it| it.incarnation);
@@ -340,7 +345,7 @@ impl World {
                         file,
                         is_error,
                     };
-                    self.later(0, Due::Coordinator(Event::DiskHits(vec![hit])));
+                    self.schedule(0, Due::Coordinator(Event::DiskHits(vec![hit])));
                 }
                 Action::HealDisks(_) | Action::Excuse { .. } | Action::Supervise { .. } => {}
                 Action::Damage { node, fault, .. } => {
@@ -349,15 +354,15 @@ impl World {
                         self.damaged.insert(node.clone());
                     }
                     let damaged = Event::Damaged { node, fault, what };
-                    self.later(0, Due::Coordinator(damaged));
+                    self.schedule(0, Due::Coordinator(damaged));
                 }
                 Action::PrepareRestart { .. } => unreachable!("the plan has no `membership`"),
-                Action::Mend(node) => {
+                Action::Repair(node) => {
                     self.damaged.remove(&node);
                 }
                 Action::Note(Note::Healed) => {
                     self.healed = true;
-                    self.later(50 * MS, Due::Probe);
+                    self.schedule(50 * MS, Due::Probe);
                 }
                 Action::Finish(ending) => {
                     assert!(self.ending.is_none(), "finished twice");
@@ -368,26 +373,26 @@ impl World {
         }
     }
 
-    fn happen(&mut self, due: Due) {
+    fn process_due(&mut self, due: Due) {
         match due {
             Due::Coordinator(event) => {
                 if let Event::Exited { node, .. } = &event {
                     self.processes.remove(node);
                 }
-                self.hand_over(event);
+                self.deliver(event);
             }
             Due::Serve { client, msg_id, request, answer_after } => {
                 let reply = self.serve(&request).into();
                 if let Some(after) = answer_after {
                     let answer = Event::Answered { client, msg_id, reply };
-                    self.later(after, Due::End(client, msg_id, answer));
+                    self.schedule(after, Due::End(client, msg_id, answer));
                 }
             }
             Due::End(client, msg_id, event) => {
-                let is_wedged = client == 0 && self.is_past(self.mishaps.client_wedged_at);
+                let is_wedged = client == 0 && self.is_past(self.options.client_wedged_at);
                 if self.waiting.get(&client) == Some(&msg_id) && !is_wedged {
                     self.waiting.remove(&client);
-                    self.hand_over(event);
+                    self.deliver(event);
                 }
             }
             Due::Die { node, incarnation, status, by_us } => {
@@ -397,38 +402,38 @@ impl World {
                 if let Some(process) = self.alive(&node, incarnation)
                     && process.stopped
                 {
-                    self.hand_over(Event::Stopped { node, incarnation, state: 'T' });
+                    self.deliver(Event::Stopped { node, incarnation, state: 'T' });
                 }
             }
             Due::Poll(node) => {
-                self.later(100 * MS, Due::Poll(node.clone()));
-                self.tell(&node);
+                self.schedule(100 * MS, Due::Poll(node.clone()));
+                self.emit_trigger_events(&node);
                 let report = self.report(&node);
                 let incarnation = self.processes.get(&node).map_or(0, |p| p.incarnation);
-                self.hand_over(Event::Polled { node, incarnation, report });
+                self.deliver(Event::Polled { node, incarnation, report });
             }
             Due::Probe => {
-                self.later(50 * MS, Due::Probe);
-                self.hand_over(Event::Probed { late: MS });
+                self.schedule(50 * MS, Due::Probe);
+                self.deliver(Event::Probed { late: MS });
             }
         }
     }
 
-    /// What triggers wait for happens all the time.
-    fn tell(&mut self, node: &NodeId) {
+    /// Reports a random event of each type that triggers wait for.
+    fn emit_trigger_events(&mut self, node: &NodeId) {
         let armed = self.coordinator.armed();
         let mut draw = self.draw();
         let late = draw.below(2) * MS;
         if armed.traces {
             let ev = *draw.pick(&["leader", "commit", "synced", "append", "hard"]).unwrap();
             let event = serde_json::json!({ "ev": ev, "vote": "n1", "seq": 0 });
-            self.hand_over(Event::Traced { node: node.clone(), event, late });
+            self.deliver(Event::Traced { node: node.clone(), event, late });
         }
         if armed.messages {
             let kind = *draw.pick(&["request_vote", "append_entries", "vote"]).unwrap();
             let point = if draw.chance(0.5) { Point::Sent } else { Point::Arriving };
             let (src, dest) = (node.clone(), NodeId::new("n3"));
-            self.hand_over(Event::Message { src, dest, kind: kind.into(), point, late });
+            self.deliver(Event::Message { src, dest, kind: kind.into(), point, late });
         }
     }
 
@@ -445,16 +450,16 @@ impl World {
                 true => {
                     let status = ExitStatus::Code { code: 1 };
                     let refuse = Due::Die { node: node.clone(), incarnation, status, by_us: false };
-                    self.later(MS, refuse);
+                    self.schedule(MS, refuse);
                 }
                 false => drop(self.damaged.remove(&node)),
             }
         }
-        if !self.is_past(self.mishaps.starts_lost_at) {
-            // The process is there before the coordinator hears of it.
+        if !self.is_past(self.options.starts_lost_at) {
+            // The start is reported with a delay.
             let after = self.draw().range(1..40) * MS;
             let pid = Some(1);
-            self.later(after, Due::Coordinator(Event::Started { node, incarnation, pid }));
+            self.schedule(after, Due::Coordinator(Event::Started { node, incarnation, pid }));
         }
     }
 
@@ -466,19 +471,19 @@ impl World {
         }
         process.dead = true;
         let incarnation = process.incarnation;
-        // Never before its start has been reported; now and then the kernel takes its time.
+        // The exit is reported after the start, and occasionally much later.
         let draw = &mut self.draw();
         let after = if draw.chance(0.05) { 2_500 * MS } else { draw.range(41..60) * MS };
         let (excuse, log_tail) = (None, Vec::new());
         let exited =
             Event::Exited { node, incarnation, status, by_us, excuse, culprit: None, log_tail };
-        self.later(after, Due::Coordinator(exited));
+        self.schedule(after, Due::Coordinator(exited));
     }
 
     fn signal(&mut self, node: NodeId, incarnation: u32, signal: NodeSignal) {
-        let is_immortal = self.is_past(self.mishaps.immortal_at);
+        let is_immortal = self.is_past(self.options.immortal_at);
         let mut draw = self.draw();
-        let cont_lost = self.is_past(self.mishaps.continue_lost_at);
+        let cont_lost = self.is_past(self.options.continue_lost_at);
         let Some(process) = self.alive(&node, incarnation) else { return };
         match signal {
             NodeSignal::Kill | NodeSignal::Terminate if is_immortal => {}
@@ -490,25 +495,25 @@ impl World {
             NodeSignal::Terminate => {
                 let status = ExitStatus::Code { code: 0 };
                 let die = Due::Die { node, incarnation, status, by_us: true };
-                self.later(draw.range(1..100) * MS, die);
+                self.schedule(draw.range(1..100) * MS, die);
             }
             NodeSignal::Stop => {
                 process.stopped = true;
                 let after = if draw.chance(0.1) { 700 * MS } else { draw.range(1..5) * MS };
-                self.later(after, Due::Freeze { node, incarnation });
+                self.schedule(after, Due::Freeze { node, incarnation });
             }
             NodeSignal::Continue if cont_lost => {}
             NodeSignal::Continue => {
                 process.stopped = false;
                 let continued = Event::Continued { node, incarnation };
-                self.later(MS, Due::Coordinator(continued));
+                self.schedule(MS, Due::Coordinator(continued));
             }
         }
     }
 
     fn is_awake(&self, node: &NodeId) -> bool {
         self.processes.get(node).is_some_and(|process| {
-            let is_lost = self.mishaps.never_recovers && process.incarnation > 0;
+            let is_lost = self.options.never_recovers && process.incarnation > 0;
             !process.dead && !process.stopped && !is_lost
         })
     }
@@ -520,15 +525,15 @@ impl World {
             return Report::Silent;
         }
         let leader = awake.first().filter(|_| awake.len() * 2 > NODES).map(|&id| id.clone());
-        let leader = leader.filter(|_| self.mishaps.leaderless.is_none());
+        let leader = leader.filter(|_| self.options.leaderless.is_none());
         let role = if leader.as_ref() == Some(node) { "leader" } else { "follower" };
-        // A node that has left does not learn what was committed since.
+        // A removed node does not learn of later commits.
         let applied = self.left_at.get(node).copied().unwrap_or(self.applied);
         let commit = applied;
         Report::Status(Status { role: role.into(), term: 1, leader, commit, applied })
     }
 
-    /// A request takes effect, all at once.
+    /// Applies a request atomically.
     fn serve(&mut self, request: &Request) -> Reply {
         let absent = || Reply::Error {
             code: error_code::KEY_DOES_NOT_EXIST,
@@ -569,69 +574,69 @@ impl World {
         }
     }
 
-    /// One try, with everything that can happen to it.
+    /// Simulates one attempt, with a random fate.
     fn attempt(&mut self, client: usize, node: NodeId, msg_id: u64, request: Request) {
         let mut draw = self.draw();
         let latency = draw.range(1..20) * MS;
         let ended = |sent| {
             let why = "broken".to_owned();
-            Due::End(client, msg_id, Event::TryEnded { client, msg_id, sent, why })
+            Due::End(client, msg_id, Event::AttemptEnded { client, msg_id, sent, why })
         };
         let error = |code, leader| {
             let reply = Reply::Error { code, text: String::new(), leader }.into();
             Due::End(client, msg_id, Event::Answered { client, msg_id, reply })
         };
         if self.processes.get(&node).is_none_or(|process| process.dead) {
-            self.judge.not_sent(client, msg_id);
-            return self.later(MS / 5, ended(false));
+            self.auditor.not_sent(client, msg_id);
+            return self.schedule(MS / 5, ended(false));
         }
         let has_majority = self.processes.keys().filter(|&n| self.is_awake(n)).count() * 2 > NODES;
         let fate = if self.is_awake(&node) && has_majority { draw.below(100) } else { 99 };
         let serve =
             |answer_after| Due::Serve { client, msg_id, request: request.clone(), answer_after };
         match fate {
-            0..70 => self.later(latency, serve(Some(latency))),
+            0..70 => self.schedule(latency, serve(Some(latency))),
             70..82 => {
                 // A hint may be right, wrong, or name no node.
                 let hint = draw.below(NODES as u64 + 2);
                 let leader = (hint > 0).then(|| NodeId::new(format!("n{hint}")));
-                self.judge.refused(client, msg_id);
-                self.later(latency, error(error_code::TEMPORARILY_UNAVAILABLE, leader));
+                self.auditor.refused(client, msg_id);
+                self.schedule(latency, error(error_code::TEMPORARILY_UNAVAILABLE, leader));
             }
             82..84 => {
-                self.judge.refused(client, msg_id);
-                self.later(latency, error(error_code::ABORT, None));
+                self.auditor.refused(client, msg_id);
+                self.schedule(latency, error(error_code::ABORT, None));
             }
             84..86 => {
-                self.later(latency * 3, serve(None));
-                self.later(latency, error(error_code::CRASH, None));
+                self.schedule(latency * 3, serve(None));
+                self.schedule(latency, error(error_code::CRASH, None));
             }
             86..88 => {
-                self.judge.not_sent(client, msg_id);
-                self.later(latency, ended(false));
+                self.auditor.not_sent(client, msg_id);
+                self.schedule(latency, ended(false));
             }
-            88..90 => self.later(latency, ended(true)),
+            88..90 => self.schedule(latency, ended(true)),
             90..92 => {
-                // Lost to the client, and done all the same: now, or much later.
-                self.later(latency, ended(true));
+                // The client sees an error, but the request takes effect, at once or much later.
+                self.schedule(latency, ended(true));
                 let after = if draw.chance(0.5) { latency / 2 } else { 700 * MS };
-                self.later(after, serve(None));
+                self.schedule(after, serve(None));
             }
             92..93 => {
                 let reply = Reply::InitOk {}.into();
                 let answer = Event::Answered { client, msg_id, reply };
-                self.later(latency, Due::End(client, msg_id, answer));
+                self.schedule(latency, Due::End(client, msg_id, answer));
             }
             93..94 => {
                 let what = "nonsense".to_owned();
                 let breached = Event::Breached { node, what };
-                self.later(latency, Due::Coordinator(breached));
-                self.later(latency, ended(true));
+                self.schedule(latency, Due::Coordinator(breached));
+                self.schedule(latency, ended(true));
             }
-            // An answer in a race with the client's patience.
-            94..96 => self.later(150 * MS, serve(Some(150 * MS))),
-            // No answer: done at some time, or never.
-            _ if draw.chance(0.5) => self.later(draw.range(100..2_000) * MS, serve(None)),
+            // The reply races with the client's timeout.
+            94..96 => self.schedule(150 * MS, serve(Some(150 * MS))),
+            // No reply. The request takes effect later, or never.
+            _ if draw.chance(0.5) => self.schedule(draw.range(100..2_000) * MS, serve(None)),
             _ => {}
         }
     }

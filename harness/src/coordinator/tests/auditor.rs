@@ -1,4 +1,4 @@
-//! Looks at everything the coordinator asks for, and knows what is wrong.
+//! Checks the coordinator's invariants on every event and action of a simulated run.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -11,11 +11,11 @@ use results::fault_log::{FaultEvent, FaultOp};
 use results::history::json_to_value;
 use workloads::Outcome;
 
-use super::world::{CLIENTS, Process};
+use super::simulator::{CLIENTS, Process};
 use crate::coordinator::event::{Action, Complete, Ending, Event, Invoke, Nanos, Note, Recovery};
 use crate::host::guardian::NodeSignal;
 
-/// What became of a try, as the world knows.
+/// The true fate of an attempt, known to the simulator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     /// It may have had an effect.
@@ -25,30 +25,30 @@ enum Fate {
 }
 
 #[derive(Default)]
-pub struct Judge {
+pub struct Auditor {
     history: HistoryBuilder,
     line: u64,
     pub invoked: u64,
     pub completed: u64,
     pub totals: BTreeMap<&'static str, u64>,
-    /// The operation open at each client: its process and tries.
+    /// The pending operation of each client: its process and message ids.
     open: HashMap<usize, (i64, Vec<u64>)>,
-    /// The try under way at each client.
-    under_way: HashMap<usize, u64>,
+    /// The attempt in flight of each client.
+    in_flight: HashMap<usize, u64>,
     last_msg_id: HashMap<usize, u64>,
-    /// Processes that ended with an unknown outcome.
+    /// Processes that ended with an indeterminate operation.
     retired: BTreeSet<i64>,
     fates: HashMap<(usize, u64), Fate>,
     incarnations: HashMap<NodeId, u32>,
-    in_force: BTreeSet<u64>,
+    active: BTreeSet<u64>,
     links: BTreeSet<u64>,
-    /// The fault whose actions come now, and whether a flush has come since it was recorded.
+    /// The fault that is being injected, and whether its record has been flushed.
     acting: Option<(u64, bool)>,
-    /// Who was signalled for which fault, and has not shown it.
-    struck: BTreeMap<NodeId, BTreeSet<u64>>,
-    frozen: BTreeMap<NodeId, BTreeSet<u64>>,
-    /// Evidence that must come with the actions that follow an event.
-    owed: BTreeSet<(u64, NodeId)>,
+    /// For each node, the faults whose SIGKILL or SIGSTOP is not confirmed yet.
+    killed: BTreeMap<NodeId, BTreeSet<u64>>,
+    paused: BTreeMap<NodeId, BTreeSet<u64>>,
+    /// Evidence that the actions for the current event must record.
+    expected_evidence: BTreeSet<(u64, NodeId)>,
     pub effective: BTreeMap<String, u64>,
     pub invokes_at: Vec<Nanos>,
     pub recovery: Option<Recovery>,
@@ -56,7 +56,7 @@ pub struct Judge {
     pub exits: Vec<(NodeId, Option<String>)>,
 }
 
-impl Judge {
+impl Auditor {
     pub fn not_sent(&mut self, client: usize, msg_id: u64) {
         self.fates.insert((client, msg_id), Fate::NotSent);
     }
@@ -70,30 +70,34 @@ impl Judge {
     }
 
     pub fn event(&mut self, event: &Event) {
-        assert!(self.owed.is_empty(), "evidence never recorded: {:?}", self.owed);
-        // What a fault does, it does at once; later signals are not its doing.
+        assert!(
+            self.expected_evidence.is_empty(),
+            "evidence never recorded: {:?}",
+            self.expected_evidence
+        );
+        // A fault acts at its injection. Signals after the next event have other causes.
         self.acting = None;
         match event {
-            Event::Answered { client, msg_id, .. } | Event::TryEnded { client, msg_id, .. } => {
-                assert_eq!(self.under_way.remove(client), Some(*msg_id));
-                // A refusal that a timeout overtook proves nothing to the client.
-                if matches!(event, Event::TryEnded { sent: true, .. }) {
+            Event::Answered { client, msg_id, .. } | Event::AttemptEnded { client, msg_id, .. } => {
+                assert_eq!(self.in_flight.remove(client), Some(*msg_id));
+                // If the attempt timed out first, the client never saw the refusal.
+                if matches!(event, Event::AttemptEnded { sent: true, .. }) {
                     self.fates.insert((*client, *msg_id), Fate::Open);
                 }
             }
             Event::Exited { node, by_us, .. } => {
-                let struck = self.struck.remove(node).unwrap_or_default();
-                self.frozen.remove(node);
+                let killed = self.killed.remove(node).unwrap_or_default();
+                self.paused.remove(node);
                 if *by_us {
-                    self.owed.extend(struck.into_iter().map(|id| (id, node.clone())));
+                    self.expected_evidence.extend(killed.into_iter().map(|id| (id, node.clone())));
                 }
             }
             Event::Stopped { node, .. } => {
-                let frozen = self.frozen.remove(node).unwrap_or_default();
-                self.owed.extend(frozen.into_iter().map(|id| (id, node.clone())));
+                let paused = self.paused.remove(node).unwrap_or_default();
+                self.expected_evidence.extend(paused.into_iter().map(|id| (id, node.clone())));
             }
             Event::Continued { node, .. } => {
-                self.frozen.remove(node);
+                self.paused.remove(node);
             }
             _ => {}
         }
@@ -121,16 +125,16 @@ impl Judge {
             Action::Damage { node, .. } => {
                 assert!(processes.get(node).is_none_or(|process| process.dead), "{node} is up");
             }
-            Action::Mend(_) | Action::PrepareRestart { .. } => {}
+            Action::Repair(_) | Action::PrepareRestart { .. } => {}
             Action::SetClock { .. } => {
                 assert!(self.acting.is_none_or(|(_, flushed)| flushed), "clock before its record");
             }
-            Action::Try { client, msg_id, .. } => {
+            Action::Attempt { client, msg_id, .. } => {
                 match self.open.get_mut(client) {
-                    Some((_, tries)) => tries.push(*msg_id),
-                    None => assert_eq!(*client, CLIENTS, "a try belongs to an operation"),
+                    Some((_, attempts)) => attempts.push(*msg_id),
+                    None => assert_eq!(*client, CLIENTS, "an attempt belongs to an operation"),
                 }
-                assert!(self.under_way.insert(*client, *msg_id).is_none(), "two tries at once");
+                assert!(self.in_flight.insert(*client, *msg_id).is_none(), "two attempts at once");
                 let last = self.last_msg_id.insert(*client, *msg_id);
                 assert!(last.is_none_or(|last| last < *msg_id), "a message id was used again");
                 self.fates.insert((*client, *msg_id), Fate::Open);
@@ -138,7 +142,7 @@ impl Judge {
             Action::PublishLinks(table) => {
                 let rules = table.iter().flat_map(|(_, rules)| rules);
                 self.links = rules.map(|rule| u64::from(rule.fault.0)).collect();
-                assert!(self.links.is_subset(&self.in_force), "rules of a healed fault");
+                assert!(self.links.is_subset(&self.active), "rules of a healed fault");
                 if let Some((fault, flushed)) = self.acting {
                     assert!(flushed || !self.links.contains(&fault), "fault before its record");
                 }
@@ -165,7 +169,7 @@ impl Judge {
             NodeSignal::Kill | NodeSignal::Stop => {
                 assert!(flushed, "fault {fault} before its record");
                 let hit =
-                    if signal == NodeSignal::Kill { &mut self.struck } else { &mut self.frozen };
+                    if signal == NodeSignal::Kill { &mut self.killed } else { &mut self.paused };
                 hit.entry(node.clone()).or_default().insert(fault);
             }
             NodeSignal::Continue | NodeSignal::Terminate => {}
@@ -176,17 +180,20 @@ impl Judge {
         self.acting = None;
         match event.op {
             FaultOp::Inject => {
-                assert!(self.in_force.insert(event.id));
+                assert!(self.active.insert(event.id));
                 self.acting = Some((event.id, false));
             }
             FaultOp::Heal => {
-                assert!(self.in_force.remove(&event.id), "healed and not in force");
-                assert!(!self.links.contains(&event.id), "healed with rules in force");
+                assert!(self.active.remove(&event.id), "healed but not active");
+                assert!(!self.links.contains(&event.id), "healed with active rules");
             }
             FaultOp::Evidence => {
                 if let Some(node) = event.evidence.get("node") {
                     let node = NodeId::new(node.as_str().unwrap());
-                    assert!(self.owed.remove(&(event.id, node)), "it did not do that: {event:?}");
+                    assert!(
+                        self.expected_evidence.remove(&(event.id, node)),
+                        "unfounded evidence: {event:?}"
+                    );
                 }
                 if event.shows_effect() {
                     *self.effective.entry(event.fault.clone()).or_default() += 1;
@@ -200,8 +207,8 @@ impl Judge {
         match note {
             Note::Healed => {
                 self.healed = true;
-                assert!(self.in_force.is_empty() && self.links.is_empty());
-                assert!(self.struck.values().all(BTreeSet::is_empty), "{:?}", self.struck);
+                assert!(self.active.is_empty() && self.links.is_empty());
+                assert!(self.killed.values().all(BTreeSet::is_empty), "{:?}", self.killed);
                 for (node, process) in processes {
                     assert!(!process.stopped, "{node} is stopped");
                 }
@@ -262,9 +269,9 @@ impl Judge {
             .find(|(_, (process, _))| *process == complete.process)
             .expect("the operation is open")
             .0;
-        let (_, tries) = self.open.remove(&client).unwrap();
-        assert!(!self.under_way.contains_key(&client), "ended with a try under way");
-        assert_eq!(tries, complete.msg_ids);
+        let (_, attempts) = self.open.remove(&client).unwrap();
+        assert!(!self.in_flight.contains_key(&client), "completed with an attempt in flight");
+        assert_eq!(attempts, complete.msg_ids);
         let Complete { process, f, key, value, outcome, .. } = complete;
         let (kind, value, failure) = match outcome {
             Outcome::Ok(value) => (EventKind::Ok, value, None),
@@ -279,9 +286,10 @@ impl Judge {
                     _ => None,
                 };
                 let open = |id: &&u64| self.fates[&(client, **id)] == Fate::Open;
-                // The try that an observation answered is the one that may look open.
+                // The attempt that returned an observation, such as a failed precondition, did
+                // execute.
                 let allowed = usize::from(failure.is_some());
-                assert!(tries.iter().filter(open).count() <= allowed, "fail without proof");
+                assert!(attempts.iter().filter(open).count() <= allowed, "fail without proof");
                 (EventKind::Fail, value, failure)
             }
         };
@@ -289,18 +297,18 @@ impl Judge {
         self.push(kind, *process, f, key.as_ref(), value, failure);
     }
 
-    /// The run is over.
+    /// Checks the history at the end of the run.
     pub fn finish(&mut self, ending: &Ending) {
         let history = std::mem::take(&mut self.history).finish();
         let budget = Budget { should_stop: &|| false, bytes_max: 1 << 30 };
         let spec = ModelSpec { kind: ModelKind::CasRegister, init: None };
         match checker::check(&history, &spec, &budget).unwrap() {
             Verdict::Valid(_) => {}
-            other => panic!("a linearizable store is accused: {other:?}"),
+            other => panic!("false alarm on a linearizable store: {other:?}"),
         }
         if *ending == Ending::Completed {
             assert_eq!(self.invoked, self.completed, "an operation never ended");
-            assert!(self.in_force.is_empty());
+            assert!(self.active.is_empty());
         }
     }
 }

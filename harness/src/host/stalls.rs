@@ -1,0 +1,88 @@
+//! Detects stalls of the harness, such as a SIGSTOP or a suspended machine.
+//!
+//! The nodes may have been stalled too, so checks of timeliness must allow for that time.
+
+use std::time::{Duration, Instant};
+
+use results::manifest::{Field, Manifest};
+use serde::{Deserialize, Serialize};
+
+/// The field of `run.json`; absent if there was no stall.
+const FIELD: Field<Stalls> = Field::new("stood_still");
+
+/// A longer gap between ticks is a stall. The event loop always wakes sooner than this.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+
+/// The total duration of all stalls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stalls {
+    /// In the whole run.
+    pub run_ns: u64,
+    /// After the last heal.
+    pub healed_ns: u64,
+}
+
+/// Measures the gaps between iterations of the event loop.
+pub struct StallDetector {
+    since: Instant,
+    was_healed: bool,
+    total: Stalls,
+}
+
+impl StallDetector {
+    pub fn begin() -> StallDetector {
+        StallDetector { since: Instant::now(), was_healed: false, total: Stalls::default() }
+    }
+
+    /// Marks an iteration. `is_healed`: whether the next gap begins after the last heal.
+    pub fn tick(&mut self, is_healed: bool) {
+        let pause = self.since.elapsed();
+        self.add(pause, is_healed);
+        self.since = Instant::now();
+    }
+
+    fn add(&mut self, pause: Duration, is_healed: bool) {
+        if pause > PAUSE_MIN {
+            let pause = u64::try_from(pause.as_nanos()).unwrap_or(u64::MAX);
+            self.total.run_ns += pause;
+            self.total.healed_ns += if self.was_healed { pause } else { 0 };
+        }
+        self.was_healed = is_healed;
+    }
+
+    /// Whether there was a stall.
+    pub fn is_any(&self) -> bool {
+        self.total != Stalls::default()
+    }
+
+    /// Records the stalls in the manifest.
+    pub fn note(&self, manifest: &mut Manifest) {
+        if self.is_any() {
+            manifest.set(FIELD, self.total);
+        }
+    }
+}
+
+/// The stalls of a recorded run.
+pub fn of(manifest: &Manifest) -> Stalls {
+    manifest.get(FIELD).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::manifest;
+
+    #[test]
+    fn a_stall_belongs_to_the_phase_in_which_it_began() {
+        let (mut detector, mut manifest) = (StallDetector::begin(), manifest());
+        detector.note(&mut manifest);
+        assert_eq!(of(&manifest), Stalls::default());
+        for (pause_ms, is_healed) in [(2_000, false), (300, true), (100, true), (5_000, false)] {
+            detector.add(Duration::from_millis(pause_ms), is_healed);
+        }
+        detector.note(&mut manifest);
+        let (run_ns, healed_ns) = (7_300_000_000, 5_000_000_000);
+        assert_eq!(of(&manifest), Stalls { run_ns, healed_ns });
+    }
+}
