@@ -19,6 +19,9 @@ use crate::net::{FaultCounters, FaultId, LinkTable};
 /// Number of a client, from 0.
 pub type ClientIndex = usize;
 
+/// A fault, and the evidence of its effect for the fault log.
+pub type Evidence = (FaultId, Json);
+
 /// The name of a client in messages and link rules.
 pub fn client_name(client: ClientIndex) -> NodeId {
     NodeId::new(format!("c{client}"))

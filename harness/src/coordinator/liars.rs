@@ -8,7 +8,7 @@ use protocol::NodeId;
 use protocol::any::AnyRequest;
 use serde_json::{Map, Value as Json, json};
 
-use super::operator::Evidence;
+use super::event::Evidence;
 use crate::net::FaultId;
 
 /// The nodes that lie, or have a `lie` or `stop_lying` request outstanding.

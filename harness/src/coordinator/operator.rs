@@ -18,7 +18,7 @@ use protocol::launch::Timing;
 use protocol::message::{Reply, Request};
 use serde_json::{Map, Value as Json, json};
 
-use super::event::{Action, ClientIndex, Nanos, nanos};
+use super::event::{Action, ClientIndex, Evidence, Nanos, nanos};
 use super::liars::LieRequests;
 use super::limits;
 use super::nodes::ms;
@@ -107,9 +107,6 @@ struct Outgoing {
     request: AnyRequest,
     node: Option<usize>,
 }
-
-/// What a fault is known to have done.
-pub type Evidence = (FaultId, Json);
 
 impl Operator {
     /// An operator with this client index, for a cluster in which all nodes are voters.

@@ -20,12 +20,12 @@ use crate::host::crash_log;
 use crate::host::guardian::StartNode;
 use crate::host::supervisor;
 use crate::net::Addresses;
-use crate::net::netns;
+use crate::net::{Ports, netns};
 use crate::programs::{http_client, line_client};
 use crate::system::options::Values;
 use crate::system::{
-    Byzantine, MAIN_PROCESS, NodeSpec, Places, Ports, Restart, RestartData, System, SystemError,
-    Upgrade, file_path, fill,
+    Byzantine, MAIN_PROCESS, NodeSpec, Places, Restart, RestartData, System, SystemError, Upgrade,
+    file_path, fill,
 };
 
 /// Launch settings shared by all nodes.

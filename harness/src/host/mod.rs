@@ -7,6 +7,7 @@ pub(crate) mod environment;
 pub mod guardian;
 pub(crate) mod logging;
 pub(crate) mod machine;
+pub(crate) mod netns;
 pub(crate) mod output_file;
 pub(crate) mod panics;
 pub(crate) mod scratch;

@@ -5,7 +5,7 @@ use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names};
-use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View, upgrade};
+use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
 use crate::host::time::Nanos;
 
 pub const KINDS: &[&FaultKind] = &[&GRACEFUL, &CRASH, &EMPTY, &STALE];
@@ -36,6 +36,10 @@ const STALE: FaultKind = FaultKind {
     plan: |view, draw| plan(view, draw, Restart::Stale),
     ..GRACEFUL
 };
+
+/// The names of the `upgrade` faults, which are restarts too.
+pub const FORWARD: &str = "upgrade-node";
+pub const BACK: &str = "upgrade-rollback";
 
 const MS: Nanos = 1_000_000;
 /// The default time from SIGTERM to SIGKILL.
@@ -121,8 +125,8 @@ impl Restart {
             },
             "restart-empty" => Restart::Empty,
             "restart-stale" => Restart::Stale,
-            upgrade::FORWARD => Restart::Switch { grace: grace()?, upgraded: true },
-            upgrade::BACK => Restart::Switch { grace: grace()?, upgraded: false },
+            FORWARD => Restart::Switch { grace: grace()?, upgraded: true },
+            BACK => Restart::Switch { grace: grace()?, upgraded: false },
             _ => return Ok(None),
         };
         let mut known = Map::new();

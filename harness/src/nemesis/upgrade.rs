@@ -7,11 +7,9 @@ use results::{Resolved, Span};
 use serde_json::Map;
 use workloads::random::Stream;
 
+pub use super::restart::{BACK, FORWARD};
 use super::restart::{GRACE, Restart, plan};
 use super::{FaultKind, Need};
-
-pub const FORWARD: &str = "upgrade-node";
-pub const BACK: &str = "upgrade-rollback";
 
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {

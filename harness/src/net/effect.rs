@@ -6,8 +6,6 @@ use std::time::Duration;
 pub use results::link::Link;
 use workloads::random::Draw;
 
-use super::shaper::TcpEffect;
-
 /// The maximum delay of any effect.
 const HELD_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -193,6 +191,55 @@ impl Effect {
             Effect::Replay { .. } => "replay",
             Effect::DropOne { .. } => "drop-one",
             Effect::DelayOne { .. } => "delay-one",
+        }
+    }
+}
+
+/// The effect of a fault on the TCP connections of a link. Probabilities are per write.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum TcpEffect {
+    /// A proper prefix of the write arrives, and both ends are reset.
+    Reset { probability: f64 },
+    /// Nothing of the write arrives, and both ends are reset. A routed message is dropped.
+    LoseReply { probability: f64 },
+    /// The link's sender loses its established connections, and the receiver is not notified.
+    HalfOpen,
+    /// The link's connections share this bandwidth.
+    Throttle { bytes_per_second: u64 },
+    /// Parts of each write arrive in segments of at most this size.
+    Fragment { max_bytes: u64 },
+    /// One bit of the write flips.
+    Corrupt { probability: f64 },
+}
+
+impl TcpEffect {
+    /// Its name in a fault's parameters.
+    pub fn name(self) -> &'static str {
+        match self {
+            TcpEffect::Reset { .. } => "reset",
+            TcpEffect::LoseReply { .. } => "lose-reply",
+            TcpEffect::HalfOpen => "half-open",
+            TcpEffect::Throttle { .. } => "throttle",
+            TcpEffect::Fragment { .. } => "fragment",
+            TcpEffect::Corrupt { .. } => "corrupt",
+        }
+    }
+
+    /// Why its parameter is invalid, if it is.
+    pub fn refusal(self) -> Option<&'static str> {
+        match self {
+            TcpEffect::Reset { probability }
+            | TcpEffect::LoseReply { probability }
+            | TcpEffect::Corrupt { probability }
+                if !(0.0..=1.0).contains(&probability) =>
+            {
+                Some("its probability must lie between 0 and 1")
+            }
+            TcpEffect::Throttle { bytes_per_second: 0 } | TcpEffect::Fragment { max_bytes: 0 } => {
+                Some("its number of bytes must be positive")
+            }
+            _ => None,
         }
     }
 }

@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use super::effect::FaultId;
 use super::limits;
-use super::listener::{drop_incoming, drops};
 use super::shared::{CutReason, LinkState, Registration, Shared};
+use super::socket_filter::{drop_incoming, drops};
 
 /// Holds the socket until its RST is due. `link` leads to the surviving node.
 pub(super) async fn hold(

@@ -28,6 +28,7 @@ mod listener;
 mod mitm;
 pub mod netns;
 mod network;
+mod ports;
 mod proxy;
 mod record;
 mod route;
@@ -36,6 +37,7 @@ pub mod rule;
 mod senders;
 mod shaper;
 mod shared;
+mod socket_filter;
 mod table;
 mod tap;
 mod udp_proxy;
@@ -45,12 +47,12 @@ pub use client_link::{
     ClientConnection, ConnectError, LineReceiver, LineSender, RecvError, SendError,
 };
 pub use counters::FaultCounters;
-pub use effect::{DelayShape, Delivery, Effect, FaultId, Link};
+pub use effect::{DelayShape, Delivery, Effect, FaultId, Link, TcpEffect};
 pub use network::{Namespaces, NetError, Network, NetworkConfig, Placement};
+pub use ports::{Ports, Protocol};
 pub use record::{MessageFate, MessageRecord, message_kind};
 pub use route::DirectRoute;
 pub use router::{Arrival, Decision, Endpoint, Latency, Payload, Router, RouterConfig};
-pub use shaper::TcpEffect;
 #[cfg(target_arch = "x86_64")]
 pub(crate) use shaper::{Piece, Shaper};
 pub use shared::FramingBreach;

@@ -17,6 +17,7 @@ use super::effect::{Delivery, FaultId, Link};
 use super::io_threads::IoThreads;
 use super::listener::PeerListeners;
 use super::netns::{CLIENTS, NetNamespace};
+use super::ports::{Ports, Protocol};
 use super::proxy::Proxy;
 use super::record::MessageRecord;
 use super::route::{DirectRoute, Route};
@@ -25,7 +26,6 @@ use super::shared::{CutReason, FramingBreach, LinkState, OpenConnections, Publis
 use super::table::{LinkTable, TableError};
 use super::tap::{Rewrite, Tap};
 use super::udp_proxy::UdpProxy;
-use crate::system::{Ports, Protocol};
 
 /// The parameters of a [`Network`].
 #[derive(Debug)]

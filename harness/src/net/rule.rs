@@ -9,8 +9,7 @@
 
 use workloads::random::Stream;
 
-use super::effect::{Delivery, Effect, FaultId, Link};
-use super::shaper::TcpEffect;
+use super::effect::{Delivery, Effect, FaultId, Link, TcpEffect};
 
 /// One effect of one fault on a link.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol::NodeId;
 
-use super::effect::{Effect, FaultId, Link};
+use super::effect::{Effect, FaultId, Link, TcpEffect};
 use super::rule::LinkRule;
-use super::shaper::TcpEffect;
 
 /// The active rules of every link. A link without an entry delivers everything.
 #[derive(Clone, Debug, Default, PartialEq)]

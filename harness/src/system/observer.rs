@@ -8,7 +8,7 @@ use results::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-use super::ports::{Ports, Protocol};
+use crate::net::{Ports, Protocol};
 
 /// What turns a product's output into trace events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -6,8 +6,7 @@ use protocol::NodeId;
 use results::fault_log::FaultOp;
 use serde_json::{Value as Json, json};
 
-use super::super::event::{Action, ClockSetting, Nanos};
-use super::super::operator::Evidence;
+use super::super::event::{Action, ClockSetting, Evidence, Nanos};
 use super::{EffectState, Faults, record};
 use crate::host::supervisor::{Operation, Request};
 use crate::net::{FaultCounters, FaultId};

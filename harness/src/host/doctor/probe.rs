@@ -23,7 +23,7 @@ use nix::unistd::{ForkResult, Pid, fork};
 use super::PROBE_SUBCOMMAND;
 use super::advice::with_remedies;
 use super::clocks;
-use crate::net::netns;
+use crate::host::netns;
 
 /// How long a probe may take, on a machine under heavy load.
 const PROBE_MAX: Duration = Duration::from_secs(30);
@@ -299,7 +299,8 @@ fn mount_namespace() -> Result<String, String> {
 }
 
 fn network_namespace() -> Result<String, String> {
-    netns::try_to_make().map_err(|why| with_remedies(&why))?;
+    netns::create([10, 77, 0, 1].into(), &[[10, 77, 0, 2].into()])
+        .map_err(|(errno, what)| with_remedies(&format!("{what}: {}", errno.desc())))?;
     Ok("created and connected two".to_owned())
 }
 

@@ -17,7 +17,7 @@ mod sock_diag;
 
 use std::net::Ipv4Addr;
 
-pub use holder::{run_if_asked, try_to_make};
+pub use holder::run_if_asked;
 pub use namespace::{NamespaceError, NetNamespace, PendingNamespace, is_holder};
 pub use sock_diag::SockDiag;
 

@@ -8,7 +8,6 @@ use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use nix::libc;
-use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 use tracer::netlink::{self, Payload};
 
 /// From net/tcp_states.h.
@@ -22,12 +21,6 @@ const REQUEST_BYTES: usize = 56;
 #[derive(Debug)]
 pub struct SockDiag {
     kernel: OwnedFd,
-}
-
-/// Opens a sock_diag socket in the current namespace.
-pub(super) fn open() -> nix::Result<OwnedFd> {
-    let (kind, flags) = (SockType::Datagram, SockFlag::SOCK_CLOEXEC);
-    socket(AddressFamily::Netlink, kind, flags, SockProtocol::NetlinkSockDiag)
 }
 
 impl SockDiag {
@@ -67,7 +60,7 @@ mod tests {
 
     #[test]
     fn a_port_is_listed_only_while_it_has_a_listener() {
-        let sock_diag = SockDiag::new(open().unwrap());
+        let sock_diag = SockDiag::new(crate::host::netns::open_sock_diag().unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         assert!(sock_diag.ports().unwrap().contains(&port));

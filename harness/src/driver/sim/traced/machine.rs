@@ -40,13 +40,12 @@ use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
 use crate::judge::OUTSIDE_FILES;
 use crate::nemesis::heuristics::Heuristic;
-use crate::net::netns;
 use crate::net::{
     Arrival, Delivery, Endpoint, FaultCounters, FaultId, Link, MessageRecord, Payload, Piece,
     Router, RouterConfig,
 };
+use crate::net::{Protocol, netns};
 use crate::observe::{Decoded, Direction};
-use crate::system::Protocol;
 
 /// A node's place in the machine.
 pub(super) struct Node {

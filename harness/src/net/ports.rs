@@ -1,36 +1,36 @@
-//! The ports of a system: the table `[ports]` of its file.
+//! The ports that nodes listen on: the `[ports]` table of a system file.
 
 use std::collections::BTreeMap;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A protocol that has ports.
+/// A transport protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protocol {
     Tcp,
     Udp,
 }
 
-/// A port, and what is spoken there: `2380`, `"8301/udp"` or `"8301/tcp+udp"`.
+/// A port and its protocols: `2380`, `"8301/udp"` or `"8301/tcp+udp"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Port {
     pub number: u16,
     pub protocols: Vec<Protocol>,
 }
 
-/// Where nodes listen, by what for. With them each node gets a network of its own.
+/// The ports of a node, by name. If there are any, each node gets its own network namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Ports(BTreeMap<String, Port>);
 
 impl Ports {
-    /// The port for clients that speak the protocol of the harness.
+    /// The name of the port for clients of the node contract.
     pub const CLIENT: &str = "client";
-    /// The port for other nodes.
+    /// The name of the port for peers.
     pub const PEER: &str = "peer";
 
-    /// Whether there are none, so that nodes live on loopback.
+    /// Whether there are none, in which case the nodes run on loopback.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -40,8 +40,7 @@ impl Ports {
         self.0.get(name).map(|port| port.number)
     }
 
-    /// The port of this name on a host that belongs to the node alone. Nodes that take whatever they are given get one of
-    /// these.
+    /// The port of this name for a node with its own IP address, or a default if none is declared.
     pub fn on_own_host(&self, name: &str) -> u16 {
         self.number(name).unwrap_or(if name == Ports::CLIENT { 7_001 } else { 7_002 })
     }
@@ -51,13 +50,13 @@ impl Ports {
         self.0.iter().map(|(name, port)| (name.as_str(), port.number))
     }
 
-    /// The ports at which this is spoken.
+    /// The ports of this protocol.
     pub fn of(&self, protocol: Protocol) -> impl Iterator<Item = u16> + '_ {
-        let speaks = move |port: &&Port| port.protocols.contains(&protocol);
-        self.0.values().filter(speaks).map(|port| port.number)
+        let has_protocol = move |port: &&Port| port.protocols.contains(&protocol);
+        self.0.values().filter(has_protocol).map(|port| port.number)
     }
 
-    /// Whether nodes have more ports than one for clients and one for each other.
+    /// Whether there are ports other than `client` and `peer`.
     pub fn has_others(&self) -> bool {
         self.0.keys().any(|name| name != Ports::CLIENT && name != Ports::PEER)
     }
@@ -106,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_say_what_is_spoken_there() {
+    fn ports_parse_with_their_protocols_and_round_trip() {
         let ports: Ports =
             toml::from_str("peer = 2380\ngossip = \"8301/tcp+udp\"\ndns = \"53/udp\"").unwrap();
         assert_eq!((ports.number("peer"), ports.number("client")), (Some(2380), None));
