@@ -402,7 +402,6 @@ impl Faults {
             pending.targets = nodes.next_in_turn(turn, &mut draw);
         }
         let plan = self.plan(&pending, &view, nodes);
-        let plan = plan.and_then(|plan| self.admit_lie(plan, nodes));
         let plan = plan.and_then(|plan| self.admit_restart(plan, &pending, nodes));
         let plan = match plan.and_then(|plan| self.limit_corruption(plan, &pending, nodes)) {
             Ok(plan) => plan,
@@ -570,7 +569,7 @@ impl Faults {
         if is_busy && !matches!(how, Restart::Switch { .. }) {
             return Err(Skip("its node is already restarting".into()));
         }
-        planning::able(plan, &nodes.view())
+        nemesis::restrict_to_live(plan, &nodes.view())
     }
 
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {

@@ -34,9 +34,9 @@ enum State {
 }
 
 impl LieRequests {
-    /// Whether an earlier fault is not done with this node.
-    pub fn has(&self, node: &NodeId) -> bool {
-        self.0.iter().any(|liar| liar.node == *node)
+    /// The nodes that a `lie` fault has not released yet.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.0.iter().map(|liar| liar.node.clone()).collect()
     }
 
     pub fn begin(&mut self, fault: FaultId, node: NodeId, seed: u32) {
@@ -122,7 +122,7 @@ mod tests {
         liars.request_counts(FAULT);
         let evidence = json!({ "effective": true, "liar": "n2", "lies": 4 });
         assert_eq!(answer(&mut liars, "stop_lying", 4), Some((FAULT, evidence)));
-        assert!(!liars.has(&node));
+        assert!(liars.nodes().is_empty());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use serde_json::{Map, json};
 use workloads::random::Draw;
 
 use super::targets::{majority, names, peer_links};
-use super::{Assumption, FaultKind, Plan, Skip, View, link_plan};
+use super::{Assumption, FaultKind, Hooks, Plan, Skip, View, link_plan};
 use crate::net::Effect;
 
 /// Share of random faults in which one node gets all messages. It decides while the others time
@@ -24,6 +24,7 @@ pub const KIND: &FaultKind = &FaultKind {
     assumes: Some(Assumption::Listed),
     needs: None,
     plan,
+    hooks: Hooks::NONE,
 };
 
 /// What the adversary knows of the protocol.

@@ -12,7 +12,7 @@ use workloads::random::Draw;
 
 use super::messages::delay;
 use super::targets::{choose, names};
-use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 use crate::net::{Effect, TcpEffect};
 
 /// The probabilities that are drawn from, in percent.
@@ -31,6 +31,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: None,
         plan: |view, draw| on_all(view, delay(draw)),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "client-links-block",
@@ -43,6 +44,7 @@ pub const KINDS: &[&FaultKind] = &[
             let node = *choose(view, draw, up, 1).first().ok_or_else(no_node)?;
             Ok(on(view, &[node], Effect::Block))
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "client-links-drop",
@@ -51,6 +53,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: Some(Need::RoutedClients),
         plan: |view, draw| on_all(view, Effect::Drop { probability: probability(draw) }),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "client-links-replay",
@@ -63,6 +66,7 @@ pub const KINDS: &[&FaultKind] = &[
             let max = Duration::from_millis(draw.range(REPLAY_MS));
             on_all(view, Effect::Replay { probability, max })
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: LOSE_REPLY,
@@ -71,6 +75,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: Some(Assumption::Listed),
         needs: None,
         plan: lose_replies,
+        hooks: Hooks::NONE,
     },
 ];
 

@@ -11,7 +11,7 @@ use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
 use super::targets::{choose, minority, names};
-use super::{Assumption, ClockSetting, FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{Assumption, ClockSetting, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 use crate::host::time::{Nanos, nanos};
 
 /// How far a clock jumps, in milliseconds: beyond a heartbeat, and beyond several elections.
@@ -37,6 +37,7 @@ pub const KINDS: &[&FaultKind] = &[
             let offset_ns = draw.range(JUMP_MS) as i64 * 1_000_000;
             plan(view, draw, ClockSetting { offset_ns, ..ClockSetting::default() })
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "clock-drift",
@@ -49,6 +50,7 @@ pub const KINDS: &[&FaultKind] = &[
             let rate_ppb = if draw.chance(0.5) { ppb } else { -ppb };
             plan(view, draw, ClockSetting { rate_ppb, ..ClockSetting::default() })
         },
+        hooks: Hooks::NONE,
     },
 ];
 

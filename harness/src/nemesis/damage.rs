@@ -8,7 +8,7 @@ use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
 use super::targets::{choose, names};
-use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 /// A corruption of one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,7 @@ const ONE: FaultKind = FaultKind {
     assumes: Some(Assumption::NoticesDamage),
     needs: Some(Need::OwnedDisks),
     plan: |view, draw| plan(view, draw, DamageKind::EarlyFlip),
+    hooks: Hooks::NONE,
 };
 
 pub const KINDS: &[&FaultKind] = &[

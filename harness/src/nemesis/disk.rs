@@ -7,7 +7,7 @@ use tracer::{DiskEffect, DiskFault};
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, majority, names};
-use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 const WRITE_ERROR: &str = "disk-write-error";
 const SYNC_ERROR: &str = "disk-sync-error";
@@ -20,6 +20,7 @@ const STALL: FaultKind = FaultKind {
     assumes: Some(Assumption::Listed),
     needs: Some(Need::DiskErrors),
     plan: |view, draw| plan(DiskEffect::Stall, view, draw),
+    hooks: Hooks::NONE,
 };
 
 pub const KINDS: &[&FaultKind] = &[

@@ -5,7 +5,7 @@ use serde_json::Map;
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names, peer_links};
-use super::{Assumption, FaultKind, Plan, View, link_plan};
+use super::{Assumption, FaultKind, Hooks, Plan, View, link_plan};
 use crate::net::Effect;
 
 /// The probabilities that are drawn from, in percent.
@@ -24,6 +24,7 @@ pub const KINDS: &[&FaultKind] = &[
             let everyone: Vec<usize> = (0..view.nodes.len()).collect();
             Ok(plan(view, draw, &everyone, &links))
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "drop-node",
@@ -38,6 +39,7 @@ pub const KINDS: &[&FaultKind] = &[
             links.retain(|&(a, b)| a == node || b == node);
             Ok(plan(view, draw, &[node], &links))
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "drop-half",
@@ -53,6 +55,7 @@ pub const KINDS: &[&FaultKind] = &[
             let everyone: Vec<usize> = (0..view.nodes.len()).collect();
             Ok(plan(view, draw, &everyone, &links))
         },
+        hooks: Hooks::NONE,
     },
 ];
 

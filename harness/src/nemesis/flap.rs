@@ -9,7 +9,7 @@ use workloads::random::Draw;
 
 use super::partition::{peers, split};
 use super::targets::choose;
-use super::{Assumption, FaultKind, Plan, Skip, View};
+use super::{Assumption, FaultKind, Hooks, Plan, Skip, View};
 use crate::host::time::Nanos;
 
 const MS: Nanos = 1_000_000;
@@ -25,6 +25,7 @@ pub const KIND: &FaultKind = &FaultKind {
     assumes: Some(Assumption::Listed),
     needs: None,
     plan,
+    hooks: Hooks { fit: |plan, _, context| fit(&mut plan.params, context.lasts), ..Hooks::NONE },
 };
 
 fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
@@ -54,13 +55,9 @@ pub(super) fn read(params: &Map<String, Json>) -> Result<Option<[Nanos; 2]>, Str
     Ok(down?.zip(up?).map(Into::into))
 }
 
-fn phases(kind: &FaultKind, params: &Map<String, Json>) -> Option<[Nanos; 2]> {
-    (kind.name == KIND.name).then(|| read(params).ok()?)?
-}
-
 /// Shortens drawn phases so that two outages fit into the fault's duration.
-pub fn fit(kind: &FaultKind, params: &mut Map<String, Json>, lasts: Option<Nanos>) {
-    if let (Some([down, up]), Some(lasts)) = (phases(kind, params), lasts) {
+fn fit(params: &mut Map<String, Json>, lasts: Option<Nanos>) {
+    if let (Ok(Some([down, up])), Some(lasts)) = (read(params), lasts) {
         let divisor = (2 * down + up).div_ceil(lasts.max(1));
         write([down, up].map(|ns| (ns / divisor / MS).max(1)), params);
     }
@@ -81,7 +78,7 @@ pub struct Flap {
 impl Flap {
     /// Begins the first outage; `None` for other kinds of fault.
     pub fn begin(kind: &FaultKind, params: &Map<String, Json>, now: Nanos) -> Option<Flap> {
-        let phases = phases(kind, params)?;
+        let phases = (kind.name == KIND.name).then(|| read(params).ok()?)??;
         Some(Flap { phases, is_up: false, until: now.saturating_add(phases[0]), outages: 1 })
     }
 
@@ -105,7 +102,7 @@ mod tests {
     fn a_short_fault_has_two_outages() {
         let mut params = Map::new();
         write([800, 400], &mut params);
-        fit(KIND, &mut params, Some(500 * MS));
+        fit(&mut params, Some(500 * MS));
         let mut flap = Flap::begin(KIND, &params, 0).unwrap();
         let changes: Vec<u64> = (0..500).filter(|ms| flap.advance(ms * MS)).collect();
         assert_eq!((changes, flap.outages, flap.is_up), (vec![200, 300], 2, false));

@@ -8,7 +8,7 @@ use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
 use super::targets::{choose, names};
-use super::{Assumption, FaultAction, FaultKind, HaltPoint, Plan, Skip, View};
+use super::{Assumption, FaultAction, FaultKind, HaltPoint, Hooks, Plan, Skip, View};
 
 /// One node, the largest minority, the smallest majority, all.
 pub const KINDS: &[&FaultKind] = &[
@@ -19,6 +19,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: Some(Assumption::Durable),
         needs: None,
         plan: |view, draw| plan(view, draw, 1),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "kill-minority",
@@ -27,6 +28,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: Some(Assumption::Durable),
         needs: None,
         plan: |view, draw| plan(view, draw, view.minority().max(1)),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "kill-majority",
@@ -35,6 +37,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: Some(Assumption::Durable),
         needs: None,
         plan: |view, draw| plan(view, draw, view.majority()),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "kill-all",
@@ -43,6 +46,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: Some(Assumption::Durable),
         needs: None,
         plan: |view, draw| plan(view, draw, view.nodes.len()),
+        hooks: Hooks::NONE,
     },
 ];
 

@@ -7,7 +7,7 @@ use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names};
-use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{Assumption, Context, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 /// The parameter from which the nodes draw their lies.
 pub(super) const SEED: &str = "seed";
@@ -19,6 +19,7 @@ pub const KIND: &FaultKind = &FaultKind {
     assumes: Some(Assumption::Listed),
     needs: Some(Need::Lie),
     plan,
+    hooks: Hooks { admit, ..Hooks::NONE },
 };
 
 fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
@@ -30,6 +31,17 @@ fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
     let count = 1 + draw.below(liars.len() as u64) as usize;
     let targets = names(view, &choose(view, draw, liars, count));
     Ok(Plan::new(targets.clone(), FaultAction::Lie(targets, draw.bits() as u32)))
+}
+
+/// Restricts the targets to Byzantine members that are not lying already.
+fn admit(mut plan: Plan, view: &View<'_>, context: &Context<'_>) -> Result<Plan, Skip> {
+    let FaultAction::Lie(liars, _) = &mut plan.action else { return Ok(plan) };
+    liars.retain(|id| view.byzantine.originals.contains(id) && !context.lying.contains(id));
+    if liars.is_empty() {
+        return Err(Skip("its nodes are already lying, or are correct".into()));
+    }
+    plan.targets.clone_from(liars);
+    Ok(plan)
 }
 
 /// The action that targets and parameters spell out; `None` if they leave it open.

@@ -13,7 +13,7 @@ use serde_json::{Map, Value as Json, json};
 use workloads::random::Draw;
 
 use super::targets::{choose, minority, names};
-use super::{FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{Context, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 /// The members of a cluster; both lists in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +73,7 @@ const KIND: FaultKind = FaultKind {
     assumes: None,
     needs: Some(Need::Membership),
     plan: |_, _| Err(Skip(String::new())),
+    hooks: Hooks { fit: limit_non_voters, ..Hooks::NONE },
 };
 
 type Steps = fn(&View<'_>, &mut Draw) -> Vec<Members>;
@@ -89,16 +90,18 @@ pub fn removes_several(kind: &FaultKind) -> bool {
     matches!(kind.name, "membership-shrink" | "membership-churn")
 }
 
-/// The plan with at most `max` nodes removed or demoted in each configuration.
-pub fn limit_non_voters(view: &View<'_>, plan: Plan, max: usize) -> Plan {
-    let FaultAction::Members(steps) = &plan.action else { return plan };
+/// Removes or demotes at most `max_non_voters` nodes in each configuration.
+fn limit_non_voters(plan: &mut Plan, view: &View<'_>, context: &Context<'_>) {
+    let (FaultAction::Members(steps), Some(max)) = (&plan.action, context.max_non_voters) else {
+        return;
+    };
     let limit = |step: &Members| {
         let out = all(view).into_iter().filter(|&at| !step.voters.contains(&view.nodes[at].id));
         let (learners, gone): (Vec<usize>, Vec<usize>) =
-            out.take(max).partition(|&at| step.learners.contains(&view.nodes[at].id));
+            out.take(max.get()).partition(|&at| step.learners.contains(&view.nodes[at].id));
         without(view, &gone, &learners)
     };
-    plan_of(view, steps.iter().map(limit).collect())
+    *plan = plan_of(view, steps.iter().map(limit).collect());
 }
 
 fn plan_of(view: &View<'_>, steps: Vec<Members>) -> Plan {

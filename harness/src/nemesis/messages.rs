@@ -8,7 +8,7 @@ use serde_json::Map;
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names, peer_links};
-use super::{Assumption, FaultKind, Plan, Skip, View, link_plan};
+use super::{Assumption, FaultKind, Hooks, Plan, Skip, View, link_plan};
 use crate::net::{DelayShape, Effect};
 
 /// The probabilities that are drawn from, in percent.
@@ -30,6 +30,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: None,
         plan: |view, draw| on_all(view, draw, delay),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "delay-node",
@@ -38,6 +39,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: None,
         plan: |view, draw| delay_one(view, draw, |_| Sides { sends: true, gets: true }),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "delay-one-way",
@@ -51,6 +53,7 @@ pub const KINDS: &[&FaultKind] = &[
                 Sides { sends: !gets, gets }
             })
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "duplicate-all",
@@ -61,6 +64,7 @@ pub const KINDS: &[&FaultKind] = &[
         plan: |view, draw| {
             on_all(view, draw, |draw| Effect::Duplicate { probability: probability(draw) })
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "reorder-all",
@@ -74,6 +78,7 @@ pub const KINDS: &[&FaultKind] = &[
                 max: Duration::from_millis(draw.range(REORDER_MS)),
             })
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "replay-all",
@@ -87,6 +92,7 @@ pub const KINDS: &[&FaultKind] = &[
                 max: Duration::from_millis(draw.range(REPLAY_MS)),
             })
         },
+        hooks: Hooks::NONE,
     },
 ];
 

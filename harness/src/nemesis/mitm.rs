@@ -4,7 +4,7 @@ use results::fault_group::Group;
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names, peer_links};
-use super::{Assumption, FaultKind, Need, Plan, Skip, View, link_plan};
+use super::{Assumption, FaultKind, Hooks, Need, Plan, Skip, View, link_plan};
 use crate::net::Effect;
 
 /// The node option, if there is one, without which links are not encrypted.
@@ -17,6 +17,7 @@ pub const KIND: &FaultKind = &FaultKind {
     assumes: Some(Assumption::Listed),
     needs: Some(Need::KeyExchange),
     plan,
+    hooks: Hooks::NONE,
 };
 
 fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {

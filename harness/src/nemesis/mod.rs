@@ -20,6 +20,7 @@ pub mod flap;
 pub mod focus;
 pub mod follow_up;
 pub mod heuristics;
+mod hooks;
 pub mod impact;
 mod kill;
 pub mod lie;
@@ -30,6 +31,7 @@ pub mod moments;
 pub mod operators;
 mod partition;
 mod pause;
+mod planning;
 pub mod process;
 pub mod relay;
 mod restart;
@@ -55,8 +57,10 @@ use crate::net::Effect;
 use crate::system::Byzantine;
 pub use action::{ClockSetting, FaultAction, HaltPoint};
 pub use damage::{Damage, DamageKind};
+pub use hooks::{Context, Hooks};
 pub use kill::HALT_KEYS;
-pub use membership::{Members, limit_non_voters, removes_several};
+pub use membership::{Members, removes_several};
+pub use planning::restrict_to_live;
 pub use restart::Restart;
 
 #[derive(Debug)]
@@ -73,6 +77,8 @@ pub struct FaultKind {
     pub needs: Option<Need>,
     /// What it would do to this cluster, or why it can do nothing now.
     pub plan: fn(&View<'_>, &mut Draw) -> Result<Plan, Skip>,
+    /// Its own steps around `plan`.
+    pub hooks: Hooks,
 }
 
 /// A promise of the system that a fault relies on.

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use workloads::random::Draw;
 
 use super::targets::is_awake;
-use super::{FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 /// What the names of these faults begin with.
 const PREFIX: &str = "action-";
@@ -30,6 +30,7 @@ pub fn declare(name: &str, summary: &str) {
         assumes: None,
         needs: Some(Need::Action),
         plan,
+        hooks: Hooks::NONE,
     })));
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Map, Value as Json, json};
 use workloads::random::Draw;
 
 use super::targets::{choose, names};
-use super::{FaultKind, Plan, Skip, View, link_plan};
+use super::{FaultKind, Hooks, Plan, Skip, View, link_plan};
 use crate::net::Effect;
 
 /// Share of two-way partitions that reset connections instead of losing messages.
@@ -29,6 +29,7 @@ pub const KINDS: &[&FaultKind] = &[
             let alone = choose(view, draw, nodes, 1);
             Ok(split(view, draw, &alone))
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "partition-leader",
@@ -44,6 +45,7 @@ pub const KINDS: &[&FaultKind] = &[
                 .ok_or_else(|| Skip("no leader is known".into()))?;
             Ok(split(view, draw, &[leader]))
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "partition-halves",
@@ -57,6 +59,7 @@ pub const KINDS: &[&FaultKind] = &[
             nodes.truncate(view.nodes.len() / 2);
             Ok(split(view, draw, &nodes))
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "partition-minority",
@@ -74,6 +77,7 @@ pub const KINDS: &[&FaultKind] = &[
             nodes.truncate(view.minority().max(1));
             Ok(split(view, draw, &nodes))
         },
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "partition-bridge",
@@ -82,6 +86,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: None,
         plan: bridge,
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "partition-one-way",
@@ -90,6 +95,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: None,
         plan: one_way,
+        hooks: Hooks::NONE,
     },
 ];
 

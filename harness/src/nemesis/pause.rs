@@ -7,7 +7,7 @@ use results::fault_group::Group;
 use workloads::random::Draw;
 
 use super::targets::{choose, names};
-use super::{FaultAction, FaultKind, Plan, Skip, View};
+use super::{FaultAction, FaultKind, Hooks, Plan, Skip, View};
 
 /// One node, the largest minority, the smallest majority.
 pub const KINDS: &[&FaultKind] = &[
@@ -18,6 +18,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: None,
         plan: |view, draw| plan(view, draw, 1),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "pause-minority",
@@ -26,6 +27,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: None,
         plan: |view, draw| plan(view, draw, view.minority().max(1)),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: "pause-majority",
@@ -34,6 +36,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: None,
         plan: |view, draw| plan(view, draw, view.majority()),
+        hooks: Hooks::NONE,
     },
 ];
 

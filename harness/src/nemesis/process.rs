@@ -5,7 +5,7 @@ use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names};
-use super::{Assumption, FaultAction, FaultKind, Need, NodeView, Plan, Skip, View};
+use super::{Assumption, Context, FaultAction, FaultKind, Hooks, Need, NodeView, Plan, Skip, View};
 
 pub const KINDS: &[&FaultKind] = &[&KILL, &PAUSE];
 
@@ -16,6 +16,7 @@ const KILL: FaultKind = FaultKind {
     assumes: Some(Assumption::Durable),
     needs: Some(Need::ProcessRestarts),
     plan: |view, draw| plan(view, draw, Hit::Kill),
+    hooks: Hooks { narrow, ..Hooks::NONE },
 };
 const PAUSE: FaultKind = FaultKind {
     name: "process-pause",
@@ -24,6 +25,7 @@ const PAUSE: FaultKind = FaultKind {
     assumes: None,
     needs: Some(Need::Processes),
     plan: |view, draw| plan(view, draw, Hit::Pause),
+    hooks: Hooks { narrow, ..Hooks::NONE },
 };
 
 /// The parameter that names the process.
@@ -49,6 +51,13 @@ impl NodeView {
     pub fn targets_of(&self, hit: Hit) -> Vec<&String> {
         let is_open = |it: &&ProcessView| it.hit.is_none_or(|now| now == Hit::Pause && now != hit);
         self.processes.iter().filter(|_| self.up).filter(is_open).map(|it| &it.name).collect()
+    }
+}
+
+/// A script that names only the process needs a node that has it.
+fn narrow(node: &mut NodeView, context: &Context<'_>) {
+    if let Some(name) = context.params.get(KEY) {
+        node.processes.retain(|it| *name == it.name);
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::{Map, Value as Json};
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names};
-use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 use crate::host::time::Nanos;
 
 pub const KINDS: &[&FaultKind] = &[&GRACEFUL, &CRASH, &EMPTY, &STALE];
@@ -17,6 +17,7 @@ const GRACEFUL: FaultKind = FaultKind {
     assumes: Some(Assumption::Listed),
     needs: Some(Need::Restarts),
     plan: |view, draw| plan(view, draw, Restart::Graceful { grace: GRACE }),
+    hooks: Hooks::NONE,
 };
 const CRASH: FaultKind = FaultKind {
     name: "restart-crash",

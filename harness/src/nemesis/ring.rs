@@ -7,7 +7,7 @@ use workloads::random::Draw;
 
 use super::partition::{notes, peers, way};
 use super::targets::{majority, names};
-use super::{Assumption, FaultKind, Plan, Skip, View, link_plan};
+use super::{Assumption, FaultKind, Hooks, Plan, Skip, View, link_plan};
 
 pub const KIND: &FaultKind = &FaultKind {
     name: "partition-ring",
@@ -16,6 +16,7 @@ pub const KIND: &FaultKind = &FaultKind {
     assumes: Some(Assumption::Listed),
     needs: None,
     plan,
+    hooks: Hooks::NONE,
 };
 
 fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {

@@ -7,7 +7,7 @@ use serde_json::Map;
 use workloads::random::Draw;
 
 use super::targets::{choose, is_awake, names, peer_links};
-use super::{Assumption, FaultKind, Need, Plan, Skip, View, link_plan};
+use super::{Assumption, FaultKind, Hooks, Need, Plan, Skip, View, link_plan};
 use crate::net::{Effect, TcpEffect};
 
 /// The share of writes that are reset or corrupted.
@@ -46,7 +46,7 @@ const fn kind(
     plan: fn(&View<'_>, &mut Draw) -> Result<Plan, Skip>,
 ) -> FaultKind {
     let (assumes, needs) = (Some(Assumption::Listed), Some(Need::Sockets));
-    FaultKind { name, group: Some(Group::Tcp), summary, assumes, needs, plan }
+    FaultKind { name, group: Some(Group::Tcp), summary, assumes, needs, plan, hooks: Hooks::NONE }
 }
 
 fn plan(view: &View<'_>, draw: &mut Draw, effect: TcpEffect) -> Result<Plan, Skip> {

@@ -7,7 +7,7 @@ use results::fault_group::Group;
 use workloads::random::Draw;
 
 use super::targets::is_awake;
-use super::{FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 /// Share of transfers that go to the node that is furthest behind.
 const BEHIND_SHARE: f64 = 0.4;
@@ -22,6 +22,7 @@ pub const KINDS: &[&FaultKind] = &[&FaultKind {
     assumes: None,
     needs: Some(Need::Transfer),
     plan,
+    hooks: Hooks::NONE,
 }];
 
 fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {

@@ -15,7 +15,7 @@ use workloads::random::Draw;
 
 use super::effects::LinkEffects;
 use super::partition::{notes, peers, way};
-use super::{Assumption, FaultAction, FaultKind, Need, Plan, Skip, View};
+use super::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 use crate::host::time::Nanos;
 use crate::net::Effect;
 use crate::system::Byzantine;
@@ -39,6 +39,11 @@ pub const KIND: &FaultKind = &FaultKind {
     assumes: Some(Assumption::Listed),
     needs: Some(Need::Twins),
     plan,
+    hooks: Hooks {
+        fit: |plan, _, context| fit(&mut plan.params, context.lasts),
+        places_twins: true,
+        ..Hooks::NONE
+    },
 };
 
 type Sides = Vec<Vec<NodeId>>;
@@ -97,8 +102,8 @@ fn links(sides: &Sides, effect: Effect) -> LinkEffects {
 }
 
 /// Spreads drawn rounds evenly over the fault's duration.
-pub fn fit(kind: &FaultKind, params: &mut Map<String, Json>, lasts: Option<Nanos>) {
-    let rounds = params.get(ROUNDS).and_then(Json::as_array).filter(|_| kind.name == KIND.name);
+fn fit(params: &mut Map<String, Json>, lasts: Option<Nanos>) {
+    let rounds = params.get(ROUNDS).and_then(Json::as_array);
     if let (Some(rounds), Some(lasts)) = (rounds, lasts) {
         let ms = (lasts / rounds.len() as u64 / MS).max(1);
         params.insert(EVERY.to_owned(), json!(Span(Duration::from_millis(ms))));
@@ -185,10 +190,7 @@ impl Rounds {
 
 /// Extends a plan that was drawn for the members, so that it treats both copies as one node.
 /// Faults on storage and on single processes affect only the original.
-pub fn extend(kind: &FaultKind, plan: Plan, byzantine: &Byzantine) -> Plan {
-    if byzantine.twins.is_empty() || kind.name == KIND.name {
-        return plan;
-    }
+pub(super) fn extend(plan: Plan, byzantine: &Byzantine) -> Plan {
     let copies = |node: &NodeId| [node.clone()].into_iter().chain(byzantine.twin_of(node).cloned());
     let all = |nodes: &[NodeId]| nodes.iter().flat_map(copies).collect::<Vec<_>>();
     let action = match &plan.action {
@@ -257,7 +259,7 @@ mod tests {
         let rounds = json!([[["n1"], ["n2"]], [["n1"], ["n3"]], [["n2"], ["n3"]]]);
         let mut params = notes([(ROUNDS, rounds)]);
         assert!(Rounds::read(&params).unwrap_err().contains("`every`"));
-        fit(KIND, &mut params, Some(300 * MS));
+        fit(&mut params, Some(300 * MS));
         let mut rounds = Rounds::begin(KIND, &params, 0).unwrap();
         let changes: Vec<u64> = (0..900).filter(|ms| rounds.advance(ms * MS).is_some()).collect();
         assert_eq!(changes, [100, 200]);
@@ -290,7 +292,7 @@ mod tests {
         {
             let kind = by_name(name).unwrap();
             let drawn = (kind.plan)(&view, &mut Stream::new(1, name).at(0)).unwrap();
-            let plan = extend(kind, drawn, byzantine);
+            let plan = extend(drawn, byzantine);
             assert_eq!(plan.targets.len(), members + 1, "{name}");
             assert!(plan.targets.contains(&"n8".into()), "{name}");
             if let FaultAction::Links(links) = &plan.action {

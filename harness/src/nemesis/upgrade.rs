@@ -9,7 +9,7 @@ use workloads::random::Stream;
 
 pub use super::restart::{BACK, FORWARD};
 use super::restart::{GRACE, Restart, plan};
-use super::{FaultKind, Need};
+use super::{FaultKind, Hooks, Need};
 
 pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
@@ -19,6 +19,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: Some(Need::Upgrade),
         plan: |view, draw| plan(view, draw, Restart::Switch { grace: GRACE, upgraded: true }),
+        hooks: Hooks::NONE,
     },
     &FaultKind {
         name: BACK,
@@ -27,6 +28,7 @@ pub const KINDS: &[&FaultKind] = &[
         assumes: None,
         needs: Some(Need::Upgrade),
         plan: |view, draw| plan(view, draw, Restart::Switch { grace: GRACE, upgraded: false }),
+        hooks: Hooks::NONE,
     },
 ];
 

@@ -8,7 +8,7 @@ use workloads::random::Draw;
 
 use super::partition::notes;
 use super::targets::{names, peer_links};
-use super::{Assumption, FaultKind, Plan, Skip, View, link_plan};
+use super::{Assumption, FaultKind, Hooks, Plan, Skip, View, link_plan};
 use crate::net::{DelayShape, Effect};
 
 const ZONES: std::ops::Range<u64> = 2..4;
@@ -22,6 +22,7 @@ pub const KIND: &FaultKind = &FaultKind {
     assumes: Some(Assumption::Listed),
     needs: None,
     plan,
+    hooks: Hooks::NONE,
 };
 
 fn plan(view: &View<'_>, draw: &mut Draw) -> Result<Plan, Skip> {

@@ -1,0 +1,146 @@
+//! Resolves a due fault into a plan: scripted choices are kept, and the others are drawn.
+
+use protocol::NodeId;
+use results::link::Link;
+use serde_json::Value as Json;
+use workloads::random::Draw;
+
+use super::{
+    Context, FaultAction, FaultKind, NodeView, Plan, Restart, Skip, View, episodes,
+    plan_from_params, twins,
+};
+
+/// Parameters that only describe the `links` of a fault.
+const LINK_DESCRIPTIONS: [&str; 6] = ["sides", "bridge", "blocked", "ring", "zones", "spared"];
+
+impl FaultKind {
+    /// The plan of a due fault of this kind, or the reason to skip it.
+    pub fn resolve(
+        &self,
+        view: &View<'_>,
+        context: &Context<'_>,
+        draw: &mut Draw,
+    ) -> Result<Plan, Skip> {
+        let Context { nodes, targets, params, .. } = *context;
+        if let Some(unknown) = targets.iter().find(|id| !nodes.iter().any(|node| node.id == **id)) {
+            return Err(Skip(format!("there is no node {unknown}")));
+        }
+        let plan = match plan_from_params(self, targets, params).map_err(Skip)? {
+            Some(scripted) => restrict_to_live(scripted, nodes)?,
+            None => self.apply_script(self.draw(view, context, draw)?, context)?,
+        };
+        (self.hooks.admit)(plan, view, context)
+    }
+
+    fn draw(&self, view: &View<'_>, context: &Context<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
+        let mut members = view.nodes.to_vec();
+        members.iter_mut().for_each(|node| (self.hooks.narrow)(node, context));
+        let view = View { nodes: &members, ..*view };
+        let mut plan = (self.plan)(&view, draw)?;
+        (self.hooks.fit)(&mut plan, &view, context);
+        if context.keeps_connections {
+            episodes::keep_connections(&mut plan);
+        }
+        if self.hooks.places_twins || view.byzantine.twins.is_empty() {
+            return Ok(plan);
+        }
+        restrict_to_live(twins::extend(plan, view.byzantine), context.nodes)
+    }
+
+    /// Overrides a drawn plan with the targets and parameters of a partial script.
+    fn apply_script(&self, drawn: Plan, context: &Context<'_>) -> Result<Plan, Skip> {
+        let Context { nodes, targets, params, .. } = *context;
+        if targets.is_empty() && params.is_empty() {
+            return Ok(drawn);
+        }
+        let mut merged = drawn.params.clone();
+        merged.extend(params.clone());
+        let is_link_fault = matches!(drawn.action, FaultAction::Links(_));
+        let links = params.get("links").filter(|_| is_link_fault);
+        // The record must describe the links that are cut, whether they were scripted or drawn.
+        let described = if links.is_some() { params } else { &drawn.params };
+        for key in LINK_DESCRIPTIONS {
+            merged.remove(key);
+            merged.extend(described.get(key).map(|value| (key.to_owned(), value.clone())));
+        }
+        let targets = match links {
+            Some(links) if targets.is_empty() => ends(links, nodes).unwrap_or(drawn.targets),
+            None if targets.is_empty() || is_link_fault => drawn.targets,
+            _ => targets.to_vec(),
+        };
+        let plan = plan_from_params(self, &targets, &merged).map_err(Skip)?;
+        restrict_to_live(
+            plan.ok_or_else(|| Skip("its script leaves its choices open".into()))?,
+            nodes,
+        )
+    }
+}
+
+/// The targets of scripted links: the nodes that are an endpoint of all links, or else of any.
+fn ends(links: &Json, nodes: &[NodeView]) -> Option<Vec<NodeId>> {
+    let links: Vec<Link> =
+        links.as_array()?.iter().filter_map(|it| Link::parse(it.as_str()?)).collect();
+    let degree = |id: &NodeId| links.iter().filter(|it| it.from == *id || it.to == *id).count();
+    [links.len().max(1), 1].into_iter().find_map(|least| {
+        let ids = nodes.iter().map(|node| node.id.clone()).filter(|id| degree(id) >= least);
+        Some(Vec::from_iter(ids)).filter(|ids| !ids.is_empty())
+    })
+}
+
+/// Drops the targets that a plan cannot affect now, such as nodes that are down.
+pub fn restrict_to_live(plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip> {
+    let of = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
+    let up = |id: &NodeId| of(id).is_some_and(|node| node.up);
+    let awake = |id: &NodeId| of(id).is_some_and(|node| node.up && !node.paused);
+    let Plan { mut targets, params, action } = plan;
+    let action = match action {
+        // These faults also apply to nodes that are down.
+        FaultAction::Links(_)
+        | FaultAction::Lie(..)
+        | FaultAction::Transfer(_)
+        | FaultAction::Members(_)
+        | FaultAction::Restart(_, Restart::Switch { .. })
+        | FaultAction::Act(_) => {
+            return Ok(Plan { targets, params, action });
+        }
+        FaultAction::Pause(_) => {
+            targets.retain(awake);
+            FaultAction::Pause(targets.clone())
+        }
+        FaultAction::Process(_, name, hit) => {
+            targets.retain(|id| of(id).is_some_and(|node| node.targets_of(hit).contains(&&name)));
+            if targets.is_empty() {
+                return Err(Skip(format!("none of its nodes runs the process `{name}`")));
+            }
+            FaultAction::Process(targets.clone(), name, hit)
+        }
+        FaultAction::Restart(_, how) => {
+            targets.retain(up);
+            FaultAction::Restart(targets.clone(), how)
+        }
+        FaultAction::Kill(_) => {
+            targets.retain(up);
+            FaultAction::Kill(targets.clone())
+        }
+        FaultAction::Damage(_, place) => {
+            targets.retain(up);
+            FaultAction::Damage(targets.clone(), place)
+        }
+        FaultAction::Disk(_, fault) => {
+            targets.retain(up);
+            FaultAction::Disk(targets.clone(), fault)
+        }
+        FaultAction::Halt(_, point) => {
+            targets.retain(up);
+            FaultAction::Halt(targets.clone(), point)
+        }
+        FaultAction::Clock(_, setting) => {
+            targets.retain(up);
+            FaultAction::Clock(targets.clone(), setting)
+        }
+    };
+    match targets.is_empty() {
+        true => Err(Skip("none of its nodes is up".into())),
+        false => Ok(Plan { targets, params, action }),
+    }
+}
