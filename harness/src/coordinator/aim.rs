@@ -17,8 +17,8 @@ use crate::nemesis::moments::{Condition, Moment, Seen, trigger_of};
 
 /// The number of successes at a new leader that are each followed by a read at the old one.
 const STALE_PROBES: u32 = 3;
-/// The numbers of operations for a leader that a fault hits, of which each fault draws one. They
-/// vary the length of its uncommitted log.
+/// A fault on the leader triggers a burst of operations with one of these sizes, which varies the
+/// length of the leader's uncommitted log.
 const BURSTS: [usize; 4] = [1, 2, 5, 9];
 
 pub(super) struct Aim {

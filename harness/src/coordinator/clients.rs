@@ -53,7 +53,7 @@ pub struct Clients {
     excluded: Vec<usize>,
     /// Paused nodes at which some requests do not time out.
     held_at: Vec<usize>,
-    /// Until the last heal.
+    /// Cleared at the last heal.
     lulls: Option<Lulls>,
     timeout: Nanos,
     /// Whether an unanswered request may be resent.
@@ -65,7 +65,7 @@ pub struct Clients {
     source: OpSource,
     answers: AnswerTally,
     pacing: Pacing,
-    /// Until when final reads that lack an acknowledged write are repeated, if they are.
+    /// The deadline for repeating final reads that miss an acknowledged write.
     confirm_until: Option<Nanos>,
 }
 

@@ -30,9 +30,9 @@ pub fn client_name(client: ClientIndex) -> NodeId {
 /// The event types that triggers wait for, and that the driver must report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Armed {
-    /// `Traced`.
+    /// Report [`Event::Traced`].
     pub traces: bool,
-    /// `Message`.
+    /// Report [`Event::Message`].
     pub messages: bool,
 }
 
@@ -182,7 +182,7 @@ pub enum Report {
         /// Whether it has served a read.
         serves: bool,
     },
-    /// It speaks this other version of the node contract.
+    /// The node implements this other version of the node contract.
     OtherVersion(u32),
     /// The node's reply to `status`.
     Status(Status),

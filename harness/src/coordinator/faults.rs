@@ -59,9 +59,9 @@ pub struct Setup {
     pub is_focused: bool,
     pub has_rolling_crashes: bool,
     pub heuristics: Heuristics,
-    /// Limits and lengthens the faults.
+    /// If set, faults last longer and stay within the system's tolerance.
     pub availability: Option<Terms>,
-    /// Spaces the faults, and limits their extension.
+    /// If set, faults leave time for blocks to be confirmed, and their extension is bounded.
     pub confirmation: Option<Confirmation>,
     /// Scripted faults, with their kinds.
     pub script: Vec<(FaultScript, &'static FaultKind)>,
@@ -304,7 +304,7 @@ impl Faults {
             fault.until = Nanos::MAX;
             return true;
         }
-        self.operator.liars.request_counts(id);
+        self.operator.lie_requests.request_counts(id);
         // A group without any effect makes the run vacuous, so the cluster gets time to recover.
         let extension = match self.effective.contains(fault.kind.group_name()) {
             true => 0,
@@ -393,7 +393,7 @@ impl Faults {
         let (id, kind) = (pending.id, pending.kind);
         let view = nodes.view();
         let leader = nodes.leader().map(|at| view[at].id.clone());
-        // Recasting could give a correct node the part of a Byzantine one.
+        // Remapping roles could swap a correct node with a Byzantine one.
         if nodes.byzantine.originals.is_empty() {
             pending.recast(&view, leader.as_ref());
         }
@@ -425,7 +425,7 @@ impl Faults {
             || pending.stage_end.is_some()
             || pending.turn == Some(Turn::First);
         event.lasts_ns = pending.lasts.filter(|_| !ends_early);
-        // A replay must upgrade each node, and erase no more nodes, whichever leads.
+        // A replay must upgrade or erase the same nodes, whichever node leads then.
         let has_fixed_targets = matches!(
             plan.action,
             FaultAction::Restart(_, Restart::Switch { .. } | Restart::Empty | Restart::Stale)
@@ -492,7 +492,9 @@ impl Faults {
                 }
             }
             FaultAction::Lie(targets, seed) => {
-                targets.into_iter().for_each(|node| self.operator.liars.begin(id, node, seed));
+                targets
+                    .into_iter()
+                    .for_each(|node| self.operator.lie_requests.begin(id, node, seed));
             }
             FaultAction::Links(changes) => links = changes,
             FaultAction::Transfer(to) => self.operator.transfer(id, to),

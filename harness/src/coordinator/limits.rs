@@ -75,9 +75,9 @@ pub const INDETERMINATE_AFTER_BREACH_MAX: u64 = 5;
 /// The minimum operation timeout after the last heal.
 pub const HEALED_OP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Rejections after which an operation type that never succeeded is unsupported: if all nodes
-/// rejected it, and if only some did.
+/// An operation type that never succeeded is unsupported after this many rejections by all nodes.
 pub const REJECTIONS_BY_ALL: u64 = 10;
+/// The same threshold if only some nodes have rejected it.
 pub const REJECTIONS_BY_SOME: u64 = 200;
 
 /// A longer time without a probe counts as overload of the host.

@@ -7,16 +7,16 @@ use workloads::random::Stream;
 
 use super::event::Nanos;
 
-/// The shares of periods that are lulls, of which a seed draws one.
+/// The probability that a period is a lull. The seed picks one.
 const LULL_SHARES: [f64; 3] = [0.3, 0.7, 1.0];
-/// The shares of operations that are invoked during a lull, of which each lull draws one.
+/// The probability that a due operation is invoked during a lull. Each lull picks one.
 const TURN_SHARES: [f64; 4] = [0.0, 0.15, 0.3, 0.4];
 
 #[derive(Clone, Debug)]
 pub struct Lulls {
     draws: Stream,
     period: Nanos,
-    /// There is no lull before so many operations have succeeded, so that none makes a run vacuous.
+    /// Lulls begin only after this many successes, so that they cannot make a run vacuous.
     min_ok: u64,
 }
 

@@ -14,7 +14,7 @@ mod clients;
 pub mod event;
 mod faults;
 mod host_load;
-mod liars;
+mod lie_requests;
 mod limits;
 mod lost_data;
 mod lulls;
@@ -97,12 +97,12 @@ pub struct Plan {
     pub confirmation: Option<Confirmation>,
     /// Whether a run uses only a few fault kinds and moments. Suits lockstep, where runs are cheap.
     pub is_focused: bool,
-    /// Whether runs are long enough for rolling crashes ([`crate::nemesis::relay`]).
+    /// Whether runs are long enough for rolling crashes (`nemesis::relay`).
     pub has_rolling_crashes: bool,
     pub heuristics: Heuristics,
     /// A run with fewer successful operations is vacuous.
     pub min_ok: u64,
-    /// The terms of a run with `availability`.
+    /// The fault tolerance and stall limit of a run with `availability`.
     pub availability: Option<Terms>,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
@@ -161,7 +161,7 @@ impl Plan {
     }
 }
 
-/// Decides what happens in a run.
+/// The state machine of one run.
 pub struct Coordinator {
     time_limit: Nanos,
     /// The time at which a branch ends the workload early.
@@ -181,7 +181,7 @@ pub struct Coordinator {
     aim: Option<Aim>,
     faults: Faults,
     phase: Phase,
-    /// With `availability` in real time, until the last heal.
+    /// Present in a real-time run with `availability`, until the last heal.
     host_load: Option<HostLoad>,
     probes_from: Note,
     ending: Ending,
@@ -573,7 +573,7 @@ impl Coordinator {
         out: &mut Vec<Action>,
     ) {
         let Some(killed_by) = self.nodes.exited(&node, incarnation) else { return };
-        self.faults.operator.liars.exited(&node);
+        self.faults.operator.lie_requests.exited(&node);
         self.faults.restarts.exited(&node, &status.to_string(), now, out);
         if by_us {
             self.faults.killed(&node, &killed_by, &status.to_string(), now, out);

@@ -19,7 +19,7 @@ use protocol::message::{Reply, Request};
 use serde_json::{Map, Value as Json, json};
 
 use super::event::{Action, ClientIndex, Evidence, Nanos, nanos};
-use super::liars::LieRequests;
+use super::lie_requests::LieRequests;
 use super::limits;
 use super::nodes::ms;
 use super::rejoin::Rejoin;
@@ -53,7 +53,7 @@ pub struct Operator {
     refusal: Option<String>,
     /// Set if membership changes affect processes.
     pub rejoin: Option<Rejoin>,
-    pub liars: LieRequests,
+    pub lie_requests: LieRequests,
     /// The last fault that requested each node's removal; a replacement is its evidence.
     removed_by: BTreeMap<NodeId, FaultId>,
 }
@@ -127,7 +127,7 @@ impl Operator {
             sent: 0,
             refusal: None,
             rejoin: None,
-            liars: LieRequests::default(),
+            lie_requests: LieRequests::default(),
             removed_by: BTreeMap::new(),
         }
     }
@@ -179,7 +179,7 @@ impl Operator {
 
     /// Cancels the request of a healed fault. If it had no effect, returns the last known reason.
     pub fn cancel(&mut self, fault: FaultId) -> Option<String> {
-        self.liars.end(fault);
+        self.lie_requests.end(fault);
         let at = self.requests.iter().position(|admin| admin.fault == fault)?;
         let admin = self.requests.remove(at);
         let why = || self.refusal.clone().unwrap_or_else(|| "nobody was asked in time".to_owned());
@@ -188,7 +188,7 @@ impl Operator {
 
     /// The request to send now, if any. A lying node that is down gets only every third request.
     fn choose_request(&self, now: Nanos) -> Option<(Purpose, Outgoing)> {
-        let lie = self.liars.pending_request(self.sent / 3).map(|(node, request)| {
+        let lie = self.lie_requests.pending_request(self.sent / 3).map(|(node, request)| {
             (Purpose::Lie, Outgoing { request, node: self.nodes.iter().position(|id| id == node) })
         });
         match self.sent.is_multiple_of(3) {
@@ -393,7 +393,7 @@ impl Operator {
     ) -> Option<Evidence> {
         if let Purpose::Lie = self.in_flight.as_ref()?.purpose {
             let in_flight = self.end_request(now, msg_id)?;
-            return self.liars.answered(&self.nodes[in_flight.node], body);
+            return self.lie_requests.answered(&self.nodes[in_flight.node], body);
         }
         let Purpose::Members(..) = self.in_flight.as_ref()?.purpose else {
             return self.acted(now, msg_id);

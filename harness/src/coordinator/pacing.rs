@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
 
-    /// How many of 100 operations of one client are followed by no pause, after a workload of 20.
+    /// The number of unpaced operations among 100 of one client, after a workload of 20.
     fn unpaced(argument: fn(u64) -> Json, outcome: fn(u64) -> Outcome) -> usize {
         let mut pacing = Pacing::after(20);
         let operation = |at| Operation { f: "read", key: None, value: argument(at) };

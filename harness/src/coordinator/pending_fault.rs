@@ -32,7 +32,7 @@ pub struct PendingFault {
     roles: Roles,
     /// The parameters that a script fixes.
     pub params: Map<String, Json>,
-    /// What triggered it, for the record.
+    /// The `trigger` field of its record.
     pub cause: Json,
     /// The node that caused the triggering event, and the fault's preferred target.
     pub actor: Option<NodeId>,

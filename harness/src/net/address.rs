@@ -15,7 +15,7 @@ use workloads::random::{Draw, Stream};
 
 use super::limits;
 
-/// A run holds a majority of these on its subnet's `.1`.
+/// A run locks its subnet by listening on a majority of these ports on host `.1`.
 const GUARD_PORTS: [u16; 3] = [9_471, 9_472, 9_473];
 /// The start of the ephemeral port range, if `/proc` does not give it.
 const EPHEMERAL_MIN_DEFAULT: u16 = 32_768;
@@ -171,7 +171,7 @@ pub(super) type ProxyListeners = Vec<(NodeId, NodeId, TcpListener)>;
 
 /// Lays out the addresses of a run, and opens the listeners of its peer proxies.
 ///
-/// Node number i listens on host 2i + 2 of the subnet, the proxies that it dials listen on host
+/// Node number i listens on host 2i + 2 of the subnet, and its proxies on host
 /// 2i + 3. The proxy towards a node has the port of that node's peer listener.
 ///
 /// # Errors

@@ -102,18 +102,18 @@ pub struct ClientConnection {
 }
 
 impl ClientConnection {
-    /// See [`LineSender::send`].
+    /// Sends a line.
     ///
     /// # Errors
-    /// As there.
+    /// See [`LineSender::send`].
     pub async fn send(&mut self, line: &str) -> Result<(), SendError> {
         self.sender.send(line).await
     }
 
-    /// See [`LineReceiver::recv`].
+    /// Receives a line.
     ///
     /// # Errors
-    /// As there.
+    /// See [`LineReceiver::recv`].
     pub async fn recv(&mut self) -> Result<String, RecvError> {
         self.receiver.recv().await
     }

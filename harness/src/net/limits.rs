@@ -46,7 +46,7 @@ pub(super) const KINDS_INTERNED_MAX: usize = 32;
 pub(super) const BREACHES_MAX: usize = 16;
 /// Longest wait for a node's delayed ACK; Linux's `TCP_DELACK_MAX` is 200 ms.
 pub(super) const DELAYED_ACK_MAX: Duration = Duration::from_millis(250);
-/// How often a silenced listener is checked for dropped SYNs.
+/// How often a filtered listener is checked for dropped SYNs.
 pub(super) const DROPPED_SYN_POLL: Duration = Duration::from_millis(50);
 /// How often a half-open connection is checked for segments.
 pub(super) const HALF_OPEN_POLL: Duration = Duration::from_millis(25);

@@ -65,7 +65,7 @@ impl CompiledRules {
         CompiledRules { delivery, rules }
     }
 
-    /// Whether everything passes.
+    /// Whether the link has no rules.
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty()
     }

@@ -24,7 +24,7 @@ impl LinkTable {
         self.rules.entry(link).or_default().push(LinkRule { fault, effect });
     }
 
-    /// Moves the rules for lost replies to the links of the program that all clients share.
+    /// Moves `lose-reply` rules from the clients' links to those of the shared client program.
     pub(crate) fn through_program(
         &self,
         program: &NodeId,

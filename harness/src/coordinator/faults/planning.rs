@@ -44,7 +44,7 @@ impl Faults {
             lasts: pending.lasts,
             max_non_voters: self.operator.rejoin.as_ref().and_then(|it| it.rules.max_non_voters),
             keeps_connections: self.source.confirmation.is_some(),
-            lying: &self.operator.liars.nodes(),
+            lying: &self.operator.lie_requests.nodes(),
         };
         kind.resolve(&view, &context, &mut self.choices.at(u64::from(id.0)))
     }

@@ -1,4 +1,4 @@
-//! A stage that its trigger ends early moves the rest of the script forward.
+//! When a trigger ends a stage early, the rest of the script moves forward.
 
 use super::{Action, Faults, Nanos};
 

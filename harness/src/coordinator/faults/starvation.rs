@@ -8,7 +8,8 @@ use std::time::Duration;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::totals::Totals;
 
-/// Twice the span from which `vacuity` demands a success, so that short runs keep their schedules.
+/// Twice the shortest span in which the `vacuity` check demands a success, so that the schedules of
+/// short runs are unaffected.
 const OUTAGE_MIN: Duration = Duration::from_secs(20);
 /// Fewer unsuccessful operations per client show a lack of load, not an outage.
 const FAILURES_MIN: u64 = 3;

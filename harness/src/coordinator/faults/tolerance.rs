@@ -20,7 +20,7 @@ impl Faults {
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.id.clone()).collect();
         let impact = Impact::of(kind.name, &plan.targets, &plan.params, &ids);
         if impact.core(ids.len()) != 0 {
-            // It takes no node and no link down.
+            // The fault takes no node and no link down.
             return Ok(Some(impact));
         }
         if self.operator.membership_problem().is_some() {

@@ -101,8 +101,11 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
     (
         "liveness",
         &[
+            // `run.json` stores the conditions, so older runs still have their earlier wording.
+            ("no node says that it leads", "no-leader"),
             ("no node reports being the leader", "no-leader"),
             ("were served", "no-progress"),
+            ("could not be made all nodes", "membership"),
             ("membership could not be restored", "membership"),
             ("was answered", "unanswered-operation"),
             ("has applied up to", "lagging-replica"),

@@ -5,7 +5,7 @@
 //! there and forwarded to j with i's source address. Nodes thus use an ordinary configuration, and
 //! advertised addresses cannot bypass the proxies.
 //!
-//! A [`holder`] process creates both namespaces and passes sockets to the harness. Running without
+//! A holder process creates both namespaces and passes sockets to the harness. Running without
 //! root needs a user namespace, which only a single-threaded process can enter.
 //!
 //! There is no default route: a node reaches only its peers and the clients.

@@ -101,37 +101,37 @@ mod tests {
     const FAULT: FaultId = FaultId(3);
 
     /// Answers the next request, which must be of this type.
-    fn answer(liars: &mut LieRequests, kind: &str, lies: u64) -> Option<Evidence> {
-        let (node, request) = liars.pending_request(0).unwrap();
+    fn answer(lie_requests: &mut LieRequests, kind: &str, lies: u64) -> Option<Evidence> {
+        let (node, request) = lie_requests.pending_request(0).unwrap();
         assert_eq!(request.kind(), kind);
         let body = json!({ "type": format!("{kind}_ok"), "lies": lies });
-        liars.answered(&node.clone(), body.as_object().unwrap())
+        lie_requests.answered(&node.clone(), body.as_object().unwrap())
     }
 
     #[test]
     fn a_node_is_asked_again_after_a_restart_and_until_it_has_lied() {
-        let (mut liars, node) = (LieRequests::default(), NodeId::new("n2"));
-        liars.begin(FAULT, node.clone(), 7);
-        assert_eq!(answer(&mut liars, "lie", 0), None);
-        assert!(liars.pending_request(0).is_none());
-        liars.exited(&node);
-        answer(&mut liars, "lie", 0);
-        liars.request_counts(FAULT);
-        assert_eq!(answer(&mut liars, "stop_lying", 0), None);
-        answer(&mut liars, "lie", 0);
-        liars.request_counts(FAULT);
+        let (mut lie_requests, node) = (LieRequests::default(), NodeId::new("n2"));
+        lie_requests.begin(FAULT, node.clone(), 7);
+        assert_eq!(answer(&mut lie_requests, "lie", 0), None);
+        assert!(lie_requests.pending_request(0).is_none());
+        lie_requests.exited(&node);
+        answer(&mut lie_requests, "lie", 0);
+        lie_requests.request_counts(FAULT);
+        assert_eq!(answer(&mut lie_requests, "stop_lying", 0), None);
+        answer(&mut lie_requests, "lie", 0);
+        lie_requests.request_counts(FAULT);
         let evidence = json!({ "effective": true, "liar": "n2", "lies": 4 });
-        assert_eq!(answer(&mut liars, "stop_lying", 4), Some((FAULT, evidence)));
-        assert!(liars.nodes().is_empty());
+        assert_eq!(answer(&mut lie_requests, "stop_lying", 4), Some((FAULT, evidence)));
+        assert!(lie_requests.nodes().is_empty());
     }
 
     #[test]
     fn a_heal_stops_every_node_that_may_lie() {
-        let mut liars = LieRequests::default();
-        ["n1", "n2"].into_iter().for_each(|node| liars.begin(FAULT, node.into(), 7));
-        liars.end(FAULT);
-        liars.exited(&"n1".into());
-        assert_eq!(answer(&mut liars, "stop_lying", 0).unwrap().1["effective"], false);
-        assert!(liars.pending_request(0).is_none());
+        let mut lie_requests = LieRequests::default();
+        ["n1", "n2"].into_iter().for_each(|node| lie_requests.begin(FAULT, node.into(), 7));
+        lie_requests.end(FAULT);
+        lie_requests.exited(&"n1".into());
+        assert_eq!(answer(&mut lie_requests, "stop_lying", 0).unwrap().1["effective"], false);
+        assert!(lie_requests.pending_request(0).is_none());
     }
 }
