@@ -13,6 +13,7 @@ use serde_json::Value as Json;
 use crate::host::guardian::{ExitStatus, NodeSignal};
 use crate::host::supervisor::Request;
 pub use crate::host::time::{Nanos, nanos};
+use crate::nemesis::moments::Condition;
 pub use crate::nemesis::{ClockSetting, Damage, HaltPoint};
 use crate::net::{FaultCounters, FaultId, LinkTable};
 
@@ -34,6 +35,14 @@ pub struct Armed {
     pub traces: bool,
     /// Report [`Event::Message`].
     pub messages: bool,
+}
+
+impl Armed {
+    /// Adds the event type that a trigger waits for.
+    pub(super) fn with(self, condition: &Condition) -> Armed {
+        let traces = condition.is_about_traces();
+        Armed { traces: self.traces || traces, messages: self.messages || !traces }
+    }
 }
 
 /// The first operation of an incarnation that a disk fault affected.

@@ -207,14 +207,8 @@ impl Faults {
 
     /// The event types that triggers wait for.
     pub fn armed(&self) -> Armed {
-        let mut armed = self.queue.armed();
-        for condition in self.active.values().filter_map(|fault| fault.ends_with.as_ref()) {
-            match condition.is_about_traces() {
-                true => armed.traces = true,
-                false => armed.messages = true,
-            }
-        }
-        armed
+        let ends = self.active.values().filter_map(|fault| fault.ends_with.as_ref());
+        ends.fold(self.queue.armed(), Armed::with)
     }
 
     /// Passes an event to the triggers that inject or heal faults.

@@ -211,8 +211,8 @@ impl Operator {
             true => leader().or_else(members),
             false => members().or_else(leader),
         }?;
-        let is_own = |admin: &&AdminRequest| matches!(purpose, Purpose::Members(Some(fault), _) if fault == admin.fault);
-        let node = self.requests.iter().find(is_own).and_then(|admin| admin.node);
+        let fault = if let Purpose::Members(fault, _) = purpose { fault } else { None };
+        let node = self.requests.iter().find(|it| Some(it.fault) == fault).and_then(|it| it.node);
         let node = node.map(|node| self.hint.unwrap_or(node));
         Some((purpose, Outgoing { request: request.into(), node }))
     }

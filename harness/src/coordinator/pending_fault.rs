@@ -293,14 +293,8 @@ impl FaultQueue {
 
     /// The event types that armed triggers wait for.
     pub fn armed(&self) -> Armed {
-        let mut armed = Armed::default();
-        for (condition, _) in self.waiting.iter().filter_map(|(_, fault)| fault.awaited.as_ref()) {
-            match condition.is_about_traces() {
-                true => armed.traces = true,
-                false => armed.messages = true,
-            }
-        }
-        armed
+        let triggers = self.waiting.iter().filter_map(|(_, fault)| fault.awaited.as_ref());
+        triggers.map(|(condition, _)| condition).fold(Armed::default(), Armed::with)
     }
 
     /// Takes the next due fault, if any, and arms the triggers whose time has come.

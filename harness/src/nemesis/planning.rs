@@ -88,59 +88,43 @@ fn ends(links: &Json, nodes: &[NodeView]) -> Option<Vec<NodeId>> {
 }
 
 /// Drops the targets that a plan cannot affect now, such as nodes that are down.
-pub fn restrict_to_live(plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip> {
+pub fn restrict_to_live(mut plan: Plan, nodes: &[NodeView]) -> Result<Plan, Skip> {
     let of = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
     let up = |id: &NodeId| of(id).is_some_and(|node| node.up);
     let awake = |id: &NodeId| of(id).is_some_and(|node| node.up && !node.paused);
-    let Plan { mut targets, params, action } = plan;
-    let action = match action {
+    let affected = match &mut plan.action {
         // These faults also apply to nodes that are down.
         FaultAction::Links(_)
         | FaultAction::Lie(..)
         | FaultAction::Transfer(_)
         | FaultAction::Members(_)
         | FaultAction::Restart(_, Restart::Switch { .. })
-        | FaultAction::Act(_) => {
-            return Ok(Plan { targets, params, action });
+        | FaultAction::Act(_) => return Ok(plan),
+        FaultAction::Pause(affected) => {
+            plan.targets.retain(awake);
+            affected
         }
-        FaultAction::Pause(_) => {
-            targets.retain(awake);
-            FaultAction::Pause(targets.clone())
-        }
-        FaultAction::Process(_, name, hit) => {
-            targets.retain(|id| of(id).is_some_and(|node| node.targets_of(hit).contains(&&name)));
-            if targets.is_empty() {
+        FaultAction::Process(affected, name, hit) => {
+            let runs_it = |node: &NodeView| node.targets_of(*hit).contains(&&*name);
+            plan.targets.retain(|id| of(id).is_some_and(runs_it));
+            if plan.targets.is_empty() {
                 return Err(Skip(format!("none of its nodes runs the process `{name}`")));
             }
-            FaultAction::Process(targets.clone(), name, hit)
+            affected
         }
-        FaultAction::Restart(_, how) => {
-            targets.retain(up);
-            FaultAction::Restart(targets.clone(), how)
-        }
-        FaultAction::Kill(_) => {
-            targets.retain(up);
-            FaultAction::Kill(targets.clone())
-        }
-        FaultAction::Damage(_, place) => {
-            targets.retain(up);
-            FaultAction::Damage(targets.clone(), place)
-        }
-        FaultAction::Disk(_, fault) => {
-            targets.retain(up);
-            FaultAction::Disk(targets.clone(), fault)
-        }
-        FaultAction::Halt(_, point) => {
-            targets.retain(up);
-            FaultAction::Halt(targets.clone(), point)
-        }
-        FaultAction::Clock(_, setting) => {
-            targets.retain(up);
-            FaultAction::Clock(targets.clone(), setting)
+        FaultAction::Restart(affected, _)
+        | FaultAction::Kill(affected)
+        | FaultAction::Damage(affected, _)
+        | FaultAction::Disk(affected, _)
+        | FaultAction::Halt(affected, _)
+        | FaultAction::Clock(affected, _) => {
+            plan.targets.retain(up);
+            affected
         }
     };
-    match targets.is_empty() {
+    affected.clone_from(&plan.targets);
+    match plan.targets.is_empty() {
         true => Err(Skip("none of its nodes is up".into())),
-        false => Ok(Plan { targets, params, action }),
+        false => Ok(plan),
     }
 }

@@ -140,12 +140,8 @@ impl Network {
         // One framing cannot split the several protocols of such a link.
         let is_mixed = namespaces.as_ref().is_some_and(|namespaces| namespaces.ports.has_others());
         let framing = if is_mixed { Framing::Opaque } else { framing };
-        let mut links = all_links(&nodes, &clients, framing, lossy);
-        if let Some((program, _)) =
-            namespaces.iter().find_map(|namespaces| namespaces.clients.as_ref())
-        {
-            add_program(&mut links, &nodes, program);
-        }
+        let program = namespaces.iter().find_map(|it| it.clients.as_ref()).map(|(name, _)| name);
+        let links = all_links(&nodes, &clients, program, framing, lossy);
         let published = compile(&links, &LinkTable::new(), seed);
         let shared = Arc::new(Shared {
             clock: Box::new(clock),
@@ -377,11 +373,6 @@ impl Network {
         self.namespaces.get(node)
     }
 
-    /// How many connections are open.
-    pub fn open_connections(&self) -> usize {
-        self.shared.open.len()
-    }
-
     /// The first few breaches of the declared peer framing.
     pub fn breaches(&self) -> Vec<FramingBreach> {
         self.shared.breaches.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -446,28 +437,11 @@ impl Namespaces {
     }
 }
 
-/// Adds the links between the nodes and the client program, whose protocol is opaque.
-fn add_program(links: &mut BTreeMap<Link, Arc<LinkState>>, nodes: &[NodeId], program: &NodeId) {
-    for node in nodes {
-        for (from, to) in [(program, node), (node, program)] {
-            let link = Link { from: from.clone(), to: to.clone() };
-            let state = LinkState {
-                index: links.len(),
-                link: link.clone(),
-                framing: Framing::Opaque,
-                delivery: Delivery::Stream,
-                messages: AtomicU64::new(0),
-                shaper: Mutex::default(),
-            };
-            links.insert(link, Arc::new(state));
-        }
-    }
-}
-
-/// All links: between any two nodes, and between any client and any node.
+/// All links: between any two nodes, and between each node and each client or the client program.
 fn all_links(
     nodes: &[NodeId],
     clients: &[NodeId],
+    program: Option<&NodeId>,
     framing: Framing,
     lossy: bool,
 ) -> BTreeMap<Link, Arc<LinkState>> {
@@ -494,6 +468,11 @@ fn all_links(
             add(client, to, Framing::Lines, Delivery::Stream);
             add(to, client, Framing::Lines, Delivery::Stream);
         }
+    }
+    // The program's protocol is unknown.
+    for (node, program) in nodes.iter().filter_map(|node| Some((node, program?))) {
+        add(program, node, Framing::Opaque, Delivery::Stream);
+        add(node, program, Framing::Opaque, Delivery::Stream);
     }
     links
 }

@@ -23,7 +23,7 @@ use super::counters::FaultCounters;
 use super::effect::{Delivery, FaultId, Link};
 use super::limits::{WITHHELD_BYTES_MAX, WITHHELD_MESSAGES_MAX};
 use super::mitm::Mitm;
-use super::record::MessageFate;
+use super::record::{MessageFate, MessageRecord};
 use super::rule::{CompiledRules, Fate};
 use super::table::{LinkTable, TableError};
 
@@ -109,9 +109,9 @@ pub struct Decision {
 
 impl Decision {
     /// The log record of a message with this fate, without its kind and size.
-    pub fn record(&self, time_ns: u64, src: NodeId, dest: NodeId) -> super::record::MessageRecord {
+    pub fn record(&self, time_ns: u64, src: NodeId, dest: NodeId) -> MessageRecord {
         let Decision { number, fate, fault, arrives_ns: delivered_ns, .. } = *self;
-        super::record::MessageRecord {
+        MessageRecord {
             time_ns,
             delivered_ns,
             src,

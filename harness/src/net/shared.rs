@@ -222,8 +222,4 @@ impl OpenConnections {
             let _ = open.cut.send(CutReason::Shutdown);
         }
     }
-
-    pub(super) fn len(&self) -> usize {
-        self.lock().by_id.len()
-    }
 }

@@ -358,17 +358,9 @@ impl StdioRouter {
         let mut arrivals = Vec::new();
         let (bytes, kind) = (parcel.line.len(), Arc::clone(&parcel.kind));
         let decision = self.router.send(now, from, to, bytes, Arc::new(parcel), &mut arrivals);
-        let record = MessageRecord {
-            time_ns: now,
-            delivered_ns: decision.arrives_ns,
-            src: self.router.name(from).clone(),
-            dest: self.router.name(to).clone(),
-            number: decision.number,
-            bytes,
-            kind: Some(kind).filter(|kind| !kind.is_empty()),
-            fate: decision.fate,
-            fault: decision.fault,
-        };
+        let [src, dest] = [from, to].map(|end| self.router.name(end).clone());
+        let kind = Some(kind).filter(|kind| !kind.is_empty());
+        let record = MessageRecord { bytes, kind, ..decision.record(now, src, dest) };
         if let Err(mpsc::error::TrySendError::Full(record)) = self.messages.try_send(record) {
             // The recorder ends early only after it has said why.
             let _ = tokio::task::block_in_place(|| self.messages.blocking_send(record));
