@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Applies the Rust snippets of docs/EXTENDING.md to a copy of the sources, and compiles the result."""
+"""Applies the Rust snippets of docs/internals/extending.md to a copy of the sources, and compiles the result."""
 
 import os
 import re
@@ -22,7 +22,7 @@ def insert(path: Path, pattern: str, text: str) -> None:
 
 
 def main() -> int:
-    page = (ROOT / "docs/EXTENDING.md").read_text()
+    page = (ROOT / "docs/internals/extending.md").read_text()
     fault, rule, name = map(textwrap.dedent, re.findall(r"```rust\n(.*?) *```", page, re.DOTALL))
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "ci-recipes"
     with tempfile.TemporaryDirectory() as folder:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows docs/TUTORIAL.md as a reader would, and checks the outcome of every command.
+"""Follows docs/start/tutorial.md as a reader would, and checks the outcome of every command.
 
 A `python` block replaces node.py or, if it is indented, methods of its class. In a `console` block, the
 output under a command gives the expected exit code and violated checks. Its other text is not compared.
@@ -17,7 +17,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parent.parent / "docs/TUTORIAL.md"
+PAGE = Path(__file__).resolve().parent.parent / "docs/start/tutorial.md"
 END_OF_CLASS = '\n\nif __name__ == "__main__":'
 
 

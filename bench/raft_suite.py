@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Runs `conform --raft` on the Raft libraries, and rewrites the table in docs/RAFT-SUITE.md."""
+"""Runs `conform --raft` on the Raft libraries, and rewrites the table in docs/evidence/bugs.md."""
 
 import argparse
 from pathlib import Path
 
 from measure import cached, output
 
-PAGE = Path(__file__).resolve().parent.parent / "docs" / "RAFT-SUITE.md"
+PAGE = Path(__file__).resolve().parent.parent / "docs/evidence/bugs.md"
 MARKER = "<!-- The rest is generated: bench/raft_suite.py WHITEWATER DIR -->\n"
 SYSTEMS = ["raft", "etcd-raft", "hashicorp-raft", "openraft", "raft-rs", "pysyncobj"]
 CELLS = {"pass": "held", "fail": "**failed**", "not-offered": "not offered", "not-reached": "not reached"}
@@ -29,11 +29,6 @@ def main() -> None:
     for case in reports["raft"]:
         cells = (CELLS[report[case]["status"]] if case in report else "not run" for report in reports.values())
         lines.append(f"| `{case}` | {' | '.join(cells)} |")
-    lines.append("")
-    for system, report in reports.items():
-        for case, row in report.items():
-            if row["status"] != "pass" or "without PreVote" in row["detail"]:
-                lines.append(f"- {system}, `{case}`: {row['detail'].splitlines()[0]}")
     PAGE.write_text(PAGE.read_text().partition(MARKER)[0] + MARKER + "\n".join(lines) + "\n")
 
 

@@ -8,11 +8,13 @@ const ENDS: [&str; 4] = ["|", "||", "&&", "2>&1"];
 /// The pages and examples of the documentation.
 fn files() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let in_folder = |name: &str| {
-        let entries = std::fs::read_dir(root.join(name)).unwrap();
+    let files_in = |folder: PathBuf| {
+        let entries = std::fs::read_dir(folder).unwrap();
         entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file())
     };
-    let mut files: Vec<PathBuf> = in_folder("docs").chain(in_folder("docs/examples")).collect();
+    let folders = std::fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    let folders = folders.filter(|path| path.is_dir() && !path.ends_with("images"));
+    let mut files: Vec<PathBuf> = folders.chain([root.join("docs")]).flat_map(files_in).collect();
     files.extend(["README.md", "node/protocol/PROTOCOL.md"].map(|name| root.join(name)));
     files
 }

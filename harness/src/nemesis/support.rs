@@ -41,68 +41,49 @@ impl FaultKind {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nemesis::{all, moments};
+    use crate::nemesis::all;
 
     const MARKER: &str = "<!-- The rest is generated: WHITEWATER_UPDATE_DOCS=1 cargo test -p whitewater --lib fault_reference -->\n";
 
-    fn table(title: &str, head: &str, rows: impl Iterator<Item = String>) -> String {
-        let rule = "|---".repeat(head.split('|').count());
-        let rows: Vec<String> = rows.map(|row| format!("| {row} |\n")).collect();
-        format!("\n## {title}\n\n| {head} |\n{rule}|\n{}", rows.concat())
-    }
-
-    fn row(name: &str, [yes, no]: [&str; 2], holds: impl Fn(Backend) -> bool) -> String {
-        let cells = Backend::ALL.map(|backend| if holds(backend) { yes } else { no });
-        format!("{name} | {}", cells.join(" | "))
-    }
-
+    /// The support table: one row for all faults with the same backends, then the random triggers.
     fn reference() -> String {
-        let kinds = || all().into_iter().filter(|kind| kind.group.is_some());
+        let cells = |holds: &dyn Fn(Backend) -> bool| {
+            Backend::ALL.map(|backend| if holds(backend) { "yes" } else { "no" }).join(" | ")
+        };
+        let faults = all().into_iter().filter(|kind| kind.group.is_some());
+        let faults = faults
+            .map(|kind| (format!("`{}`", kind.name), cells(&|on| kind.is_supported_by(on))))
+            .chain([(
+                "crash points (`halt_after`, `between_syncs`)".to_owned(),
+                cells(&|on| on.capabilities().crash_points),
+            )]);
+        let mut rows: Vec<(String, String)> = Vec::new();
+        for (name, support) in faults {
+            match rows.iter_mut().find(|row| row.1 == support) {
+                Some((names, _)) => *names = format!("{names}, {name}"),
+                None => rows.push((name, support)),
+            }
+        }
+        let trace = cells(&|on| on.capabilities().draws_trace_triggers);
+        let message = cells(&|on| on.capabilities().draws_message_triggers);
+        rows.push(("random `trace` triggers".to_owned(), trace));
+        rows.push(("random `message` triggers".to_owned(), message));
+        let rows: Vec<String> =
+            rows.iter().map(|(names, support)| format!("| {names} | {support} |\n")).collect();
         let backends = Backend::ALL.map(Backend::name).join(" | ");
-        let support = kinds()
-            .map(|kind| {
-                row(&format!("`{}`", kind.name), ["yes", "no"], |on| kind.is_supported_by(on))
-            })
-            .chain([row("crash points (`halt_after`, `between_syncs`)", ["yes", "no"], |on| {
-                on.capabilities().crash_points
-            })]);
-        let uses = ["scripted, random", "scripted"];
-        let triggers = [
-            row("`trace`", uses, |on| on.capabilities().draws_trace_triggers),
-            row("`message`", uses, |on| on.capabilities().draws_message_triggers),
-        ];
-        let faults = kinds().map(|kind| {
-            let key = kind.assumes.map(|it| format!("`{}`", it.name())).unwrap_or_default();
-            let needs = kind.needs.map_or("", Need::name);
-            format!(
-                "`{}` | `{}` | {} | {key} | {needs}",
-                kind.name,
-                kind.group_name(),
-                kind.summary
-            )
-        });
-        let moments = moments::all().map(|moment| {
-            let source = if moment.is_about_traces() { "trace" } else { "message" };
-            format!("`{}` | `{source}` | {}", moment.name, moment.summary)
-        });
-        [
-            table("Faults by backend", &format!("fault | {backends}"), support),
-            table("Triggers by backend", &format!("trigger | {backends}"), triggers.into_iter()),
-            table("Fault reference", "fault | group | effect | `[model]` key | needs", faults),
-            table("Named triggers", "`moment` | trigger | event", moments),
-        ]
-        .concat()
+        let rule = "|---".repeat(Backend::ALL.len() + 1);
+        format!("\n| faults | {backends} |\n{rule}|\n{}", rows.concat())
     }
 
     #[test]
     fn the_fault_reference_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/FAULTS.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/faults.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (prose, generated) = page.split_once(MARKER).expect("the page has the marker");
         if std::env::var_os("WHITEWATER_UPDATE_DOCS").is_some() {
             std::fs::write(path, format!("{prose}{MARKER}{}", reference())).unwrap();
         } else {
-            assert!(generated == reference(), "docs/FAULTS.md is stale: {MARKER}");
+            assert!(generated == reference(), "docs/reference/faults.md is stale: {MARKER}");
         }
     }
 }

@@ -24,12 +24,12 @@ fn start(scene: &Scene, arguments: &str) -> Running {
 /// Runs the page's `logs` and `debug` commands, with the reference node's times and file names.
 fn follow_the_page(scene: &Scene) {
     let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/DEBUGGING.md"))
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/failures.md"))
             .unwrap();
     let mut output = String::new();
     for line in page.lines().filter_map(|line| line.strip_prefix("whitewater ")) {
-        // These need a failing run: see the last test.
-        if line.starts_with("run ") || line.starts_with("explain ") {
+        // The other commands need a failing run: see the last test.
+        if !line.starts_with("logs ") && !line.starts_with("debug ") {
             continue;
         }
         let line = line

@@ -1,88 +1,124 @@
-//! What the documentation promises: its links, its examples, its table of format versions.
+//! Checks the documentation: its links, its table of contents, its examples and its format versions.
 
 use std::path::{Path, PathBuf};
 
+use regex_lite::Regex;
 use results::exit_code::VALID;
 
 use crate::scene::Scene;
+
+/// Directories that hold build output, dependencies or recorded runs.
+const GENERATED: [&str; 7] =
+    ["target", "node_modules", "__pycache__", "runs", "soaks", "scores", "artifacts"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap()
 }
 
-/// The README and all pages of the documentation.
-fn pages() -> Vec<PathBuf> {
-    let docs = std::fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let pages = docs.filter(|path| path.extension().is_some_and(|ending| ending == "md"));
-    let others = ["README.md", "node/protocol/PROTOCOL.md", "results/fuzz/README.md"];
-    pages.chain(others.map(|path| root().join(path))).collect()
+/// The text files below `folder`, with their content. Of hidden directories, only CI's are read.
+fn text_files(folder: &Path) -> Vec<(PathBuf, String)> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let (path, kind) = (entry.path(), entry.file_type().unwrap());
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_hidden = name.starts_with('.') && name != ".ci" && name != ".github";
+        if kind.is_file() {
+            files.extend(std::fs::read_to_string(&path).ok().map(|text| (path, text)));
+        } else if kind.is_dir() && !is_hidden && !GENERATED.contains(&name.as_str()) {
+            files.extend(text_files(&path));
+        }
+    }
+    files
 }
 
-fn family_pages() -> impl Iterator<Item = PathBuf> {
-    std::fs::read_dir(root().join("docs/families")).unwrap().map(|entry| entry.unwrap().path())
+fn is_markdown(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "md")
 }
 
-/// The targets of a page's links, without those to other sites.
+/// The lines of a page outside its code blocks.
+fn prose(text: &str) -> impl Iterator<Item = &str> {
+    let mut in_code = false;
+    text.lines().filter(move |line| {
+        in_code ^= line.trim_start().starts_with("```");
+        !in_code
+    })
+}
+
+/// The targets of a page's links and images, except those on other sites.
 fn links(text: &str) -> Vec<&str> {
-    let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    let link = Regex::new(r#"(?:\]\(|<img src=")([^)"]*)"#).unwrap();
+    let matches = prose(text).flat_map(|line| link.captures_iter(line));
+    let targets = matches.map(|captures| captures.get(1).unwrap().as_str());
     targets.filter(|target| !target.contains("://")).collect()
 }
 
-/// The anchor that a heading gets: lower case, blanks as hyphens, without punctuation.
+/// The anchor of a heading on GitHub and in mdBook: lower case, with hyphens and no punctuation.
 fn anchor(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase();
     let kept = text.chars().filter(|c| c.is_alphanumeric() || [' ', '-', '_'].contains(c));
     kept.map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
-#[test]
-fn links_lead_somewhere() {
-    let mut seen = 0;
-    for page in pages().into_iter().chain(family_pages()) {
-        let text = std::fs::read_to_string(&page).unwrap();
-        for link in links(&text) {
-            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = match file {
-                "" => page.clone(),
-                file => page.parent().unwrap().join(file),
-            };
-            assert!(target.exists(), "{}: {link} leads nowhere", page.display());
-            if !heading.is_empty() {
-                let text = std::fs::read_to_string(&target).unwrap();
-                let mut headings = text.lines().filter(|line| line.starts_with('#')).map(anchor);
-                let is_there = headings.any(|anchor| anchor == heading);
-                assert!(is_there, "{}: {link} names no heading", page.display());
-            }
-            seen += 1;
-        }
+/// Whether `link`, a path relative to `file`'s directory with an optional anchor, has a target.
+fn resolves(file: &Path, link: &str) -> bool {
+    let (path, heading) = link.split_once('#').unwrap_or((link, ""));
+    let target = if path.is_empty() { file.to_owned() } else { file.with_file_name(path) };
+    if heading.is_empty() {
+        return target.exists();
     }
-    assert!(seen > 20, "only {seen} links were found");
+    std::fs::read_to_string(target)
+        .is_ok_and(|text| prose(&text).any(|line| line.starts_with('#') && anchor(line) == heading))
 }
 
 #[test]
-fn the_readme_names_every_page() {
-    let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
-    for page in pages() {
-        let name = page.file_name().unwrap().to_str().unwrap();
-        assert!(name == "README.md" || readme.contains(name), "README.md does not name {name}");
+fn links_and_mentioned_pages_exist() {
+    let mention = Regex::new(r"(?:^|[^\w/.]|\.\./)(docs/[\w/-]+\.md(?:#[\w-]+)?)").unwrap();
+    let readme = root().join("README.md");
+    let (mut checked, mut broken) = (0, Vec::new());
+    for (path, text) in text_files(&root()) {
+        let links = if is_markdown(&path) { links(&text) } else { Vec::new() };
+        let lines = text.lines().filter(|line| line.contains("docs/"));
+        let mentions = lines.flat_map(|line| mention.captures_iter(line));
+        let mentions = mentions.map(|captures| (&readme, captures.get(1).unwrap().as_str()));
+        for (base, link) in links.into_iter().map(|link| (&path, link)).chain(mentions) {
+            checked += 1;
+            if !resolves(base, link) {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+    assert!(checked > 200, "only {checked} links were found");
+}
+
+#[test]
+fn the_summary_lists_every_page() {
+    let docs = root().join("docs");
+    let summary = std::fs::read_to_string(docs.join("SUMMARY.md")).unwrap();
+    let listed = links(&summary);
+    for (page, _) in text_files(&docs).into_iter().filter(|(path, _)| is_markdown(path)) {
+        let name = page.strip_prefix(&docs).unwrap().to_str().unwrap();
+        assert!(name == "SUMMARY.md" || listed.contains(&name), "SUMMARY.md lacks {name}");
     }
 }
 
 #[test]
 fn each_family_documents_its_events_and_checks() {
+    let page = std::fs::read_to_string(root().join("docs/reference/families.md")).unwrap();
     for family in checker::families::ALL.iter().filter(|family| family.name != "raft") {
-        let page = root().join(format!("docs/families/{}.md", family.name));
-        let text = std::fs::read_to_string(page).unwrap();
+        let heading = format!("{}\n", family.name);
+        let section = page.split("\n## ").find(|section| section.starts_with(&heading));
+        let section = section.unwrap_or_else(|| panic!("{} has no section", family.name));
         let events = family.events.iter().map(|event| event.name);
         for name in events.chain(family.checks.iter().map(|check| check.name)) {
-            assert!(text.contains(&format!("`{name}`")), "{} lacks `{name}`", family.name);
+            assert!(section.contains(&format!("`{name}`")), "{} lacks `{name}`", family.name);
         }
     }
 }
 
 #[test]
 fn the_table_of_format_versions_is_right() {
-    let text = std::fs::read_to_string(root().join("docs/COMPATIBILITY.md")).unwrap();
+    let text = std::fs::read_to_string(root().join("docs/reference/formats.md")).unwrap();
     for (file, version) in [
         ("run.json", results::manifest::RUN_FORMAT),
         ("history.jsonl", results::history::HISTORY_FORMAT),
@@ -94,7 +130,7 @@ fn the_table_of_format_versions_is_right() {
         ("verdict.json", results::verdict::VERDICT_FORMAT),
     ] {
         let row = format!("| `{file}` | {version} |");
-        assert!(text.contains(&row), "docs/COMPATIBILITY.md lacks the row `{row}`");
+        assert!(text.contains(&row), "docs/reference/formats.md lacks the row `{row}`");
     }
 }
 

@@ -111,7 +111,7 @@ fn a_report_is_recognised_in_a_pipe() {
 #[test]
 fn ordinary_events_are_recognised() {
     let scene = Scene::new("etcd-events");
-    let page = include_str!("../../../docs/ETCD.md");
+    let page = include_str!("../../../docs/reference/models.md");
     let jsonl = page.split_once("```json\n").unwrap().1.split_once("```").unwrap().0;
     let edn = r#"{:process 0 :type :invoke :f :put :value {:key "k" :value "a"}}
 {:process 0 :type :ok :f :put :value {:revision 2}}

@@ -1,4 +1,4 @@
-//! The classification of every syscall. The seccomp filter and the table in `docs/SYSCALLS.md`
+//! The classification of every syscall. The seccomp filter and the table in the manual
 //! are generated from it; a number that it lacks is unsupported.
 
 use std::sync::LazyLock;
@@ -85,7 +85,7 @@ const GROUPS: &[Group] = &[
     (
         Class::Emulated,
         "socket bind listen connect shutdown getsockname getpeername getsockopt setsockopt",
-        "TCP becomes `AF_UNIX`, with [few differences](TRACER.md#tcp-errors-and-timeouts); ephemeral \
+        "TCP becomes `AF_UNIX`, with [few differences](tracer.md#tcp-errors-and-timeouts); ephemeral \
          ports are sequential",
     ),
     (
@@ -293,7 +293,7 @@ mod tests {
             let names: Vec<String> = names.split_whitespace().map(|it| format!("`{it}`")).collect();
             writeln!(table, "| {class} | {} | {treatment} |", names.join(", ")).unwrap();
         }
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/SYSCALLS.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals/tracer.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (introduction, documented) = page.split_at(page.find("| class |").unwrap());
         if std::env::var_os("WHITEWATER_UPDATE_DOCS").is_some() {
