@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn the_shipped_lists_load_and_name_documented_bugs() {
-        let found = include_str!("../../../../docs/FOUND.md");
+        let found = include_str!("../../../../docs/evidence/bugs.md");
         for name in names("published.toml") {
             assert!(found.contains(&format!("| [{name}](")), "{name}");
         }

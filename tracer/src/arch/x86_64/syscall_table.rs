@@ -85,7 +85,7 @@ const GROUPS: &[Group] = &[
     (
         Class::Emulated,
         "socket bind listen connect shutdown getsockname getpeername getsockopt setsockopt",
-        "TCP becomes `AF_UNIX`, with [few differences](tracer.md#tcp-errors-and-timeouts); ephemeral \
+        "TCP becomes `AF_UNIX`, with [few differences](#tcp-errors-and-timeouts); ephemeral \
          ports are sequential",
     ),
     (
