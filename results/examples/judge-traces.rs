@@ -1,13 +1,12 @@
-//! Measures how fast the invariants judge traces: from events in memory, and from files.
+//! Measures the throughput of the invariants, on events in memory and on files.
 //!
 //! ```text
 //! cargo run --release -p whitewater-results --example judge-traces -- [EVENTS]
 //! ```
 //!
-//! The traces are those of three nodes that one leader brings up to date, a batch of four entries
-//! at a time, with a snapshot every 10,000 entries. The files go to a temporary directory. One
-//! thread does all of it; what counts is the time it had the processor, as Linux tells it, so that
-//! other work on the machine matters little.
+//! The traces are of three nodes with one leader, which replicates batches of four entries, with a
+//! snapshot every 10,000 entries. The benchmark is single-threaded and measures thread CPU time, so
+//! other load on the machine matters little.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -36,12 +35,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let nodes: Vec<NodeId> = (1..=3).map(|node| NodeId::new(format!("n{node}"))).collect();
     let events = generate(&nodes, count);
 
-    let began = on_cpu();
+    let began = cpu_time();
     let mut invariants = Invariants::expecting(nodes.iter().cloned()).promising_exactly_once(true);
     let mut remembered = 0;
     let items: Vec<TraceItem> = events.iter().cloned().map(TraceItem::Event).collect();
-    let copied = began.passed();
-    let began = on_cpu();
+    let copied = began.elapsed();
+    let began = cpu_time();
     for (at, item) in items.into_iter().enumerate() {
         invariants.push(item);
         if at % 4096 == 0 {
@@ -49,7 +48,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     let findings = invariants.finish();
-    report("events in memory", events.len(), began.passed(), &findings);
+    report("events in memory", events.len(), began.elapsed(), &findings);
     println!("  entries remembered at most: {remembered}; events were copied in {copied:.2?}");
 
     let temp = tempfile::tempdir()?;
@@ -67,29 +66,29 @@ fn main() -> Result<(), Box<dyn Error>> {
     let facts = Incarnation { sent: Some(true), killed: Some(true) };
     let incarnations: BTreeMap<NodeId, Vec<Incarnation>> =
         nodes.iter().map(|node| (node.clone(), vec![facts])).collect();
-    let began = on_cpu();
+    let began = cpu_time();
     let read = read_traces(&run, &nodes, &incarnations, &mut drop)?;
-    let reading = began.passed();
+    let reading = began.elapsed();
     println!("reading alone: {} ({} MB)", rate(read as usize, reading), bytes / 1_000_000);
-    let began = on_cpu();
+    let began = cpu_time();
     let mut invariants = Invariants::expecting(nodes.iter().cloned()).promising_exactly_once(true);
     read_traces(&run, &nodes, &incarnations, &mut |item| invariants.push(item))?;
     let findings = invariants.finish();
-    report("files", events.len(), began.passed(), &findings);
+    report("files", events.len(), began.elapsed(), &findings);
     Ok(())
 }
 
-/// A moment by the time that this thread has had the processor.
-struct Moment(u64);
+/// The CPU time of this thread, in nanoseconds.
+struct CpuTime(u64);
 
-fn on_cpu() -> Moment {
+fn cpu_time() -> CpuTime {
     let text = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    Moment(text.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or_default())
+    CpuTime(text.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or_default())
 }
 
-impl Moment {
-    fn passed(&self) -> Duration {
-        Duration::from_nanos(on_cpu().0.saturating_sub(self.0))
+impl CpuTime {
+    fn elapsed(&self) -> Duration {
+        Duration::from_nanos(cpu_time().0.saturating_sub(self.0))
     }
 }
 
@@ -108,7 +107,7 @@ fn rate(events: usize, took: Duration) -> String {
     format!("{events} events in {took:.2?}: {rate:.2} million a second")
 }
 
-/// The events of all nodes, about as a run would interleave them.
+/// The events of all nodes, interleaved roughly as in a run.
 fn generate(nodes: &[NodeId], count: usize) -> Vec<TraceEvent> {
     let mut trace = Trace { events: Vec::with_capacity(count + 64), seqs: vec![0; nodes.len()] };
     let leader = &nodes[0];

@@ -1,5 +1,5 @@
-//! How fast a history is read: `read_history FILE` prints its events, the seconds that reading took
-//! and megabytes a second, separated by tabs. Nothing is judged.
+//! Measures the history reader alone. `read_history FILE` prints the number of events, the elapsed
+//! seconds and MB/s, separated by tabs.
 
 use std::path::Path;
 use std::time::Instant;

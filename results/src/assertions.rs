@@ -13,9 +13,9 @@ use crate::manifest::Field;
 pub const ANTITHESIS: Field<bool> = Field::new("antithesis");
 /// The directory of these files, within a node's directory.
 pub const SDK_DIR: &str = "antithesis";
-/// Most failed assertions that are kept as evidence.
+/// The maximum number of failed assertions kept as evidence.
 const FAILURES_MAX: usize = 20;
-/// Longer names are cut, in bytes.
+/// Longer names are truncated.
 const NAME_BYTES_MAX: usize = 1_000;
 
 /// An incarnation's `$ANTITHESIS_SDK_LOCAL_OUTPUT` and `$ANTITHESIS_OUTPUT_DIR/sdk.jsonl`. They
@@ -24,7 +24,7 @@ pub fn sdk_files(node_dir: &Path, incarnation: u32) -> [PathBuf; 2] {
     ["local", "sdk"].map(|name| node_dir.join(format!("{SDK_DIR}/{incarnation}/{name}.jsonl")))
 }
 
-/// What an assertion demands.
+/// The condition that an assertion imposes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -41,14 +41,14 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Assertion {
-    /// What it demands.
+    /// Its kind.
     pub kind: Kind,
     /// Its message, which identifies it.
     pub message: String,
     /// `None` for a declaration.
     #[serde(skip)]
     pub holds: Option<bool>,
-    /// Its place in the source code.
+    /// Its source location.
     pub location: Option<String>,
     /// Data from the system.
     pub details: Json,
@@ -129,7 +129,7 @@ pub struct Failure {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Assertions {
-    /// The messages of all that were declared or evaluated.
+    /// The messages of all declared or evaluated assertions.
     pub known: BTreeSet<String>,
     /// Whether each `sometimes` ever held.
     pub sometimes: BTreeMap<String, bool>,

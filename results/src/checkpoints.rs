@@ -1,11 +1,10 @@
-//! `checkpoints.jsonl`: how long the other files of a run were at certain moments.
+//! `checkpoints.jsonl`: periodic records of the lengths of a run's other files.
 //!
-//! History, fault log and traces are written one after the other, so whatever stops the harness
-//! leaves them ending at different moments. The events that one trace lacks then look like events
-//! that never happened. A checkpoint is written when all files have just been flushed. In lockstep,
-//! where the harness writes every file, the lengths of one checkpoint belong to one moment of the
-//! run: a run that was cut short is judged up to there. In all modes a file that is shorter than it
-//! once was has been truncated.
+//! The history, fault log and traces are flushed one after another, so a crash of the harness
+//! leaves them ending at different times, and lost events look as if they never happened. A
+//! checkpoint is written right after all files are flushed. In lockstep the harness writes every
+//! file, so a checkpoint is a consistent cut, and an aborted run is judged up to the last one. In
+//! every mode, a file that is shorter than its checkpoint has been truncated.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,10 +19,10 @@ use crate::{Error, RunDir, compressed, write_atomically};
 /// Version of the `checkpoints.jsonl` format; field `v` of every line.
 pub const CHECKPOINTS_FORMAT: u32 = 1;
 
-/// The field of `run.json` that says that a run has checkpoints, with the version of their format.
+/// The field of `run.json` that holds the format version, if the run has checkpoints.
 pub const MANIFEST_KEY: &str = "checkpoints";
 
-/// A file that has grown longer is replaced by a single line that says the same, in bytes.
+/// Beyond this size, the file is compacted to a single line.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// One line of `checkpoints.jsonl`.
@@ -31,13 +30,12 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub struct Checkpoint {
     /// [`CHECKPOINTS_FORMAT`].
     pub v: u32,
-    /// Lengths in bytes, by path within the run directory. A file that is not named is as long as
-    /// the lines before say.
+    /// Lengths in bytes, by path within the run directory. Unlisted files are unchanged.
     pub files: BTreeMap<String, u64>,
     /// The run has ended: no file will grow any more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub last: bool,
-    /// By then there had been a moment at which the disk had almost no space left.
+    /// The disk was nearly full at some time before this checkpoint.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nearly_full: bool,
 }
@@ -50,8 +48,8 @@ pub struct CheckpointWriter {
     bytes: u64,
     known: BTreeMap<String, u64>,
     nearly_full: bool,
-    /// The file says so.
-    is_noted: bool,
+    /// The value of `nearly_full` in the last line.
+    recorded_nearly_full: bool,
 }
 
 impl CheckpointWriter {
@@ -67,20 +65,19 @@ impl CheckpointWriter {
             bytes: 0,
             known: BTreeMap::new(),
             nearly_full: false,
-            is_noted: false,
+            recorded_nearly_full: false,
         })
     }
 
-    /// The disk has almost no space left; noted with the next checkpoint.
+    /// Records in the next checkpoint that the disk is nearly full.
     pub fn note_nearly_full(&mut self) {
         self.nearly_full = true;
     }
 
-    /// Notes how long files are, by path within the run directory. All of them must have been
-    /// handed to the operating system.
+    /// Records file lengths, by path within the run directory. The files must have been flushed.
     ///
     /// # Errors
-    /// [`Error::Io`]; the checkpoints before stay readable.
+    /// [`Error::Io`]. Earlier checkpoints stay readable.
     pub fn write(
         &mut self,
         lengths: impl IntoIterator<Item = (String, u64)>,
@@ -90,26 +87,26 @@ impl CheckpointWriter {
             .into_iter()
             .filter(|(name, bytes)| self.known.get(name) != Some(bytes))
             .collect();
-        if files.is_empty() && !last && self.is_noted == self.nearly_full {
+        if files.is_empty() && !last && self.recorded_nearly_full == self.nearly_full {
             return Ok(());
         }
-        self.is_noted = self.nearly_full;
+        self.recorded_nearly_full = self.nearly_full;
         self.known.extend(files.clone());
         let line = line(files, last, self.nearly_full);
         if self.bytes + line.len() as u64 > FILE_BYTES_MAX {
-            return self.begin_again(last);
+            return self.compact(last);
         }
         self.bytes += line.len() as u64;
         self.file.write_all(&line).map_err(Error::io("write", &self.path))
     }
 
-    /// Replaces the file by one line that says the same.
-    fn begin_again(&mut self, last: bool) -> Result<(), Error> {
+    /// Replaces the file by one equivalent line.
+    fn compact(&mut self, last: bool) -> Result<(), Error> {
         let line = line(self.known.clone(), last, self.nearly_full);
         write_atomically(&self.path, &line)?;
         let file = File::options().append(true).open(&self.path);
         self.file = file.map_err(Error::io("open", &self.path))?;
-        // Where one line is as long as that already, the file may double before the next time.
+        // The cap keeps a very long line from triggering a compaction at every write.
         self.bytes = (line.len() as u64).min(FILE_BYTES_MAX / 2);
         Ok(())
     }
@@ -122,7 +119,7 @@ fn line(files: BTreeMap<String, u64>, last: bool, nearly_full: bool) -> Vec<u8> 
     line
 }
 
-/// How long the files of a run were at its last checkpoint.
+/// The lengths of a run's files at its last checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lengths {
     files: BTreeMap<String, u64>,
@@ -132,7 +129,7 @@ pub struct Lengths {
     pub was_nearly_full: bool,
 }
 
-/// A file that is shorter than it was.
+/// A file that is shorter than at the last checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortened {
     /// Its path within the run directory.
@@ -157,8 +154,8 @@ impl Lengths {
     /// Reads the checkpoints of a run; `None` if it has none.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::Line`] for a line that is no checkpoint (a cut last line is left
-    /// out); [`Error::Format`] for one of a newer format.
+    /// [`Error::Io`]; [`Error::Line`] for a malformed line, except a torn last one;
+    /// [`Error::Format`] for a newer format.
     pub fn read(run: &RunDir) -> Result<Option<Lengths>, Error> {
         let path = run.checkpoints();
         if !path.exists() {
@@ -177,13 +174,12 @@ impl Lengths {
         Ok(Some(lengths))
     }
 
-    /// The length of the file with this path, which lies in the run directory; `None` if it did not
-    /// exist at the checkpoint.
+    /// The length of a file of the run; `None` if it did not exist at the checkpoint.
     pub fn of(&self, run: &RunDir, path: &Path) -> Option<u64> {
         self.files.get(&name_within(run, path)).copied()
     }
 
-    /// Names and lengths of the files that lie directly in this directory of the run.
+    /// The names and lengths of the files under a directory of the run.
     pub(crate) fn within(
         &self,
         run: &RunDir,
@@ -194,7 +190,7 @@ impl Lengths {
         files.map_while(move |(name, bytes)| Some((name.strip_prefix(&dir)?, *bytes)))
     }
 
-    /// Files that have become shorter since.
+    /// The files that have been truncated or removed since the checkpoint.
     pub fn shortened(&self, run: &RunDir) -> Vec<Shortened> {
         let now = |name: &str| compressed::length(&run.path().join(name)).ok();
         let files = self.files.iter().map(|(name, &expected)| (name, now(name), expected));
@@ -205,7 +201,7 @@ impl Lengths {
     }
 }
 
-/// How a checkpoint names a file of the run directory.
+/// The path relative to the run directory, as used in checkpoints.
 pub fn name_within(run: &RunDir, path: &Path) -> String {
     path.strip_prefix(run.path()).unwrap_or(path).to_string_lossy().into_owned()
 }
@@ -223,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn golden_lines_name_only_what_changed() {
+    fn golden_lines_list_only_changed_files() {
         let temp = tempfile::tempdir().unwrap();
         let run = run(&temp);
         assert_eq!(Lengths::read(&run).unwrap(), None);
@@ -239,20 +235,24 @@ mod tests {
                         {\"v\":1,\"files\":{},\"nearly_full\":true}\n\
                         {\"v\":1,\"files\":{},\"last\":true,\"nearly_full\":true}\n";
         assert_eq!(text, expected);
-        // Cut anywhere, the lines that are whole count.
+        // After truncation at any byte, the complete lines still apply.
         for cut in 0..text.len() {
             std::fs::write(run.checkpoints(), &text[..cut]).unwrap();
             let lengths = Lengths::read(&run).unwrap().unwrap();
-            let whole = text[..=cut].matches('\n').count();
+            let complete_lines = text[..=cut].matches('\n').count();
             let a = lengths.of(&run, &run.path().join("a"));
-            assert_eq!(a, [None, Some(0), Some(5), Some(5), Some(5)][whole], "cut at {cut}");
-            assert_eq!(lengths.was_nearly_full, whole >= 3, "cut at {cut}");
-            assert_eq!(lengths.is_last, whole == 4, "cut at {cut}");
+            assert_eq!(
+                a,
+                [None, Some(0), Some(5), Some(5), Some(5)][complete_lines],
+                "cut at {cut}"
+            );
+            assert_eq!(lengths.was_nearly_full, complete_lines >= 3, "cut at {cut}");
+            assert_eq!(lengths.is_last, complete_lines == 4, "cut at {cut}");
         }
     }
 
     #[test]
-    fn a_long_file_begins_again_and_says_the_same() {
+    fn compaction_preserves_the_lengths() {
         let temp = tempfile::tempdir().unwrap();
         let run = run(&temp);
         let mut writer = CheckpointWriter::create(&run.checkpoints()).unwrap();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_lost_its_end_is_named_and_one_that_grew_is_not() {
+    fn truncated_files_are_reported_and_grown_ones_are_not() {
         let temp = tempfile::tempdir().unwrap();
         let run = run(&temp);
         for (name, text) in [("same", "12345"), ("longer", "123456"), ("shorter", "1234")] {

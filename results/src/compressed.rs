@@ -1,5 +1,5 @@
-//! Large files of runs that are kept for long are compressed: `trace.0.jsonl` is then
-//! `trace.0.jsonl.zst`. Readers ask here for the plain name.
+//! Transparent compression of the large files of retained runs: `trace.0.jsonl` becomes
+//! `trace.0.jsonl.zst`. Readers pass the uncompressed name.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 
 use crate::{Error, lines};
 
-/// What a compressed file's name ends in.
 const SUFFIX: &str = ".zst";
-/// As many bytes as it takes to read a frame's header: RFC 8878, section 3.1.1.
+/// The maximum size of a zstd frame header (RFC 8878, section 3.1.1).
 const HEADER_BYTES: u64 = 18;
 
-/// Compresses a file. It is there as a whole under one of its two names, whatever ends this program.
+/// Replaces a file by its compressed form. If the process is killed, a complete copy exists under
+/// at least one of the two names.
 ///
 /// # Errors
-/// [`Error::Io`]; the plain file is then as it was.
+/// [`Error::Io`]. The original is then unchanged.
 pub fn compress(path: &Path) -> Result<(), Error> {
     let target = with_suffix(path);
     let dir = path.parent().unwrap_or(Path::new("."));
@@ -28,7 +28,7 @@ pub fn compress(path: &Path) -> Result<(), Error> {
         .map_err(Error::io("create a file beside", path))?;
     let written = (|| {
         let mut encoder = zstd::stream::write::Encoder::new(&mut file, 0)?;
-        // The header then says how long the file is.
+        // Stores the content size in the frame header, for `length`.
         encoder.set_pledged_src_size(Some(length))?;
         io::copy(&mut source, &mut encoder)?;
         encoder.finish()?.flush()
@@ -38,23 +38,23 @@ pub fn compress(path: &Path) -> Result<(), Error> {
     fs::remove_file(path).map_err(Error::io("remove", path))
 }
 
-/// Where the file with this plain name lies: there, or compressed beside it.
+/// `path` if it exists, or else its compressed form if that does.
 #[must_use]
 pub fn find(path: &Path) -> PathBuf {
     let compressed = with_suffix(path);
     if !path.exists() && compressed.exists() { compressed } else { path.to_path_buf() }
 }
 
-/// The plain name of a file.
+/// Strips the suffix of a compressed file.
 #[must_use]
 pub fn plain_name(name: &str) -> &str {
     name.strip_suffix(SUFFIX).unwrap_or(name)
 }
 
-/// How many bytes the file with this plain name has when it is not compressed.
+/// The uncompressed length of a file.
 ///
 /// # Errors
-/// There is none, or it cannot be read.
+/// The file is missing or unreadable.
 pub fn length(path: &Path) -> io::Result<u64> {
     let found = find(path);
     if found == path {
@@ -65,12 +65,12 @@ pub fn length(path: &Path) -> io::Result<u64> {
     if let Ok(Some(length)) = zstd::zstd_safe::get_frame_content_size(&header) {
         return Ok(length);
     }
-    // Compressors that read from a pipe do not know it when they write the header.
+    // A compressor that reads from a pipe cannot store the size in the header.
     let mut source = lines::open(&found).map_err(io::Error::other)?.source;
     io::copy(&mut source, &mut io::sink())
 }
 
-/// What the file with this plain name holds, as far as it goes.
+/// The uncompressed content of a file, or its readable prefix if it is truncated.
 ///
 /// # Errors
 /// [`Error::Io`]

@@ -1,4 +1,4 @@
-//! What runs exercised, and what never happened in them.
+//! Coverage: the protocol events, assertions and log patterns that runs did and did not exercise.
 
 mod counter;
 mod scan;

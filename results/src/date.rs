@@ -1,4 +1,4 @@
-//! A day as people write it: `2026-01-31`.
+//! Calendar dates, written as `2026-01-31`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Error;
 
-/// The last year: beyond it clocks that count nanoseconds soon overflow.
+/// Nanosecond clocks overflow an `i64` soon after, in 2262.
 const YEAR_MAX: i16 = 2_199;
 
 /// The Unix epoch, in UTC.
@@ -23,12 +23,12 @@ pub struct Date {
 }
 
 impl Date {
-    /// The day that is so many days after 1970-01-01.
+    /// The date `days` days after 1970-01-01.
     pub const fn from_days(days: u32) -> Date {
         Date { days }
     }
 
-    /// How many days it is after 1970-01-01.
+    /// The number of days since 1970-01-01.
     pub const fn days(self) -> u32 {
         self.days
     }
@@ -63,14 +63,14 @@ impl Serialize for Date {
 
 impl<'de> Deserialize<'de> for Date {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Written)
+        deserializer.deserialize_any(DateVisitor)
     }
 }
 
-/// A text, or a date of TOML without quotation marks, which its reader gives as a map with the text.
-struct Written;
+/// Accepts a string, or an unquoted TOML date, which the `toml` crate presents as a one-entry map.
+struct DateVisitor;
 
-impl<'de> Visitor<'de> for Written {
+impl<'de> Visitor<'de> for DateVisitor {
     type Value = Date;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_are_those_of_the_calendar() {
+    fn dates_follow_the_calendar() {
         for (text, days) in [("1970-01-01", 0), ("2000-02-29", 11_016), ("2023-11-14", 19_675)] {
             assert_eq!(text.parse::<Date>().unwrap(), Date { days });
             assert_eq!(Date { days }.to_string(), text);

@@ -1,32 +1,34 @@
+//! The crate's error type.
+
 use std::path::{Path, PathBuf};
 
 use crate::shown;
 
-/// What can go wrong with a run's files or with what a user wrote. Each text is a lower-case
-/// fragment that names the file, and the line where there is one.
+/// An error in a run's files or in user input. Each message is a lower-case fragment that names the
+/// file and, if known, the line.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The operating system refused an operation on a file.
+    /// A file operation failed.
     #[error("{}: cannot {doing}: {source}", shown(path))]
     Io {
-        /// What was tried, as in "cannot …".
+        /// The operation, as in "cannot …".
         doing: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A line of a file does not say what its format asks for.
+    /// A line of a file is malformed.
     #[error("{}:{line}: {problem}", shown(path))]
     Line {
         /// The file.
         path: PathBuf,
         /// The line, from 1.
         line: u64,
-        /// What is wrong with it, and what would be right.
+        /// The problem, and the expected form.
         problem: String,
     },
-    /// A scenario or another configuration file is not what it should be.
+    /// A scenario or another configuration file is invalid.
     #[error("{}:{line}:{column}: {problem}", shown(path))]
     Config {
         /// The file.
@@ -35,29 +37,29 @@ pub enum Error {
         line: u64,
         /// The column in characters, from 1.
         column: u64,
-        /// What is wrong, and what would be right.
+        /// The problem, and the expected form.
         problem: String,
     },
-    /// The reading of a file was stopped before its end.
+    /// Reading was cancelled before the end of the file.
     #[error("{}: reading was interrupted", shown(path))]
     Stopped {
         /// The file.
         path: PathBuf,
     },
-    /// A value given for a setting does not fit it.
+    /// A setting has an invalid value.
     #[error("`{text}` is not {wanted}")]
     Setting {
-        /// What was given.
+        /// The value.
         text: String,
-        /// What would be right, as in "is not …".
+        /// The expected form, as in "is not …".
         wanted: String,
     },
-    /// A directory is not a run's.
+    /// A path is not a run directory.
     #[error("{}: not a run directory: {problem}", shown(path))]
     NotARun {
         /// The directory.
         path: PathBuf,
-        /// What is missing.
+        /// The reason.
         problem: String,
     },
     /// A file of a run has a format version that this program does not read.
@@ -68,11 +70,11 @@ pub enum Error {
     Format {
         /// The file.
         path: PathBuf,
-        /// Which format.
+        /// The name of the format.
         what: &'static str,
         /// The version found.
         found: u32,
-        /// The version that can be read.
+        /// The newest supported version.
         supported: u32,
     },
 }

@@ -1,8 +1,9 @@
-//! The groups of faults, by what they do. Records name a fault by its group and its shape:
-//! `partition-bridge` is a partition.
+//! Fault groups. A fault's name consists of its group and its shape: `partition-bridge` belongs to
+//! `partition`.
 
 mod compat;
 
+#[expect(deprecated, reason = "the released path")]
 pub use compat::FaultGroup;
 
 /// A group of faults.
@@ -19,19 +20,19 @@ pub enum Group {
     Partition,
     /// Messages between nodes are lost.
     Drop,
-    /// Messages between nodes are late.
+    /// Messages between nodes are delayed.
     Delay,
     /// Messages between nodes arrive twice in a row.
     Duplicate,
-    /// Messages between nodes overtake each other.
+    /// Messages between nodes are reordered.
     Reorder,
     /// Messages between nodes arrive again later.
     Replay,
-    /// Messages between clients and nodes are late, lost or repeated.
+    /// Messages between clients and nodes are delayed, lost or duplicated.
     ClientLinks,
     /// Clocks jump or run at a wrong rate.
     Clock,
-    /// The leader is asked to hand over.
+    /// The leader is asked to transfer leadership.
     Transfer,
     /// The members of the cluster change.
     Membership,
@@ -45,7 +46,7 @@ pub enum Group {
     Upgrade,
     /// One process of a node is killed or stopped.
     Process,
-    /// The messages that would decide are held until a global stabilisation time.
+    /// Deciding messages are held until a global stabilisation time.
     Adversary,
     /// Partitions separate each Byzantine node from its twin.
     Twins,
@@ -56,7 +57,7 @@ pub enum Group {
 }
 
 impl Group {
-    /// All groups, in the order in which lists show them.
+    /// All groups, in display order.
     pub const ALL: &[Group] = &[
         Group::Kill,
         Group::Damage,
@@ -82,7 +83,7 @@ impl Group {
         Group::Mitm,
     ];
 
-    /// The name that `--faults` takes and that the names of its faults begin with.
+    /// The value for `--faults`, and the prefix of the names of its faults.
     pub const fn name(self) -> &'static str {
         match self {
             Group::Kill => "kill",
@@ -110,7 +111,7 @@ impl Group {
         }
     }
 
-    /// The group of a fault by the fault's name; `None` for a name of another version.
+    /// The group of a fault name; `None` if this version does not know it.
     pub fn of_fault(fault: &str) -> Option<Group> {
         let is_of = |group: &Group| {
             let shape = fault.strip_prefix(group.name());
@@ -153,7 +154,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_is_of_the_group_that_its_name_begins_with() {
+    #[expect(deprecated, reason = "compares the predecessor")]
+    fn the_prefix_of_a_fault_name_is_its_group() {
         for old in FaultGroup::ALL {
             assert_eq!(format!("{:?}", Group::of_fault(old.name()).unwrap()), format!("{old:?}"));
             assert_eq!(FaultGroup::of_fault(old.name()), Some(old));

@@ -1,7 +1,7 @@
-//! `faults.jsonl`: what was done to the cluster, and what proves that it took effect.
+//! `faults.jsonl`: the injected faults, and the evidence that they took effect.
 //!
-//! A fault has one `inject`, any number of `evidence` events while it is in force, and a `heal`;
-//! one that could not be applied has a `skip` instead.
+//! A fault has one `inject`, any number of `evidence` events while it is active, and a `heal`. A
+//! fault that could not be applied has a `skip` instead.
 
 use std::path::Path;
 
@@ -12,10 +12,10 @@ use serde_json::{Map, Value as Json};
 use crate::Error;
 use crate::json_log::{JsonLog, JsonLogWriter, read_json_log};
 
-/// Version of the `faults.jsonl` format; it stands in `run.json`.
+/// The version of the `faults.jsonl` format, recorded in `run.json`.
 pub const FAULTS_FORMAT: u32 = 1;
 
-/// What an event of a fault says.
+/// The type of a fault event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultOp {
@@ -36,36 +36,35 @@ pub struct FaultEvent {
     pub id: u64,
     /// Nanoseconds since the run began.
     pub time: u64,
-    /// What happened to the fault.
+    /// The event type.
     pub op: FaultOp,
     /// The kind of fault, such as `kill` or `partition-bridge`.
     pub fault: String,
-    /// The nodes that it was aimed at.
+    /// The target nodes.
     #[serde(default)]
     pub targets: Vec<NodeId>,
     /// The fault's own parameters, such as a probability or the sides of a partition.
     #[serde(default)]
     pub params: Map<String, Json>,
-    /// What set it off: `schedule`, or `{when, armed_ns, event, late_ns}`: the condition, since
-    /// when (of the workload) it was waited for, the event, and how long after it the harness knew
-    /// of it; with `expired` when no such event came in time and the fault came all the same.
+    /// `schedule`, or `{when, armed_ns, event, late_ns}`: the condition, the workload time at which
+    /// it was armed, the matching event, and the delay until the harness saw that event. `expired`
+    /// marks a fault that was injected because its trigger timed out.
     #[serde(default)]
     pub trigger: Json,
-    /// Of an `inject`: how long the fault is to last, in nanoseconds.
+    /// For an `inject`: the planned duration in nanoseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lasts_ns: Option<u64>,
-    /// Of an `inject`: who led then, as far as was known. Only of runs in real time, where another
-    /// node may lead when the fault is done again.
+    /// For an `inject` in real time: the last known leader. Another node may lead in a replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<NodeId>,
-    /// What was seen: exit status, process state, connections cut, messages dropped; null if
-    /// nothing. An object with `"effective": false` says that nothing changed.
+    /// The observed effect, such as an exit status, a process state, or counts of cut connections
+    /// and dropped messages; otherwise null. `"effective": false` means that nothing changed.
     #[serde(default)]
     pub evidence: Json,
 }
 
 impl FaultEvent {
-    /// An event with nothing but what every event has.
+    /// An event with all optional fields empty.
     pub fn new(id: u64, time: u64, op: FaultOp, fault: &str) -> FaultEvent {
         FaultEvent {
             id,
@@ -108,7 +107,7 @@ pub type FaultLogWriter = JsonLogWriter<FaultEvent>;
 /// Reads `faults.jsonl`.
 ///
 /// # Errors
-/// [`Error::Io`]; [`Error::Line`] for a line that is no fault event (a cut last line is left out).
+/// [`Error::Io`]; [`Error::Line`] for a malformed line, except a torn last one.
 pub fn read_fault_log(path: &Path) -> Result<JsonLog<FaultEvent>, Error> {
     read_json_log(path, "a fault event {id, time, op, fault, targets, params, trigger, evidence}")
 }
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_cut_at_any_byte_gives_its_whole_lines() {
+    fn a_truncated_file_yields_its_complete_lines() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("faults.jsonl");
         let events = [sample(), FaultEvent::new(5, 2_000, FaultOp::Heal, "pause"), sample()];
@@ -160,17 +159,17 @@ mod tests {
             std::fs::write(&path, &bytes[..cut]).unwrap();
             let log = read_fault_log(&path).unwrap();
             let ends = bytes[..cut].iter().filter(|&&byte| byte == b'\n').count();
-            // A line that lacks only its newline is whole.
+            // A line that lacks only its newline is complete.
             let is_cut_before_newline = bytes.get(cut) == Some(&b'\n');
-            let whole = ends + usize::from(is_cut_before_newline);
-            assert_eq!(log.records, events[..whole], "cut at {cut}");
+            let complete = ends + usize::from(is_cut_before_newline);
+            assert_eq!(log.records, events[..complete], "cut at {cut}");
             let line_begun = cut > 0 && bytes[cut - 1] != b'\n' && !is_cut_before_newline;
             assert_eq!(log.torn_line.is_some(), line_begun, "cut at {cut}");
         }
     }
 
     #[test]
-    fn a_bad_line_in_the_middle_is_named() {
+    fn a_malformed_line_is_reported() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("faults.jsonl");
         std::fs::write(&path, "{\"id\":1}\n{}\n").unwrap();

@@ -7,7 +7,7 @@ use crate::RunVerdict;
 /// The key in a verdict's `stats`.
 pub const STAT: &str = "gst";
 
-/// An asynchronous period: from the injection of an `adversary` until none is in force.
+/// An asynchronous period: from the injection of an `adversary` until none is active.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Period {
@@ -17,7 +17,7 @@ pub struct Period {
     pub gst_ns: u64,
     /// Whether messages were held by their type. Otherwise whole links stalled.
     pub aimed: bool,
-    /// The messages, or pieces of a stream, that were held.
+    /// The number of held messages or stream segments.
     pub messages_held: u64,
     /// The operations that were invoked and completed within it.
     pub operations_before: u64,

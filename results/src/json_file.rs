@@ -1,4 +1,4 @@
-//! Files that are one JSON object with a `format`.
+//! Versioned JSON files: one object with a `format` field.
 
 use std::path::Path;
 
@@ -7,14 +7,12 @@ use serde::de::DeserializeOwned;
 
 use crate::Error;
 
-/// What such a file holds.
 pub(crate) trait HasFormat: DeserializeOwned {
     /// The version of its format.
     fn format(&self) -> u32;
 }
 
-/// Reads a JSON file that has a `format` field. Of a newer file, which may have any other shape, the format is
-/// all that is looked at.
+/// Reads a versioned file. A newer format is reported as such, even if the rest does not parse.
 pub(crate) fn read<T: HasFormat>(
     path: &Path,
     what: &'static str,

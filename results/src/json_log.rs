@@ -1,4 +1,4 @@
-//! An append-only file of JSON lines: what is flushed is there, a line cut by a kill is not.
+//! Append-only JSON Lines files. Flushed records survive a kill, and a torn last line is ignored.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use crate::Error;
 use crate::lines::{self, Lines};
 
-/// Writes records of one type, a line each.
+/// Writes records of one type, one per line.
 #[derive(Debug)]
 pub struct JsonLogWriter<T> {
     out: BufWriter<File>,
@@ -36,14 +36,14 @@ impl<T: Serialize> JsonLogWriter<T> {
     /// Adds a record to the buffer.
     ///
     /// # Errors
-    /// [`Error::Io`]; what had been flushed before stays readable.
+    /// [`Error::Io`]. Records that were flushed earlier stay readable.
     pub fn write(&mut self, record: &T) -> Result<(), Error> {
         let mut line = serde_json::to_vec(record).expect("records have string keys");
         line.push(b'\n');
         self.out.write_all(&line).map_err(Error::io("write", &self.path))
     }
 
-    /// Hands everything to the operating system: a killed process loses nothing of it.
+    /// Flushes to the kernel, so that the records survive a kill of the process.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -52,20 +52,20 @@ impl<T: Serialize> JsonLogWriter<T> {
     }
 }
 
-/// The records of a file, and whether its last line was cut.
+/// The content of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonLog<T> {
-    /// Every whole record.
+    /// The complete records.
     pub records: Vec<T>,
-    /// The number of a last line that was cut and left out.
+    /// The number of a torn last line, which was omitted.
     pub torn_line: Option<u64>,
 }
 
 /// Reads a file of JSON lines, compressed or not. Empty lines are skipped.
 ///
 /// # Errors
-/// [`Error::Io`], and [`Error::Line`] for a line that is not what `what` names. A last line
-/// without a newline that cannot be read was cut and is left out.
+/// [`Error::Io`]; [`Error::Line`] for a malformed line, with `what` as the expected form. An
+/// incomplete last line without a newline is omitted instead.
 pub fn read_json_log<T: DeserializeOwned>(path: &Path, what: &str) -> Result<JsonLog<T>, Error> {
     let mut lines = Lines::new(lines::open(path)?.source);
     let mut log = JsonLog { records: Vec::new(), torn_line: None };
@@ -75,7 +75,7 @@ pub fn read_json_log<T: DeserializeOwned>(path: &Path, what: &str) -> Result<Jso
         }
         match serde_json::from_slice(line.bytes) {
             Ok(record) => log.records.push(record),
-            Err(error) if !line.is_whole && error.is_eof() => log.torn_line = Some(line.number),
+            Err(error) if !line.is_complete && error.is_eof() => log.torn_line = Some(line.number),
             Err(error) => {
                 let problem = format!("not {what}: {}", describe_json_error(&error));
                 return Err(Error::line(path, line.number, problem));
@@ -85,7 +85,7 @@ pub fn read_json_log<T: DeserializeOwned>(path: &Path, what: &str) -> Result<Jso
     Ok(log)
 }
 
-/// A JSON error of a single line: its text without the line number, which would always be 1.
+/// Formats the error for a single line, without serde_json's line number, which is always 1.
 pub(crate) fn describe_json_error(error: &serde_json::Error) -> String {
     let text = error.to_string();
     match text.rfind(" at line ") {

@@ -7,7 +7,7 @@
 //! - [`checkpoints`]: up to where all of these files belong together.
 //! - [`verdict`]: `verdict.json` and the exit codes; [`evidence`]: what a violation in it rests on;
 //!   [`vacuity`]: whether a run showed anything; [`timeline`]: what happened in it, in sentences;
-//!   [`carried`]: the operations that entries of the log carry.
+//!   [`entry_ops`]: the operations that entries of the log carry.
 //!
 //! Everything that is appended is readable up to its last whole line whatever kills the writer;
 //! everything else is replaced as a whole. No clock is read and no random number drawn here, and
@@ -16,13 +16,13 @@
 #![forbid(unsafe_code)]
 
 pub mod assertions;
-pub mod carried;
 pub mod checkpoints;
 pub mod compressed;
 pub mod coverage;
+pub mod coverage_events;
 pub mod date;
+pub mod entry_ops;
 pub mod evidence;
-pub mod excused;
 pub mod fault_group;
 pub mod fault_log;
 pub mod gst;
@@ -34,14 +34,14 @@ pub mod marks;
 pub mod message_log;
 pub mod observers;
 pub mod power_loss;
-mod previous;
+mod predecessors;
 pub mod run_dir;
 pub mod run_id;
 pub mod scenario;
 pub mod scenario_text;
 pub mod script;
-pub mod sightings;
 pub mod status_log;
+pub mod suppressed_output;
 pub mod timeline;
 mod trace_ends;
 pub mod trace_file;
@@ -55,8 +55,11 @@ mod error;
 mod json_file;
 mod lines;
 mod shown;
+mod time_scan;
 mod toml_file;
 
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::names::{carried, excused, sightings};
 pub use date::Date;
 pub use error::Error;
 pub use fault_log::{FaultEvent, FaultOp};

@@ -1,8 +1,7 @@
-//! Lines of a file, one by one, with a limit on their length and an eye on the last one.
+//! A line reader with a length limit and transparent decompression.
 //!
-//! A file whose writer was killed ends in the middle of a line; a compressed one ends in the
-//! middle of a frame. Both are an end like any other here: the reader learns that the last line
-//! has no newline and judges by what it expected.
+//! A file whose writer was killed ends within a line or, if compressed, within a frame. Neither is
+//! an error here: the caller learns that the last line has no newline, and decides what that means.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -12,65 +11,62 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::Error;
 
-/// Longest line that is read, in bytes. A longer one is refused by its number before it is held.
+/// The maximum line length in bytes. A longer line is an error, and is not buffered in full.
 pub const LINE_BYTES_MAX: usize = 16 << 20;
 
-/// How a file is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Packing {
+pub(crate) enum Compression {
     Zstd,
     Gzip,
 }
 
-impl Packing {
-    /// What a file's name says.
-    fn named(path: &Path) -> Option<Packing> {
+impl Compression {
+    /// The compression that the file extension implies.
+    fn named(path: &Path) -> Option<Compression> {
         match path.extension()?.to_str()? {
-            "zst" => Some(Packing::Zstd),
-            "gz" => Some(Packing::Gzip),
+            "zst" => Some(Compression::Zstd),
+            "gz" => Some(Compression::Gzip),
             _ => None,
         }
     }
 
-    /// The first bytes of such a file.
     fn magic(self) -> &'static [u8] {
         match self {
-            Packing::Zstd => &[0x28, 0xb5, 0x2f, 0xfd],
-            Packing::Gzip => &[0x1f, 0x8b],
+            Compression::Zstd => &[0x28, 0xb5, 0x2f, 0xfd],
+            Compression::Gzip => &[0x1f, 0x8b],
         }
     }
 
-    /// Tells it by a file's first bytes; fewer than it takes may be the beginning of what is named.
-    fn of(start: &[u8], named: Option<Packing>) -> Option<Packing> {
-        // Some compressors write frames of their own before the first one, which decoders skip.
+    /// Detects compression by magic number. If `start` is only a prefix of one, `named` decides.
+    fn of(start: &[u8], named: Option<Compression>) -> Option<Compression> {
+        // A zstd stream may start with a skippable frame.
         if let [0x50..=0x5f, 0x2a, 0x4d, 0x18] = start {
-            return Some(Packing::Zstd);
+            return Some(Compression::Zstd);
         }
-        let begun = [Packing::Zstd, Packing::Gzip];
-        let found = begun.into_iter().find(|packing| start.starts_with(packing.magic()));
-        found.or(named.filter(|packing| packing.magic().starts_with(start)))
+        let begun = [Compression::Zstd, Compression::Gzip];
+        let found = begun.into_iter().find(|compression| start.starts_with(compression.magic()));
+        found.or(named.filter(|compression| compression.magic().starts_with(start)))
     }
 }
 
-/// As many bytes as it takes to tell how a file is compressed.
 const MAGIC_BYTES: u64 = 4;
 
-/// What is read, and whether a compressed file turned out to be cut.
+/// An open, decompressed source.
 pub(crate) struct Opened {
     pub source: Box<dyn BufRead + Send>,
-    /// Set when the end of a frame was missing; what it held is lost.
+    /// Set once the source turns out to end within a compressed frame.
     pub cut: Arc<AtomicBool>,
 }
 
-/// Asked now and then while a file is read; `true` ends the reading.
+/// Polled while a file is read. Returning `true` cancels the read.
 pub type ShouldStop = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// Why a read failed that was stopped.
+/// The payload of the I/O error for a cancelled read.
 #[derive(Debug, thiserror::Error)]
 #[error("told to stop")]
 struct Stopped;
 
-/// Fails every read once `should_stop` says so.
+/// Fails every read once `should_stop` returns true.
 pub(crate) struct Stoppable<R> {
     pub inner: R,
     pub should_stop: ShouldStop,
@@ -86,31 +82,30 @@ impl<R: Read> Read for Stoppable<R> {
 }
 
 impl Opened {
-    /// The same, until `should_stop` says so; then reading fails with what [`is_stopped`] knows.
+    /// Makes the source cancellable. [`is_stopped`] recognises the resulting error.
     pub fn until(self, should_stop: ShouldStop) -> Opened {
         let source = Stoppable { inner: self.source, should_stop };
         Opened { source: Box::new(BufReader::with_capacity(1 << 16, source)), cut: self.cut }
     }
 }
 
-/// Whether a read failed because it was stopped.
 pub(crate) fn is_stopped(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Stopped>())
 }
 
-/// Opens a file, and decompresses it if its first bytes say that it is compressed.
+/// Opens a file, and decompresses it if it has a known magic number.
 pub(crate) fn open(path: &Path) -> Result<Opened, Error> {
     let file = open_raw(path)?;
-    decompressed(file, Packing::named(path)).map_err(Error::io("read", path))
+    decompressed(file, Compression::named(path)).map_err(Error::io("read", path))
 }
 
-/// The same, but only the first bytes of what it holds.
+/// Like [`open`], but limited to the first `bytes` decompressed bytes.
 pub(crate) fn open_start(path: &Path, bytes: u64) -> Result<Opened, Error> {
     let Opened { source, cut } = open(path)?;
     Ok(Opened { source: Box::new(source.take(bytes)), cut })
 }
 
-/// Opens a file as it is.
+/// Opens a file without decompressing it.
 pub(crate) fn open_raw(path: &Path) -> Result<File, Error> {
     let file = File::open(path).map_err(Error::io("open", path))?;
     if file.metadata().is_ok_and(|meta| meta.is_dir()) {
@@ -119,31 +114,32 @@ pub(crate) fn open_raw(path: &Path) -> Result<File, Error> {
     Ok(file)
 }
 
-/// `source` as it is, or decompressed. What is cut within its first bytes is taken for what it is
-/// `named`.
+/// Decompresses `source` if necessary. `named` applies if it ends within its magic number.
 pub(crate) fn decompressed(
     mut source: impl Read + Send + 'static,
-    named: Option<Packing>,
+    named: Option<Compression>,
 ) -> io::Result<Opened> {
     let mut start = Vec::new();
     source.by_ref().take(MAGIC_BYTES).read_to_end(&mut start)?;
-    let packing = Packing::of(&start, named);
-    let whole = io::Cursor::new(start).chain(source);
-    let inner: Box<dyn Read + Send> = match packing {
-        Some(Packing::Zstd) => Box::new(zstd::stream::read::Decoder::new(whole)?),
-        Some(Packing::Gzip) => Box::new(GzipMembers::new(BufReader::with_capacity(1 << 16, whole))),
+    let compression = Compression::of(&start, named);
+    let rewound = io::Cursor::new(start).chain(source);
+    let inner: Box<dyn Read + Send> = match compression {
+        Some(Compression::Zstd) => Box::new(zstd::stream::read::Decoder::new(rewound)?),
+        Some(Compression::Gzip) => {
+            Box::new(GzipMembers::new(BufReader::with_capacity(1 << 16, rewound)))
+        }
         None => {
-            let source = BufReader::with_capacity(1 << 16, whole);
+            let source = BufReader::with_capacity(1 << 16, rewound);
             return Ok(Opened { source: Box::new(source), cut: Arc::default() });
         }
     };
     let cut = Arc::<AtomicBool>::default();
-    let source = CutTolerant { inner, cut: Arc::clone(&cut) };
+    let source = TruncationTolerant { inner, cut: Arc::clone(&cut) };
     Ok(Opened { source: Box::new(BufReader::with_capacity(1 << 16, source)), cut })
 }
 
-/// The members of a gzip file, one after the other. Zeros behind the last one are no member, as for
-/// gzip itself; anything else there is damage.
+/// Concatenates the members of a gzip file. Like gzip, it ignores trailing zeros. Other trailing
+/// data counts as truncation.
 struct GzipMembers<R: BufRead> {
     member: Option<flate2::bufread::GzDecoder<R>>,
 }
@@ -176,7 +172,7 @@ impl<R: BufRead> Read for GzipMembers<R> {
             };
             match next {
                 None => return Ok(0),
-                Some(byte) if byte == Packing::Gzip.magic()[0] => {
+                Some(byte) if byte == Compression::Gzip.magic()[0] => {
                     self.member = Some(flate2::bufread::GzDecoder::new(source));
                 }
                 Some(_) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -185,13 +181,13 @@ impl<R: BufRead> Read for GzipMembers<R> {
     }
 }
 
-/// Takes the end of a cut frame for the end of the file.
-struct CutTolerant<R> {
+/// Turns the end of a truncated frame into a normal end of file, and sets `cut`.
+struct TruncationTolerant<R> {
     inner: R,
     cut: Arc<AtomicBool>,
 }
 
-impl<R: Read> Read for CutTolerant<R> {
+impl<R: Read> Read for TruncationTolerant<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.inner.read(buffer) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -203,18 +199,16 @@ impl<R: Read> Read for CutTolerant<R> {
     }
 }
 
-/// A line as it was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Line<'a> {
     /// From 1.
     pub number: u64,
     /// Without its newline.
     pub bytes: &'a [u8],
-    /// Whether a newline ended it; if not, it is the last one and may be cut.
-    pub is_whole: bool,
+    /// Whether it ends with a newline. If not, it is the last line and may be torn.
+    pub is_complete: bool,
 }
 
-/// Reads lines.
 pub(crate) struct Lines<R> {
     source: R,
     buffer: Vec<u8>,
@@ -227,12 +221,11 @@ impl<R: BufRead> Lines<R> {
         Lines { source, buffer: Vec::new(), number: 0, bytes_max: LINE_BYTES_MAX }
     }
 
-    /// Lines of at most this many bytes.
     pub fn with_limit(source: R, bytes_max: usize) -> Self {
         Lines { bytes_max, ..Lines::new(source) }
     }
 
-    /// The next line, `None` at the end of the file. `path` is for errors.
+    /// The next line; `None` at end of file. `path` is used in errors.
     pub fn next(&mut self, path: &Path) -> Result<Option<Line<'_>>, Error> {
         self.buffer.clear();
         let limit = self.bytes_max as u64 + 1;
@@ -241,8 +234,8 @@ impl<R: BufRead> Lines<R> {
             return Ok(None);
         }
         self.number += 1;
-        let is_whole = self.buffer.last() == Some(&b'\n');
-        if is_whole {
+        let is_complete = self.buffer.last() == Some(&b'\n');
+        if is_complete {
             self.buffer.pop();
         } else if self.buffer.len() > self.bytes_max {
             let problem = format!("a line of more than {} bytes", self.bytes_max);
@@ -251,7 +244,7 @@ impl<R: BufRead> Lines<R> {
         if self.buffer.last() == Some(&b'\r') {
             self.buffer.pop();
         }
-        Ok(Some(Line { number: self.number, bytes: &self.buffer, is_whole }))
+        Ok(Some(Line { number: self.number, bytes: &self.buffer, is_complete }))
     }
 }
 
@@ -265,27 +258,27 @@ mod tests {
         let mut lines = Lines::with_limit(text, limit);
         let mut out = Vec::new();
         while let Some(line) = lines.next(Path::new("f"))? {
-            out.push((line.number, line.bytes.to_vec(), line.is_whole));
+            out.push((line.number, line.bytes.to_vec(), line.is_complete));
         }
         Ok(out)
     }
 
     #[test]
-    fn a_line_that_is_too_long_is_refused_by_its_number() {
+    fn an_overlong_line_is_reported_with_its_number() {
         assert_eq!(all(b"abc\nabc", 3).unwrap().len(), 2);
         let error = all(b"abc\nabcd", 3).unwrap_err().to_string();
         assert_eq!(error, "f:2: a line of more than 3 bytes");
     }
 
     #[test]
-    fn the_last_line_says_whether_it_is_whole() {
+    fn a_missing_final_newline_is_reported() {
         let lines = all(b"a\r\n\nb", 9).unwrap();
         let expected = [(1, b"a".to_vec(), true), (2, Vec::new(), true), (3, b"b".to_vec(), false)];
         assert_eq!(lines, expected);
     }
 
     #[test]
-    fn what_other_compressors_write_is_read() {
+    fn multiple_members_padding_and_skippable_frames_are_read() {
         let gzip = |text: &[u8]| {
             let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
             gzip.write_all(text).unwrap();
@@ -310,22 +303,22 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_file_cut_anywhere_gives_a_prefix() {
+    fn a_truncated_compressed_file_yields_a_prefix() {
         let text: Vec<u8> = (0..2000u32).flat_map(|i| format!("{i}\n").into_bytes()).collect();
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(&text).unwrap();
-        for (packing, packed) in [
-            (Packing::Zstd, zstd::encode_all(text.as_slice(), 1).unwrap()),
-            (Packing::Gzip, gzip.finish().unwrap()),
+        for (compression, packed) in [
+            (Compression::Zstd, zstd::encode_all(text.as_slice(), 1).unwrap()),
+            (Compression::Gzip, gzip.finish().unwrap()),
         ] {
             for cut in 0..=packed.len() {
                 let source = io::Cursor::new(packed[..cut].to_vec());
-                let mut opened = decompressed(source, Some(packing)).unwrap();
+                let mut opened = decompressed(source, Some(compression)).unwrap();
                 let mut out = Vec::new();
                 opened.source.read_to_end(&mut out).unwrap();
-                assert!(text.starts_with(&out), "{packing:?} cut at {cut}");
-                let is_whole = cut == packed.len();
-                assert_eq!((out == text && !opened.cut.load(Ordering::Relaxed)), is_whole);
+                assert!(text.starts_with(&out), "{compression:?} cut at {cut}");
+                let is_complete = cut == packed.len();
+                assert_eq!((out == text && !opened.cut.load(Ordering::Relaxed)), is_complete);
             }
         }
     }

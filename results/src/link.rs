@@ -1,31 +1,31 @@
-//! Links and messages by name, as faults and conditions have them: `n1->n2`, and `n1->n2#17` for the
-//! 17th message of that link.
+//! The names of links and messages in faults and triggers: `n1->n2`, and `n1->n2#17` for message 17
+//! on that link.
 
 use std::fmt;
 
 use protocol::NodeId;
 
-/// The flow of messages from one end to another.
+/// One direction of traffic between two endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Link {
-    /// The node or client that sends. In a condition `*` stands for any.
+    /// The sending node or client. In a trigger, `*` matches any.
     pub from: NodeId,
-    /// The one that receives.
+    /// The receiver.
     pub to: NodeId,
 }
 
 impl Link {
-    /// The link from one end to another.
+    /// The link from `from` to `to`.
     pub fn new(from: impl Into<NodeId>, to: impl Into<NodeId>) -> Link {
         Link { from: from.into(), to: to.into() }
     }
 
-    /// The link of the other direction.
+    /// The link in the opposite direction.
     pub fn reversed(&self) -> Link {
         Link::new(self.to.clone(), self.from.clone())
     }
 
-    /// The link of this name, if it is one.
+    /// Parses `n1->n2`.
     pub fn parse(name: &str) -> Option<Link> {
         let (from, to) = name.split_once("->")?;
         let is_link = !from.is_empty() && !to.is_empty();
@@ -39,17 +39,17 @@ impl fmt::Display for Link {
     }
 }
 
-/// One message of a link, by its number there.
+/// A message, identified by its link and sequence number.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LinkMessage {
     /// The link.
     pub link: Link,
-    /// The message's number.
+    /// The sequence number on the link.
     pub number: u64,
 }
 
 impl LinkMessage {
-    /// The message of this name, if it is one.
+    /// Parses `n1->n2#17`.
     pub fn parse(name: &str) -> Option<LinkMessage> {
         let (link, number) = name.rsplit_once('#')?;
         Some(LinkMessage { link: Link::parse(link)?, number: number.parse().ok()? })
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_they_are_written() {
+    fn names_round_trip() {
         for name in ["n1->n2", "*->n3", "c0->*"] {
             assert_eq!(Link::parse(name).unwrap().to_string(), name);
             let message = format!("{name}#17");

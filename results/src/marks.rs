@@ -12,7 +12,7 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::OBSERVED;
-use crate::window::{self, ALWAYS, time_of};
+use crate::time_scan::{self, ALWAYS, time_of};
 use crate::{Manifest, RunDir};
 
 /// The time of log lines that no mark covers. It sorts last.
@@ -32,7 +32,8 @@ pub enum Mark {
     Exit(u32),
     /// The log has grown to this length.
     Log(u64),
-    /// The current trace grew from the first offset to the second, within so many nanoseconds.
+    /// The current trace grew from the first offset to the second, within this many nanoseconds
+    /// before the mark.
     Trace(u64, u64, u64),
 }
 
@@ -76,7 +77,7 @@ impl RunTimes {
         // The harness stamps observed events itself, and writes them later.
         let is_observed = manifest.as_ref().is_some_and(|it| it.has(OBSERVED));
         let mut this = RunTimes::default();
-        window::scan(&run.marks(), ALWAYS, |_, _| Some(0))
+        time_scan::scan(&run.marks(), ALWAYS, |_, _| Some(0))
             .filter_map(|(_, line)| serde_json::from_slice::<Line>(&line).ok())
             .filter(|(.., mark)| !(is_observed && matches!(mark, Mark::Trace(..))))
             .for_each(|line| this.add(line));
@@ -154,7 +155,7 @@ impl RunTimes {
             Some(known.map_or(own, |it| it.time(offset, own)))
         };
         let path = run.node_trace(node, incarnation);
-        (!is_outside).then(|| window::scan(&path, times, time)).into_iter().flatten()
+        (!is_outside).then(|| time_scan::scan(&path, times, time)).into_iter().flatten()
     }
 
     /// Streams the lines of a node's log in an interval, with their run times.
@@ -164,7 +165,9 @@ impl RunTimes {
         node: &'a NodeId,
         times: RangeInclusive<u64>,
     ) -> impl Iterator<Item = (u64, Vec<u8>)> + use<'a> {
-        window::scan(&run.node_log(node), times, move |offset, _| Some(self.of_log(node, offset)))
+        time_scan::scan(&run.node_log(node), times, move |offset, _| {
+            Some(self.of_log(node, offset))
+        })
     }
 
     /// The run time of the log line at an offset, or [`UNKNOWN`].

@@ -1,6 +1,6 @@
-//! `messages.jsonl.zst`: every message that the harness could see, and what became of it.
+//! `messages.jsonl.zst`: every message visible to the harness, and its fate.
 //!
-//! Each flush ends a compressed block, so that a file cut by a kill reads up to the last flush.
+//! Each flush ends a zstd block, so after a kill the file is readable up to the last flush.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -13,33 +13,33 @@ use serde::{Deserialize, Serialize};
 use crate::Error;
 use crate::json_log::{JsonLog, read_json_log};
 use crate::lines::{self, Lines};
-use crate::window::time_of;
+use crate::time_scan::time_of;
 
-/// Version of the `messages.jsonl.zst` format; it stands in `run.json`.
+/// The version of the `messages.jsonl.zst` format, recorded in `run.json`.
 pub const MESSAGES_FORMAT: u32 = 1;
 
-/// Fast: the harness must not slow down what it watches.
+/// The fastest level, so that recording does not slow the system under test.
 const COMPRESSION_LEVEL: i32 = 1;
 
-/// What became of a message.
+/// The network's treatment of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fate {
-    /// Passed on unchanged.
+    /// Delivered unchanged.
     Delivered,
-    /// Not passed on.
+    /// Dropped.
     Dropped,
-    /// Passed on later than it came.
+    /// Delivered late.
     Delayed,
-    /// Passed on more than once.
+    /// Delivered more than once.
     Duplicated,
-    /// Passed on when a block was lifted.
+    /// Delivered after a block was lifted.
     Held,
-    /// Passed on after others that it came before.
+    /// Delivered after later messages.
     Reordered,
-    /// A copy, passed on later than the message itself.
+    /// A copy that was delivered some time after the original.
     Replayed,
-    /// Still waiting when its connection ended.
+    /// Still queued when its connection closed.
     Lost,
 }
 
@@ -50,13 +50,13 @@ pub struct MessageRecord {
     pub time: u64,
     /// The sender: a node or a client.
     pub src: String,
-    /// The addressee.
+    /// The receiver.
     pub dest: String,
-    /// The message's type where it is known, such as `append_entries`; else `frame`.
+    /// The message type, such as `append_entries`, or `frame` if it is unknown.
     pub kind: String,
-    /// What became of it.
+    /// Its fate.
     pub fate: Fate,
-    /// The fault that decided it, if one did.
+    /// The id of the fault that caused its fate, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<u64>,
     /// Its size.
@@ -101,7 +101,7 @@ impl MessageLogWriter {
         self.encoder.write_all(&line).map_err(Error::io("write", &self.path))
     }
 
-    /// Ends the current block and hands it to the operating system.
+    /// Ends the current zstd block and writes it to the file.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -109,7 +109,7 @@ impl MessageLogWriter {
         self.encoder.flush().map_err(Error::io("write", &self.path))
     }
 
-    /// Ends the file, so that any tool takes it for whole.
+    /// Ends the zstd frame, so that other tools accept the file.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -118,18 +118,18 @@ impl MessageLogWriter {
     }
 }
 
-/// Reads `messages.jsonl.zst`, cut or whole.
+/// Reads `messages.jsonl.zst`, which may be truncated.
 ///
 /// # Errors
-/// [`Error::Io`]; [`Error::Line`] for a line that is no message record.
+/// [`Error::Io`]; [`Error::Line`] for a malformed line.
 pub fn read_message_log(path: &Path) -> Result<JsonLog<MessageRecord>, Error> {
     read_json_log(path, "a message record {time, src, dest, kind, fate}")
 }
 
-/// Hands over every message, in order, without holding them all.
+/// Streams every message to `take`, in order. Malformed lines are skipped.
 ///
 /// # Errors
-/// [`Error::Io`]; [`Error::Line`] for a line that is too long. A line that is no message is passed over.
+/// [`Error::Io`]; [`Error::Line`] for a line that is too long.
 pub fn each(path: &Path, mut take: impl FnMut(MessageRecord)) -> Result<(), Error> {
     let mut lines = Lines::new(lines::open(path)?.source);
     while let Some(line) = lines.next(path)? {
@@ -145,11 +145,11 @@ pub fn each(path: &Path, mut take: impl FnMut(MessageRecord)) -> Result<(), Erro
 pub struct Last {
     /// The messages, in order.
     pub messages: Vec<MessageRecord>,
-    /// Whether the file is truncated, and with it perhaps messages before that time.
+    /// Whether the file is truncated, so that messages before that time may be missing.
     pub is_cut: bool,
 }
 
-/// The last `count` messages up to a time. The others are passed over without looking into them.
+/// The last `count` messages up to `time`. Other lines are not parsed.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Line`] for a line that is too long.
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_writer_loses_nothing_that_was_flushed_and_a_cut_file_gives_a_prefix() {
+    fn flushed_records_survive_and_a_truncated_file_yields_a_prefix() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("messages.jsonl.zst");
         let mut writer = MessageLogWriter::create(&path).unwrap();
@@ -208,7 +208,7 @@ mod tests {
                 writer.flush().unwrap();
             }
         }
-        // The writer is not finished: this is what a kill leaves.
+        // The writer is unfinished, as after a kill.
         let bytes = std::fs::read(&path).unwrap();
         assert_eq!(read_message_log(&path).unwrap().records, messages);
         let last = |time, count| last_until(&path, time, count).unwrap();

@@ -1,4 +1,4 @@
-//! `observers.json`: what a run's observers supplied, and how they failed.
+//! `observers.json`: the events that a run's observers supplied, and their failures.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ pub struct Observed {
     pub ordered: bool,
     /// The events to judge. With `start`, the traces are complete; without it, partial.
     pub supplies: BTreeMap<String, Durability>,
-    /// What the decoder cannot see, by check.
+    /// The decoder's blind spots, by check.
     pub not_covered: BTreeMap<String, String>,
     /// The names of Raft groups. The index is the argument of [`RunDir::of_group`].
     pub groups: Vec<String>,

@@ -1,20 +1,21 @@
-//! Where the files of a run lie.
+//! The layout of a run directory.
 //!
 //! ```text
 //! <out>/latest -> <id>            the newest run, a relative link
 //! <out>/<id>/run.json             the manifest
-//!            history.jsonl        what clients saw
-//!            faults.jsonl         what was done to the cluster
+//!            history.jsonl        client operations
+//!            faults.jsonl         injected faults
 //!            messages.jsonl.zst   messages, wherever they are visible
-//!            status.jsonl         what nodes said of themselves when asked
-//!            checkpoints.jsonl    how long these files were at certain moments
-//!            verdict.json         what was judged
+//!            status.jsonl         samples of each node's status
+//!            checkpoints.jsonl    periodic lengths of these files
+//!            verdict.json         the results of the checks
 //!            nodes/<node>/node.json, log, trace.<incarnation>.jsonl, data/
 //! ```
 //!
-//! Directories are created exclusively and `latest` is replaced by a rename, so that runs side by
-//! side in one `<out>` do not disturb each other. Nothing is ever removed here.
+//! Directories are created exclusively and `latest` is replaced by a rename, so concurrent runs can
+//! share one `<out>`. This module never removes a run.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::symlink;
@@ -24,10 +25,10 @@ use protocol::NodeId;
 
 use crate::{Error, RunId, compressed};
 
-/// Where runs go by default, relative to the working directory.
+/// The default output directory, relative to the working directory.
 pub const DEFAULT_OUT: &str = "results/runs";
 
-/// Attempts to find an id that is not taken; each draws new random bits.
+/// Attempts to draw an unused id.
 const CREATE_ATTEMPTS_MAX: u32 = 64;
 
 /// The directory of one run.
@@ -40,9 +41,9 @@ pub struct RunDir {
 }
 
 impl RunDir {
-    /// Makes a new, empty run directory under `out` (which is created if it is missing) and points
-    /// `latest` to it. `unix_ms` is the time at which the run begins; `random` gives the id's
-    /// random bits and is called again when an id is taken.
+    /// Creates an empty run directory under `out`, creating `out` if necessary, and points `latest`
+    /// to it. `unix_ms` is the start time. `random` supplies the id's random bits, and is called
+    /// again after a collision.
     ///
     /// # Errors
     /// [`Error::Io`] when a directory or the link cannot be made.
@@ -52,7 +53,7 @@ impl RunDir {
         Ok(run)
     }
 
-    /// The same, but leaves `latest` as it is: for one of many runs side by side.
+    /// Like [`RunDir::create`], but leaves `latest` unchanged, for one of many concurrent runs.
     ///
     /// # Errors
     /// [`Error::Io`] when a directory cannot be made.
@@ -62,7 +63,7 @@ impl RunDir {
         mut random: impl FnMut() -> u32,
     ) -> Result<RunDir, Error> {
         fs::create_dir_all(out).map_err(Error::io("create the directory", out))?;
-        // An absolute path still holds when somebody changes the working directory.
+        // An absolute path survives a change of the working directory.
         let out = fs::canonicalize(out).map_err(Error::io("find the directory", out))?;
         let mut attempts = 0;
         loop {
@@ -107,7 +108,7 @@ impl RunDir {
         Ok(run)
     }
 
-    /// Makes `latest` point here, unless it points to a run that is newer.
+    /// Points `latest` here, unless it points to a newer run.
     fn link_as_latest(&self, out: &Path) -> Result<(), Error> {
         let latest = out.join("latest");
         let current = fs::read_link(&latest).ok();
@@ -118,10 +119,10 @@ impl RunDir {
         self.make_latest(out)
     }
 
-    /// Makes `latest` in `out` point here: of runs side by side the one that matters next.
+    /// Points `latest` in `out` here, even if newer runs exist.
     ///
     /// # Errors
-    /// [`Error::Io`] if there can be no link.
+    /// [`Error::Io`] if the link cannot be created.
     pub fn make_latest(&self, out: &Path) -> Result<(), Error> {
         link_latest(out, &self.id)
     }
@@ -156,12 +157,12 @@ impl RunDir {
         self.path.join("messages.jsonl.zst")
     }
 
-    /// `status.jsonl`, what nodes said of themselves.
+    /// `status.jsonl`: samples of each node's status.
     pub fn statuses(&self) -> PathBuf {
         self.path.join("status.jsonl")
     }
 
-    /// `checkpoints.jsonl`: how long the other files were at certain moments.
+    /// `checkpoints.jsonl`: periodic lengths of the other files.
     pub fn checkpoints(&self) -> PathBuf {
         self.path.join("checkpoints.jsonl")
     }
@@ -171,8 +172,8 @@ impl RunDir {
         self.path.join("verdict.json")
     }
 
-    /// `.failed`: why the run could be recorded no further. Only there while, or because, the
-    /// manifest does not say it.
+    /// `.failed`: the reason why recording failed. It exists only as long as the manifest lacks
+    /// that reason.
     pub fn record_failure(&self) -> PathBuf {
         self.path.join(".failed")
     }
@@ -182,12 +183,12 @@ impl RunDir {
         self.path.join("harness.log")
     }
 
-    /// `hosts`: the names of nodes that have networks of their own.
+    /// `hosts`: the host names of nodes in their own network namespaces.
     pub fn hosts(&self) -> PathBuf {
         self.path.join("hosts")
     }
 
-    /// `client.log`: what the program printed that spoke with the nodes for clients.
+    /// `client.log`: the output of the external client program.
     pub fn client_log(&self) -> PathBuf {
         self.path.join("client.log")
     }
@@ -197,7 +198,7 @@ impl RunDir {
         self.path.join("nodes")
     }
 
-    /// A node's directory; a name that does not serve as a file name is percent-encoded.
+    /// A node's directory. Characters that are unsafe in a file name are percent-encoded.
     pub fn node_dir(&self, node: &NodeId) -> PathBuf {
         self.nodes_dir().join(file_name(node.as_str()))
     }
@@ -211,7 +212,7 @@ impl RunDir {
         fs::create_dir_all(&data).map_err(Error::io("create the directory", &data))
     }
 
-    /// A node's `node.json`: what its newest incarnation was launched with.
+    /// A node's `node.json`: the launch configuration of its latest incarnation.
     pub fn node_config(&self, node: &NodeId) -> PathBuf {
         self.node_dir(node).join("node.json")
     }
@@ -221,7 +222,7 @@ impl RunDir {
         self.node_dir(node).join("log")
     }
 
-    /// A node's `data/`, its own.
+    /// A node's data directory, `data/`.
     pub fn node_data(&self, node: &NodeId) -> PathBuf {
         self.node_dir(node).join("data")
     }
@@ -242,7 +243,8 @@ impl RunDir {
         RunDir { group: Some(group), ..self.clone() }
     }
 
-    /// `sightings.jsonl`, of a traced run with the heuristic `feedback`.
+    /// `sightings.jsonl`: the [coverage events](crate::coverage_events) of a traced run with the
+    /// heuristic `feedback`.
     pub fn sightings(&self) -> PathBuf {
         self.path.join("sightings.jsonl")
     }
@@ -263,13 +265,13 @@ impl RunDir {
     }
 }
 
-/// Makes `latest` in `out` point to what is called `id` there.
+/// Atomically points `latest` in `out` to the entry `id`.
 ///
 /// # Errors
-/// [`Error::Io`] if there can be no link.
+/// [`Error::Io`] if the link cannot be created.
 pub fn link_latest(out: &Path, id: &str) -> Result<(), Error> {
     let latest = out.join("latest");
-    // The name is its own, so that no other run renames or removes it.
+    // The temporary name is unique, so no concurrent run renames or removes it.
     let fresh = out.join(format!(".latest-{id}"));
     symlink(id, &fresh).map_err(Error::io("create the link", &fresh))?;
     fs::rename(&fresh, &latest).map_err(|error| {
@@ -291,11 +293,11 @@ fn file_name(name: &str) -> String {
     if out.is_empty() { "%".to_string() } else { out }
 }
 
-/// Replaces a file as a whole: a reader sees the old content or the new one, never a part,
-/// also when the writer is killed in between. (A loss of power may lose both.)
+/// Replaces a file atomically: readers see either the old or the new content, even if the writer is
+/// killed. There is no fsync, so power loss may lose both.
 ///
 /// # Errors
-/// [`Error::Io`]; the old file then still stands.
+/// [`Error::Io`]. The old file is then unchanged.
 pub fn write_atomically(path: &Path, content: &[u8]) -> Result<(), Error> {
     let dir = path.parent().unwrap_or(Path::new("."));
     let mut file = tempfile::Builder::new()
@@ -316,6 +318,20 @@ pub(crate) fn incarnation_of(name: &str) -> Option<u32> {
     number.parse().ok().filter(|_| is_plain)
 }
 
+/// The incarnations that have a trace file in a directory.
+pub(crate) fn traced_incarnations(dir: &Path) -> Result<BTreeSet<u32>, Error> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
+        entries => entries.map_err(Error::io("read the directory", dir))?,
+    };
+    let mut numbers = BTreeSet::new();
+    for entry in entries {
+        let name = entry.map_err(Error::io("read the directory", dir))?.file_name();
+        numbers.extend(name.to_str().and_then(incarnation_of));
+    }
+    Ok(numbers)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -328,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_id_is_drawn_again_and_latest_follows() {
+    fn an_id_collision_is_retried_and_latest_tracks_the_newest_run() {
         let temp = tempfile::tempdir().unwrap();
         let out = temp.path().join("deep/runs");
         let first = RunDir::create(&out, NOON_MS, bits(&[7])).unwrap();
@@ -348,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_run_is_refused_with_a_hint() {
+    fn a_directory_without_a_manifest_is_rejected_with_a_hint() {
         let temp = tempfile::tempdir().unwrap();
         RunDir::create(temp.path(), NOON_MS, bits(&[7])).unwrap();
         let error = RunDir::open(temp.path()).unwrap_err().to_string();
@@ -358,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_name_cannot_leave_the_run() {
+    fn a_node_name_cannot_escape_the_run_directory() {
         for (name, expected) in
             [("n1", "n1"), ("..", "%2e."), ("a/b", "a%2fb"), ("", "%"), ("n.1", "n.1")]
         {
@@ -367,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_file_keeps_its_name_and_leaves_no_other() {
+    fn an_atomic_write_leaves_no_temporary_file() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("verdict.json");
         write_atomically(&path, b"1").unwrap();

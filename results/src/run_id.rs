@@ -1,7 +1,7 @@
-//! The name of a run: when it began and some random bits, `20261122T142501.123Z-9f3a2c41`.
+//! Run ids: the start time and random bits, such as `20261122T142501.123Z-9f3a2c41`.
 //!
-//! Ids sort as text by the time (UTC, to the millisecond) at which their runs began. Neither clock
-//! nor randomness is read here: both are arguments.
+//! Ids sort lexicographically by start time (UTC, to the millisecond). The caller supplies the time
+//! and the random bits.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,12 +14,12 @@ use crate::date::EPOCH;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RunId(String);
 
-/// Where in an id a digit stands (`0`), a hex digit (`x`), or the character itself.
+/// The pattern of an id: `0` is a digit, `x` is a hex digit, and the rest is literal.
 const SHAPE: &[u8] = b"00000000T000000.000Z-xxxxxxxx";
 
 impl RunId {
-    /// The id of a run that began `unix_ms` milliseconds after the Unix epoch (UTC). Times after
-    /// the year 9999 are taken for its last millisecond.
+    /// The id of a run that started `unix_ms` milliseconds after the Unix epoch. Times after the
+    /// year 9999 saturate.
     pub fn new(unix_ms: u64, random: u32) -> RunId {
         let time = EPOCH.saturating_add(Duration::from_millis(unix_ms));
         RunId(format!("{}Z-{random:08x}", time.strftime("%Y%m%dT%H%M%S%.3f")))

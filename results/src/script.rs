@@ -1,9 +1,8 @@
-//! Faults and operations that a scenario spells out, instead of leaving them to the seed.
+//! Scripted faults and operations, which a scenario lists instead of drawing them from the seed.
 //!
-//! A [`FaultScript`] is a `[[fault]]` of a scenario file, an [`OpScript`] an `[[op]]`. Both are
-//! whole in themselves: taking one away leaves the others as they were, which is what makes a
-//! failing run shrink well. What a run drew is written down in `faults.jsonl` in the same terms
-//! ([`fault_scripts`]), so that it can be done again.
+//! A [`FaultScript`] is a `[[fault]]` of a scenario file, and an [`OpScript`] is an `[[op]]`. Each
+//! is self-contained: removing one does not change the others, so failing runs shrink well.
+//! [`fault_scripts`] converts a run's `faults.jsonl` to scripts for replay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,72 +15,74 @@ use crate::fault_log::{FaultEvent, FaultOp};
 use crate::link::Link;
 use crate::{Error, Span};
 
-/// Ids of scripted faults that bear none count from here, beyond those that are drawn.
+/// The first default id of scripted faults, above the ids of random faults.
 pub const SCRIPT_IDS: u32 = 1_000;
 
-/// A fault to inject at a given time or moment.
+/// A fault to inject at a given time or trigger.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FaultScript {
-    /// Its number in the run; what it decides about single messages is keyed by it. Absent: its
-    /// place in the file, counted from 1000, so that it meets no fault that was drawn.
+    /// Its id, which also keys its random decisions about individual messages. Default: 1000 plus
+    /// its position in the file, which avoids the ids of random faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
     /// A kind that `whitewater list faults` names.
     pub kind: String,
-    /// Since the workload began; with `when`, what comes before it does not count. Default: 0s.
-    #[serde(default = "no_time", skip_serializing_if = "is_no_time")]
+    /// The time since the start of the workload. With `when`, earlier events are ignored. Default:
+    /// 0s.
+    #[serde(default = "zero_span", skip_serializing_if = "is_zero_span")]
     pub at: Span,
-    /// What the fault waits for.
+    /// The trigger that the fault waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when: Option<Trigger>,
-    /// It comes without what it waits for after so long. Absent: only with it.
+    /// The trigger's timeout, after which the fault is injected anyway. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patience: Option<Span>,
-    /// How long it stays in force; absent: until the end of the run's `time_limit`.
+    /// Its duration. Default: until the run's `time_limit`.
     #[serde(default, rename = "for", skip_serializing_if = "Option::is_none")]
     pub lasts: Option<Span>,
-    /// Whom it hits: nodes, or `@node` (`@src`, `@dest`), those of the event that `when` waited
-    /// for. Empty: drawn by the seed.
+    /// The target nodes. `@node`, `@src` and `@dest` refer to the event that matched `when`. If
+    /// empty, they are drawn from the seed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<NodeId>,
-    /// Which of the nodes above stand for a part that they played: the node that plays it when the
-    /// fault comes takes their place.
+    /// Targets that stand for a role. Each is replaced by the node that has the role at injection
+    /// time.
     #[serde(default, skip_serializing_if = "Roles::is_empty")]
     pub roles: Roles,
-    /// The kind's own choices, such as `links` or `probability`; those missing are drawn.
+    /// Parameters of the kind, such as `links` or `probability`. Missing ones are drawn from the
+    /// seed.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub params: Map<String, Json>,
 }
 
-/// Parts that nodes play when a fault comes.
+/// The roles of nodes when a fault is injected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Roles {
-    /// It leads.
+    /// The leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<NodeId>,
-    /// The event that the fault waited for is its deed, as for the target `@node`.
+    /// The node of the triggering event, as for the target `@node`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
 }
 
 impl Roles {
-    /// Whether no node plays any.
+    /// Whether no role is assigned.
     pub fn is_empty(&self) -> bool {
         self.leader.is_none() && self.node.is_none()
     }
 }
 
-fn no_time() -> Span {
+fn zero_span() -> Span {
     Span(std::time::Duration::ZERO)
 }
 
-fn is_no_time(span: &Span) -> bool {
+fn is_zero_span(span: &Span) -> bool {
     span.0.is_zero()
 }
 
-/// A condition over what nodes trace and what they send; it comes true at one of those events.
+/// A condition on trace events or messages, which fires at a matching one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Trigger {
@@ -91,7 +92,7 @@ pub struct Trigger {
     /// A trace event with this `ev`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trace: Option<String>,
-    /// A message of this type; `*`: of any.
+    /// A message of this type; `*` matches any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// The trace event's node; absent: any.
@@ -100,38 +101,39 @@ pub struct Trigger {
     /// The message's link, such as `n1->n3`; either end may be `*`. Absent: any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
-    /// Whether the message counts when it is sent or when it arrives.
+    /// Whether the trigger fires when the message is sent or when it arrives.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub point: Option<Point>,
-    /// Fields that the trace event must have: a value that must be equal, or `{ min = 5 }`.
+    /// Constraints on the trace event's fields: an exact value, or `{ min = 5 }`.
     #[serde(rename = "where", skip_serializing_if = "Map::is_empty")]
     pub fields: Map<String, Json>,
-    /// The how-manieth such event it is. Default: the first.
+    /// Fires at the nth matching event. Default: 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
-    /// How long after the event.
+    /// A delay after the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<Span>,
 }
 
-/// Which moment of a message's life.
+/// A point in the delivery of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Point {
-    /// Its sender has handed it over.
+    /// The sender has sent it.
     #[default]
     Sent,
-    /// It is about to be handed to its receiver.
+    /// It is about to be delivered.
     Arriving,
 }
 
-/// An operation that a client is to begin.
+/// An operation for a client to invoke.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(try_from = "WrittenOp")]
+#[serde(try_from = "RawOp")]
 pub struct OpScript {
-    /// The client, from 0. Each client's operations stand in the order of time.
+    /// The client, from 0. Each client's operations must be in time order.
     pub client: u32,
-    /// Since the workload began; later if the client's operation before it has not ended.
+    /// The time since the start of the workload. It is delayed until the client's previous
+    /// operation has completed.
     pub at: Span,
     /// The function: `read`, `write`, `cas`, …
     pub f: String,
@@ -141,15 +143,15 @@ pub struct OpScript {
     /// The argument; absent: null.
     #[serde(default, skip_serializing_if = "Json::is_null")]
     pub value: Json,
-    /// Where it is tried first; absent: where the client's last operation was served.
+    /// The node to try first. Default: the node that served the client's last operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
 }
 
-/// An operation as files have it.
+/// The file representation of an [`OpScript`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct WrittenOp {
+struct RawOp {
     client: u32,
     at: Span,
     f: String,
@@ -160,11 +162,11 @@ struct WrittenOp {
     node: Option<NodeId>,
 }
 
-impl TryFrom<WrittenOp> for OpScript {
+impl TryFrom<RawOp> for OpScript {
     type Error = String;
 
-    fn try_from(written: WrittenOp) -> Result<OpScript, String> {
-        let WrittenOp { client, at, f, key, value, value_json, node } = written;
+    fn try_from(raw: RawOp) -> Result<OpScript, String> {
+        let RawOp { client, at, f, key, value, value_json, node } = raw;
         let value = match (value, value_json) {
             (Some(_), Some(_)) => return Err("give `value` or `value_json`, not both".to_owned()),
             (value, None) => value.unwrap_or_default(),
@@ -185,7 +187,7 @@ pub use crate::compat::Expect;
 pub struct Expectation {
     /// The check that the scenario violates.
     pub violation: String,
-    /// The signature of that failure, such as `linearizable: stale-read`; `None`: any of the check.
+    /// The signature of that failure, such as `linearizable: stale-read`; `None` accepts any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
 }
@@ -198,10 +200,10 @@ impl Expectation {
 }
 
 impl FaultScript {
-    /// Whether this can be a fault at all; that its kind exists is for the harness to know.
+    /// Validates everything but the kind, which only the harness knows.
     ///
     /// # Errors
-    /// [`Error::Setting`] names what is wrong and what would be right.
+    /// [`Error::Setting`].
     pub fn validate(&self) -> Result<(), Error> {
         if self.lasts.is_some_and(|lasts| lasts.0.is_zero()) {
             let given = format!("for = \"0s\" of fault {}", self.kind);
@@ -223,7 +225,7 @@ impl FaultScript {
 }
 
 impl Trigger {
-    /// Whether it names exactly one kind of event, and fields that go with it.
+    /// Checks that it names exactly one type of event, and only fields that apply to that type.
     ///
     /// # Errors
     /// [`Error::Setting`].
@@ -254,18 +256,18 @@ impl Trigger {
     }
 }
 
-/// How much longer than in the recorded run a fault waits for its event.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// The extra time for which a replayed fault waits for its trigger.
+const TRIGGER_SLACK: Duration = Duration::from_millis(500);
 
-/// How long before its event such a fault begins to wait, if the record does not say it.
+/// How long before its event a trigger is armed, if the arming time was not recorded.
 const ARMED_BEFORE_NS: u64 = 1_000;
 
-/// What a run's faults were, as a script that injects them again: the same kinds, targets and
-/// choices under the same numbers. Faults that could do nothing are left out.
+/// Converts a fault log to scripts with the same ids, kinds, targets and parameters. Skipped faults
+/// are omitted.
 ///
-/// `ready_ns` is when the workload began (`run.json`'s `times.ready`). A fault that an event set
-/// off waits for that event again, from the time at which it began to wait, and not much longer
-/// than it did: in real time another run may go another way.
+/// `ready_ns` is the start of the workload (`times.ready` in `run.json`). A triggered fault is
+/// armed at its original time, and times out shortly after its original delay, because a real-time
+/// replay may diverge.
 pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
     let healed: BTreeMap<u64, u64> = events
         .iter()
@@ -284,18 +286,18 @@ pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
                 .and_then(|when| serde_json::from_value(when.clone()).ok());
             let mut armed_ns =
                 when.as_ref().and(event.trigger.get("armed_ns")).and_then(Json::as_u64);
-            let came_ns = event.time.saturating_sub(ready_ns);
+            let injected_ns = event.time.saturating_sub(ready_ns);
             if let (Some(when), Some(armed)) = (&mut when, &mut armed_ns)
-                && *armed > came_ns
+                && *armed > injected_ns
             {
-                // It joined the fault before it, and waited before its own time: from when on is not
-                // recorded. The event that it came with was the last that it waited for.
+                // The fault was chained to its predecessor and armed ahead of its schedule, at an
+                // unrecorded time. Only the last event that it awaited is known.
                 let after = when.after.map_or(0, |after| after.0.as_nanos() as u64);
-                *armed = came_ns.saturating_sub(after + ARMED_BEFORE_NS);
+                *armed = injected_ns.saturating_sub(after + ARMED_BEFORE_NS);
                 when.count = None;
             }
             let waited = armed_ns.map(|armed| event.time.saturating_sub(ready_ns + armed));
-            // Planned where that is known: a run that was cut short healed it earlier.
+            // The planned duration takes precedence, because an aborted run heals early.
             let lasted = healed.get(&event.id).map(|end| end.saturating_sub(event.time));
             // Data loss must stay on the same minority, whichever node triggers it.
             let loses_data = matches!(event.fault.as_str(), "restart-empty" | "restart-stale");
@@ -305,7 +307,7 @@ pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
                 kind: event.fault.clone(),
                 at: span(armed_ns.unwrap_or_else(|| event.time.saturating_sub(ready_ns))),
                 when,
-                patience: waited.map(|ns| Span(Duration::from_nanos(ns) + PATIENCE)),
+                patience: waited.map(|ns| Span(Duration::from_nanos(ns) + TRIGGER_SLACK)),
                 lasts: event.lasts_ns.or(lasted).filter(|ns| *ns > 0).map(span),
                 targets: event.targets.clone(),
                 roles: Roles { leader: event.leader.clone(), node },
@@ -315,7 +317,7 @@ pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
         .collect()
 }
 
-/// The node whose deed set a recorded fault off.
+/// The node of the event that triggered a recorded fault.
 fn actor(trigger: &Json) -> Option<NodeId> {
     let event = trigger.get("event")?;
     let text = |field: &str| event.get(field).and_then(Json::as_str);
@@ -339,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_reads_as_people_write_it_and_keeps_through_json() {
+    fn a_script_parses_from_toml_and_round_trips_through_json() {
         let scenario = parse(
             "faults = []\n\
              [[fault]]\nkind = \"kill-one\"\nat = \"1.25s\"\nfor = \"400ms\"\ntargets = [\"n1\"]\n\
@@ -363,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_that_make_no_sense_are_named() {
+    fn invalid_scripts_are_rejected() {
         for (text, expected) in [
             ("kind = \"kill-one\"\nfor = \"0s\"", "longer than nothing"),
             ("kind = \"kill-one\"\ntargets = [\"@node\"]", "needs a `when`"),
@@ -383,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_run_recorded_becomes_a_script() {
+    fn a_fault_log_converts_to_scripts() {
         let inject = |id, time, trigger: Json| FaultEvent {
             targets: vec!["n1".into()],
             params: Map::from_iter([("halt_after".to_owned(), json!(2))]),
@@ -413,7 +415,7 @@ mod tests {
         let at: Vec<_> = scripts.iter().map(|script| script.at.0.as_nanos()).collect();
         assert_eq!(at, [100, 300, 1_500], "an event that never came is no condition");
         assert_eq!(scripts[1].when.as_ref().unwrap().trace.as_deref(), Some("leader"));
-        assert_eq!(scripts[1].patience, Some(Span(Duration::from_nanos(600) + PATIENCE)));
+        assert_eq!(scripts[1].patience, Some(Span(Duration::from_nanos(600) + TRIGGER_SLACK)));
         assert!(scripts[2].when.is_none() && scripts[2].patience.is_none());
         let roles = |leader: Option<&str>, node: Option<&str>| Roles {
             leader: leader.map(NodeId::new),
@@ -426,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_came_before_its_own_time_waits_from_just_before_its_event() {
+    fn a_chained_fault_is_armed_just_before_its_event() {
         let mut joined = FaultEvent::new(1, 9_000_000, FaultOp::Inject, "kill-one");
         joined.trigger = json!({
             "when": { "message": "timeout_now", "count": 2, "after": "3ms" },

@@ -1,7 +1,7 @@
-//! `status.jsonl`: what nodes said of themselves when they were asked.
+//! `status.jsonl`: periodic samples of each node's self-reported status.
 //!
-//! Nodes that offer `status` are asked a few times a second, on a connection that no fault touches.
-//! Where there is no trace, this is what can be judged of the inside of a node.
+//! Nodes that support `status` are polled a few times per second, over a connection that is exempt
+//! from faults. Without traces, the samples are the only view of a node's internal state.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,9 +26,9 @@ pub struct StatusRecord {
     pub time: u64,
     /// The node.
     pub node: NodeId,
-    /// The incarnation that answered.
+    /// The incarnation that replied.
     pub incarnation: u32,
-    /// `leader`, `follower`, `candidate` or a word of the system's own.
+    /// `leader`, `follower`, `candidate`, or a role specific to the system.
     pub role: String,
     /// Its term.
     pub term: u64,
@@ -53,10 +53,10 @@ pub fn read_status_log(path: &Path) -> Result<Vec<StatusRecord>, Error> {
     Ok(read_json_log(path, what)?.records)
 }
 
-/// Hands the samples of a run to the judge; none if they were not recorded.
+/// Reads the samples of a run for the checker; none if they were not recorded.
 ///
 /// # Errors
-/// [`Error::Io`]; [`Error::Line`] for a line that is no sample (a cut last line is left out).
+/// [`Error::Io`]; [`Error::Line`] for a malformed line, except a torn last one.
 pub fn read_samples(path: &Path) -> Result<Samples, Error> {
     read_samples_under(path, &[])
 }
@@ -73,7 +73,7 @@ pub fn read_samples_under(path: &Path, faults: &[FaultEvent]) -> Result<Samples,
     for record in read_status_log(path)? {
         while let Some(kill) = kills.next_if(|it| it.time <= record.time) {
             let killed = kill.evidence["node"].as_str().map(NodeId::new);
-            // The next sample may be a late answer of the old process.
+            // The next sample may be a late reply from the old process.
             resets.extend(kill.targets.iter().cloned().chain(killed).map(|node| (node, 2)));
         }
         if let Some(left @ 1..) = resets.get_mut(&record.node) {
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_restart_of_its_own_process_lets_a_node_go_back() {
+    fn a_node_may_regress_only_after_its_own_process_restarts() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("status.jsonl");
         let mut writer = StatusLogWriter::create(&path).unwrap();

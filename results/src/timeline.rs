@@ -1,10 +1,10 @@
-//! The timeline of a run, one sentence for each step: of all of a small run ([`of_run`]), or of a part of
-//! any ([`between`]).
+//! A run's timeline, with one sentence per step: for a whole small run ([`of_run`]), or for an
+//! interval of any run ([`between`]).
 //!
-//! Operations come from the history, faults from the fault log, votes, leaders, entries and commits from
-//! the traces, losses from the message log. A log entry is named by the client's operation that it carries,
-//! where a node traced that when it applied the entry. Of a long run the timeline has the beginning, and more
-//! of the end, where the finding is.
+//! Operations come from the history, faults from the fault log, protocol events from the traces,
+//! and message faults from the message log. A log entry is labelled with its client operation if an
+//! `apply` event identifies that. A long timeline keeps its start and a longer tail, where the
+//! finding usually is.
 
 mod family;
 mod faults;
@@ -20,29 +20,29 @@ use protocol::trace::Fact;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use crate::carried::{Carried, called};
+use crate::entry_ops::{EntryOps, operation_label};
 use crate::marks::RunTimes;
 use crate::message_log::{Fate, MessageRecord};
-use crate::previous::Previous;
+use crate::predecessors::Predecessors;
 use crate::window::{self, ALWAYS};
 use crate::{FaultEvent, FaultOp, RunDir};
-use faults::tell_faults;
+use faults::push_faults;
 use kills::effective_faults;
 
 pub use faults::describe_fault;
 
-/// Steps shown at most: so many from the beginning, and so many before the end.
+/// The number of steps kept at the start and at the end of a long timeline.
 const STEPS_FIRST: usize = 30;
 const STEPS_LAST: usize = 90;
 
-/// A step: when, in ns of the run, and what.
+/// One line of a timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     /// Nanoseconds since the run began.
     pub time: u64,
-    /// The node or client that it happens at; empty for what happens to the cluster.
+    /// Its node or client; empty for faults.
     pub at: String,
-    /// In words.
+    /// The description.
     pub text: String,
 }
 
@@ -52,24 +52,23 @@ impl Step {
     }
 }
 
-/// How much the timeline has.
+/// The level of detail of a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// All there is, for runs of a few operations.
+    /// All events, for runs with few operations.
     Everything,
     /// Faults and leaders only, for runs of many operations.
     Outline,
 }
 
-/// The steps of a run, in order. Files that cannot be read are passed over: what they would tell is
-/// missing, nothing else.
+/// The steps of a run, in time order. Unreadable files contribute none.
 pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
     let mut steps = Vec::new();
     let (faults, mut traces) = records(run, &ALWAYS, detail, &mut steps);
     if detail == Detail::Outline {
         traces.retain(is_outline);
-        tell_traces(&traces, &Carried::default(), &mut steps);
-        return joined(in_order(steps, faults));
+        push_trace_events(&traces, &EntryOps::default(), &mut steps);
+        return collapsed(merge_faults(steps, faults));
     }
     let history = lines(&std::fs::read_to_string(run.history()).unwrap_or_default());
     let messages = crate::message_log::read_message_log(&run.messages());
@@ -79,31 +78,31 @@ pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
         sent.peek()?;
         Some(sent.any(|message| matches!(message.fate, Fate::Duplicated | Fate::Replayed)))
     };
-    tell_history(&history, &mut steps);
-    tell_traces(&traces, &Carried::of(&history, &traces, &is_duplicated), &mut steps);
-    tell_messages(&messages, &mut steps);
-    joined(in_order(steps, faults))
+    push_operations(&history, &mut steps);
+    push_trace_events(&traces, &EntryOps::of(&history, &traces, &is_duplicated), &mut steps);
+    push_messages(&messages, &mut steps);
+    collapsed(merge_faults(steps, faults))
 }
 
-/// What happened at these times, step by step, without messages. Of large files only the part is read in which
-/// such times stand.
+/// The steps in an interval, without messages. Large files are read only around the interval.
 pub fn between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Step> {
     let mut steps = Vec::new();
     let (faults, traces) = records(run, times, Detail::Everything, &mut steps);
     let history = window::lines(&run.history(), "time", times);
-    tell_history(&history, &mut steps);
-    tell_traces(&traces, &Carried::of(&history, &traces, &|_| None), &mut steps);
-    in_order(steps, faults)
+    push_operations(&history, &mut steps);
+    push_trace_events(&traces, &EntryOps::of(&history, &traces, &|_| None), &mut steps);
+    merge_faults(steps, faults)
 }
 
-/// The faults, starts and leaders of these times, and entries that a follower took though they do not fit its log.
+/// The faults, restarts and leaders in an interval, and the entries that a follower accepted
+/// despite a log mismatch.
 pub fn outline_between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Step> {
     let mut steps = Vec::new();
     let (faults, mut traces) = records(run, times, Detail::Outline, &mut steps);
-    tell_misfits(&traces, &mut steps);
+    push_mismatches(&traces, &mut steps);
     traces.retain(is_outline);
-    tell_traces(&traces, &Carried::default(), &mut steps);
-    in_order(steps, faults)
+    push_trace_events(&traces, &EntryOps::default(), &mut steps);
+    merge_faults(steps, faults)
 }
 
 /// Earlier faults that may explain the state at `time`: those still active, and the latest kill of
@@ -121,7 +120,7 @@ pub fn faults_before(run: &RunDir, time: u64, nodes: &[protocol::NodeId]) -> Vec
         }
     }
     faults.retain(|event| !omitted.contains(&event.id));
-    in_order(Vec::new(), faults)
+    merge_faults(Vec::new(), faults)
 }
 
 /// The faults and Raft events of an interval, in run time. Another family's events become steps.
@@ -136,20 +135,20 @@ fn records(
     faults.retain(|event| times.contains(&event.time));
     let mut traces = window::traces(run, &clock, times);
     if let Some(family) = family::of(run) {
-        family::tell(family, std::mem::take(&mut traces), detail, steps);
+        family::push_events(family, std::mem::take(&mut traces), detail, steps);
     }
     (faults, traces)
 }
 
 /// Adds the faults and sorts by time. A heal precedes the simultaneous steps that it enables, and an
 /// injection follows those that trigger it.
-fn in_order(steps: Vec<Step>, faults: Vec<FaultEvent>) -> Vec<Step> {
+fn merge_faults(steps: Vec<Step>, faults: Vec<FaultEvent>) -> Vec<Step> {
     let (heals, faults): (Vec<_>, Vec<_>) =
         faults.into_iter().partition(|event| event.op == FaultOp::Heal);
     let mut all = Vec::new();
-    tell_faults(&heals, &mut all);
+    push_faults(&heals, &mut all);
     all.extend(steps);
-    tell_faults(&faults, &mut all);
+    push_faults(&faults, &mut all);
     all.sort_by_key(|step| step.time);
     all
 }
@@ -159,8 +158,8 @@ fn is_outline(event: &Json) -> bool {
     matches!(text(event, "ev"), "start" | "leader")
 }
 
-/// What faults did to messages; those that one node sent at once, in one step.
-fn tell_messages(messages: &[MessageRecord], steps: &mut Vec<Step>) {
+/// Adds the messages that faults affected. Those that a node sent at once share a step.
+fn push_messages(messages: &[MessageRecord], steps: &mut Vec<Step>) {
     let hit: Vec<&MessageRecord> = messages.iter().filter(|m| m.fault.is_some()).collect();
     let is_one = |a: &&MessageRecord, b: &&MessageRecord| {
         (a.time, &a.src, &a.kind, a.fate) == (b.time, &b.src, &b.kind, b.fate)
@@ -181,46 +180,46 @@ fn tell_messages(messages: &[MessageRecord], steps: &mut Vec<Step>) {
     }
 }
 
-/// Equal steps in a row become one, with their number. So are reads that find the same at
-/// the same node, if nothing but reads lies between them.
-fn joined(steps: Vec<Step>) -> Vec<Step> {
-    let mut joined: Vec<(Step, usize)> = Vec::new();
-    // Where the latest reads begin.
+/// Collapses consecutive equal steps into one with a count. Within a sequence of reads, also
+/// collapses those with the same result and node.
+fn collapsed(steps: Vec<Step>) -> Vec<Step> {
+    let mut collapsed: Vec<(Step, usize)> = Vec::new();
+    // The start of the current sequence of reads.
     let mut reads = 0;
     for step in steps {
-        let found = found_by_read(&step.text);
+        let found = read_summary(&step.text);
         let alike = match found {
-            Some(found) => joined[reads..]
+            Some(found) => collapsed[reads..]
                 .iter()
-                .position(|(other, _)| found_by_read(&other.text) == Some(found)),
-            None => joined.last().is_some_and(|(last, _)| last.text == step.text).then_some(0),
+                .position(|(other, _)| read_summary(&other.text) == Some(found)),
+            None => collapsed.last().is_some_and(|(last, _)| last.text == step.text).then_some(0),
         };
         match (alike, found) {
-            (Some(at), Some(_)) => joined[reads + at].1 += 1,
-            (Some(_), None) => joined.last_mut().expect("it is alike").1 += 1,
-            (None, Some(_)) => joined.push((step, 1)),
+            (Some(at), Some(_)) => collapsed[reads + at].1 += 1,
+            (Some(_), None) => collapsed.last_mut().expect("it is alike").1 += 1,
+            (None, Some(_)) => collapsed.push((step, 1)),
             (None, None) => {
-                joined.push((step, 1));
-                reads = joined.len();
+                collapsed.push((step, 1));
+                reads = collapsed.len();
             }
         }
     }
-    let with_count = |(step, count): (Step, usize)| match (count, found_by_read(&step.text)) {
+    let with_count = |(step, count): (Step, usize)| match (count, read_summary(&step.text)) {
         (1, _) => step,
         (_, Some(found)) => Step { text: format!("clients: {found} ({count} times)"), ..step },
         (_, None) => Step { text: format!("{} ({count} times)", step.text), ..step },
     };
-    ends_of(joined.into_iter().map(with_count).collect())
+    elide_middle(collapsed.into_iter().map(with_count).collect())
 }
 
-/// What a read saw and where, if the step is one.
-fn found_by_read(text: &str) -> Option<&str> {
+/// If a step is a completed read, its text without the client.
+fn read_summary(text: &str) -> Option<&str> {
     let (_, found) = text.strip_prefix("client ")?.split_once(": ")?;
     found.starts_with("read ").then_some(found)
 }
 
-/// The beginning and the end of a long story, and how much lies between them.
-fn ends_of(mut steps: Vec<Step>) -> Vec<Step> {
+/// Replaces the middle of a long timeline by a count.
+fn elide_middle(mut steps: Vec<Step>) -> Vec<Step> {
     let Some(left_out) = steps.len().checked_sub(STEPS_FIRST + STEPS_LAST).filter(|&it| it > 1)
     else {
         return steps;
@@ -243,25 +242,25 @@ fn number(of: &Json, field: &str) -> u64 {
     of.get(field).and_then(Json::as_u64).unwrap_or(0)
 }
 
-fn tell_history(history: &[Json], steps: &mut Vec<Step>) {
+fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
     let mut open: HashMap<i64, (String, String)> = HashMap::new();
     for event in history {
         let Some(process) = event.get("process").and_then(Json::as_i64) else { continue };
         let node = text(event, "node");
         let (client, text) = match text(event, "type") {
-            // A read is one step, with what it saw.
+            // A read gets a single step, at its completion.
             "invoke" if text(event, "f") == "read" => {
-                open.insert(process, (text(event, "client").to_owned(), called(event)));
+                open.insert(process, (text(event, "client").to_owned(), operation_label(event)));
                 continue;
             }
             "invoke" => {
-                let (client, name) = (text(event, "client").to_owned(), called(event));
-                let told = match node {
+                let (client, name) = (text(event, "client").to_owned(), operation_label(event));
+                let description = match node {
                     "" => format!("client {client} begins {name}"),
                     node => format!("client {client} begins {name} at {node}"),
                 };
                 open.insert(process, (client.clone(), name));
-                (client, told)
+                (client, description)
             }
             kind => {
                 let Some((client, name)) = open.remove(&process) else { continue };
@@ -269,12 +268,12 @@ fn tell_history(history: &[Json], steps: &mut Vec<Step>) {
                     Json::String(error) => error.clone(),
                     other => other.to_string(),
                 });
-                let told = match (kind, error) {
+                let description = match (kind, error) {
                     ("ok", _) if text(event, "f") == "read" => {
                         let seen = event.get("value").cloned().unwrap_or(Json::Null);
                         format!("client {client}: {name} sees {seen} (answer of {node})")
                     }
-                    ("ok", _) if called(event) == name || event.get("value").is_none() => {
+                    ("ok", _) if operation_label(event) == name || event.get("value").is_none() => {
                         format!("client {client}: {name} is done (answer of {node})")
                     }
                     ("ok", _) => {
@@ -289,7 +288,7 @@ fn tell_history(history: &[Json], steps: &mut Vec<Step>) {
                         why.unwrap_or_default()
                     ),
                 };
-                (client, told)
+                (client, description)
             }
         };
         steps.push(Step::new(number(event, "time"), &client, text));
@@ -301,16 +300,16 @@ fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     names.join(", ")
 }
 
-fn tell_traces(events: &[Json], carried: &Carried, steps: &mut Vec<Step>) {
+fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step>) {
     let mut written: BTreeMap<String, (usize, u64, u64)> = BTreeMap::new();
     let mut applied: HashSet<(u64, String)> = HashSet::new();
     let mut committed: HashSet<(u64, u64)> = HashSet::new();
     let mut led = HashSet::new();
-    let previous = Previous::of(events);
+    let previous = Predecessors::of(events);
     for event in events {
         let (node, term) = (text(event, "node"), number(event, "term"));
         let time = event.get("t_ns").and_then(Json::as_i64).unwrap_or(0).max(0) as u64;
-        let told = match text(event, "ev") {
+        let description = match text(event, "ev") {
             "start" if number(event, "inc") > 0 && event["last"].is_null() => {
                 format!("{node} starts again")
             }
@@ -337,7 +336,7 @@ fn tell_traces(events: &[Json], carried: &Carried, steps: &mut Vec<Step>) {
                     "{node} starts again: term {term}, vote {vote}, log up to index {last}{from}"
                 )
             }
-            // A pre-vote is no promise.
+            // A pre-vote is not binding.
             "vote" if event.get("pre") == Some(&Json::Bool(true)) => continue,
             "vote"
                 if event.get("granted") == Some(&Json::Bool(true))
@@ -358,14 +357,18 @@ fn tell_traces(events: &[Json], carried: &Carried, steps: &mut Vec<Step>) {
                 let names: Vec<String> = entries
                     .into_iter()
                     .flatten()
-                    .map(|entry| named_entry(entry, carried))
+                    .map(|entry| describe_entry(entry, entry_ops))
                     .collect();
                 let sender = text(event, "src");
                 match sender == node {
                     true => format!("{node} takes up {}", names.join(", ")),
                     false => {
-                        let misfit = previous.misfit(node, sender, &event["ents"][0]);
-                        format!("{} reaches {node}{}", names.join(", "), misfit.unwrap_or_default())
+                        let mismatch = previous.mismatch(node, sender, &event["ents"][0]);
+                        format!(
+                            "{} reaches {node}{}",
+                            names.join(", "),
+                            mismatch.unwrap_or_default()
+                        )
                     }
                 }
             }
@@ -373,7 +376,7 @@ fn tell_traces(events: &[Json], carried: &Carried, steps: &mut Vec<Step>) {
                 format!("{node} removes its entries from index {} on", number(event, "from_idx"))
             }
             "synced" => {
-                // Part of the step that wrote the entries, where they became durable at once.
+                // A sync at the time of its append is merged into that step.
                 let at = written.remove(node);
                 match at.filter(|(_, inc, t)| (*inc, *t) == (number(event, "inc"), time)) {
                     Some((step, ..)) => {
@@ -406,18 +409,18 @@ fn tell_traces(events: &[Json], carried: &Carried, steps: &mut Vec<Step>) {
                     "",
                     event.get("ch")
                 ]);
-                format!("{node} applies {}", named_entry(&entry, carried))
+                format!("{node} applies {}", describe_entry(&entry, entry_ops))
             }
             _ => continue,
         };
         if text(event, "ev") == "append" {
             written.insert(node.to_owned(), (steps.len(), number(event, "inc"), time));
         }
-        steps.push(Step::new(time, node, told));
+        steps.push(Step::new(time, node, description));
     }
 }
 
-/// Whether an event is described by the fields that it has, for lack of those of a complete trace.
+/// Whether an event lacks the fields of a complete trace, and must be described as a [`Fact`].
 fn is_fact(event: &Json) -> bool {
     match text(event, "ev") {
         "ack" | "fresh" => true,
@@ -429,22 +432,22 @@ fn is_fact(event: &Json) -> bool {
     }
 }
 
-fn tell_misfits(events: &[Json], steps: &mut Vec<Step>) {
-    let previous = Previous::of(events);
+fn push_mismatches(events: &[Json], steps: &mut Vec<Step>) {
+    let previous = Predecessors::of(events);
     for event in events.iter().filter(|event| text(event, "ev") == "append") {
         let (node, entry) = (text(event, "node"), &event["ents"][0]);
-        if let Some(misfit) = previous.misfit(node, text(event, "src"), entry) {
-            let told =
-                format!("{} reaches {node}{misfit}", named_entry(entry, &Carried::default()));
-            steps.push(Step::new(number(event, "t_ns"), node, told));
+        if let Some(mismatch) = previous.mismatch(node, text(event, "src"), entry) {
+            let description =
+                format!("{} reaches {node}{mismatch}", describe_entry(entry, &EntryOps::default()));
+            steps.push(Step::new(number(event, "t_ns"), node, description));
         }
     }
 }
 
-/// An entry by its operation, or by its place.
-fn named_entry(entry: &Json, carried: &Carried) -> String {
+/// Describes an entry by its position and, if known, its operation.
+fn describe_entry(entry: &Json, entry_ops: &EntryOps) -> String {
     let (idx, term) = (&entry[0], &entry[1]);
-    match carried.by_hash(&entry[3]) {
+    match entry_ops.by_hash(&entry[3]) {
         Some(name) => format!("{name} (index {idx}, term {term})"),
         None => format!("the entry at index {idx}, term {term}"),
     }
@@ -457,7 +460,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_that_were_lost_at_once_are_one_step() {
+    fn simultaneous_drops_share_a_step() {
         let message = |time, dest: &str, fault| MessageRecord {
             time,
             src: "n5".into(),
@@ -470,27 +473,28 @@ mod tests {
         };
         let mut steps = Vec::new();
         let lost = [(1, "n1", Some(3)), (1, "n2", Some(3)), (1, "n3", None), (2, "n1", Some(3))];
-        tell_messages(&lost.map(|(time, dest, fault)| message(time, dest, fault)), &mut steps);
-        let told: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
+        push_messages(&lost.map(|(time, dest, fault)| message(time, dest, fault)), &mut steps);
+        let description: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
         assert_eq!(
-            told,
+            description,
             ["append_entries from n5 to n1, n2 is lost", "append_entries from n5 to n1 is lost"]
         );
     }
 
     #[test]
-    fn long_stories_keep_their_end_and_reads_of_the_same_are_one_step() {
+    fn a_long_timeline_keeps_its_ends_and_collapses_equal_reads() {
         let step = |time, text: String| Step::new(time, "", text);
         let mut steps: Vec<Step> = (0..500).map(|at| step(at, format!("step {at}"))).collect();
         for at in 500..600 {
             let text = format!("client c{}: read k{} sees 7 (answer of n1)", at % 7, at % 2);
             steps.push(step(at, text));
         }
-        let told = joined(steps);
-        assert_eq!(told.len(), STEPS_FIRST + 1 + STEPS_LAST);
-        assert_eq!(told[STEPS_FIRST].text, "… 382 steps are left out here …");
-        assert_eq!(told[STEPS_FIRST + 1].text, "step 412");
-        let last: Vec<&str> = told.iter().rev().take(2).map(|step| step.text.as_str()).collect();
+        let description = collapsed(steps);
+        assert_eq!(description.len(), STEPS_FIRST + 1 + STEPS_LAST);
+        assert_eq!(description[STEPS_FIRST].text, "… 382 steps are left out here …");
+        assert_eq!(description[STEPS_FIRST + 1].text, "step 412");
+        let last: Vec<&str> =
+            description.iter().rev().take(2).map(|step| step.text.as_str()).collect();
         assert_eq!(
             last,
             [
@@ -501,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_run_reads_like_a_story() {
+    fn a_small_run_has_a_step_per_event() {
         let out = tempfile::tempdir().unwrap();
         let run = RunDir::create(out.path(), 0, || 7).unwrap();
         std::fs::write(
@@ -535,15 +539,15 @@ mod tests {
             ),
         )
         .unwrap();
-        let told = |detail| -> Vec<String> {
+        let description = |detail| -> Vec<String> {
             of_run(&run, detail).into_iter().map(|step| step.text).collect()
         };
         assert_eq!(
-            told(Detail::Outline),
+            description(Detail::Outline),
             ["n1 leads term 2, with the votes of n1, n2", "n1 is killed"]
         );
         assert_eq!(
-            told(Detail::Everything),
+            description(Detail::Everything),
             [
                 "n1 leads term 2, with the votes of n1, n2",
                 "client c0 begins write k0 7 at n1",

@@ -1,10 +1,10 @@
-//! TOML parsing with errors that name the line and column.
+//! Parses TOML, with the position of an error.
 
 use std::path::Path;
 
 use crate::Error;
 
-/// Parses the text of a TOML file, such as a scenario or a system file.
+/// Parses a scenario, system file or other configuration. `T` should deny unknown fields.
 ///
 /// # Errors
 /// [`Error::Config`] with `path`, line and column.

@@ -1,17 +1,16 @@
-//! Up to where each trace of a run counts.
+//! Determines the prefix of each trace that may be judged.
 //!
-//! What one node did shows in the traces of others, so a trace that lacks its end looks like that
-//! of a node that lies. Three things can be said of a trace:
+//! One node's actions show in the traces of others, so a trace that lacks its end can cause a false
+//! violation. There are three cases:
 //!
-//! - It is as long as its node made it. Nodes that write their own traces put an event there before
-//!   any message that depends on it, so this holds whenever and however they were killed.
-//! - In lockstep the harness writes the traces, one after the other. Of a run that was cut short they
-//!   count up to the last checkpoint, where they belong to one moment.
-//! - Its end is missing, or may be: that is a gap.
+//! - The trace is complete. A node that writes its own trace records an event before it sends any
+//!   message that depends on it, so this holds however the node was killed.
+//! - In lockstep, the harness writes the traces one after another. Those of an aborted run are read
+//!   up to the last checkpoint, which is a consistent cut.
+//! - The end is or may be missing, which is reported as a gap.
 //!
-//! Nodes may still write while a run is judged that has not ended. Traces are then read up to the
-//! lengths that they had at one moment: files only grow, so if none has changed between two looks at
-//! all of them, these were their lengths all the time in between.
+//! If the run is still in progress, a consistent cut is found by a double collect: files only grow,
+//! so if two consecutive scans see the same lengths, all files had those lengths at one instant.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,77 +23,83 @@ use crate::run_dir::incarnation_of;
 use crate::scenario::Mode;
 use crate::{RunDir, compressed};
 
-/// Looks at all traces to find a moment at which none grows.
-const LOOKS_MAX: u32 = 200;
+/// Attempts at the double collect.
+const SCANS_MAX: u32 = 200;
 
-/// Up to where the traces of a run count.
+/// The limits of all traces of a run.
 pub(crate) struct TraceEnds {
     /// Their lengths at the last checkpoint.
     lengths: Lengths,
-    /// What follows the last checkpoint does not count.
-    is_cut: bool,
-    /// The lengths of the traces at one moment, if nodes may still write them.
-    growing: Option<BTreeMap<PathBuf, u64>>,
+    /// Everything after the last checkpoint is ignored.
+    ends_at_checkpoint: bool,
+    /// A snapshot of the lengths, if nodes may still be writing.
+    snapshot: Option<BTreeMap<PathBuf, u64>>,
     /// Why the end of any trace may be missing.
-    doubt: Option<String>,
+    gap_reason: Option<String>,
 }
 
-/// Up to where one trace counts.
+/// The limit of one trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TraceEnd {
-    /// Only so many bytes of it; `None`: all.
+    /// The number of bytes to read; `None` for all.
     pub bytes: Option<u64>,
-    /// What is missing behind them, in words.
+    /// Why events after them may be missing.
     pub gap: Option<String>,
 }
 
 impl TraceEnds {
-    /// Every trace counts as it is.
-    pub fn whole() -> TraceEnds {
-        TraceEnds { lengths: Lengths::default(), is_cut: false, growing: None, doubt: None }
+    /// No trace is limited.
+    pub fn unlimited() -> TraceEnds {
+        TraceEnds {
+            lengths: Lengths::default(),
+            ends_at_checkpoint: false,
+            snapshot: None,
+            gap_reason: None,
+        }
     }
 
     pub fn of(run: &RunDir, manifest: &Manifest) -> TraceEnds {
         let mut ends = TraceEnds::recorded(run, manifest);
         // Observers may lag behind a checkpoint, so their traces are read as prefixes instead.
-        if manifest.has(OBSERVED) && std::mem::take(&mut ends.is_cut) {
-            ends.doubt = Some("its end may be missing: the harness was stopped".to_owned());
+        if manifest.has(OBSERVED) && std::mem::take(&mut ends.ends_at_checkpoint) {
+            ends.gap_reason = Some("its end may be missing: the harness was stopped".to_owned());
         }
         let is_real_time = manifest.scenario.mode != Mode::Lockstep;
         if manifest.outcome == RunOutcome::Running && is_real_time {
-            ends.growing = lengths_at_one_moment(run, &manifest.nodes);
-            if ends.growing.is_none() {
+            ends.snapshot = snapshot_lengths(run, &manifest.nodes);
+            if ends.snapshot.is_none() {
                 let why = "its end may be missing: the run still goes on";
-                ends.doubt.get_or_insert(why.to_owned());
+                ends.gap_reason.get_or_insert(why.to_owned());
             }
         }
         ends
     }
 
-    /// What the records of a run say about its traces.
+    /// The limits that follow from the manifest and the checkpoints.
     fn recorded(run: &RunDir, manifest: &Manifest) -> TraceEnds {
         let was_stopped =
             matches!(manifest.outcome, RunOutcome::Running | RunOutcome::Failed { .. });
         let is_lockstep = manifest.scenario.mode == Mode::Lockstep;
-        let doubt = |why: &str| TraceEnds { doubt: Some(why.to_owned()), ..TraceEnds::whole() };
+        let gap_reason =
+            |why: &str| TraceEnds { gap_reason: Some(why.to_owned()), ..TraceEnds::unlimited() };
         let lengths = match Lengths::read(run) {
             Ok(Some(lengths)) => lengths,
             Ok(None) if !manifest.has(CHECKPOINTS) => {
                 return match was_stopped && is_lockstep {
-                    true => doubt(
+                    true => gap_reason(
                         "its end may be missing: the harness was stopped while it wrote the \
                          traces, and kept no checkpoints",
                     ),
-                    false => TraceEnds::whole(),
+                    false => TraceEnds::unlimited(),
                 };
             }
-            Ok(None) => return doubt("its end may be missing: there is no checkpoints.jsonl"),
-            Err(error) => return doubt(&format!("its end may be missing: {error}")),
+            Ok(None) => return gap_reason("its end may be missing: there is no checkpoints.jsonl"),
+            Err(error) => return gap_reason(&format!("its end may be missing: {error}")),
         };
         if !was_stopped && !lengths.is_last {
-            return doubt("its end may be missing: checkpoints.jsonl is truncated");
+            return gap_reason("its end may be missing: checkpoints.jsonl is truncated");
         }
-        // A node whose disk is full may go on without its trace.
+        // A node may keep running after a full disk has stopped its trace.
         let why = match &manifest.outcome {
             _ if is_lockstep => None,
             RunOutcome::Failed { .. } => Some("the run failed while the node wrote it"),
@@ -103,43 +108,44 @@ impl TraceEnds {
         };
         TraceEnds {
             lengths,
-            is_cut: was_stopped && is_lockstep,
-            growing: None,
-            doubt: why.map(|why| format!("its end may be missing: {why}")),
+            ends_at_checkpoint: was_stopped && is_lockstep,
+            snapshot: None,
+            gap_reason: why.map(|why| format!("its end may be missing: {why}")),
         }
     }
 
-    /// Incarnations whose traces should be there.
+    /// The incarnations that must have a trace, according to the checkpoints.
     pub fn incarnations(&self, run: &RunDir, node: &NodeId) -> Vec<u32> {
         let files = self.lengths.within(run, &run.trace_dir(node));
-        let files = files.filter(|(_, bytes)| self.is_cut || *bytes > 0);
+        let files = files.filter(|(_, bytes)| self.ends_at_checkpoint || *bytes > 0);
         files.filter_map(|(name, _)| incarnation_of(name)).collect()
     }
 
-    /// Whether the incarnation had begun when the traces ended.
+    /// Whether the incarnation had started before the cut.
     pub fn has_begun(&self, run: &RunDir, node: &NodeId, incarnation: u32) -> bool {
-        !self.is_cut || self.lengths.of(run, &run.node_trace(node, incarnation)).is_some()
+        !self.ends_at_checkpoint
+            || self.lengths.of(run, &run.node_trace(node, incarnation)).is_some()
     }
 
-    /// Up to where the trace with this plain path counts.
+    /// The limit of a trace. `path` is its uncompressed name.
     pub fn end(&self, run: &RunDir, path: &Path) -> TraceEnd {
         let expected = self.lengths.of(run, path);
         let bytes = compressed::length(path).unwrap_or(0);
         let lost = expected.filter(|expected| bytes < *expected);
         let lost = lost.map(|expected| format!("it is truncated ({bytes} of {expected} bytes)"));
-        // A trace that was begun after that moment has no event before it.
-        let then = self.growing.as_ref().map(|lengths| lengths.get(path).copied().unwrap_or(0));
+        // A trace that was created after the snapshot has no events in it.
+        let then = self.snapshot.as_ref().map(|lengths| lengths.get(path).copied().unwrap_or(0));
         TraceEnd {
-            bytes: expected.filter(|_| self.is_cut).or(then),
-            gap: lost.or_else(|| self.doubt.clone()),
+            bytes: expected.filter(|_| self.ends_at_checkpoint).or(then),
+            gap: lost.or_else(|| self.gap_reason.clone()),
         }
     }
 }
 
-/// The lengths of all traces at one moment; `None` if they never stand still.
-fn lengths_at_one_moment(run: &RunDir, nodes: &[NodeId]) -> Option<BTreeMap<PathBuf, u64>> {
+/// The lengths of all traces at one instant; `None` if they keep changing.
+fn snapshot_lengths(run: &RunDir, nodes: &[NodeId]) -> Option<BTreeMap<PathBuf, u64>> {
     let mut before = lengths_now(run, nodes);
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..SCANS_MAX {
         let now = lengths_now(run, nodes);
         if now == before {
             return Some(now);
@@ -162,7 +168,7 @@ mod tests {
     use super::*;
     use crate::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
 
-    /// A run of one node whose traces are so long, with these lengths at the last checkpoint.
+    /// A run of one node with three traces of ten bytes each.
     struct Case {
         _temp: tempfile::TempDir,
         run: RunDir,
@@ -189,7 +195,7 @@ mod tests {
         Case { _temp: temp, run, manifest }
     }
 
-    /// Up to where the trace of each incarnation counts; `None`: it had not begun.
+    /// The limit of each incarnation's trace; `None` if it had not started.
     fn ends(case: &Case) -> Vec<Option<TraceEnd>> {
         let ends = TraceEnds::of(&case.run, &case.manifest);
         let node = &case.manifest.nodes[0];
@@ -198,22 +204,22 @@ mod tests {
     }
 
     #[test]
-    fn in_lockstep_a_run_that_was_cut_short_ends_at_its_last_checkpoint() {
+    fn an_aborted_lockstep_run_ends_at_its_last_checkpoint() {
         let up_to = |bytes| Some(TraceEnd { bytes: Some(bytes), gap: None });
         for outcome in [RunOutcome::Running, RunOutcome::Failed { reason: String::new() }] {
             let cut = case(Mode::Lockstep, outcome, Some((&[10, 7], false)));
             assert_eq!(ends(&cut), [up_to(10), up_to(7), None]);
         }
-        let whole = Some(TraceEnd::default());
+        let unlimited = Some(TraceEnd::default());
         let ended = case(Mode::Lockstep, RunOutcome::Interrupted, Some((&[10, 10, 10], true)));
-        assert_eq!(ends(&ended), [whole.clone(), whole.clone(), whole.clone()]);
-        // Nodes that write their traces themselves leave them as they should be.
+        assert_eq!(ends(&ended), [unlimited.clone(), unlimited.clone(), unlimited.clone()]);
+        // Traces that nodes write themselves are not cut at the checkpoint.
         let killed = case(Mode::Tcp, RunOutcome::Running, Some((&[10, 7], false)));
         assert_eq!(ends(&killed), [up_to(10), up_to(10), up_to(10)]);
     }
 
     #[test]
-    fn traces_that_still_grow_end_at_one_moment() {
+    fn growing_traces_end_at_a_snapshot() {
         let live = case(Mode::Tcp, RunOutcome::Running, Some((&[10, 10, 10], false)));
         let node = &live.manifest.nodes[0];
         let ends = TraceEnds::of(&live.run, &live.manifest);
@@ -224,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_missing_is_a_gap() {
+    fn a_possibly_missing_end_is_a_gap() {
         let gap = |case: &Case, at: usize| {
             ends(case)[at].clone().and_then(|end| end.gap).unwrap_or_default()
         };
@@ -236,7 +242,7 @@ mod tests {
             assert!(gap(&torn, 0).contains("checkpoints.jsonl is truncated"), "{mode}");
             std::fs::remove_file(shortened.run.checkpoints()).unwrap();
             assert!(gap(&shortened, 0).contains("no checkpoints.jsonl"), "{mode}");
-            // Runs from before there were checkpoints.
+            // Runs that predate checkpoints.
             let old = case(mode, RunOutcome::Running, None);
             assert_eq!(gap(&old, 0).contains("kept no checkpoints"), mode == Mode::Lockstep);
             assert_eq!(gap(&case(mode, RunOutcome::Completed, None), 0), "");
@@ -254,10 +260,10 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_that_is_gone_is_missed() {
+    fn a_deleted_trace_is_still_expected() {
         let gone = case(Mode::Stdio, RunOutcome::Running, Some((&[10, 10, 10, 4, 0], false)));
         let ends = TraceEnds::of(&gone.run, &gone.manifest);
-        // One that never had a byte may belong to a process that could not be started.
+        // An empty trace may belong to a process that failed to start.
         assert_eq!(ends.incarnations(&gone.run, &gone.manifest.nodes[0]), [0, 1, 2, 3]);
     }
 }

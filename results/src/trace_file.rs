@@ -1,17 +1,17 @@
-//! The traces of a run, as the invariants take them.
+//! Reads a run's traces for the invariants.
 //!
-//! Each incarnation of a node has a file of its own, `nodes/<node>/trace.<incarnation>.jsonl`.
-//! What does not stand there as it should becomes an explicit gap, with three exceptions: the cut
-//! last line of an incarnation that was killed did not happen; an incarnation that is known to
-//! have sent no byte needs no trace; and nothing is missing behind the last whole line of an
-//! incarnation, since an event is written before any message that depends on it. (Where something
-//! may be, [`assess`] knows by the run's checkpoints.) Sequence numbers and missing incarnations are
-//! looked at by the invariants themselves.
+//! Each incarnation has its own file, `nodes/<node>/trace.<incarnation>.jsonl`. Missing or
+//! malformed data becomes an explicit gap, with three exceptions:
 //!
-//! Files are read line by line, the nodes side by side, so that the invariants need not remember
-//! more than the log that is live: next comes the node whose last event has the earliest `t_ns`.
-//! That orders nothing: the invariants find the same whichever node comes first, and a clock that
-//! errs costs memory only.
+//! - The torn last line of a killed incarnation is an event that did not happen.
+//! - An incarnation that is known to have sent nothing needs no trace.
+//! - Nothing is assumed missing after the last complete line, because an event is written before
+//!   any message that depends on it. [`assess`] uses the run's checkpoints to detect exceptions.
+//!
+//! The invariants themselves check sequence numbers and missing incarnations.
+//!
+//! The nodes' traces are streamed and merged by `t_ns`, so the invariants need to remember only the
+//! live part of the log. Findings do not depend on this order: a skewed clock costs only memory.
 
 mod assessment;
 mod compat;
@@ -20,10 +20,7 @@ mod node_trace;
 mod shown;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
-use std::fs;
-use std::io::ErrorKind;
-use std::path::Path;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use checker::invariants::{Finding, Story, TraceItem, Witness};
 use protocol::NodeId;
@@ -32,39 +29,29 @@ use protocol::trace::{Fact, TraceEvent, TraceKind};
 use crate::lines::{self, Lines};
 use crate::manifest::{Incarnation, Manifest};
 use crate::observers::Observed;
-use crate::run_dir::incarnation_of;
+use crate::run_dir::traced_incarnations;
 use crate::trace_ends::TraceEnds;
 use crate::{Error, RunDir, compressed};
 use node_trace::NodeTrace;
 
 pub use assessment::{Assessment, GroupFinding, assess};
-pub use compat::{Judged, judge, judge_until};
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::{Judged, judge, judge_until, stories};
 pub use family::{confirmation_of, family_of, read_family};
 pub use shown::shown_group;
 
-/// Longest line of a trace, in bytes. A `start` lists every entry that a node has kept.
+/// The maximum length of a trace line, in bytes. A `start` lists every entry that its node has
+/// kept.
 pub const TRACE_LINE_BYTES_MAX: usize = 1 << 30;
 
-/// So many items are read between two looks at whether to stop.
-const STOP_LOOK_ITEMS: u64 = 1_024;
+/// Items read between polls of `should_stop`.
+const STOP_POLL_ITEMS: u64 = 1_024;
 
-/// The events around each violation, as a second reading of the traces tells them; nothing for
-/// other findings.
+/// The events around each violation, from a second pass over the traces; empty for other findings.
+/// Reading ends when `should_stop` returns true.
 ///
 /// # Errors
-/// [`Error::Io`] when a file that is there cannot be read.
-pub fn stories(
-    run: &RunDir,
-    manifest: &Manifest,
-    findings: &[Finding],
-) -> Result<Vec<Vec<Witness>>, Error> {
-    stories_until(run, manifest, findings, &|| false)
-}
-
-/// The same, but no more is read once `should_stop` says so.
-///
-/// # Errors
-/// [`Error::Io`] when a file that is there cannot be read.
+/// [`Error::Io`] if an existing file cannot be read.
 pub fn stories_until(
     run: &RunDir,
     manifest: &Manifest,
@@ -84,7 +71,7 @@ pub fn stories_until(
     Ok(stories.into_iter().map(|story| story.map_or(Vec::new(), Story::finish)).collect())
 }
 
-/// Hands every item of the correct nodes' traces to `push`, up to where they count.
+/// Streams the correct nodes' traces to `push`, each up to its limit in [`TraceEnds`].
 fn read_to_ends(
     run: &RunDir,
     manifest: &Manifest,
@@ -102,21 +89,23 @@ fn read_to_ends(
     read(run, &correct, &manifest.incarnations, &ends, is_partial, should_stop, push)
 }
 
-/// Hands every item of the traces of `nodes` to `push`; how many events there were. The files are
-/// taken as they are, whatever the run's checkpoints say.
+/// Streams the traces of `nodes` to `push`, ignoring the run's checkpoints, and returns the number
+/// of events.
 ///
-/// `incarnations` is what the harness knows of each node's incarnations; whatever it does not
-/// know counts against the trace.
+/// `incarnations` holds the harness's knowledge of each incarnation. Without it, an empty trace is
+/// a gap.
 ///
 /// # Errors
-/// [`Error::Io`] when a file that is there cannot be read.
+/// [`Error::Io`] if an existing file cannot be read.
 pub fn read_traces(
     run: &RunDir,
     nodes: &[NodeId],
     incarnations: &BTreeMap<NodeId, Vec<Incarnation>>,
     push: &mut dyn FnMut(TraceItem),
 ) -> Result<u64, Error> {
-    read(run, nodes, incarnations, &TraceEnds::whole(), false, &|| false, &mut |item, _| push(item))
+    read(run, nodes, incarnations, &TraceEnds::unlimited(), false, &|| false, &mut |item, _| {
+        push(item)
+    })
 }
 
 fn read(
@@ -131,7 +120,7 @@ fn read(
     let (mut events, mut items) = (0, 0_u64);
     let mut is_stopped = false;
     let mut traces = Vec::new();
-    // The traces by the time of what they have next; of equal ones the node that was named first.
+    // A min-heap on the time of each trace's last event. Ties go to the node that is listed first.
     let mut next: BinaryHeap<Reverse<(i64, usize)>> = BinaryHeap::new();
     for (at, node) in nodes.iter().enumerate() {
         let known = incarnations.get(node).map_or(&[][..], Vec::as_slice);
@@ -140,7 +129,7 @@ fn read(
     }
     while let Some(Reverse((_, at))) = next.pop() {
         let trace = &mut traces[at];
-        is_stopped = is_stopped || items.is_multiple_of(STOP_LOOK_ITEMS) && should_stop();
+        is_stopped = is_stopped || items.is_multiple_of(STOP_POLL_ITEMS) && should_stop();
         items += 1;
         if is_stopped {
             if let Some(incarnation) = trace.unread() {
@@ -157,7 +146,7 @@ fn read(
                     events += 1;
                     trace.t_ns = event.head.t_ns;
                 }
-                // Its next event is as good as this one: it need not be read ahead.
+                // The last event's time approximates the next one's, which avoids reading ahead.
                 next.push(Reverse((trace.t_ns, at)));
                 push(item, trace.fact.take().as_deref());
             }
@@ -173,17 +162,17 @@ pub struct AppliedEntry {
     pub index: u64,
     /// Its term.
     pub term: u64,
-    /// The client that asked for it, as in its messages.
+    /// The client's id in messages.
     pub client: NodeId,
-    /// The message that asked for it.
+    /// The id of the request.
     pub msg_id: u64,
 }
 
-/// Hands every entry that the traces of `nodes` say was applied for a client to `take`, with the
-/// node. What is no such event, or cannot be read as one, is passed over: this judges nothing.
+/// Calls `take` with each client entry that a node applied. Other and malformed lines are skipped,
+/// so this must not be used to validate traces.
 ///
 /// # Errors
-/// [`Error::Io`] when a file that is there cannot be read.
+/// [`Error::Io`] if an existing file cannot be read.
 pub fn read_applied(
     run: &RunDir,
     nodes: &[NodeId],
@@ -199,7 +188,7 @@ pub fn read_applied(
                     Ok(None) | Err(Error::Line { .. }) => break,
                     Err(error) => return Err(error),
                 };
-                // Most events are others; what holds the word by chance is sorted out below.
+                // A cheap prefilter. The parser rejects its false positives.
                 if memchr::memmem::find(line.bytes, b"\"apply\"").is_none() {
                     continue;
                 }
@@ -230,22 +219,10 @@ fn has_no_traces(run: &RunDir, nodes: &[NodeId]) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// The incarnations of a node that have a trace file.
-pub(crate) fn traced_incarnations(dir: &Path) -> Result<BTreeSet<u32>, Error> {
-    let entries = match fs::read_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
-        entries => entries.map_err(Error::io("read the directory", dir))?,
-    };
-    let mut numbers = BTreeSet::new();
-    for entry in entries {
-        let name = entry.map_err(Error::io("read the directory", dir))?.file_name();
-        numbers.extend(name.to_str().and_then(incarnation_of));
-    }
-    Ok(numbers)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use checker::invariants::Outcome;
     use protocol::trace::{Head, Leader, Start, TRACE_FORMAT};
 
@@ -276,7 +253,7 @@ mod tests {
         line(inc, seq, Leader { last: 0, last_term: 0, granted_by: vec!["n1".into()] }.into())
     }
 
-    /// What the reader makes of these files of n1 (by incarnation), in words.
+    /// Describes the items read from these traces of n1, one file per incarnation.
     fn items(files: &[Option<&str>], facts: &[Incarnation]) -> Vec<String> {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
@@ -306,15 +283,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_a_gap_and_what_is_none() {
-        let whole = start(0) + &leads(0, 1);
-        let torn = whole.trim_end()[..whole.len() - 9].to_string();
+    fn only_unexplained_omissions_are_gaps() {
+        let complete = start(0) + &leads(0, 1);
+        let torn = complete.trim_end()[..complete.len() - 9].to_string();
         let known = facts(Some(true), Some(true));
         let unknown = Incarnation::default();
         for (files, facts, expected) in [
-            (vec![Some(whole.as_str())], vec![known], vec!["0.0", "0.1"]),
-            // Without its newline a line is whole all the same.
-            (vec![Some(whole.trim_end())], vec![known], vec!["0.0", "0.1"]),
+            (vec![Some(complete.as_str())], vec![known], vec!["0.0", "0.1"]),
+            // A line that lacks only its newline is complete.
+            (vec![Some(complete.trim_end())], vec![known], vec!["0.0", "0.1"]),
             (vec![Some(torn.as_str())], vec![known], vec!["0.0"]),
             (vec![Some(torn.as_str())], vec![unknown], vec!["0.0"]),
             (
@@ -329,7 +306,7 @@ mod tests {
             (vec![Some("")], vec![unknown], vec!["gap 0: it traced nothing, and may have sent"]),
             (vec![Some("")], vec![], vec!["gap 0: it traced nothing, and may have sent"]),
             (
-                vec![Some("x\n"), Some(whole.as_str())],
+                vec![Some("x\n"), Some(complete.as_str())],
                 vec![],
                 vec![
                     "gap 0: line 1 is no trace event: expected value at column 1",
@@ -344,15 +321,15 @@ mod tests {
                 assert!(found.starts_with(expected), "{files:?} {facts:?}: {found}");
             }
         }
-        // A field of another type leaves the rest of the trace whole.
+        // A mistyped field does not break the sequence of events.
         let text = start(0) + &leads(0, 1).replace("\"last\":0", "\"last\":\"0\"") + &leads(0, 2);
         assert_eq!(items(&[Some(&text)], &[known]), ["0.0", "0.1", "0.2"]);
-        let other = whole.replace("\"node\":\"n1\"", "\"node\":\"n2\"");
+        let other = complete.replace("\"node\":\"n1\"", "\"node\":\"n2\"");
         assert!(items(&[Some(&other)], &[known])[0].contains("of another node, n2"));
     }
 
     #[test]
-    fn a_trace_cut_at_any_byte_has_no_gap_behind_its_start() {
+    fn truncation_after_the_start_event_leaves_no_gap() {
         let text = start(0) + &leads(0, 1) + &leads(0, 2);
         let first = start(0).len();
         for cut in 0..=text.len() {
@@ -363,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_trace_says_the_same_and_misses_its_end_when_it_is_cut() {
+    fn a_compressed_trace_has_a_gap_only_if_truncated() {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let node = NodeId::new("n1");
@@ -372,10 +349,10 @@ mod tests {
         let path = run.node_trace(&node, 0);
         fs::write(&path, &text).unwrap();
         compressed::compress(&path).unwrap();
-        let whole = fs::read(compressed::find(&path)).unwrap();
+        let complete = fs::read(compressed::find(&path)).unwrap();
         let known = BTreeMap::from([(node.clone(), vec![facts(Some(true), Some(true))])]);
-        for end in 0..=whole.len() {
-            fs::write(compressed::find(&path), &whole[..end]).unwrap();
+        for end in 0..=complete.len() {
+            fs::write(compressed::find(&path), &complete[..end]).unwrap();
             let (mut events, mut gaps) = (0, 0);
             read_traces(&run, std::slice::from_ref(&node), &known, &mut |item| match item {
                 TraceItem::Event(_) => events += 1,
@@ -384,24 +361,24 @@ mod tests {
                 TraceItem::End { .. } => {}
             })
             .unwrap();
-            let is_whole = end == whole.len();
-            assert_eq!((events == 3, gaps), (is_whole, u32::from(!is_whole)), "cut at {end}");
+            let is_complete = end == complete.len();
+            assert_eq!((events == 3, gaps), (is_complete, u32::from(!is_complete)), "cut at {end}");
         }
     }
 
     #[test]
-    fn what_there_was_no_time_to_read_is_a_gap() {
+    fn a_cancelled_read_is_a_gap() {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let node = NodeId::new("n1");
         run.create_node_dir(&node).unwrap();
-        let events: String = (1..3 * STOP_LOOK_ITEMS).map(|seq| leads(0, seq)).collect();
+        let events: String = (1..3 * STOP_POLL_ITEMS).map(|seq| leads(0, seq)).collect();
         fs::write(run.node_trace(&node, 0), start(0) + &events).unwrap();
-        for looks in 0..3 {
+        for polls in 0..3 {
             let asked = std::cell::Cell::new(0);
-            let should_stop = || asked.replace(asked.get() + 1) >= looks;
+            let should_stop = || asked.replace(asked.get() + 1) >= polls;
             let (mut read_events, mut last) = (0, Vec::new());
-            let ends = TraceEnds::whole();
+            let ends = TraceEnds::unlimited();
             read(
                 &run,
                 std::slice::from_ref(&node),
@@ -415,17 +392,18 @@ mod tests {
                 },
             )
             .unwrap();
-            assert_eq!(read_events, looks * STOP_LOOK_ITEMS);
+            assert_eq!(read_events, polls * STOP_POLL_ITEMS);
             assert!(matches!(last[..], [TraceItem::Gap { .. }, TraceItem::End { .. }]), "{last:?}");
         }
     }
 
     #[test]
+    #[expect(deprecated, reason = "also covers the wrapper of `assess`")]
     fn a_run_without_traces_is_skipped() {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut manifest = crate::manifest::tests::sample();
-        // Where the system has said of itself what it offers, a trace that is missing is a gap.
+        // If the system has a `describe` command and declared traces, a missing one is a gap.
         for (traces, protocol, skipped) in
             [(false, Some(1), true), (true, Some(1), false), (true, None, true)]
         {
@@ -437,7 +415,7 @@ mod tests {
                 assert_ne!(finding.outcome, Outcome::Valid);
             }
         }
-        // One trace among the nodes shows that they trace: the others' are missed.
+        // If one node has a trace, the missing traces of the others are gaps.
         let node = &manifest.nodes[0];
         fs::create_dir_all(run.node_dir(node)).unwrap();
         fs::write(run.node_trace(node, 0), "").unwrap();

@@ -1,7 +1,7 @@
-//! Durations, sizes and budgets as people write them: `60s`, `4GiB`, `60s,4GiB`.
+//! Durations, sizes and budgets as text: `60s`, `4GiB`, `60s,4GiB`.
 //!
-//! What is printed reads back as the same value. Numbers without a unit are refused: no reader can
-//! tell seconds from milliseconds by looking at `500`.
+//! Formatting and parsing round-trip. A number without a unit is rejected, because `500` could mean
+//! seconds or milliseconds.
 
 use std::fmt;
 use std::str::FromStr;
@@ -35,7 +35,7 @@ const DURATION_WANTED: &str =
 const SIZE_WANTED: &str =
     "a size: a number and one of B, KiB, MiB, GiB, KB, MB, GB, such as `512MiB` or `4GiB`";
 
-/// The first number (with an optional fraction) and the unit after it; then what is left.
+/// Splits off the first decimal number and its unit, and returns both with the rest.
 fn number_and_unit(text: &str) -> Option<(&str, &str, &str)> {
     let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
     let (number, rest) = text.split_at(unit_at);
@@ -43,14 +43,13 @@ fn number_and_unit(text: &str) -> Option<(&str, &str, &str)> {
     (!number.is_empty() && end > 0).then(|| (number, &rest[..end], &rest[end..]))
 }
 
-/// `number` (decimal digits, at most one point) times `factor`, exactly; `None` if that is no
-/// whole number or does not fit.
+/// The exact product of a decimal `number` and `factor`; `None` if it is fractional or overflows.
 fn scaled(number: &str, factor: u64) -> Option<u64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() || (number.contains('.') && fraction.is_empty()) || fraction.len() > 18 {
+    let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
+    if integer.is_empty() || (number.contains('.') && fraction.is_empty()) || fraction.len() > 18 {
         return None;
     }
-    let mut total = whole.parse::<u64>().ok()?.checked_mul(factor)?;
+    let mut total = integer.parse::<u64>().ok()?.checked_mul(factor)?;
     if !fraction.is_empty() {
         let denominator = 10u128.pow(u32::try_from(fraction.len()).ok()?);
         let part = u128::from(fraction.parse::<u64>().ok()?) * u128::from(factor);
@@ -82,7 +81,7 @@ fn parse_units(text: &str, units: &[(&str, u64)], many: bool) -> Option<u64> {
 /// Reads a duration such as `60s`, `1.5s` or `1h30m`.
 ///
 /// # Errors
-/// [`Error::Setting`] says what a duration looks like. The longest is some 584 years.
+/// [`Error::Setting`] if it is malformed, or longer than about 584 years.
 pub fn parse_duration(text: &str) -> Result<Duration, Error> {
     parse_units(text, &DURATION_UNITS, true)
         .map(Duration::from_nanos)
@@ -92,7 +91,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, Error> {
 /// Reads a size in bytes such as `4GiB`.
 ///
 /// # Errors
-/// [`Error::Setting`] says what a size looks like.
+/// [`Error::Setting`] if it is malformed.
 pub fn parse_size(text: &str) -> Result<u64, Error> {
     parse_units(text, &SIZE_UNITS, false).ok_or_else(|| Error::setting(text, SIZE_WANTED))
 }
@@ -119,13 +118,12 @@ pub fn format_size(bytes: u64) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span(pub Duration);
 
-/// What a check may use: `60s,4GiB`. Either half may be left out when it is read; the other then
-/// is the default's.
+/// The resource limits of checking, such as `60s,4GiB`. An omitted part keeps its default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BudgetLimits {
-    /// Longest time that the checks of one run may take together.
+    /// The total time for the checks of one run.
     pub time: Duration,
-    /// Most memory that they may hold, in bytes.
+    /// Their memory limit, in bytes.
     pub bytes: u64,
 }
 
@@ -198,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_and_sizes_as_people_write_them() {
+    fn durations_and_sizes_parse() {
         let ms = |n| Some(Duration::from_millis(n));
         for (text, expected) in [
             ("60s", ms(60_000)),
@@ -228,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_takes_either_half() {
+    fn either_part_of_a_budget_may_be_omitted() {
         let default = BudgetLimits::default();
         for (text, expected) in [
             ("10s,1GiB", Some((10, 1 << 30))),
@@ -246,13 +244,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_printed_reads_back(ns in any::<u64>(), bytes in any::<u64>()) {
+        fn formatting_round_trips(ns in any::<u64>(), bytes in any::<u64>()) {
             let budget = BudgetLimits { time: Duration::from_nanos(ns), bytes };
             prop_assert_eq!(budget.to_string().parse::<BudgetLimits>().unwrap(), budget);
         }
 
         #[test]
-        fn no_text_panics(text in "\\PC{0,20}") {
+        fn arbitrary_text_does_not_panic(text in "\\PC{0,20}") {
             let _ = parse_duration(&text);
             let _ = parse_size(&text);
             let _ = text.parse::<BudgetLimits>();

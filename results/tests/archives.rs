@@ -1,4 +1,4 @@
-//! Archives: what is unpacked of them, and why others are refused.
+//! Unpacking archives, and rejecting corrupt or oversized ones.
 
 use std::fs;
 use std::io::{Cursor, Write};
@@ -14,7 +14,7 @@ use zip::write::SimpleFileOptions;
 
 const EVENT: &str = "{\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"value\":1}\n";
 
-/// Files by their names.
+/// Names and contents.
 type Files<'a> = &'a [(&'a str, &'a [u8])];
 
 fn zip(files: Files) -> Vec<u8> {
@@ -49,7 +49,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     gzip.finish().unwrap()
 }
 
-/// What is in an archive: `path` for what was passed over, `path=events` for what was unpacked.
+/// Lists an archive: `path` for a skipped file, `path=events` for an unpacked one.
 fn listed(folder: &Folder, path: &Path, out: &mut Vec<String>) {
     for (name, file) in &folder.files {
         let path = path.join(name);
@@ -66,8 +66,8 @@ fn listed(folder: &Folder, path: &Path, out: &mut Vec<String>) {
     folder.folders.iter().for_each(|(name, folder)| listed(folder, &path.join(name), out));
 }
 
-/// Unpacks the files that end in `.jsonl` or `.gz`; gives what is in the archive, or the error
-/// behind the archive's directory.
+/// Unpacks the `.jsonl` and `.gz` files. Returns the listing, or the error with the temporary
+/// directory stripped.
 fn unpacked(name: &str, bytes: &[u8]) -> Result<Vec<String>, String> {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join(name);
@@ -78,7 +78,7 @@ fn unpacked(name: &str, bytes: &[u8]) -> Result<Vec<String>, String> {
         listed(&folder, Path::new(""), &mut out);
         out
     });
-    // Nothing lies beside the archive, whatever its names say.
+    // No entry name may cause a file to be created.
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     found.map_err(|error| error.to_string().replace(&format!("{}/", dir.path().display()), ""))
 }
@@ -101,7 +101,7 @@ fn every_format_gives_the_same_files() {
         ("x.tar.gz", gzip(&tar)),
         ("x.tar.zst", zstd::encode_all(&*tar, 1).unwrap()),
         ("x.tar", tar.clone()),
-        // The content tells the format.
+        // The format is detected from the content.
         ("x", tar),
     ] {
         assert_eq!(unpacked(name, &bytes).unwrap(), expected, "{name}");
@@ -109,20 +109,20 @@ fn every_format_gives_the_same_files() {
 }
 
 #[test]
-fn a_cut_archive_is_refused_wherever_it_is_cut() {
+fn an_archive_truncated_at_any_point_is_rejected() {
     let files: Files = &[("a.jsonl", EVENT.as_bytes()), ("b.png", &[0; 700]), ("c.jsonl", b"")];
-    let whole = tar(files);
-    // The second of the two blocks of zeros at the end says nothing more.
-    let end = whole.len() - 512;
-    assert!(unpacked("x.tar", &whole[..end]).is_ok());
+    let complete = tar(files);
+    // The second of the two final zero blocks is optional.
+    let end = complete.len() - 512;
+    assert!(unpacked("x.tar", &complete[..end]).is_ok());
     for length in (0..end).step_by(256) {
-        let error = unpacked("x.tar", &whole[..length]).unwrap_err();
+        let error = unpacked("x.tar", &complete[..length]).unwrap_err();
         assert!(
             error.starts_with("x.tar: cannot unpack: the archive is truncated"),
             "{length}: {error}"
         );
     }
-    for (name, packed) in [("x.zip", zip(files)), ("x.tgz", gzip(&whole))] {
+    for (name, packed) in [("x.zip", zip(files)), ("x.tgz", gzip(&complete))] {
         assert!(unpacked(name, &packed).is_ok());
         for length in 0..packed.len() {
             let error = unpacked(name, &packed[..length]).unwrap_err();
@@ -132,7 +132,7 @@ fn a_cut_archive_is_refused_wherever_it_is_cut() {
 }
 
 #[test]
-fn damage_is_found_by_checksums() {
+fn checksums_detect_corruption() {
     let text = EVENT.repeat(9);
     let stored = SimpleFileOptions::default().compression_method(zip::CompressionMethod::Stored);
     let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
@@ -156,9 +156,9 @@ fn damage_is_found_by_checksums() {
 }
 
 #[test]
-fn an_encrypted_file_is_named() {
+fn an_encrypted_entry_is_reported() {
     let mut zip = zip(&[("a.jsonl", EVENT.as_bytes())]);
-    // The first flag of a file says so, here and in the list at the end.
+    // Bit 0 of the flags means encrypted, in the local header and in the central directory.
     let list = zip.windows(4).position(|it| it == b"PK\x01\x02").unwrap();
     zip[6] |= 1;
     zip[list + 8] |= 1;
@@ -169,7 +169,7 @@ fn an_encrypted_file_is_named() {
 }
 
 #[test]
-fn names_lead_nowhere_and_links_within_are_files() {
+fn names_cannot_escape_and_internal_hard_links_resolve() {
     let mut tar = tar::Builder::new(Vec::new());
     let add = |tar: &mut tar::Builder<Vec<u8>>, kind, name: &str, link: &str, content: &str| {
         let mut header = header(kind, content.len() as u64);
@@ -189,8 +189,8 @@ fn names_lead_nowhere_and_links_within_are_files() {
 }
 
 #[test]
-fn limits_are_told_before_they_are_reached() {
-    // A size that a header claims is not waited for.
+fn size_and_count_limits_are_enforced() {
+    // The declared size is rejected before any data is read.
     let huge = header(tar::EntryType::Regular, ARCHIVE_BYTES_MAX + 1);
     let mut huge = huge;
     huge.set_path("a.jsonl").unwrap();
@@ -198,7 +198,7 @@ fn limits_are_told_before_they_are_reached() {
     let error = unpacked("x.tar", huge.as_bytes()).unwrap_err();
     assert_eq!(error, "x.tar: cannot unpack: it holds more than 16 GiB: unpack it first");
 
-    // A name that would fill the memory.
+    // An oversized GNU long name.
     let mut long = header(tar::EntryType::GNULongName, 2 << 20);
     long.set_path("././@LongLink").unwrap();
     long.set_cksum();
@@ -226,7 +226,7 @@ fn names_are_bounded() {
         ("a".repeat(4090) + ".jsonl", Ok(())),
     ] {
         let files: Files = &[(&name, EVENT.as_bytes())];
-        // A name that a directory could not have can stand in an archive.
+        // An archive can hold names that a file system cannot.
         match (unpacked("x.zip", &zip(files)), expected) {
             (Ok(found), Ok(())) => assert_eq!(found, [format!("{name}=1")]),
             (Err(error), Err(expected)) => assert!(error.contains(expected), "{error}"),

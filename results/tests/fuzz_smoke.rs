@@ -1,5 +1,5 @@
-//! The entry points of the fuzz targets, with a small corpus and changed bytes: they build, and what
-//! is broken at once shows in every test run. `results/fuzz/README.md` says how to fuzz for real.
+//! Runs the fuzz targets on a small corpus with a few mutations, so that every test run builds them
+//! and catches shallow bugs. See `results/fuzz/README.md` for real fuzzing.
 
 use std::path::Path;
 
@@ -19,15 +19,15 @@ impl Random {
     }
 }
 
-/// The seeds of a target, as they are and changed: bytes flipped, left out, doubled, cut.
-fn feed(target: &str, entry: fn(&[u8]), changes: usize) {
+/// Runs a target on each of its seeds, and on `mutations` mutants of each.
+fn feed(target: &str, entry: fn(&[u8]), mutations: usize) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);
     let mut fed = 0;
     let mut paths: Vec<_> =
         std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     for path in paths {
-        // What a fuzzer found beside the seeds is its own business.
+        // Inputs that a fuzzer added are skipped.
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         if !name.starts_with("seed-") {
             continue;
@@ -35,10 +35,10 @@ fn feed(target: &str, entry: fn(&[u8]), changes: usize) {
         let seed = std::fs::read(&path).unwrap();
         entry(&seed);
         let mut random = Random(fed);
-        for _ in 0..changes {
+        for _ in 0..mutations {
             let mut bytes = seed.clone();
             for _ in 0..1 + random.below(4) {
-                change(&mut bytes, &mut random);
+                mutate(&mut bytes, &mut random);
             }
             entry(&bytes);
         }
@@ -47,7 +47,7 @@ fn feed(target: &str, entry: fn(&[u8]), changes: usize) {
     assert!(fed > 0, "{} holds no seed", folder.display());
 }
 
-fn change(bytes: &mut Vec<u8>, random: &mut Random) {
+fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
     if bytes.is_empty() {
         bytes.push(b'{');
     }
@@ -95,7 +95,7 @@ fn trace() {
 #[test]
 fn checker() {
     feed("checker", entries::checker, 40);
-    // The model stands in the first byte, the history in the rest.
+    // The first byte selects the model, and the rest generates the history.
     let mut random = Random(7);
     let wanted = std::env::var("WHITEWATER_HISTORIES").ok().and_then(|count| count.parse().ok());
     for _ in 0..wanted.unwrap_or(500) {
@@ -105,7 +105,7 @@ fn checker() {
     }
 }
 
-/// A line that is deep or huge is refused, with its number.
+/// The error names the line.
 #[test]
 fn deep_and_huge_lines_are_refused() {
     let line = |value: &str| {

@@ -1,4 +1,4 @@
-//! Histories in every form that is read, whole, cut and broken.
+//! Reading histories in every format: complete, truncated and malformed.
 
 use std::path::Path;
 
@@ -69,7 +69,7 @@ fn the_same_history_in_every_form() {
         format!("\u{feff}{EDN_LINES}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let padded = [JSONL.as_bytes(), &[0; 9_000]].concat();
     let returns = EDN_LINES.replace('\n', "\r");
-    // As spreadsheets and hand-written exports have them.
+    // Quoted numbers and untidy types, as in spreadsheet exports.
     let texts = JSONL.replace("\"process\":0", "\"process\":\"0\"").replace("\"ok\"", "\" OK\"");
     let forms: [&[u8]; 18] = [
         returns.as_bytes(),
@@ -119,7 +119,7 @@ fn tuples_of_independent_are_keys_when_all_invocations_have_them() {
 }
 
 #[test]
-fn tuples_in_json_lines_are_keys_when_a_read_gives_them_away() {
+fn tuples_in_json_lines_are_keys_if_a_read_is_unambiguous() {
     let line = |kind: &str, f: &str, value: &str| {
         format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"{f}\",\"value\":{value}}}\n")
     };
@@ -134,12 +134,12 @@ fn tuples_in_json_lines_are_keys_when_a_read_gives_them_away() {
     let keyed = events(&(pairs.clone() + &read));
     assert!(keyed.iter().all(|event| event.key == Some(Value::from("x"))), "{keyed:?}");
     assert_eq!(keyed[5].value, Value::Int(2));
-    // Without that read, or with one plain read, a list is a value like any other.
+    // Without that read, or with a keyless one, a pair is an ordinary value.
     let plain = [line("invoke", "read", "null"), line("ok", "read", "[\"x\",2]")].concat();
     for text in [pairs.clone(), pairs + &plain] {
         assert!(events(&text).iter().all(|event| event.key.is_none()), "{text}");
     }
-    // So does anything else that is given nothing.
+    // Other operations without an argument also reveal tuples.
     for (f, answer) in [("acquire", "[\"x\",null]"), ("dequeue", "[\"x\",3]")] {
         let text = line("invoke", f, "[\"x\",null]") + &line("ok", f, answer);
         let keyed = events(&text);
@@ -148,7 +148,7 @@ fn tuples_in_json_lines_are_keys_when_a_read_gives_them_away() {
 }
 
 #[test]
-fn a_cut_compressed_file_says_so() {
+fn a_truncated_compressed_file_is_reported() {
     let packed = zstd::encode_all(JSONL.as_bytes(), 3).unwrap();
     for (bytes, is_cut) in [(&packed[..], false), (&packed[..packed.len() - 5], true)] {
         let mut reader = HistoryReader::from_bytes(Path::new("h"), bytes.to_vec()).unwrap();
@@ -158,7 +158,7 @@ fn a_cut_compressed_file_says_so() {
 }
 
 #[test]
-fn a_bad_line_is_named_with_what_would_be_right() {
+fn a_malformed_line_is_reported_with_a_hint() {
     let good = JSONL.lines().next().unwrap();
     for (bad, expected) in [
         (
@@ -177,7 +177,7 @@ fn a_bad_line_is_named_with_what_would_be_right() {
         let error = events.unwrap_err().to_string();
         assert!(error.starts_with("h:2: ") && error.contains(expected), "{bad}: {error}");
     }
-    // Only a line that ends too early was cut; one that is wrong stays wrong.
+    // Only an incomplete last line counts as torn. A malformed one is still an error.
     let (events, torn) = read(format!("{good}\nnonsense").as_bytes());
     assert!(events.is_err() && torn.is_none());
     let deep = format!("{good}\n{{\"value\":{}\n", "[".repeat(100_000));
@@ -186,7 +186,7 @@ fn a_bad_line_is_named_with_what_would_be_right() {
 }
 
 #[test]
-fn a_cut_history_gives_its_whole_events() {
+fn a_truncated_history_yields_its_complete_events() {
     for text in [JSONL, EDN_LINES] {
         let all = events(text);
         for cut in 0..text.len() {
@@ -212,7 +212,7 @@ fn an_empty_history_has_no_events() {
 
 proptest! {
     #[test]
-    fn what_is_written_reads_back(
+    fn written_histories_round_trip(
         ops in prop::collection::vec((0..4i64, 0..3usize, any::<i64>()), 0..40),
     ) {
         let temp = tempfile::tempdir().unwrap();
@@ -253,13 +253,13 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let _ = read(&bytes);
         let _ = read(&[&[0x28, 0xb5, 0x2f, 0xfd], bytes.as_slice()].concat());
     }
 
     #[test]
-    fn no_damage_panics(at in 0..500usize, byte in any::<u8>(), which in any::<bool>()) {
+    fn a_corrupted_byte_does_not_panic(at in 0..500usize, byte in any::<u8>(), which in any::<bool>()) {
         let mut bytes = if which { JSONL } else { EDN_LINES }.as_bytes().to_vec();
         let at = at % bytes.len();
         bytes[at] = byte;

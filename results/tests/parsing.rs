@@ -1,4 +1,4 @@
-//! The parser of plain lines says what serde_json says, and no file is too much for the reader.
+//! The fast parser agrees with serde_json, and the reader enforces its limits.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -10,12 +10,12 @@ use proptest::prelude::*;
 use whitewater_results::history::{HistoryReader, NESTING_MAX, parse_line, parse_line_plainly};
 use whitewater_results::{Error, LINE_BYTES_MAX, ShouldStop};
 
-fn same(line: &[u8]) {
+fn assert_parsers_agree(line: &[u8]) {
     assert_eq!(parse_line(line), parse_line_plainly(line), "{:?}", String::from_utf8_lossy(line));
 }
 
 #[test]
-fn both_parsers_agree_on_what_is_odd() {
+fn both_parsers_agree_on_edge_cases() {
     let event = |more: &str| format!(r#"{{"process":1,"type":"ok","f":"read",{more}}}"#);
     for value in [
         "null",
@@ -72,9 +72,9 @@ fn both_parsers_agree_on_what_is_odd() {
         "",
     ] {
         for name in ["value", "key", "error", "time", "index", "process", "f", "type", "x"] {
-            same(event(&format!("\"{name}\":{value}")).as_bytes());
-            same(format!("{{\"{name}\":{value}}}").as_bytes());
-            same(format!(" {{ \"{name}\" :\t{value} }} ").as_bytes());
+            assert_parsers_agree(event(&format!("\"{name}\":{value}")).as_bytes());
+            assert_parsers_agree(format!("{{\"{name}\":{value}}}").as_bytes());
+            assert_parsers_agree(format!(" {{ \"{name}\" :\t{value} }} ").as_bytes());
         }
     }
     for line in [
@@ -103,17 +103,17 @@ fn both_parsers_agree_on_what_is_odd() {
         "{\"process\":1,\"type\":\"fail\",\"f\":\"cas\",\"error\":[\"key-does-not-exist\",1.5]}",
         "{\"process\":1,\"type\":\"fail\",\"f\":\"cas\",\"error\":[[\"key-does-not-exist\"]]}",
     ] {
-        same(line.as_bytes());
+        assert_parsers_agree(line.as_bytes());
     }
-    // Bytes that are no text, wherever they stand.
+    // Control characters and invalid UTF-8 at every position.
     let line = br#"{"process":1,"type":"ok","f":"read","value":"x","node":"y","error":"z"}"#;
     for at in 0..line.len() {
         for byte in [0x00, 0x1f, 0x80, 0xc3, 0xff] {
             let mut damaged = line.to_vec();
             damaged[at] = byte;
-            same(&damaged);
+            assert_parsers_agree(&damaged);
             damaged.insert(at, b'\\');
-            same(&damaged);
+            assert_parsers_agree(&damaged);
         }
     }
 }
@@ -124,19 +124,19 @@ fn both_parsers_stop_at_the_same_depth() {
         for name in ["value", "key", "error", "x"] {
             let value = format!("{}{}", "[".repeat(depth), "]".repeat(depth));
             let line = format!(r#"{{"process":1,"type":"ok","f":"read","{name}":{value}}}"#);
-            same(line.as_bytes());
-            // The object around it is a level.
+            assert_parsers_agree(line.as_bytes());
+            // The enclosing object counts as a level.
             assert_eq!(parse_line(line.as_bytes()).is_ok(), depth < NESTING_MAX, "{depth}");
         }
     }
-    // Brackets in texts are no levels.
+    // Brackets in strings do not count.
     let text = "[{".repeat(100) + "\\\"" + &"[".repeat(100);
     let line = format!(r#"{{"process":1,"type":"ok","f":"read","value":"{text}"}}"#);
-    same(line.as_bytes());
+    assert_parsers_agree(line.as_bytes());
     assert!(parse_line(line.as_bytes()).is_ok());
 }
 
-/// JSON text, mostly of the shapes that histories have.
+/// JSON text, biased towards the shapes in real histories.
 fn json(depth: u32) -> BoxedStrategy<String> {
     let scalar = prop_oneof![
         4 => any::<i64>().prop_map(|number| number.to_string()),
@@ -200,7 +200,7 @@ fn line() -> impl Strategy<Value = String> {
     });
     let kind = prop_oneof![Just("invoke"), Just("ok"), Just("fail"), Just("info")];
     let f = prop_oneof![Just("read"), Just("write"), Just("cas"), Just("txn"), Just("own")];
-    // The order of the fields is anybody's.
+    // Fields come in any order.
     let usual = (any::<i64>(), kind, f, json(2), json(1), json(1), any::<u64>()).prop_flat_map(
         |(process, kind, f, value, key, error, time)| {
             Just(vec![
@@ -229,26 +229,26 @@ proptest! {
 
     #[test]
     fn both_parsers_agree(line in line()) {
-        same(line.as_bytes());
+        assert_parsers_agree(line.as_bytes());
     }
 
     #[test]
-    fn both_parsers_agree_on_damage(line in line(), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
+    fn both_parsers_agree_on_corrupted_lines(line in line(), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let mut bytes = line.into_bytes();
         let at = at.index(bytes.len());
         bytes[at] = byte;
-        same(&bytes);
+        assert_parsers_agree(&bytes);
         bytes.truncate(at);
-        same(&bytes);
+        assert_parsers_agree(&bytes);
     }
 }
 
-/// A history of writes longer than a few chunks, line by line.
+/// The lines of a history of writes.
 fn long_lines(count: usize) -> Vec<String> {
     (0..count)
         .map(|at| {
             let (kind, number) = if at % 2 == 0 { ("invoke", at) } else { ("ok", at - 1) };
-            // Lines of many lengths, so that chunks end anywhere.
+            // Varying lengths move the chunk boundaries.
             let pad = "x".repeat(at * 7 % 131);
             format!(
                 r#"{{"index":{at},"process":0,"type":"{kind}","f":"write","value":{number},"pad":"{pad}"}}"#
@@ -258,7 +258,7 @@ fn long_lines(count: usize) -> Vec<String> {
 }
 
 #[test]
-fn lines_are_counted_over_the_pieces_of_a_file() {
+fn line_numbers_continue_across_chunks() {
     let lines = long_lines(20_000);
     let text = lines.join("\n") + "\n";
     assert!(text.len() > 2_000_000, "several pieces");
@@ -272,14 +272,14 @@ fn lines_are_counted_over_the_pieces_of_a_file() {
             assert_eq!(event.value, Value::Int((at - at % 2) as i64));
         }
     }
-    // Wherever a line is wrong, the events before it come, then its number, then nothing.
+    // The reader yields the events before a malformed line, then its error, and then ends.
     for wrong in [0, 1, 4_999, 12_345, 19_999] {
         let mut lines = lines.clone();
         lines[wrong] = "{\"process\":0}".to_owned();
         let text = lines.join("\n") + "\n";
         let mut reader = HistoryReader::from_bytes(Path::new("h"), text.into_bytes()).unwrap();
-        let given = reader.by_ref().take_while(Result::is_ok).count();
-        assert_eq!(given, wrong);
+        let yielded = reader.by_ref().take_while(Result::is_ok).count();
+        assert_eq!(yielded, wrong);
         assert!(reader.next().is_none());
         lines.insert(0, String::new());
         let text = lines.join("\n");
@@ -290,7 +290,7 @@ fn lines_are_counted_over_the_pieces_of_a_file() {
 }
 
 #[test]
-fn a_line_that_is_too_long_is_refused_by_its_number() {
+fn an_overlong_line_is_reported_with_its_number() {
     let lines = long_lines(10).join("\n");
     let fitting = |length: usize| {
         let head = r#"{"process":0,"type":"info","f":"write","pad":""#;
@@ -309,8 +309,8 @@ fn a_line_that_is_too_long_is_refused_by_its_number() {
 }
 
 #[test]
-fn little_that_unpacks_to_much_is_refused_by_its_line() {
-    // Ninety-six megabytes of one line, in some kilobytes.
+fn a_decompression_bomb_hits_the_line_limit() {
+    // One line of 96 MiB, which compresses to a few kilobytes.
     let mut packer = zstd::Encoder::new(Vec::new(), 1).unwrap();
     packer.write_all(b"\n\n").unwrap();
     for _ in 0..96 {
@@ -324,44 +324,44 @@ fn little_that_unpacks_to_much_is_refused_by_its_line() {
 }
 
 #[test]
-fn reading_ends_when_it_is_told_to() {
+fn reading_can_be_cancelled() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), long_lines(20_000).join("\n")).unwrap();
-    let questions = Arc::new(AtomicU64::new(0));
+    let polls = Arc::new(AtomicU64::new(0));
     let count = |until: u64| {
-        questions.store(0, Ordering::Relaxed);
-        let asked = Arc::clone(&questions);
+        polls.store(0, Ordering::Relaxed);
+        let asked = Arc::clone(&polls);
         let should_stop: ShouldStop =
             Arc::new(move || asked.fetch_add(1, Ordering::Relaxed) >= until);
-        let mut given = 0;
+        let mut yielded = 0;
         let reader = match HistoryReader::open_until(file.path(), &should_stop) {
             Ok(reader) => reader,
             Err(error) => return (0, Some(error)),
         };
         for event in reader {
             match event {
-                Ok(_) => given += 1,
-                Err(error) => return (given, Some(error)),
+                Ok(_) => yielded += 1,
+                Err(error) => return (yielded, Some(error)),
             }
         }
-        (given, None)
+        (yielded, None)
     };
     let (all, error) = count(u64::MAX);
     assert!(all == 20_000 && error.is_none());
-    let asked = questions.load(Ordering::Relaxed);
+    let asked = polls.load(Ordering::Relaxed);
     assert!(asked > 10, "{asked}");
     let mut fewer = 0;
     for until in (0..asked - 1).step_by(7) {
-        let (given, error) = count(until);
+        let (yielded, error) = count(until);
         assert!(matches!(error, Some(Error::Stopped { .. })), "{until}: {error:?}");
-        assert!(given < all);
-        fewer += u64::from(given > 0);
+        assert!(yielded < all);
+        fewer += u64::from(yielded > 0);
     }
     assert!(fewer > 0, "what was read before is given");
 }
 
 #[test]
-fn integers_beyond_64_bits_are_told_apart() {
+fn integers_beyond_64_bits_stay_distinct() {
     let value = |digits: &str| {
         let line = format!(r#"{{"process":0,"type":"ok","f":"read","value":{digits}}}"#);
         parse_line(line.as_bytes()).unwrap().unwrap().event.value

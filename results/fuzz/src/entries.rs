@@ -1,4 +1,4 @@
-//! One function a target: arbitrary bytes in, a panic where something is wrong.
+//! One function per fuzz target. Each takes arbitrary bytes, and panics on a bug.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,11 +18,10 @@ use protocol::trace::TraceEvent;
 use whitewater_results::assertions::Assertion;
 use whitewater_results::history::{Folder, HistoryReader, HistorySource, for_each_record, unpack};
 
-/// How often a budget's callback is asked before a check has to end.
-const QUESTIONS_MAX: u32 = 30;
-/// Bytes that a check may hold.
+/// A check stops after this many polls of its budget.
+const POLLS_MAX: u32 = 30;
 const CHECK_BYTES_MAX: u64 = 64 << 20;
-/// Compressed bytes may stand for many more; only so many events are looked at.
+/// Bounds the work for compressed input, which may expand greatly.
 const EVENTS_MAX: usize = 20_000;
 
 /// Lines of `assert` events or of the Antithesis SDK's output.
@@ -37,12 +36,12 @@ pub fn assertions(bytes: &[u8]) {
     }
 }
 
-/// A history file, of whatever format its content says.
+/// A history file in any format.
 pub fn history_jsonl(bytes: &[u8]) {
     history_file(bytes.to_vec());
 }
 
-/// A history file in EDN: a comment before the bytes says so.
+/// A history file in EDN. A leading comment forces that format.
 pub fn history_edn(bytes: &[u8]) {
     let _ = whitewater_results::history::edn_to_json(&String::from_utf8_lossy(bytes));
     history_file([b";\n", bytes].concat());
@@ -72,7 +71,7 @@ fn history_file(bytes: Vec<u8>) {
     for kind in ModelKind::ALL.into_iter().filter(|&kind| kind != ModelKind::MultiRegister) {
         judge(&events, &ModelSpec::natural(kind));
     }
-    // Transactions have no keys: a stream does not look at them.
+    // Transactions are not partitioned by key, and the streaming checker ignores their keys.
     events.iter_mut().for_each(|event| event.key = None);
     judge(&events, &ModelSpec::natural(ModelKind::MultiRegister));
 }
@@ -105,15 +104,15 @@ fn workload_checkers(events: &[Event]) {
 fn revisioned(events: &[Event]) {
     let mut builder = HistoryBuilder::new();
     events.iter().for_each(|event| _ = builder.push(event.clone()));
-    let (history, asked) = (builder.finish(), AtomicU32::new(0));
-    let should_stop = || asked.fetch_add(1, Ordering::Relaxed) >= QUESTIONS_MAX;
+    let (history, polls) = (builder.finish(), AtomicU32::new(0));
+    let should_stop = || polls.fetch_add(1, Ordering::Relaxed) >= POLLS_MAX;
     let budget = Budget { should_stop: &should_stop, bytes_max: CHECK_BYTES_MAX };
     if let Some(violation) = checker::revisioned::judge(&history, &budget).violation {
         assert!(violation.operations.iter().all(|at| *at < history.operations().len()));
     }
 }
 
-/// An archive: unpacking it ends, and what was unpacked can be read.
+/// An archive: unpacking terminates, and the unpacked files can be read.
 pub fn archive(bytes: &[u8]) {
     let name = format!("whitewater-fuzz-{}", std::process::id());
     let path = std::env::temp_dir().join(name);
@@ -147,7 +146,7 @@ pub fn trace(bytes: &[u8]) {
         };
         let again = TraceEvent::parse(event.to_line().as_bytes());
         let again = again.expect("what was written can be read");
-        // Of an event of a later version only its name is kept.
+        // Of an unknown event type, only the name is kept.
         assert_eq!(event, again, "what was written is read as it was");
         invariants.push(TraceItem::Event(event));
     }
@@ -169,48 +168,48 @@ fn partial_trace(bytes: &[u8]) {
     assert!(!invariants.finish().is_empty(), "every invariant has an outcome");
 }
 
-/// A history made by a program in bytes.
+/// A well-formed history that is generated from the bytes.
 pub fn checker(bytes: &[u8]) {
-    let (spec, events) = made_history(bytes);
+    let (spec, events) = generate_history(bytes);
     judge(&events, &spec);
 }
 
-/// Judges a history in one and as a stream; what either says must hold.
+/// Compares the in-memory and streaming checkers, and verifies the verdict.
 fn judge(events: &[Event], spec: &ModelSpec) {
     let mut builder = HistoryBuilder::new();
     let mut stream = StreamChecker::new(spec.clone(), Budget::unlimited());
     for event in events {
         let Err(error) = builder.push(event.clone()) else { continue };
-        // A stream refuses what makes no history as well.
+        // The streaming checker must also reject an ill-formed history.
         let mut pushed = events.iter().map(|event| stream.push(event.clone()));
         assert!(pushed.any(|pushed| pushed.is_err()), "{} streams take this: {error}", spec.kind);
         return;
     }
     let history = builder.finish();
-    let whole = judge_whole(&history, spec);
+    let in_memory = judge_in_memory(&history, spec);
     let streamed = judge_stream(events, spec);
-    // A shape that the model does not know is refused by both, if both come so far.
-    if let (Some(whole), Some(streamed)) = (whole, streamed) {
-        assert_eq!(whole, streamed, "the stream differs");
+    // Either checker may exhaust its budget, or reject an operation that the model lacks.
+    if let (Some(in_memory), Some(streamed)) = (in_memory, streamed) {
+        assert_eq!(in_memory, streamed, "the stream differs");
     }
 }
 
-/// Whether the history is linearizable; `None` where the budget ended or the model refused it.
-fn judge_whole(history: &History, spec: &ModelSpec) -> Option<bool> {
-    let asked = AtomicU32::new(0);
-    let stop = || asked.fetch_add(1, Ordering::Relaxed) > QUESTIONS_MAX;
+/// Whether the history is linearizable; `None` if the budget ran out or the model rejected it.
+fn judge_in_memory(history: &History, spec: &ModelSpec) -> Option<bool> {
+    let polls = AtomicU32::new(0);
+    let stop = || polls.fetch_add(1, Ordering::Relaxed) > POLLS_MAX;
     let budget = Budget { should_stop: &stop, bytes_max: CHECK_BYTES_MAX };
     let mut orders = Vec::new();
     let mut sink = |order| orders.push(order);
     match checker::linearize(history, spec, &Method::ALL, &budget, &mut sink).ok()? {
         Verdict::Valid(_) => {
-            let mistrust = verify_linearization(history, spec, &orders);
-            assert!(mistrust.is_ok(), "{mistrust:?}");
+            let verified = verify_linearization(history, spec, &orders);
+            assert!(verified.is_ok(), "{verified:?}");
             Some(true)
         }
         Verdict::Violation(violation) => {
-            let mistrust = verify_violation(history, spec, &violation);
-            assert!(mistrust.is_ok(), "{mistrust:?}: {violation:#?}");
+            let verified = verify_violation(history, spec, &violation);
+            assert!(verified.is_ok(), "{verified:?}: {violation:#?}");
             Some(false)
         }
         Verdict::Unknown(_) => None,
@@ -218,8 +217,8 @@ fn judge_whole(history: &History, spec: &ModelSpec) -> Option<bool> {
 }
 
 fn judge_stream(events: &[Event], spec: &ModelSpec) -> Option<bool> {
-    let asked = AtomicU32::new(0);
-    let stop = || asked.fetch_add(1, Ordering::Relaxed) > QUESTIONS_MAX;
+    let polls = AtomicU32::new(0);
+    let stop = || polls.fetch_add(1, Ordering::Relaxed) > POLLS_MAX;
     let budget = Budget { should_stop: &stop, bytes_max: CHECK_BYTES_MAX };
     let mut stream = StreamChecker::new(spec.clone(), budget).holding(8);
     for event in events {
@@ -232,14 +231,14 @@ fn judge_stream(events: &[Event], spec: &ModelSpec) -> Option<bool> {
     }
 }
 
-/// A well-formed history: the first byte says the model and whether values are new each time, then
-/// two bytes an event: who does what, and with which values.
-pub fn made_history(bytes: &[u8]) -> (ModelSpec, Vec<Event>) {
+/// Generates a well-formed history. The first byte selects the model, and whether written values
+/// are unique. Each further pair of bytes selects an event's process, operation and values.
+pub fn generate_history(bytes: &[u8]) -> (ModelSpec, Vec<Event>) {
     let Some((&first, rest)) = bytes.split_first() else {
         return (ModelSpec::natural(ModelKind::CasRegister), Vec::new());
     };
     let kind = ModelKind::ALL[usize::from(first) % ModelKind::ALL.len()];
-    let is_new = first & 0x80 != 0;
+    let is_unique = first & 0x80 != 0;
     let mut events: Vec<Event> = Vec::new();
     let mut open: [Option<Event>; 8] = Default::default();
     let mut names: [i64; 8] = [0, 1, 2, 3, 4, 5, 6, 7];
@@ -248,7 +247,7 @@ pub fn made_history(bytes: &[u8]) -> (ModelSpec, Vec<Event>) {
         let process = usize::from(what & 7);
         let event = match open[process].take() {
             None => {
-                let fresh = if is_new { 8 + line as i64 } else { i64::from(which & 3) };
+                let fresh = if is_unique { 8 + line as i64 } else { i64::from(which & 3) };
                 let (f, value) = invocation(kind, what >> 3, fresh, i64::from(which >> 5));
                 let key = (which & 4 != 0).then(|| Value::Int(i64::from(which >> 3 & 1)));
                 let event = Event {
@@ -278,7 +277,7 @@ pub fn made_history(bytes: &[u8]) -> (ModelSpec, Vec<Event>) {
 
 fn invocation(kind: ModelKind, what: u8, value: i64, other: i64) -> (&'static str, Value) {
     let text = || Value::text(&format!("{value},"));
-    let value_of = |is_given: bool| if is_given { Value::Int(value) } else { Value::Null };
+    let value_of = |has_argument: bool| if has_argument { Value::Int(value) } else { Value::Null };
     let names: &[(&'static str, bool)] = match kind {
         ModelKind::CasRegister => &[("read", false), ("write", true), ("cas", true)],
         ModelKind::MultiRegister => &[("txn", true)],
@@ -289,7 +288,7 @@ fn invocation(kind: ModelKind, what: u8, value: i64, other: i64) -> (&'static st
         ModelKind::Queue => &[("dequeue", false), ("enqueue", true)],
         ModelKind::Log => &[("read", false), ("append", true)],
     };
-    let (f, is_given) = names[usize::from(what) % names.len()];
+    let (f, has_argument) = names[usize::from(what) % names.len()];
     let value = match (kind, f) {
         (_, "cas") => Value::list([Value::Int(other), Value::Int(value)]),
         (ModelKind::KvAppend, "put" | "append") => text(),
@@ -302,7 +301,7 @@ fn invocation(kind: ModelKind, what: u8, value: i64, other: i64) -> (&'static st
                 _ => Value::list([read, write]),
             }
         }
-        _ => value_of(is_given),
+        _ => value_of(has_argument),
     };
     (f, value)
 }
@@ -325,26 +324,27 @@ fn completion(
         }
         _ => {}
     }
-    // A value that somebody gave before, the `which`-th from the end.
-    let given: Vec<&Value> = events
+    // Picks the `which`-th most recent argument.
+    let arguments: Vec<&Value> = events
         .iter()
         .rev()
         .filter(|event| event.kind == EventKind::Invoke && event.value != Value::Null)
         .map(|event| &event.value)
         .take(16)
         .collect();
-    let seen = given.get(usize::from(which) % given.len().max(1)).copied();
+    let seen = arguments.get(usize::from(which) % arguments.len().max(1)).copied();
     let seen = match seen {
         Some(Value::List(pair)) if kind == ModelKind::CasRegister => pair.get(1).cloned(),
         seen => seen.cloned(),
     };
     let seen = seen.unwrap_or(Value::Null);
-    let whole = || Value::list(given.iter().rev().take(usize::from(which & 7)).copied().cloned());
+    let collection =
+        || Value::list(arguments.iter().rev().take(usize::from(which & 7)).copied().cloned());
     let value = match (kind, &*invoked.f) {
-        (ModelKind::Set | ModelKind::Log, "read") => whole(),
+        (ModelKind::Set | ModelKind::Log, "read") => collection(),
         (ModelKind::Counter, "read") => Value::Int(i64::from(which)),
         (ModelKind::KvAppend, "get") => {
-            let texts = given.iter().rev().take(usize::from(which & 7));
+            let texts = arguments.iter().rev().take(usize::from(which & 7));
             Value::text(&texts.filter_map(|value| value.as_text()).collect::<String>())
         }
         (_, "read" | "dequeue") => seen,

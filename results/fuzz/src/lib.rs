@@ -1,3 +1,3 @@
-//! What the fuzz targets call. `README.md` says how to run them.
+//! The entry points of the fuzz targets. See `README.md` for how to run them.
 
 pub mod entries;

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::{ELECTIONS, KINDS, MEMBERSHIP_CHANGES};
 
-/// The fields that differ between reports of one configuration.
+/// The fields that differ between the events for one configuration.
 const HEAD: [&str; 7] = ["line", "v", "node", "inc", "seq", "t_ns", "term"];
 
 /// Voters and learners.

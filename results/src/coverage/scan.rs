@@ -15,10 +15,10 @@ use super::counter::Counter;
 use super::{Coverage, DECISIONS, ELECTIONS, KINDS};
 use crate::assertions::{ANTITHESIS, Assertion, Assertions, sdk_files};
 use crate::checkpoints::name_within;
-use crate::excused::EXCUSED;
 use crate::lines::{self, Lines};
 use crate::observers::{Observed, PatternMatches};
 use crate::run_dir::incarnation_of;
+use crate::suppressed_output::SUPPRESSED_OUTPUT;
 use crate::trace_file::{TRACE_LINE_BYTES_MAX, family_of};
 use crate::{Error, Manifest, RunDir, compressed};
 
@@ -52,11 +52,11 @@ pub fn scan(run: &RunDir, manifest: &Manifest) -> Scanned {
             }
             // Observers write all traces of such a run.
             for failure in &mut scanned.assertions.failures {
-                let is_its = |it: &&PatternMatches| {
+                let is_source = |it: &&PatternMatches| {
                     let name = it.fields.get("name");
                     it.event == "assert" && name.is_none_or(|it| *it == failure.assertion.message)
                 };
-                let pattern = observed.patterns.iter().find(is_its);
+                let pattern = observed.patterns.iter().find(is_source);
                 failure.observer = Some(pattern.map_or("decoder", |_| "log pattern"));
             }
         }
@@ -88,7 +88,7 @@ pub fn scan(run: &RunDir, manifest: &Manifest) -> Scanned {
 }
 
 impl Scanned {
-    /// Records what the observers can show.
+    /// Records which events the observers can supply.
     fn declare(&mut self, observed: &Observed) {
         self.gap = observed.gap();
         self.has_assertions = observed.supplies.contains_key("assert");
@@ -96,7 +96,7 @@ impl Scanned {
             let name = format!("{} /{}/", pattern.event, pattern.pattern);
             *self.coverage.patterns.entry(name).or_default() |= pattern.matches > 0;
         }
-        // After a failure, the absence of an event shows nothing.
+        // After an observer failure, an absent event proves nothing.
         for (name, event, op) in KINDS.into_iter().filter(|_| self.gap.is_none()) {
             let mut patterns = observed.patterns.iter().filter(|it| it.event == event).peekable();
             let is_observable = match patterns.peek() {
@@ -111,8 +111,9 @@ impl Scanned {
         }
     }
 
-    /// Replaces Raft's counts by decided slots, and by the family's rare events. Those of one term
-    /// and slot count once. A family with Raft's `trunc` or `snap` keeps their counts.
+    /// Replaces Raft's counts by those of decided slots and of the family's rare events. Events
+    /// with the same term and slot count once. A family with Raft's `trunc` or `snap` keeps their
+    /// counts.
     fn count_family(&mut self, run: &RunDir, manifest: &Manifest, family: &Family) {
         let kinds = family.event_kinds().filter_map(|kind| Some((kind.name, kind.counted_as?)));
         let kinds: BTreeMap<&str, &str> = kinds.chain([("decide", DECISIONS)]).collect();
@@ -132,7 +133,8 @@ impl Scanned {
         // Traces with leaders and no decisions may be Raft's.
         let has_leaders = self.coverage.counts.get(ELECTIONS) > Some(&0);
         if !has_leaders || seen.iter().any(|it| it.0 == DECISIONS) {
-            // Only a chain's depth or a bug causes a revert.
+            // A revert results only from a chain's confirmation depth or a bug, so it is no
+            // coverage goal.
             let kinds = kinds.iter().filter(|kind| *kind.0 != "revert").map(|kind| *kind.1);
             let count = |kind| seen.iter().filter(|it| it.0 == kind).count() as u64;
             let own = kinds.map(|it| (it.replace(' ', "_"), count(it))).collect();
@@ -193,17 +195,17 @@ impl Scanned {
     }
 
     fn read_sdk(&mut self, run: &RunDir, manifest: &Manifest, node: &NodeId) {
-        let excused = manifest.get(EXCUSED).unwrap_or_default();
+        let suppressed = manifest.get(SUPPRESSED_OUTPUT).unwrap_or_default();
         for incarnation in 0..u32::MAX {
             let files = sdk_files(&run.node_dir(node), incarnation);
             // The manifest of a killed run lacks the latest incarnations.
             if incarnation >= started(manifest, node) && !files[0].exists() {
                 return;
             }
-            let excused =
-                excused.iter().find(|it| it.node == *node && it.incarnation == incarnation);
+            let suppressed =
+                suppressed.iter().find(|it| it.node == *node && it.incarnation == incarnation);
             for (path, judged) in
-                files.into_iter().zip(excused.map_or([usize::MAX; 2], |it| it.sdk_from))
+                files.into_iter().zip(suppressed.map_or([usize::MAX; 2], |it| it.sdk_from))
             {
                 let mut records = 0;
                 self.read(
@@ -224,7 +226,7 @@ impl Scanned {
         }
     }
 
-    /// Parses the wanted lines of a file. A defect is a gap, except for a torn last line.
+    /// Parses the wanted lines of a file. Any error becomes a gap, except for a torn last line.
     fn read(
         &mut self,
         run: &RunDir,
@@ -240,7 +242,7 @@ impl Scanned {
                 {
                     None => Ok(()),
                     Some(Ok(json)) => take(self, &json),
-                    Some(Err(error)) if error.is_eof() && !line.is_whole => Ok(()),
+                    Some(Err(error)) if error.is_eof() && !line.is_complete => Ok(()),
                     Some(Err(_)) => Err("invalid JSON".to_owned()),
                 };
                 if let Err(why) = taken {
@@ -301,7 +303,7 @@ mod tests {
         r#"{"details":{"ev":"é"}, "ev" : "assert","kind":"always","name":"x","holds":false}"#;
 
     #[test]
-    fn a_line_cut_at_any_byte_is_a_gap_unless_it_is_the_last() {
+    fn a_torn_line_is_a_gap_unless_it_is_the_last() {
         let own = |parts: &[&[u8]]| {
             scanned(None, |run, node| run.node_trace(node, 0), &parts.join(&b'\n'))
         };
@@ -314,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_read_and_patterns_limit_what_is_observable() {
+    fn groups_are_read_and_patterns_limit_the_observable_kinds() {
         let observed = serde_json::from_value(json!({
             "format": 1, "complete": true, "ordered": false, "not_covered": {}, "groups": ["meta"],
             "supplies": { "leader": "early", "snap": "early" },

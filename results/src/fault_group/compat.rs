@@ -1,9 +1,12 @@
 //! The exhaustive predecessor of [`Group`].
 
+#![expect(deprecated, reason = "defines the deprecated item")]
+
 use super::Group;
 
 /// The first thirteen variants of [`Group`], in the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[deprecated(note = "use `fault_group::Group`")]
 pub enum FaultGroup {
     /// Nodes are killed and restarted.
     Kill,
@@ -15,26 +18,26 @@ pub enum FaultGroup {
     Partition,
     /// Messages between nodes are lost.
     Drop,
-    /// Messages between nodes are late.
+    /// Messages between nodes are delayed.
     Delay,
     /// Messages between nodes arrive twice in a row.
     Duplicate,
-    /// Messages between nodes overtake each other.
+    /// Messages between nodes are reordered.
     Reorder,
     /// Messages between nodes arrive again later.
     Replay,
-    /// Messages between clients and nodes are late, lost or repeated.
+    /// Messages between clients and nodes are delayed, lost or duplicated.
     ClientLinks,
     /// Clocks jump or run at a wrong rate.
     Clock,
-    /// The leader is asked to hand over.
+    /// The leader is asked to transfer leadership.
     Transfer,
     /// The members of the cluster change.
     Membership,
 }
 
 impl FaultGroup {
-    /// All groups, in the order in which lists show them.
+    /// All groups, in display order.
     pub const ALL: [FaultGroup; 13] = [
         FaultGroup::Kill,
         FaultGroup::Damage,

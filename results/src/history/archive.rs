@@ -1,8 +1,8 @@
 //! Histories in zip and tar archives.
 //!
-//! What may be a history is unpacked into one temporary file without a name, so that nothing is left
-//! behind and no name in an archive ever becomes a path on the disk. An archive that is cut is refused:
-//! what is missing might explain what is there.
+//! Candidate files are unpacked into one anonymous temporary file, so nothing is left behind and no
+//! entry name ever becomes a path on disk. A truncated archive is rejected, because the missing
+//! operations might explain an apparent anomaly.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -27,32 +27,31 @@ use super::zip_times::Archive;
 use crate::Error;
 use crate::lines::{self, Opened};
 
-/// What a folder in an archive holds.
+/// A directory in an archive.
 #[derive(Debug, Default)]
 pub struct Folder {
-    /// The files by their names; `None`: not unpacked.
+    /// Files by name; `None` if not unpacked.
     pub files: BTreeMap<OsString, Option<HistorySource>>,
-    /// The folders by their names.
+    /// Subdirectories by name.
     pub folders: BTreeMap<OsString, Folder>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Format {
     Zip,
-    /// Also compressed with gzip or zstd.
+    /// Plain, or compressed with gzip or zstd.
     Tar,
 }
 
-/// How a zip archive begins, with files and without.
-const ZIP_STARTS: [&[u8]; 2] = [b"PK\x03\x04", b"PK\x05\x06"];
+/// The magic numbers of a non-empty and an empty zip archive.
+const ZIP_MAGICS: [&[u8]; 2] = [b"PK\x03\x04", b"PK\x05\x06"];
 
-/// Endings of names that tell an archive whose first bytes are lost.
-const TAR_ENDINGS: [&str; 5] = [".tar", ".tar.gz", ".tgz", ".tar.zst", ".tzst"];
+/// Suffixes that identify a tar archive whose header is unreadable.
+const TAR_SUFFIXES: [&str; 5] = [".tar", ".tar.gz", ".tgz", ".tar.zst", ".tzst"];
 
-/// Bytes that are copied at once.
-const COPIED_BYTES: usize = 256 << 10;
+const COPY_BUFFER_BYTES: usize = 256 << 10;
 
-/// Size of a tar archive's blocks. Two of them, full of zeros, are its end.
+/// A tar archive ends with two blocks of zeros.
 const TAR_BLOCK_BYTES: u64 = 512;
 
 /// Whether a file is an archive, by its first bytes or else by its name.
@@ -67,64 +66,64 @@ fn format(path: &Path) -> Option<Format> {
     let mut start = Vec::new();
     File::open(path).ok()?.take(4).read_to_end(&mut start).ok()?;
     let name = path.to_string_lossy().to_lowercase();
-    if ZIP_STARTS.contains(&&*start) || name.ends_with(".zip") {
+    if ZIP_MAGICS.contains(&&*start) || name.ends_with(".zip") {
         return Some(Format::Zip);
     }
     let mut block = Vec::new();
     let opened = lines::open(path).ok()?;
     let read = opened.source.take(TAR_BLOCK_BYTES).read_to_end(&mut block);
-    let is_named = TAR_ENDINGS.iter().any(|ending| name.ends_with(ending));
+    let is_named = TAR_SUFFIXES.iter().any(|ending| name.ends_with(ending));
     (read.is_ok() && is_tar(&block) || is_named).then_some(Format::Tar)
 }
 
-/// Unpacks the files of an archive whose path in it `is_wanted`.
+/// Unpacks the entries whose path satisfies `is_wanted`.
 ///
 /// # Errors
-/// If it is cut, damaged or encrypted, or has more than [`ARCHIVE_FILES_MAX`] files or
-/// [`ARCHIVE_BYTES_MAX`] bytes to unpack.
+/// The archive is truncated, corrupt or encrypted, or exceeds [`ARCHIVE_FILES_MAX`] files or
+/// [`ARCHIVE_BYTES_MAX`] unpacked bytes.
 pub fn unpack(path: &Path, is_wanted: &dyn Fn(&Path) -> bool) -> Result<Folder, Error> {
     let file = tempfile::tempfile().map_err(cannot_write)?;
-    let out = BufWriter::with_capacity(COPIED_BYTES, file);
-    let mut unpacking = Unpacking {
+    let out = BufWriter::with_capacity(COPY_BUFFER_BYTES, file);
+    let mut unpacker = Unpacker {
         path,
         is_wanted,
         out,
         written: 0,
-        passed_over: 0,
+        skipped_bytes: 0,
         files: BTreeMap::new(),
-        buffer: vec![0; COPIED_BYTES],
+        buffer: vec![0; COPY_BUFFER_BYTES],
     };
     match format(path) {
-        Some(Format::Zip) => unpacking.zip()?,
-        _ => unpacking.tar()?,
+        Some(Format::Zip) => unpacker.zip()?,
+        _ => unpacker.tar()?,
     }
-    unpacking.finish()
+    unpacker.finish()
 }
 
 fn cannot_write(error: io::Error) -> Error {
     Error::io("write a temporary file", &std::env::temp_dir())(error)
 }
 
-fn refused(path: &Path, problem: impl Into<String>) -> Error {
+fn unpack_error(path: &Path, problem: impl Into<String>) -> Error {
     Error::io("unpack", path)(io::Error::other(problem.into()))
 }
 
-/// Where a file lies in the temporary one: its start and its length.
+/// The offset and length of an entry in the temporary file.
 type Extent = (u64, u64);
 
-struct Unpacking<'a> {
+struct Unpacker<'a> {
     path: &'a Path,
     is_wanted: &'a dyn Fn(&Path) -> bool,
     out: BufWriter<File>,
     /// Bytes in the temporary file.
     written: u64,
-    /// Bytes that had to be decompressed to reach what stands behind them.
-    passed_over: u64,
+    /// Bytes of unwanted entries that were decompressed to reach later ones.
+    skipped_bytes: u64,
     files: BTreeMap<PathBuf, Option<Extent>>,
     buffer: Vec<u8>,
 }
 
-impl Unpacking<'_> {
+impl Unpacker<'_> {
     fn zip(&mut self) -> Result<(), Error> {
         let path = self.path;
         let open = |archive: Archive| zip::ZipArchive::new(BufReader::new(archive));
@@ -137,7 +136,7 @@ impl Unpacking<'_> {
             ZipError::Io(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
                 Error::io("read", path)(error)
             }
-            _ => refused(
+            _ => unpack_error(
                 path,
                 "the zip central directory is missing or corrupt: the archive \
                         may be truncated",
@@ -145,12 +144,12 @@ impl Unpacking<'_> {
         })?;
         self.check_count(archive.len())?;
         for index in 0..archive.len() {
-            let damaged = |error: ZipError| refused(path, format!("it is damaged: {error}"));
+            let damaged = |error: ZipError| unpack_error(path, format!("it is damaged: {error}"));
             let entry = archive.by_index_raw(index).map_err(damaged)?;
             if entry.is_dir() || entry.is_symlink() {
                 continue;
             }
-            // Some programs for Windows write its separators.
+            // Some Windows tools write backslashes as separators.
             let name = self.name(entry.name().replace('\\', "/").as_bytes())?;
             if !(self.is_wanted)(&name) {
                 self.files.insert(name, None);
@@ -158,13 +157,16 @@ impl Unpacking<'_> {
             }
             let inner = path.join(&name);
             if entry.encrypted() {
-                return Err(refused(&inner, "it is encrypted: unpack it with its password first"));
+                return Err(unpack_error(
+                    &inner,
+                    "it is encrypted: unpack it with its password first",
+                ));
             }
             self.check_bytes(entry.size())?;
             drop(entry);
             let mut entry = archive.by_index(index).map_err(|error| match error {
                 ZipError::CompressionMethodNotSupported(_) | ZipError::UnsupportedArchive(_) => {
-                    refused(&inner, "unsupported compression method: unpack it first")
+                    unpack_error(&inner, "unsupported compression method: unpack it first")
                 }
                 error => damaged(error),
             })?;
@@ -179,12 +181,12 @@ impl Unpacking<'_> {
         let Opened { source, cut } = lines::open(path)?;
         let left = Rc::new(Cell::new(TAR_HEADER_BYTES_MAX));
         let zeros = Rc::new(Cell::new(0));
-        let source = Watched { source, left: Rc::clone(&left), zeros: Rc::clone(&zeros) };
+        let source = LimitedReader { source, left: Rc::clone(&left), zeros: Rc::clone(&zeros) };
         let mut archive = tar::Archive::new(source);
-        let is_cut = || refused(path, "the archive is truncated");
+        let truncated = || unpack_error(path, "the archive is truncated");
         let damaged = |error: io::Error| match cut.load(Ordering::Relaxed) {
-            true => is_cut(),
-            false => refused(path, format!("the archive is truncated or corrupt: {error}")),
+            true => truncated(),
+            false => unpack_error(path, format!("the archive is truncated or corrupt: {error}")),
         };
         let mut entries = archive.entries().map_err(damaged)?;
         loop {
@@ -206,49 +208,49 @@ impl Unpacking<'_> {
             {
                 let extent = self.copy(&path.join(&name), &mut entry)?;
                 if extent.1 < entry.size() {
-                    return Err(is_cut());
+                    return Err(truncated());
                 }
                 self.files.insert(name, Some(extent));
             } else {
                 let passed = io::copy(&mut entry, &mut io::sink()).map_err(damaged)?;
                 if passed < entry.size() {
-                    return Err(is_cut());
+                    return Err(truncated());
                 }
-                self.passed_over += passed;
+                self.skipped_bytes += passed;
                 if kind.is_file() {
                     self.files.insert(name, None);
                 }
             }
             self.check_count(self.files.len())?;
         }
-        // A file's content is filled up with fewer zeros than that.
+        // The padding of an entry is shorter than a block, so it cannot pass for the end marker.
         if zeros.get() < TAR_BLOCK_BYTES {
-            return Err(is_cut());
+            return Err(truncated());
         }
-        // The checksum of what was decompressed stands at the very end.
+        // The compressor's checksum is verified only at the end of the stream.
         left.set(ARCHIVE_BYTES_MAX);
         zeros.set(0);
         let rest = io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(damaged)?;
         if cut.load(Ordering::Relaxed) {
-            return Err(is_cut());
+            return Err(truncated());
         }
         if zeros.get() < rest {
-            return Err(refused(path, "trailing data after the archive: unpack it first"));
+            return Err(unpack_error(path, "trailing data after the archive: unpack it first"));
         }
         Ok(())
     }
 
-    /// The path of a file within the archive, which leads nowhere else.
+    /// Sanitises an entry name by dropping the root, `.` and `..`.
     fn name(&self, name: &[u8]) -> Result<PathBuf, Error> {
         if name.len() > ARCHIVE_NAME_BYTES_MAX {
             let problem = format!("an entry name is longer than {ARCHIVE_NAME_BYTES_MAX} bytes");
-            return Err(refused(self.path, problem));
+            return Err(unpack_error(self.path, problem));
         }
         let parts = Path::new(OsStr::from_bytes(name)).components();
         let name: PathBuf = parts.filter(|part| matches!(part, Component::Normal(_))).collect();
         if name.iter().count() > ARCHIVE_DEPTH_MAX {
             let problem = format!("directories are nested more than {ARCHIVE_DEPTH_MAX} deep");
-            return Err(refused(self.path, problem));
+            return Err(unpack_error(self.path, problem));
         }
         Ok(name)
     }
@@ -256,18 +258,18 @@ impl Unpacking<'_> {
     fn check_count(&self, files: usize) -> Result<(), Error> {
         if files > ARCHIVE_FILES_MAX {
             let problem = format!("it has more than {ARCHIVE_FILES_MAX} files: unpack it first");
-            return Err(refused(self.path, problem));
+            return Err(unpack_error(self.path, problem));
         }
         Ok(())
     }
 
-    /// Whether so many more bytes are within the limit.
+    /// Fails if `more` bytes would exceed the limit.
     fn check_bytes(&self, more: u64) -> Result<(), Error> {
-        let so_far = self.written + self.passed_over;
+        let so_far = self.written + self.skipped_bytes;
         if so_far.saturating_add(more) > ARCHIVE_BYTES_MAX {
             let gib = ARCHIVE_BYTES_MAX >> 30;
             let problem = format!("it holds more than {gib} GiB: unpack it first");
-            return Err(refused(self.path, problem));
+            return Err(unpack_error(self.path, problem));
         }
         Ok(())
     }
@@ -280,13 +282,13 @@ impl Unpacking<'_> {
                 Ok(length) => length,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => {
-                    return Err(refused(
+                    return Err(unpack_error(
                         name,
                         format!("the archive is truncated or corrupt: {error}"),
                     ));
                 }
             };
-            // What an archive says of sizes need not be true.
+            // The sizes in the headers are untrusted.
             self.check_bytes(length as u64)?;
             self.out.write_all(&self.buffer[..length]).map_err(cannot_write)?;
             self.written += length as u64;
@@ -313,15 +315,15 @@ impl Unpacking<'_> {
     }
 }
 
-/// Reads a tar archive, and no more than is `left` at a time: descriptions of files are held in memory.
-struct Watched {
+/// Fails after `left` bytes. This bounds extended tar headers, which the `tar` crate buffers.
+struct LimitedReader {
     source: Box<dyn BufRead + Send>,
     left: Rc<Cell<u64>>,
-    /// How many zeros were read last.
+    /// The number of trailing zeros read so far.
     zeros: Rc<Cell<u64>>,
 }
 
-impl Read for Watched {
+impl Read for LimitedReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.source.read(buffer)?;
         let left = self.left.get().checked_sub(length as u64);

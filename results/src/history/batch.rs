@@ -1,4 +1,4 @@
-//! Pieces of a history, and how a chunk of JSON Lines becomes one.
+//! Batches of parsed events, and the parser from a JSON Lines chunk to a batch.
 
 use std::io;
 
@@ -7,120 +7,120 @@ use checker::transactions::PlainEvents;
 
 use super::chunks::Chunk;
 use super::fast;
-use super::fields::{Fields, Timed, Whose};
-use super::intern::Intern;
-use super::jsonl::{self, Problem};
-use super::keys::{KeyEvidence, Keys};
+use super::fields::{Fields, ParsedEvent, Timed};
+use super::intern::Interner;
+use super::jsonl::{self, LineError};
+use super::keys::{KeyEvidence, KeyLayout};
 use crate::lines::LINE_BYTES_MAX;
 
-/// What the chunks of a file are parsed for.
+/// The output that the parser must produce.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
     Events {
-        /// Where their keys lie.
-        keys: Keys,
+        keys: KeyLayout,
     },
-    /// Transactions, which are read as such where they are plain.
+    /// Transactions, in the compact form of [`PlainEvents`] where possible.
     Transactions,
-    /// Only to see where the keys lie.
+    /// No events, only evidence of the key layout.
     Keys,
 }
 
 impl Purpose {
-    /// Where keys lie, if events are wanted.
-    pub fn keys(self) -> Option<Keys> {
+    /// The key layout, if events are wanted.
+    pub fn keys(self) -> Option<KeyLayout> {
         match self {
             Purpose::Events { keys } => Some(keys),
-            Purpose::Transactions => Some(Keys::Fields),
+            Purpose::Transactions => Some(KeyLayout::Fields),
             Purpose::Keys => None,
         }
     }
 }
 
-/// Memory for the events of a piece.
+/// Reusable allocations for the events of a batch.
 #[derive(Debug, Default)]
-pub struct Room {
+pub struct EventBuffers {
     pub events: Vec<Timed>,
     pub plain: PlainEvents,
 }
 
-/// Reads a history by the piece.
-pub(super) trait Pieces: Send {
-    /// The next piece, perhaps one without events; `None` at the end.
+/// Reads a history batch by batch.
+pub(super) trait BatchReader: Send {
+    /// The next batch, which may be empty; `None` at the end.
     ///
     /// # Errors
     /// If the source cannot be read.
     fn next(&mut self) -> io::Result<Option<Batch>>;
 
-    /// Takes back the memory of a piece's events.
-    fn give_back(&mut self, _room: Room) {}
+    /// Recycles the allocations of a consumed batch.
+    fn give_back(&mut self, _buffers: EventBuffers) {}
 }
 
-/// A piece of a history.
+/// Consecutive events of a history.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pub events: Vec<Timed>,
-    /// All events instead, if they are plain transactions and nothing else was wanted.
+    /// Replaces `events` if transactions were requested and all of them fit the compact form.
     pub plain: PlainEvents,
     pub keys: KeyEvidence,
-    pub not_judged: NotJudged,
-    /// How many lines it has, where a chunk of lines was parsed.
+    pub skipped: SkippedEvents,
+    /// The number of lines in the chunk. JSON Lines only.
     pub lines: u64,
     pub end: End,
-    /// The memory of the chunk, to be used again.
+    /// The chunk's buffer, for reuse.
     pub buffer: Vec<u8>,
 }
 
-/// Events of clients whose process is a name.
+/// Counts the events of clients with a non-integer process, which no checker sees.
 #[derive(Debug, Default)]
-pub(super) struct NotJudged {
+pub(super) struct SkippedEvents {
     pub invocations: u64,
     /// `ok` and `fail`.
     pub outcomes: u64,
 }
 
-impl NotJudged {
+impl SkippedEvents {
     pub fn count(&mut self, kind: Option<EventKind>) {
         self.invocations += u64::from(kind == Some(EventKind::Invoke));
         self.outcomes += u64::from(matches!(kind, Some(EventKind::Ok | EventKind::Fail)));
     }
 }
 
-/// How a piece ends.
+/// How a batch ends.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum End {
     #[default]
-    Whole,
-    /// This line, the last one of the file, was cut.
+    Complete,
+    /// The last line of the file is incomplete.
     Torn {
         line: u64,
     },
-    Wrong {
+    Malformed {
         line: u64,
         problem: String,
     },
 }
 
-/// Bytes of a usual line, at least; a guess that saves the list of events its growth.
-const USUAL_LINE_BYTES: usize = 64;
+/// An estimated lower bound on line length, to preallocate the events.
+const TYPICAL_LINE_BYTES: usize = 64;
 
-/// Reads a chunk in which each line is a plain transaction; `None` if one is not.
+/// Parses a chunk of list-append transactions and counts its lines; `None` if any line needs the
+/// general parser.
 fn plain(bytes: &[u8], plain: &mut PlainEvents) -> Option<u64> {
-    let (mut lines, mut intern) = (0, Intern::new());
+    let (mut lines, mut intern) = (0, Interner::new());
     for line in bytes.strip_suffix(b"\n").unwrap_or(bytes).split(|byte| *byte == b'\n') {
         lines += 1;
         fast::transaction(line, lines, &mut intern, plain)?;
     }
-    // Missing invocations are inferred from events only.
+    // Missing invocations can be inferred only from full events.
     (plain.count(EventKind::Invoke) > 0).then_some(lines)
 }
 
-/// Parses a chunk, up to the first line that is wrong; its events go into `room`, which is empty.
-/// Lines count from 1 within it.
-pub(super) fn parse(chunk: Chunk, room: Room, purpose: Purpose) -> Batch {
+/// Parses a chunk up to its first malformed line. `buffers` must be empty. Line numbers are
+/// relative to the chunk, from 1.
+pub(super) fn parse(chunk: Chunk, buffers: EventBuffers, purpose: Purpose) -> Batch {
     let Chunk { bytes, is_last } = chunk;
-    let mut batch = Batch { events: room.events, plain: room.plain, ..Batch::default() };
-    // What ends without a newline may have been cut.
+    let mut batch = Batch { events: buffers.events, plain: buffers.plain, ..Batch::default() };
+    // Without a final newline, the last line may be torn.
     if matches!(purpose, Purpose::Transactions) && bytes.ends_with(b"\n") {
         if let Some(lines) = plain(&bytes, &mut batch.plain) {
             return Batch { lines, buffer: bytes, ..batch };
@@ -128,13 +128,13 @@ pub(super) fn parse(chunk: Chunk, room: Room, purpose: Purpose) -> Batch {
         batch.plain.clear();
     }
     if purpose.keys().is_some() {
-        batch.events.reserve(bytes.len() / USUAL_LINE_BYTES);
+        batch.events.reserve(bytes.len() / TYPICAL_LINE_BYTES);
     }
-    let mut intern = Intern::new();
+    let mut intern = Interner::new();
     let mut rest = bytes.as_slice();
     while !rest.is_empty() {
         batch.lines += 1;
-        let (line, is_whole) = match memchr::memchr(b'\n', rest) {
+        let (line, is_complete) = match memchr::memchr(b'\n', rest) {
             Some(at) => {
                 let line = &rest[..at];
                 rest = &rest[at + 1..];
@@ -144,7 +144,7 @@ pub(super) fn parse(chunk: Chunk, room: Room, purpose: Purpose) -> Batch {
         };
         if line.len() > LINE_BYTES_MAX {
             let problem = format!("a line of more than {LINE_BYTES_MAX} bytes");
-            batch.end = End::Wrong { line: batch.lines, problem };
+            batch.end = End::Malformed { line: batch.lines, problem };
             break;
         }
         let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -152,19 +152,19 @@ pub(super) fn parse(chunk: Chunk, room: Room, purpose: Purpose) -> Batch {
             continue;
         }
         match jsonl::event(line, &mut intern) {
-            Ok(Whose::Client(fields)) => {
-                take(&mut batch, fields, purpose, &mut intern);
+            Ok(ParsedEvent::Client(fields)) => {
+                add_event(&mut batch, fields, purpose, &mut intern);
                 if batch.keys.is_settled() {
                     break;
                 }
             }
-            Ok(Whose::Named { kind }) => batch.not_judged.count(kind),
-            Err(Problem::Eof(_)) if !is_whole => {
+            Ok(ParsedEvent::Named { kind }) => batch.skipped.count(kind),
+            Err(LineError::Eof(_)) if !is_complete => {
                 batch.end = End::Torn { line: batch.lines };
                 break;
             }
-            Err(Problem::Eof(problem) | Problem::Wrong(problem)) => {
-                batch.end = End::Wrong { line: batch.lines, problem };
+            Err(LineError::Eof(problem) | LineError::Malformed(problem)) => {
+                batch.end = End::Malformed { line: batch.lines, problem };
                 break;
             }
         }
@@ -173,9 +173,9 @@ pub(super) fn parse(chunk: Chunk, room: Room, purpose: Purpose) -> Batch {
     batch
 }
 
-fn take(batch: &mut Batch, fields: Fields<'_>, purpose: Purpose, intern: &mut Intern) {
+fn add_event(batch: &mut Batch, fields: Fields<'_>, purpose: Purpose, intern: &mut Interner) {
     match purpose.keys() {
         Some(keys) => batch.events.push(fields.into_event(batch.lines, keys, intern)),
-        None => batch.keys.see(&fields),
+        None => batch.keys.observe(&fields),
     }
 }

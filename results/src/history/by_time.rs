@@ -1,7 +1,8 @@
-//! Operations with their times as the events of a history.
+//! Converts operations with call and return times into an event history.
 //!
-//! An operation that is called at the moment at which another one returns runs beside it, as Porcupine
-//! has it (<https://github.com/anishathalye/porcupine/blob/master/checker.go>).
+//! Intervals are closed, as in Porcupine: an operation that is called at the instant at which
+//! another returns is concurrent with it
+//! (<https://github.com/anishathalye/porcupine/blob/master/checker.go>).
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -11,30 +12,30 @@ use checker::history::{EventKind, Failure};
 use checker::value::Value;
 
 use super::fields::Fields;
-use super::moment;
 use super::observed::Observed;
 use super::outcome::Outcome;
-use super::packed::{Unpacked, put_number, put_text, put_value};
-use super::sorter::{Place, Sorted, Sorter};
+use super::packed::{Decoder, put_number, put_text, put_value};
+use super::sorter::{SortKey, Sorted, Sorter};
+use super::timestamp;
 
-/// First byte of a packed answer.
+/// Tags of a packed outcome.
 const OK: u8 = 0;
 const PRECONDITION_FAILED: u8 = 1;
 const KEY_DOES_NOT_EXIST: u8 = 2;
 
-/// Takes operations in any order.
+/// Accepts operations in any order.
 #[derive(Default)]
-pub(super) struct ByTime {
+pub(super) struct EventSorter {
     sorter: Sorter,
-    /// How many operations there were.
+    /// The number of operations so far.
     count: u64,
-    /// The largest number that a client has.
+    /// The largest integer client id.
     client_max: Option<i64>,
-    /// Memory for one packed event.
+    /// Scratch buffer for one packed event.
     packed: Vec<u8>,
 }
 
-/// An operation that was called, as its return has to repeat it.
+/// The fields of an invocation that its completion repeats.
 pub(super) struct Call {
     number: u64,
     line: u64,
@@ -43,7 +44,6 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// The operation's name.
     pub fn f(&self) -> &str {
         &self.f
     }
@@ -56,11 +56,11 @@ impl Call {
     }
 }
 
-impl ByTime {
-    /// Takes an operation.
+impl EventSorter {
+    /// Adds an operation.
     ///
     /// # Errors
-    /// If the disk does not take what the memory should not hold.
+    /// Spilling to disk failed.
     pub fn add(&mut self, mut operation: Operation) -> io::Result<()> {
         let returned = operation.returned;
         let outcome = std::mem::replace(&mut operation.outcome, Outcome::Unknown);
@@ -68,10 +68,10 @@ impl ByTime {
         returned.map_or(Ok(()), |returned| self.returned(&call, returned, &outcome))
     }
 
-    /// Takes the call of an operation, whose return follows or does not.
+    /// Adds an invocation, which may never complete.
     ///
     /// # Errors
-    /// As for [`ByTime::add`].
+    /// As for [`EventSorter::add`].
     pub fn call(&mut self, operation: Operation) -> io::Result<Call> {
         let Operation { line, client, f, key, input, call: time, .. } = operation;
         self.client_max = self.client_max.max(client.as_int());
@@ -80,35 +80,35 @@ impl ByTime {
         call.pack(&mut self.packed);
         put_value(&client, &mut self.packed);
         put_value(&input, &mut self.packed);
-        let place = Place { time, returns: false, operation: call.number };
-        self.sorter.add(place, &self.packed)?;
+        let sort_key = SortKey { time, returns: false, operation: call.number };
+        self.sorter.add(sort_key, &self.packed)?;
         Ok(call)
     }
 
-    /// Takes the return of an operation.
+    /// Adds a completion.
     ///
     /// # Errors
-    /// As for [`ByTime::add`].
+    /// As for [`EventSorter::add`].
     pub fn returned(&mut self, call: &Call, time: i128, outcome: &Outcome) -> io::Result<()> {
         call.pack(&mut self.packed);
         match outcome {
-            // It may take effect at any time, so it never ends.
+            // An indeterminate operation may take effect at any later time, so it stays open.
             Outcome::Unknown => return Ok(()),
-            Outcome::Ok(answer) => {
+            Outcome::Ok(result) => {
                 self.packed.push(OK);
-                put_value(answer, &mut self.packed);
+                put_value(result, &mut self.packed);
             }
             Outcome::Failed(Failure::PreconditionFailed) => self.packed.push(PRECONDITION_FAILED),
             Outcome::Failed(Failure::KeyDoesNotExist) => self.packed.push(KEY_DOES_NOT_EXIST),
         }
-        let place = Place { time, returns: true, operation: call.number };
-        self.sorter.add(place, &self.packed)
+        let sort_key = SortKey { time, returns: true, operation: call.number };
+        self.sorter.add(sort_key, &self.packed)
     }
 
-    /// The events, in the order of their times.
+    /// The events in time order.
     ///
     /// # Errors
-    /// As for [`ByTime::add`].
+    /// As for [`EventSorter::add`].
     pub fn events(self) -> io::Result<Events> {
         Ok(Events {
             sorted: self.sorter.sorted()?,
@@ -119,25 +119,25 @@ impl ByTime {
     }
 }
 
-/// Gives events. A client does one operation at a time, and none after one of unknown outcome: where
-/// the file has it otherwise, the next one gets a number of its own.
+/// Yields the sorted events. A process may have only one open operation, so a client that is still
+/// busy, as after an indeterminate operation, gets a fresh process id.
 pub(super) struct Events {
     sorted: Sorted,
-    /// The next number that no client has.
+    /// The next unused process id.
     fresh: i64,
     busy: HashSet<i64>,
-    /// Who does the operations that were called and have not returned, by their numbers.
+    /// The process of each open operation, by operation number.
     processes: HashMap<u64, i64>,
 }
 
 impl Events {
-    /// The next event, and the line of its operation; `None` at the end.
+    /// The next event and the line of its operation; `None` at the end.
     ///
     /// # Errors
-    /// If the disk does not give back what it took.
+    /// The temporary file cannot be read, or is corrupt.
     pub fn next(&mut self) -> io::Result<Option<(u64, Fields<'static>)>> {
-        let Some((place, packed)) = self.sorted.next()? else { return Ok(None) };
-        let packed = unpack(place, packed);
+        let Some((sort_key, packed)) = self.sorted.next()? else { return Ok(None) };
+        let packed = unpack(sort_key, packed);
         let changed = || io::Error::other("the temporary file with the operations was changed");
         let Packed { line, f, key, client, kind, value, failure } = packed.ok_or_else(changed)?;
         let process = match kind {
@@ -150,11 +150,11 @@ impl Events {
                     }
                 };
                 self.busy.insert(process);
-                self.processes.insert(place.operation, process);
+                self.processes.insert(sort_key.operation, process);
                 process
             }
             _ => {
-                let process = self.processes.remove(&place.operation).ok_or_else(changed)?;
+                let process = self.processes.remove(&sort_key.operation).ok_or_else(changed)?;
                 self.busy.remove(&process);
                 process
             }
@@ -163,7 +163,7 @@ impl Events {
             process,
             kind,
             f: Cow::Owned(f),
-            time_ns: u64::try_from(place.time / moment::A_NANOSECOND).ok(),
+            time_ns: u64::try_from(sort_key.time / timestamp::NANOSECOND).ok(),
             key,
             named: None,
             value,
@@ -173,20 +173,20 @@ impl Events {
     }
 }
 
-/// An event as it was packed.
+/// An event decoded from its packed form.
 struct Packed {
     line: u64,
     f: String,
     key: Option<Value>,
-    /// Who does it; null where it returns.
+    /// Null in a completion.
     client: Value,
     kind: EventKind,
     value: Value,
     failure: Option<Observed>,
 }
 
-fn unpack(place: Place, packed: &[u8]) -> Option<Packed> {
-    let mut packed = Unpacked(packed);
+fn unpack(sort_key: SortKey, packed: &[u8]) -> Option<Packed> {
+    let mut packed = Decoder(packed);
     let (line, f) = (packed.number()?, packed.text()?.to_owned());
     let key = Some(packed.value()?).filter(|key| *key != Value::Null);
     let mut event = Packed {
@@ -198,7 +198,7 @@ fn unpack(place: Place, packed: &[u8]) -> Option<Packed> {
         value: Value::Null,
         failure: None,
     };
-    if !place.returns {
+    if !sort_key.returns {
         (event.client, event.value) = (packed.value()?, packed.value()?);
         return Some(event);
     }
@@ -217,15 +217,14 @@ fn unpack(place: Place, packed: &[u8]) -> Option<Packed> {
 /// One operation on one key.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Operation {
-    /// The line on which it stands.
     pub line: u64,
-    /// The client that did it, as the file names it.
+    /// The client id as written in the file.
     pub client: Value,
     pub f: String,
     pub key: Option<Value>,
     pub input: Value,
     pub outcome: Outcome,
-    /// When it was called, and when it returned, in any unit that the whole file shares.
+    /// Call and return times, in the file's own unit.
     pub call: i128,
     pub returned: Option<i128>,
 }

@@ -1,11 +1,10 @@
-//! A file in pieces of whole lines.
+//! Splits a file into chunks at line boundaries.
 
 use std::io::{self, Read};
 
 use super::limits::CHUNK_BYTES;
 use crate::lines::LINE_BYTES_MAX;
 
-/// Some whole lines of a file.
 #[derive(Debug, Default)]
 pub(super) struct Chunk {
     pub bytes: Vec<u8>,
@@ -13,29 +12,28 @@ pub(super) struct Chunk {
     pub is_last: bool,
 }
 
-/// Reads chunks, holding no more than one and the beginning of the next.
+/// Holds at most one chunk and the start of the next.
 pub(super) struct Chunks<R> {
     source: R,
-    /// What was read behind the last newline.
-    carried: Vec<u8>,
+    /// The bytes after the last newline.
+    partial_line: Vec<u8>,
     is_done: bool,
 }
 
 impl<R: Read> Chunks<R> {
     pub fn new(source: R) -> Chunks<R> {
-        Chunks { source, carried: Vec::new(), is_done: false }
+        Chunks { source, partial_line: Vec::new(), is_done: false }
     }
 
-    /// The next chunk, in `buffer`, whose content is dropped; `None` at the end. A line that is
-    /// too long is cut behind its longest allowed length and ends the file: who parses it refuses
-    /// it.
+    /// Reads the next chunk, reusing `buffer`; `None` at the end. An overlong line is cut just past
+    /// the limit and ends the file, so that the parser rejects it.
     pub fn next(&mut self, mut buffer: Vec<u8>) -> io::Result<Option<Chunk>> {
         if self.is_done {
             return Ok(None);
         }
         buffer.clear();
-        buffer.extend_from_slice(&self.carried);
-        self.carried.clear();
+        buffer.extend_from_slice(&self.partial_line);
+        self.partial_line.clear();
         let mut wanted = CHUNK_BYTES.max(buffer.len() + 1);
         let bytes = loop {
             let searched = buffer.len();
@@ -49,10 +47,10 @@ impl<R: Read> Chunks<R> {
                 self.is_done = true;
                 break buffer;
             }
-            // What was carried over and what was searched before has no newline.
+            // The bytes before `searched` contain no newline.
             if let Some(last) = memchr::memrchr(b'\n', &buffer[searched..]) {
                 let end = searched + last + 1;
-                self.carried.extend_from_slice(&buffer[end..]);
+                self.partial_line.extend_from_slice(&buffer[end..]);
                 buffer.truncate(end);
                 break buffer;
             }
@@ -80,26 +78,26 @@ mod tests {
     }
 
     #[test]
-    fn chunks_are_whole_lines_and_together_the_file() {
+    fn chunks_end_at_newlines_and_concatenate_to_the_file() {
         for (line, lines) in [(1, 3 * CHUNK_BYTES), (100, 9_000), (CHUNK_BYTES, 3), (700_000, 4)] {
-            for ends_whole in [true, false] {
+            for ends_with_newline in [true, false] {
                 let mut text = vec![b'x'; line * lines];
                 text.iter_mut().skip(line - 1).step_by(line).for_each(|byte| *byte = b'\n');
-                if !ends_whole {
+                if !ends_with_newline {
                     text.pop();
                 }
                 let chunks = all(&text);
                 let (last, before) = chunks.split_last().unwrap();
                 assert!(last.is_last);
                 assert!(before.iter().all(|chunk| chunk.bytes.ends_with(b"\n") && !chunk.is_last));
-                let whole: Vec<u8> = chunks.iter().flat_map(|chunk| chunk.bytes.clone()).collect();
-                assert_eq!(whole, text);
+                let joined: Vec<u8> = chunks.iter().flat_map(|chunk| chunk.bytes.clone()).collect();
+                assert_eq!(joined, text);
             }
         }
     }
 
     #[test]
-    fn an_endless_line_ends_the_reading() {
+    fn an_unbounded_line_ends_the_file() {
         let mut chunks = Chunks::new(io::repeat(b'x'));
         let chunk = chunks.next(Vec::new()).unwrap().unwrap();
         assert!(chunk.is_last && chunk.bytes.len() == LINE_BYTES_MAX + 2);

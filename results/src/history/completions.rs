@@ -1,8 +1,8 @@
-//! Histories of completions without invocations.
+//! Infers invocations for histories that have only completions.
 //!
-//! Each operation gets the earliest invocation possible: right after the previous completion of its
+//! Each operation gets the earliest possible invocation: right after the previous completion of its
 //! process, or at the start. The inferred intervals contain the true ones, so they add no real-time
-//! order. Such a history is held in memory as a whole.
+//! order. Such a history is buffered in memory.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -10,44 +10,44 @@ use std::io;
 use checker::history::{Event, EventKind};
 use checker::value::Value;
 
-use super::batch::{Batch, End, Pieces, Room};
+use super::batch::{Batch, BatchReader, End, EventBuffers};
+use super::event_reader::BATCH_EVENTS;
 use super::fields::{ANONYMOUS, TXN, Timed, is_transaction};
-use super::steps::PIECE;
 
-/// Pieces that were read ahead, then the rest.
-struct Ahead {
+/// Yields the batches that were read ahead, then the rest.
+struct ReadAhead {
     held: VecDeque<io::Result<Option<Batch>>>,
-    rest: Box<dyn Pieces>,
+    rest: Box<dyn BatchReader>,
 }
 
-impl Pieces for Ahead {
+impl BatchReader for ReadAhead {
     fn next(&mut self) -> io::Result<Option<Batch>> {
         self.held.pop_front().unwrap_or_else(|| self.rest.next())
     }
 
-    fn give_back(&mut self, room: Room) {
-        self.rest.give_back(room);
+    fn give_back(&mut self, buffers: EventBuffers) {
+        self.rest.give_back(buffers);
     }
 }
 
 /// Reads up to the first invocation. If there is none, infers all of them, and returns `true`.
-pub(super) fn with_invocations(mut rest: Box<dyn Pieces>) -> (Box<dyn Pieces>, bool) {
+pub(super) fn with_invocations(mut rest: Box<dyn BatchReader>) -> (Box<dyn BatchReader>, bool) {
     let mut held = VecDeque::new();
     let mut has_outcome = false;
     loop {
         let mut batch = match rest.next() {
             Ok(Some(batch)) => batch,
             Ok(None) => break,
-            Err(error) => return (Box::new(Ahead { held: [Err(error)].into(), rest }), false),
+            Err(error) => return (Box::new(ReadAhead { held: [Err(error)].into(), rest }), false),
         };
         let has = |kind| batch.events.iter().any(|timed| timed.event.kind == kind);
         if has(EventKind::Invoke) || !batch.plain.is_empty() {
             held.push_back(Ok(Some(batch)));
-            return (Box::new(Ahead { held, rest }), false);
+            return (Box::new(ReadAhead { held, rest }), false);
         }
         has_outcome |= has(EventKind::Ok) || has(EventKind::Fail);
         has_outcome |= batch.events.iter().any(|timed| is_transaction(&timed.event.value));
-        let is_last = batch.end != End::Whole;
+        let is_last = batch.end != End::Complete;
         batch.events.shrink_to_fit();
         held.push_back(Ok(Some(batch)));
         if is_last {
@@ -62,15 +62,15 @@ pub(super) fn with_invocations(mut rest: Box<dyn Pieces>) -> (Box<dyn Pieces>, b
         inferred.into_iter().rev().for_each(|batch| held.push_front(Ok(Some(batch))));
     }
     held.push_back(Ok(None));
-    (Box::new(Ahead { held, rest }), has_outcome)
+    (Box::new(ReadAhead { held, rest }), has_outcome)
 }
 
-/// The completions, with an invocation for each that has its line.
+/// Interleaves the completions with inferred invocations, which share their line numbers.
 fn infer(mut completions: Vec<Timed>) -> Result<Vec<Batch>, End> {
     split_keys(&mut completions);
     let is_word = |event: &Event| event.kind == EventKind::Ok && event.value.as_name().is_some();
     let has_words = completions.iter().any(|timed| is_word(&timed.event));
-    // By position: the invocation that follows this completion.
+    // For each completion, the invocation that follows it.
     let mut followers: Vec<Option<Timed>> = vec![None; completions.len()];
     let mut last: HashMap<i64, (usize, Option<u64>)> = HashMap::new();
     let mut first = Vec::new();
@@ -81,7 +81,7 @@ fn infer(mut completions: Vec<Timed>) -> Result<Vec<Batch>, End> {
             unused = unused.wrapping_add(1);
             event.process = unused;
         }
-        let value = argument(event, has_words).ok_or_else(|| End::Wrong {
+        let value = argument(event, has_words).ok_or_else(|| End::Malformed {
             line: event.line,
             problem: format!(
                 "the history has no invocations, and the argument of this {} cannot be inferred from \
@@ -97,12 +97,12 @@ fn infer(mut completions: Vec<Timed>) -> Result<Vec<Batch>, End> {
     }
     let rest = completions.into_iter().zip(followers).flat_map(|(one, next)| [Some(one), next]);
     let mut all = first.into_iter().chain(rest.flatten());
-    let batch = || Batch { events: all.by_ref().take(PIECE).collect(), ..Batch::default() };
+    let batch = || Batch { events: all.by_ref().take(BATCH_EVENTS).collect(), ..Batch::default() };
     Ok(std::iter::repeat_with(batch).take_while(|batch| !batch.events.is_empty()).collect())
 }
 
-/// The value of a completion's invocation; `None` if a result or an error may have replaced it.
-/// `has_words`: successful operations have strings or keywords as values.
+/// The argument of a completion's invocation; `None` if a result or an error may have replaced it.
+/// `has_words` means that successful operations have strings or keywords as values.
 fn argument(event: &Event, has_words: bool) -> Option<Value> {
     let Event { kind, value, .. } = event;
     if is_transaction(value) {

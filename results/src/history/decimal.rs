@@ -1,14 +1,15 @@
-//! Numbers as texts that are equal where the numbers are.
+//! Canonical text for numbers, so that equal numbers compare equal.
 //!
-//! JSON has one kind of number, so `1e20`, `100000000000000000000` and `1.0e20` are one value, however
-//! long. EDN has integers, floats, exact decimals and ratios, and numbers of different kinds differ.
+//! JSON has one numeric type, so `1e20`, `100000000000000000000` and `1.0e20` are one value, at any
+//! precision. EDN has integers, floats, exact decimals and ratios, and numbers of different types
+//! are never equal.
 
 use checker::value::Value;
 
-/// Zeros that are written out at either end of a number; with more of them it gets an exponent.
+/// Numbers that need more padding than this are written with an exponent.
 const ZEROS_MAX: i64 = 40;
 
-/// A decimal number: its digits without zeros at either end, times a power of ten.
+/// `digits * 10^exponent`, where `digits` has no leading or trailing zeros.
 #[derive(Debug, PartialEq, Eq)]
 struct Decimal {
     is_negative: bool,
@@ -17,19 +18,20 @@ struct Decimal {
 }
 
 impl Decimal {
-    /// Takes apart what is a number in JSON or EDN; `None` for anything else, and for exponents that
-    /// 64 bits do not hold.
+    /// Parses a JSON or EDN decimal; `None` if it is malformed or its exponent overflows 64 bits.
     fn parse(text: &str) -> Option<Decimal> {
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
         let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
             Some((mantissa, exponent)) => (mantissa, exponent.parse::<i64>().ok()?),
             None => (unsigned, 0),
         };
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        if whole.is_empty() || !whole.bytes().chain(fraction.bytes()).all(|b| b.is_ascii_digit()) {
+        let (integer, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        if integer.is_empty()
+            || !integer.bytes().chain(fraction.bytes()).all(|b| b.is_ascii_digit())
+        {
             return None;
         }
-        let all = [whole, fraction].concat();
+        let all = [integer, fraction].concat();
         let significant = all.trim_start_matches('0');
         let digits = significant.trim_end_matches('0');
         let zeros = (significant.len() - digits.len()) as i64;
@@ -62,7 +64,7 @@ impl Decimal {
     }
 }
 
-/// The value of a JSON number by its text.
+/// The value of a JSON number literal.
 pub(super) fn of_json(text: &str) -> Value {
     let canonical = Decimal::parse(text).map_or_else(|| text.to_lowercase(), |it| it.text());
     match canonical.parse::<i64>() {
@@ -71,7 +73,7 @@ pub(super) fn of_json(text: &str) -> Value {
     }
 }
 
-/// The value of an EDN number by its text; `None` if it is none.
+/// The value of an EDN number literal; `None` if it is malformed.
 pub(super) fn of_edn(token: &str) -> Option<Value> {
     if let Some(exact) = token.strip_suffix('M') {
         return Some(Value::Other(format!("{}M", Decimal::parse(exact)?.text()).into()));
@@ -89,7 +91,7 @@ pub(super) fn of_edn(token: &str) -> Option<Value> {
     if let Some((above, below)) = unsigned.split_once('/') {
         return (all_digits(above) && all_digits(below)).then(|| Value::Other(token.into()));
     }
-    // Clojure's integers may also be hexadecimal, octal, or of a base that they name.
+    // Clojure also has hexadecimal, octal and radix literals (`2r101`).
     let based = digits
         .strip_prefix("0x")
         .or_else(|| digits.strip_prefix("0X"))
@@ -105,7 +107,7 @@ pub(super) fn of_edn(token: &str) -> Option<Value> {
     }
     Decimal::parse(unsigned)?;
     let float = token.parse::<f64>().ok()?;
-    // Zero has no sign when it is compared.
+    // -0.0 equals 0.0.
     Some(Value::Other(format!("{:?}", if float == 0.0 { 0.0 } else { float }).into()))
 }
 
@@ -114,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_numbers_are_equal_by_size() {
+    fn json_numbers_compare_by_value() {
         for (one, other, is_equal) in [
             ("1e20", "100000000000000000000", true),
             ("1.0", "1", true),

@@ -1,58 +1,56 @@
-//! Text as programs leave it: UTF-16 becomes UTF-8, lines that end with a carriage return alone end with a
-//! newline, and a byte-order mark before the text and zeros behind it are dropped.
+//! Text normalisation: transcodes UTF-16 to UTF-8, converts CR line endings to LF, and drops a
+//! byte-order mark and trailing NUL padding.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use super::format::Source;
-use super::survey;
+use super::probe;
 use crate::lines::Opened;
 
-/// Bytes that are read at once.
 const BUFFER_BYTES: usize = 1 << 16;
 
-/// What some programs put before a text, in UTF-8.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// What is read, as UTF-8.
+/// Wraps a source so that it yields normalised UTF-8.
 ///
 /// # Errors
-/// If it cannot be read.
+/// Its first bytes cannot be read.
 pub(super) fn decoded(opened: Opened) -> io::Result<Opened> {
     let Opened { mut source, cut } = opened;
     let mut start = Vec::new();
     source.by_ref().take(4).read_to_end(&mut start)?;
     let order = byte_order(&start);
-    let whole = Cursor::new(start).chain(source);
+    let rewound = Cursor::new(start).chain(source);
     let mut source: Source = match order {
         Some(is_big_endian) => {
-            let source = BufReader::with_capacity(BUFFER_BYTES, whole);
-            let text = Utf16 { source, is_big_endian, high: None, out: Vec::new(), given: 0 };
+            let source = BufReader::with_capacity(BUFFER_BYTES, rewound);
+            let text = Utf16 { source, is_big_endian, high: None, out: Vec::new(), consumed: 0 };
             Box::new(BufReader::with_capacity(BUFFER_BYTES, WithoutPadding::new(text)))
         }
-        None => Box::new(BufReader::with_capacity(BUFFER_BYTES, WithoutPadding::new(whole))),
+        None => Box::new(BufReader::with_capacity(BUFFER_BYTES, WithoutPadding::new(rewound))),
     };
     let mut start = Vec::new();
     source.by_ref().take(BYTE_ORDER_MARK.len() as u64).read_to_end(&mut start)?;
     if start != BYTE_ORDER_MARK {
         source = Box::new(Cursor::new(start).chain(source));
     }
-    let (start, source) = survey::peek(source)?;
-    let source: Source = match has_only_returns(&start) {
-        true => Box::new(BufReader::with_capacity(BUFFER_BYTES, ReturnsAsNewlines(source))),
+    let (start, source) = probe::peek(source)?;
+    let source: Source = match has_cr_line_endings(&start) {
+        true => Box::new(BufReader::with_capacity(BUFFER_BYTES, CrToLf(source))),
         false => source,
     };
     Ok(Opened { source, cut })
 }
 
-/// Whether lines end with a carriage return alone, by the beginning of a text.
-fn has_only_returns(start: &[u8]) -> bool {
+/// Whether the text appears to use bare CR line endings.
+fn has_cr_line_endings(start: &[u8]) -> bool {
     memchr::memchr(b'\r', start).is_some() && memchr::memchr(b'\n', start).is_none()
 }
 
-/// Gives a newline for each carriage return.
-struct ReturnsAsNewlines(Source);
+/// Replaces each CR by LF.
+struct CrToLf(Source);
 
-impl Read for ReturnsAsNewlines {
+impl Read for CrToLf {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.0.read(buffer)?;
         let returns = buffer[..length].iter_mut().filter(|byte| **byte == b'\r');
@@ -61,8 +59,8 @@ impl Read for ReturnsAsNewlines {
     }
 }
 
-/// Whether text is UTF-16, and if so whether the high byte stands first: by the mark before it, or by
-/// a zero in one of the first two bytes, as all histories begin with ASCII.
+/// For UTF-16, whether it is big-endian. Without a byte-order mark, the zero bytes decide, because
+/// every history starts with ASCII.
 fn byte_order(start: &[u8]) -> Option<bool> {
     match start {
         [0xff, 0xfe, ..] => Some(false),
@@ -76,17 +74,17 @@ fn byte_order(start: &[u8]) -> Option<bool> {
 struct Utf16<R> {
     source: R,
     is_big_endian: bool,
-    /// The first half of a pair whose second half has not been read.
+    /// A high surrogate whose low surrogate has not been read yet.
     high: Option<u16>,
     out: Vec<u8>,
-    given: usize,
+    consumed: usize,
 }
 
 impl<R: BufRead> Utf16<R> {
-    /// Decodes some more; nothing at the end.
+    /// Decodes the next block into `out`, which stays empty at end of file.
     fn refill(&mut self) -> io::Result<()> {
         self.out.clear();
-        self.given = 0;
+        self.consumed = 0;
         let mut units = Vec::from_iter(self.high.take());
         while units.len() < BUFFER_BYTES / 4 {
             let mut unit = [0; 2];
@@ -121,51 +119,53 @@ impl<R: BufRead> Utf16<R> {
 
 impl<R: BufRead> Read for Utf16<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.given == self.out.len() {
+        if self.consumed == self.out.len() {
             self.refill()?;
         }
-        let length = buffer.len().min(self.out.len() - self.given);
-        buffer[..length].copy_from_slice(&self.out[self.given..self.given + length]);
-        self.given += length;
+        let length = buffer.len().min(self.out.len() - self.consumed);
+        buffer[..length].copy_from_slice(&self.out[self.consumed..self.consumed + length]);
+        self.consumed += length;
         Ok(length)
     }
 }
 
-/// Holds back zeros until something follows them: at the end of a file they are room that was
-/// reserved and never written, or tape blocks.
+/// Drops trailing zeros, which come from preallocation or tape-block padding. A run of zeros is
+/// held back until other data follows it.
 struct WithoutPadding<R> {
     inner: R,
-    /// Zeros that were read and not given.
-    held: u64,
-    /// What followed them, and how much of that was given.
-    behind: Vec<u8>,
-    given: usize,
-    /// Zeros that were read behind that.
-    later: u64,
+    /// Zeros read but not yet returned.
+    held_zeros: u64,
+    /// The data after the held zeros, and how much of it has been returned.
+    pending: Vec<u8>,
+    consumed: usize,
+    /// Zeros read after that data.
+    next_zeros: u64,
 }
 
 impl<R: Read> WithoutPadding<R> {
     fn new(inner: R) -> WithoutPadding<R> {
-        WithoutPadding { inner, held: 0, behind: Vec::new(), given: 0, later: 0 }
+        WithoutPadding { inner, held_zeros: 0, pending: Vec::new(), consumed: 0, next_zeros: 0 }
     }
 }
 
 impl<R: Read> Read for WithoutPadding<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
-            // Held zeros are given once something is behind them.
-            if self.given < self.behind.len() {
-                if self.held > 0 {
-                    let length = buffer.len().min(usize::try_from(self.held).unwrap_or(usize::MAX));
+            // Data follows the held zeros, so they are not padding.
+            if self.consumed < self.pending.len() {
+                if self.held_zeros > 0 {
+                    let length =
+                        buffer.len().min(usize::try_from(self.held_zeros).unwrap_or(usize::MAX));
                     buffer[..length].fill(0);
-                    self.held -= length as u64;
+                    self.held_zeros -= length as u64;
                     return Ok(length);
                 }
-                let length = buffer.len().min(self.behind.len() - self.given);
-                buffer[..length].copy_from_slice(&self.behind[self.given..self.given + length]);
-                self.given += length;
-                if self.given == self.behind.len() {
-                    self.held = std::mem::take(&mut self.later);
+                let length = buffer.len().min(self.pending.len() - self.consumed);
+                buffer[..length]
+                    .copy_from_slice(&self.pending[self.consumed..self.consumed + length]);
+                self.consumed += length;
+                if self.consumed == self.pending.len() {
+                    self.held_zeros = std::mem::take(&mut self.next_zeros);
                 }
                 return Ok(length);
             }
@@ -175,17 +175,17 @@ impl<R: Read> Read for WithoutPadding<R> {
             if length == 0 || buffer.is_empty() {
                 return Ok(0);
             }
-            if self.held == 0 {
-                self.held = zeros;
+            if self.held_zeros == 0 {
+                self.held_zeros = zeros;
                 if kept > 0 {
                     return Ok(kept);
                 }
             } else if kept == 0 {
-                self.held += zeros;
+                self.held_zeros += zeros;
             } else {
-                self.behind.clear();
-                self.behind.extend_from_slice(&buffer[..kept]);
-                (self.given, self.later) = (0, zeros);
+                self.pending.clear();
+                self.pending.extend_from_slice(&buffer[..kept]);
+                (self.consumed, self.next_zeros) = (0, zeros);
             }
         }
     }

@@ -4,7 +4,7 @@ use super::format::{Content, Format};
 use super::pipeline::{self, JsonLines};
 use super::{edn_event, json_records, operations, printed};
 
-/// Says whether a file that begins so is of a format.
+/// Returns its format if the first bytes of a file match it.
 type Recognise = fn(&[u8]) -> Option<Box<dyn Format>>;
 
 /// All formats. The first that recognises a file reads it.
@@ -17,11 +17,11 @@ const FORMATS: [Recognise; 6] = [
     printed::recognise,
 ];
 
-/// The format of a file, by its first bytes as UTF-8.
+/// Detects the format from the first bytes, which must be decoded to UTF-8.
 ///
 /// # Errors
-/// What the file is instead of a history, and what to do with it.
-pub(super) fn of(start: &[u8]) -> Result<Box<dyn Format>, String> {
+/// The file is binary. The message names its type and suggests a remedy.
+pub(super) fn format(start: &[u8]) -> Result<Box<dyn Format>, String> {
     if let Some((_, what)) = BINARY.iter().find(|(magic, _)| start.starts_with(magic)) {
         return Err(format!("this is {what}"));
     }
@@ -31,17 +31,17 @@ pub(super) fn of(start: &[u8]) -> Result<Box<dyn Format>, String> {
         );
     }
     let is_control = |byte: &&u8| **byte < b' ' && !b"\t\n\r\x0c\x1b".contains(byte);
-    if start.iter().filter(is_control).count() > start.len() / CONTROL_SHARE {
+    if start.iter().filter(is_control).count() > start.len() / CONTROL_ONE_IN {
         let problem = "this is not a text file: in a Jepsen store, check history.edn \
                        (test.fressian and test.jepsen are binary)";
         return Err(problem.to_owned());
     }
     let format = FORMATS.iter().find_map(|recognise| recognise(start));
-    // Their reader says what an event looks like.
+    // The JSON Lines reader gives the most helpful error for unrecognised text.
     Ok(format.unwrap_or_else(|| Box::new(JsonLines)))
 }
 
-/// Files that hold no text, by how they begin, and what to do with them.
+/// Magic numbers of binary formats, with advice for the user.
 const BINARY: [(&[u8], &str); 8] = [
     (
         b"JEPSEN",
@@ -56,18 +56,17 @@ const BINARY: [(&[u8], &str); 8] = [
     (b"SQLite format 3\0", "a database: export the operations as JSON Lines"),
 ];
 
-/// Where a tar archive names itself.
-const TAR_NAME_AT: usize = 257;
+/// The offset of the `ustar` magic.
+const TAR_MAGIC_OFFSET: usize = 257;
 
-/// Share of a file's beginning that text never has of bytes that stand for nothing: one in so many.
-const CONTROL_SHARE: usize = 20;
+/// A file is binary if more than one byte in this many is a control character.
+const CONTROL_ONE_IN: usize = 20;
 
-/// Whether a file that begins so is a tar archive.
 pub(super) fn is_tar(start: &[u8]) -> bool {
-    start.get(TAR_NAME_AT..).is_some_and(|name| name.starts_with(b"ustar"))
+    start.get(TAR_MAGIC_OFFSET..).is_some_and(|name| name.starts_with(b"ustar"))
 }
 
-/// What a file is by its beginning.
+/// Classifies a file by its first bytes.
 pub(super) fn content(start: &[u8]) -> Content {
-    of(start).map_or(Content::Unclear, |format| format.content(start))
+    format(start).map_or(Content::Unclear, |format| format.content(start))
 }

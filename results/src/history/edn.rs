@@ -1,12 +1,11 @@
-//! A streaming reader of the EDN that Jepsen writes.
+//! A streaming parser for the EDN that Jepsen writes.
 //!
-//! Top-level maps come one by one, or as the elements of one vector or list. What Clojure prints and
-//! EDN does not know (`#object[…]` of any kind, patterns, `#<…>`) is read as [`Form::Odd`] or as the
-//! form that it resembles, so that only a value that is judged can be refused for it. Metadata is
-//! dropped. Depth and size of a form are limited, so no input can exhaust the stack or the memory.
+//! Events are top-level maps, or the elements of one top-level vector or list. Clojure also prints
+//! syntax that EDN lacks (`#object[…]`, regexes, `#<…>`). That is parsed as the nearest form or as
+//! [`Form::Unreadable`], so it is an error only in a field that is checked. Metadata is dropped. The depth
+//! and size of a form are bounded, so no input can exhaust the stack or memory.
 //!
-//! The format: <https://github.com/edn-format/edn>, and <https://clojure.org/reference/reader> for
-//! what Clojure prints beyond it.
+//! See <https://github.com/edn-format/edn> and <https://clojure.org/reference/reader>.
 
 mod escapes;
 
@@ -22,16 +21,16 @@ use super::limits::NESTING_MAX;
 /// Why a form could not be read.
 #[derive(Debug)]
 pub(super) enum EdnError {
-    /// The input is not EDN: at which line, and why.
+    /// A syntax error, with its line.
     Malformed(u64, String),
-    /// The input ended inside a form; in which line that began, and whether the last byte was a
-    /// newline.
-    Cut { began: u64, ends_with_newline: bool },
-    /// The input could not be read.
+    /// The input ended inside the form that starts on line `began`.
+    Truncated {
+        began: u64,
+        ends_with_newline: bool,
+    },
     Io(io::Error),
 }
 
-/// Reads forms.
 pub(super) struct EdnReader<R> {
     source: R,
     line: u64,
@@ -41,8 +40,7 @@ pub(super) struct EdnReader<R> {
     form_bytes: usize,
     form_bytes_max: usize,
     last_byte: u8,
-    /// What closes the vector or list around all events, once it was opened, and on which line
-    /// that was.
+    /// The delimiter that closes the collection around all events, and the line that opened it.
     closing: Option<u8>,
     opened: u64,
     state: State,
@@ -83,7 +81,7 @@ impl<R: BufRead> EdnReader<R> {
                 if self.last_byte == b'\n' {
                     self.began = self.opened;
                 }
-                return Err(self.cut());
+                return Err(self.truncated());
             };
             if self.state == State::Start {
                 self.state = State::Forms;
@@ -114,8 +112,8 @@ impl<R: BufRead> EdnReader<R> {
         EdnError::Malformed(self.line, problem.into())
     }
 
-    fn cut(&self) -> EdnError {
-        EdnError::Cut { began: self.began, ends_with_newline: self.last_byte == b'\n' }
+    fn truncated(&self) -> EdnError {
+        EdnError::Truncated { began: self.began, ends_with_newline: self.last_byte == b'\n' }
     }
 
     fn peek(&mut self) -> Result<Option<u8>, EdnError> {
@@ -128,9 +126,9 @@ impl<R: BufRead> EdnReader<R> {
         }
     }
 
-    /// Takes the byte that `peek` showed.
+    /// Consumes one byte.
     fn bump(&mut self) -> Result<(), EdnError> {
-        let Some(byte) = self.peek()? else { return Err(self.cut()) };
+        let Some(byte) = self.peek()? else { return Err(self.truncated()) };
         self.source.consume(1);
         self.last_byte = byte;
         self.line += u64::from(byte == b'\n');
@@ -145,12 +143,12 @@ impl<R: BufRead> EdnReader<R> {
     }
 
     fn take(&mut self) -> Result<u8, EdnError> {
-        let Some(byte) = self.peek()? else { return Err(self.cut()) };
+        let Some(byte) = self.peek()? else { return Err(self.truncated()) };
         self.bump()?;
         Ok(byte)
     }
 
-    /// Skips white space, commas and comments. Between forms they count to no form's size.
+    /// Skips white space, commas and comments, which do not count towards the size limit.
     fn skip_blank(&mut self) -> Result<(), EdnError> {
         let counted = self.form_bytes;
         let mut in_comment = false;
@@ -174,7 +172,7 @@ impl<R: BufRead> EdnReader<R> {
             return Err(self.malformed(format!("a form nested more than {NESTING_MAX} deep")));
         }
         self.skip_blank()?;
-        let Some(byte) = self.peek()? else { return Err(self.cut()) };
+        let Some(byte) = self.peek()? else { return Err(self.truncated()) };
         let form = match byte {
             b'{' => self.map(depth)?,
             b'[' => Form::List(self.items(b']', depth)?),
@@ -190,7 +188,7 @@ impl<R: BufRead> EdnReader<R> {
                 self.required_form(depth)?;
                 self.required_form(depth)?
             }
-            // What is quoted or dereferenced.
+            // Quote, unquote and deref prefixes are ignored.
             b'\'' | b'`' | b'~' | b'@' => {
                 self.bump()?;
                 self.required_form(depth)?
@@ -216,7 +214,7 @@ impl<R: BufRead> EdnReader<R> {
         }
     }
 
-    /// What follows an opening bracket, up to the closing one.
+    /// The forms between an opening bracket and `close`.
     fn items(&mut self, close: u8, depth: usize) -> Result<Vec<Form>, EdnError> {
         self.bump()?;
         let mut items = Vec::new();
@@ -243,12 +241,12 @@ impl<R: BufRead> EdnReader<R> {
         Ok(Form::Map(entries))
     }
 
-    /// What follows a `#`: a set, a discarded form, a pattern, a symbolic number, a tagged form, or
-    /// something that Clojure prints and cannot read.
+    /// Parses a `#` dispatch: a set, discard, regex, symbolic value, tagged form or unreadable
+    /// object.
     fn dispatch(&mut self, depth: usize) -> Result<Option<Form>, EdnError> {
         self.bump()?;
         Ok(Some(match self.peek()? {
-            None => return Err(self.cut()),
+            None => return Err(self.truncated()),
             Some(b'{') => Form::Set(self.items(b'}', depth)?),
             Some(b'_') => {
                 self.bump()?;
@@ -266,12 +264,12 @@ impl<R: BufRead> EdnReader<R> {
                 let name = self.token()?;
                 Form::Atom(Value::Other(format!("##{name}").into()))
             }
-            // A var, and what would be evaluated.
+            // A var quote or a read-eval.
             Some(b'\'' | b'=') => {
                 self.bump()?;
                 Form::Tagged("'".to_owned(), Box::new(self.required_form(depth)?))
             }
-            // A map whose keys are all of one namespace.
+            // A namespaced map.
             Some(b':') => {
                 let token = self.token()?;
                 let namespace = token.trim_start_matches(':');
@@ -299,7 +297,7 @@ impl<R: BufRead> EdnReader<R> {
         }))
     }
 
-    /// `#<…>`: anything up to a `>` that something else than a word follows.
+    /// Skips `#<…>`, up to a balanced `>` that is followed by a delimiter other than `(`.
     fn unreadable(&mut self) -> Result<Form, EdnError> {
         let mut depth = 0_usize;
         loop {
@@ -315,7 +313,7 @@ impl<R: BufRead> EdnReader<R> {
                 _ => {}
             }
         }
-        Ok(Form::Odd("an unreadable object (`#<…>`)".to_owned()))
+        Ok(Form::Unreadable("an unreadable object (`#<…>`)".to_owned()))
     }
 
     /// Characters up to the next delimiter.
@@ -328,9 +326,9 @@ impl<R: BufRead> EdnReader<R> {
             bytes.push(byte);
             self.bump()?;
         }
-        // A word that the end of the input touches may be a part of a longer one.
+        // A token that touches the end of the input may be truncated.
         if self.peek()?.is_none() {
-            return Err(self.cut());
+            return Err(self.truncated());
         }
         String::from_utf8(bytes).map_err(|_| self.malformed("a token that is not UTF-8"))
     }
@@ -346,7 +344,7 @@ impl<R: BufRead> EdnReader<R> {
             "false" => Form::Atom(Value::Bool(false)),
             _ if is_number => match decimal::of_edn(token) {
                 Some(number) => Form::Atom(number),
-                None => Form::Odd(format!("`{}` is not a number", token.escape_debug())),
+                None => Form::Unreadable(format!("`{}` is not a number", token.escape_debug())),
             },
             ":" => return Err(self.malformed("a `:` without a name")),
             // Keywords keep their colon, so that they equal no string and no symbol.
@@ -354,7 +352,7 @@ impl<R: BufRead> EdnReader<R> {
         })
     }
 
-    /// A character, under the one text that all its spellings share.
+    /// Parses a character literal into a canonical spelling.
     fn character(&mut self) -> Result<Form, EdnError> {
         self.bump()?;
         // The first character belongs to it even when it is a delimiter.
@@ -375,7 +373,7 @@ impl<R: BufRead> EdnReader<R> {
             ("return", _) => "\r".to_owned(),
             ("backspace", _) => "\u{8}".to_owned(),
             ("formfeed", _) => "\u{c}".to_owned(),
-            // Half of a surrogate pair is a character to Clojure, and has no other spelling.
+            // Clojure allows a lone surrogate as a character. It has no other spelling.
             (_, Some(("u", digits))) if digits.len() == 4 => {
                 by_number(digits, 16).unwrap_or_else(|| name.to_lowercase())
             }
@@ -389,7 +387,7 @@ impl<R: BufRead> EdnReader<R> {
         Ok(Form::Atom(Value::Other(format!("\\{shown}").into())))
     }
 
-    /// The bytes of a string after its opening quote, escapes as they are.
+    /// The raw bytes of a string after its opening quote, with escapes intact.
     fn quoted(&mut self) -> Result<Vec<u8>, EdnError> {
         let mut bytes = Vec::new();
         loop {
@@ -405,37 +403,33 @@ impl<R: BufRead> EdnReader<R> {
     fn string(&mut self) -> Result<Form, EdnError> {
         let raw = self.quoted()?;
         let Ok(text) = String::from_utf8(raw) else {
-            return Ok(Form::Odd("a string that is not UTF-8".to_owned()));
+            return Ok(Form::Unreadable("a string that is not UTF-8".to_owned()));
         };
         Ok(match text.contains('\\') {
             false => Form::Atom(Value::text(&text)),
             true => match unescaped(&text) {
                 Ok(text) => Form::Atom(Value::text(&text)),
-                Err(problem) => Form::Odd(problem),
+                Err(problem) => Form::Unreadable(problem),
             },
         })
     }
 }
 
-/// What ends a word.
 fn is_delimiter(byte: u8) -> bool {
     byte.is_ascii_whitespace() || b",()[]{}\";".contains(&byte)
 }
 
-/// Reads one form at the beginning of a text, and gives what follows it.
+/// Parses the first form of `text`, and returns it with the remaining bytes.
 ///
 /// # Errors
-/// What is wrong; `None` if the text ends inside the form.
-pub(super) fn one_form(text: &[u8]) -> Result<(Form, &[u8]), Option<String>> {
+/// A syntax error, or the text ends inside the form.
+pub(super) fn one_form(text: &[u8]) -> Result<(Form, &[u8]), EdnError> {
     let mut rest = text;
-    // Something must end a last word.
+    // The newline terminates a final token.
     let mut reader = EdnReader::new((&mut rest).chain(&b"\n"[..]), usize::MAX);
     let form = loop {
-        match reader.form(0) {
-            Ok(Some(form)) => break form,
-            Ok(None) => {}
-            Err(EdnError::Malformed(_, problem)) => return Err(Some(problem)),
-            Err(EdnError::Cut { .. } | EdnError::Io(_)) => return Err(None),
+        if let Some(form) = reader.form(0)? {
+            break form;
         }
     };
     Ok((form, rest))
@@ -456,7 +450,7 @@ mod tests {
         Ok(forms)
     }
 
-    /// The value of the one form that a text holds.
+    /// The value of a single form.
     fn value(text: &str) -> Value {
         let forms = read(format!("{{:v {text}}}\n").as_bytes());
         let mut forms = forms.unwrap_or_else(|error| panic!("{text}: {error:?}"));
@@ -501,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_clojure_prints_is_read() {
+    fn clojure_syntax_beyond_edn_is_parsed() {
         for odd in [
             "#object[java.net.Socket 0x4b1c1ea0 \"java.net.Socket@4b1c1ea0\"]",
             "#object[jepsen.core$fn__123 0x7 \"x\"]",
@@ -525,25 +519,25 @@ mod tests {
     }
 
     #[test]
-    fn a_form_is_read_from_the_beginning_of_a_text() {
+    fn one_form_returns_the_remaining_bytes() {
         let (form, rest) = one_form(b"[1 2]\t:timeout").unwrap();
         assert_eq!(
             (form.into_value().unwrap().to_string(), rest),
             ("[1,2]".to_owned(), &b"\t:timeout"[..])
         );
         assert_eq!(one_form(b"12").unwrap().1, b"");
-        assert_eq!(one_form(b"[1").unwrap_err(), None);
-        assert!(one_form(b"]").unwrap_err().is_some());
+        assert!(matches!(one_form(b"[1"), Err(EdnError::Truncated { .. })));
+        assert!(matches!(one_form(b"]"), Err(EdnError::Malformed(..))));
     }
 
     #[test]
-    fn lines_are_those_on_which_events_begin() {
+    fn an_event_has_the_line_on_which_it_starts() {
         let forms = read(b"\n[{:a 1\n :b 2}\n\n {:a 2}]\n").unwrap();
         assert_eq!(forms.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [2, 5]);
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_line() {
+    fn syntax_errors_name_their_line() {
         for (text, line, expected) in [
             ("{:a 1}\n{:a}\n", 2, "no value"),
             ("[{:a 1}]\n{:a 1}\n", 2, "after the end"),
@@ -559,7 +553,7 @@ mod tests {
         }
         assert!(matches!(
             read(b"{:a 1}\n{:a [1"),
-            Err(EdnError::Cut { began: 2, ends_with_newline: false })
+            Err(EdnError::Truncated { began: 2, ends_with_newline: false })
         ));
     }
 
@@ -577,12 +571,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = read(&bytes);
         }
 
         #[test]
-        fn no_brackets_panic(text in "[\\[\\](){}#_:\"\\\\^'0-9a-eNM/+. ,;\n-]{0,80}") {
+        fn arbitrary_syntax_does_not_panic(text in "[\\[\\](){}#_:\"\\\\^'0-9a-eNM/+. ,;\n-]{0,80}") {
             let _ = read(text.as_bytes());
         }
     }

@@ -1,4 +1,4 @@
-//! An event as it stands in EDN.
+//! The EDN history format: converts top-level maps to events.
 
 use std::borrow::Cow;
 use std::io::{self, BufReader};
@@ -7,32 +7,31 @@ use checker::history::EventKind;
 use checker::value::Value;
 
 use super::edn::{EdnError, EdnReader};
+use super::event_reader::{EventReader, Parsed, ReadError, not_closed};
 use super::fields::{
-    ANONYMOUS, Fields, Named, TXN, Whose, is_transaction, kind_of, may_be_unnamed, process_in_text,
-    process_of_client,
+    ANONYMOUS, Fields, KeyedValue, ParsedEvent, TXN, is_transaction, kind_of, may_be_unnamed,
+    process_in_text, process_of_client,
 };
 use super::form::Form;
 use super::format::{Content, Format, Source};
 use super::jsonl::NO_PROCESS;
 use super::observed;
-use super::steps::{Step, Steps, Wrong, not_closed};
 use crate::lines::LINE_BYTES_MAX;
 
-/// What a top-level form should be.
-const WANTED: &str = "an event is a map such as {:process 0, :type :invoke, :f :read, :value nil}";
+/// The hint that ends an error message.
+const HINT: &str = "an event is a map such as {:process 0, :type :invoke, :f :read, :value nil}";
 
-/// Histories in EDN.
 struct Edn;
 
-/// EDN, by the beginning of a file that is no JSON.
+/// Recognises EDN by its first character. JSON must have been ruled out.
 pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
     let first = start.trim_ascii_start().first()?;
     b"{[(#;".contains(first).then(|| Box::new(Edn) as Box<dyn Format>)
 }
 
 impl Format for Edn {
-    fn steps(&self, source: Source) -> io::Result<Box<dyn Steps>> {
-        // Forms are read byte by byte, for which a source behind several layers is too slow.
+    fn events(&self, source: Source) -> io::Result<Box<dyn EventReader>> {
+        // The parser reads byte by byte, which is too slow through the boxed source.
         Ok(Box::new(EdnReader::new(BufReader::new(source), LINE_BYTES_MAX)))
     }
 
@@ -42,10 +41,12 @@ impl Format for Edn {
 
     fn content(&self, start: &[u8]) -> Content {
         match EdnReader::new(start, LINE_BYTES_MAX).next_form() {
-            Ok(Some((_, form))) if has_a_field(&form) => Content::History,
+            Ok(Some((_, form))) if has_event_field(&form) => Content::History,
             Ok(Some(_)) => Content::SomethingElse,
-            // The results of a test are one map, mostly longer than what is looked at.
-            Err(EdnError::Cut { .. }) if memchr::memmem::find(start, b":valid?").is_some() => {
+            // Jepsen's results.edn is one map, usually longer than the sniffed prefix.
+            Err(EdnError::Truncated { .. })
+                if memchr::memmem::find(start, b":valid?").is_some() =>
+            {
                 Content::SomethingElse
             }
             Ok(None) | Err(_) => Content::Unclear,
@@ -53,29 +54,29 @@ impl Format for Edn {
     }
 }
 
-impl Steps for EdnReader<BufReader<Source>> {
-    fn next(&mut self) -> Result<Step, Wrong> {
+impl EventReader for EdnReader<BufReader<Source>> {
+    fn next(&mut self) -> Result<Parsed, ReadError> {
         match self.next_form() {
-            Ok(None) => Ok(Step::End),
+            Ok(None) => Ok(Parsed::End),
             Ok(Some((line, form))) => match event(form) {
-                Ok(event) => Ok(Step::Event(line, event)),
-                Err(problem) => Err(Wrong::At(line, problem)),
+                Ok(event) => Ok(Parsed::Event(line, event)),
+                Err(problem) => Err(ReadError::Malformed(line, problem)),
             },
-            Err(EdnError::Cut { began, ends_with_newline: false }) => Ok(Step::Torn(began)),
-            Err(EdnError::Cut { began, .. }) => Err(not_closed(began)),
-            Err(EdnError::Malformed(line, problem)) => Err(Wrong::At(line, problem)),
-            Err(EdnError::Io(error)) => Err(Wrong::Io(error)),
+            Err(EdnError::Truncated { began, ends_with_newline: false }) => Ok(Parsed::Torn(began)),
+            Err(EdnError::Truncated { began, .. }) => Err(not_closed(began)),
+            Err(EdnError::Malformed(line, problem)) => Err(ReadError::Malformed(line, problem)),
+            Err(EdnError::Io(error)) => Err(ReadError::Io(error)),
         }
     }
 }
 
-/// The event that a map is.
+/// Converts a map to an event.
 ///
 /// # Errors
-/// What is wrong with it. What is not judged is not looked at.
-pub(super) fn event(form: Form) -> Result<Whose<'static>, String> {
+/// It is not a valid event. Fields that no checker reads are not validated.
+pub(super) fn event(form: Form) -> Result<ParsedEvent<'static>, String> {
     let Form::Map(entries) = form.untagged() else {
-        return Err(format!("not a map; {WANTED}"));
+        return Err(format!("not a map; {HINT}"));
     };
     let (mut fields, mut client) = (EventForm::default(), None);
     for (key, value) in entries {
@@ -96,21 +97,21 @@ pub(super) fn event(form: Form) -> Result<Whose<'static>, String> {
         let number = client.as_ref().and_then(Form::as_name).and_then(process_of_client);
         fields.process = number.map(|number| Form::Atom(Value::Int(number))).or(client);
     }
-    fields.checked()
+    fields.validate()
 }
 
-/// Whether a form is a map with a field that events have.
-fn has_a_field(form: &Form) -> bool {
+/// Whether a form is a map with at least one event field.
+fn has_event_field(form: &Form) -> bool {
     match form {
         Form::Map(entries) => {
             entries.iter().any(|(key, _)| matches!(key.as_name(), Some("process" | "type" | "f")))
         }
-        Form::Tagged(_, form) => has_a_field(form),
+        Form::Tagged(_, form) => has_event_field(form),
         _ => false,
     }
 }
 
-/// The fields of an event.
+/// The unvalidated fields of an event.
 #[derive(Debug, Default)]
 pub(super) struct EventForm {
     pub process: Option<Form>,
@@ -123,11 +124,11 @@ pub(super) struct EventForm {
 }
 
 impl EventForm {
-    /// The fields in the types that they should have.
-    pub fn checked(self) -> Result<Whose<'static>, String> {
-        let nothing = Form::Atom(Value::Null);
+    /// Validates the fields and converts their types.
+    pub fn validate(self) -> Result<ParsedEvent<'static>, String> {
+        let null = Form::Atom(Value::Null);
         if self.kind.is_none() && self.process.is_none() && self.f.is_none() {
-            return Err(format!("a map without any field of an event; {WANTED}"));
+            return Err(format!("a map without any field of an event; {HINT}"));
         }
         let word = self.kind.as_ref().and_then(Form::as_name);
         let kind = match word {
@@ -135,21 +136,21 @@ impl EventForm {
                 .ok_or_else(|| format!("`type` is {word}, not one of invoke, ok, fail, info"))?,
             None => return Err("`type` is missing: invoke, ok, fail or info".to_owned()),
         };
-        let given = || {
+        let value_or_null = || {
             let value = self.value.clone().and_then(|value| value.into_value().ok());
             value.unwrap_or(Value::Null)
         };
-        let process = match self.process.as_ref().unwrap_or(&nothing) {
+        let process = match self.process.as_ref().unwrap_or(&null) {
             Form::Atom(Value::Int(process)) => *process,
-            Form::Atom(Value::Null) if is_transaction(&given()) => ANONYMOUS,
-            // A note that belongs to no process.
+            Form::Atom(Value::Null) if is_transaction(&value_or_null()) => ANONYMOUS,
+            // An `info` without a process is an annotation.
             Form::Atom(Value::Null) if kind == EventKind::Info => {
-                return Ok(Whose::Named { kind: None });
+                return Ok(ParsedEvent::Named { kind: None });
             }
             Form::Atom(Value::Null) => return Err(NO_PROCESS.to_owned()),
             other => match (other.as_name().map(|name| process_in_text(name).ok_or(name)), other) {
                 (Some(Ok(process)), _) => process,
-                (Some(Err(name)), _) => return Ok(Whose::named(name.as_bytes(), Some(kind))),
+                (Some(Err(name)), _) => return Ok(ParsedEvent::named(name.as_bytes(), Some(kind))),
                 (None, odd) => {
                     let odd = odd.clone().into_value().map_or_else(|odd| odd, |it| it.to_string());
                     return Err(format!("`process` is {odd}, neither an integer nor a name"));
@@ -158,17 +159,17 @@ impl EventForm {
         };
         let f = match self.f.as_ref().and_then(Form::as_name) {
             Some(f) => f.to_owned(),
-            None if may_be_unnamed(kind, &given()) => TXN.to_owned(),
+            None if may_be_unnamed(kind, &value_or_null()) => TXN.to_owned(),
             None => return Err("`f` is missing: the operation's name, such as :read".to_owned()),
         };
         let key = self.key.map(Form::into_value).transpose();
         let key = key.map_err(|problem| format!("`key` is {problem}"))?;
         let key = key.filter(|key| *key != Value::Null);
-        let value = self.value.unwrap_or(nothing);
+        let value = self.value.unwrap_or(null);
         let named = match &value {
             Form::Map(entries) if key.is_none() => {
                 let fields = entries.iter().map(|(name, value)| (name.as_name(), value));
-                Named::of(fields, kind, |form| form.clone().into_value().ok())
+                KeyedValue::of(fields, kind, |form| form.clone().into_value().ok())
             }
             _ => None,
         };
@@ -177,14 +178,14 @@ impl EventForm {
             EventKind::Invoke | EventKind::Ok => {
                 value.map_err(|problem| format!("`value` is {problem}"))?
             }
-            // What stands here is an error as often as a value, and is not judged.
+            // This field often holds an error instead, and no checker reads it.
             EventKind::Fail | EventKind::Info => value.unwrap_or(Value::Null),
         };
         let time_ns = match self.time {
             Some(Form::Atom(Value::Int(time))) => u64::try_from(time).ok(),
             _ => None,
         };
-        Ok(Whose::Client(Fields {
+        Ok(ParsedEvent::Client(Fields {
             process,
             kind,
             f: Cow::Owned(f),

@@ -1,11 +1,11 @@
-//! A parser for the lines that histories are made of: one object with the fields of an event,
-//! scalar or list values, no escapes.
+//! The fast path for JSON Lines: one flat object with scalar or list values and no escapes.
 //!
-//! It reads a line once, copies nothing but the texts that the event keeps, and never guesses: at
-//! the first thing that is not plain (an escape, a float, a large number, an object as a value, a
-//! field twice, anything that might be an error) it says [`Fast::Unusual`], and serde_json reads
-//! the line instead, with all its errors. What it accepts means exactly what serde_json makes of
-//! it, which a property test holds.
+//! It makes a single pass and copies only the strings that the event keeps. On anything else (an
+//! escape, a float, a large number, a nested object, a duplicate field, a possible error) it
+//! returns [`Fast::Fallback`], and serde_json parses the line instead.
+//!
+//! Invariant: a line that it accepts yields the same event as with serde_json. A property test in
+//! `tests/parsing.rs` checks this.
 
 use std::borrow::Cow;
 
@@ -13,74 +13,72 @@ use checker::history::EventKind;
 use checker::transactions::PlainEvents;
 use checker::value::Value;
 
-use super::fields::{Fields, TXN, Whose, kind_of, may_be_unnamed};
-use super::intern::Intern;
+use super::fields::{Fields, ParsedEvent, TXN, kind_of, may_be_unnamed};
+use super::intern::Interner;
 use super::limits::NESTING_MAX;
 use super::observed;
 
-/// What became of a line.
 #[derive(Debug)]
 pub(super) enum Fast<'a> {
-    Event(Whose<'a>),
-    /// To be read by serde_json.
-    Unusual,
+    Event(ParsedEvent<'a>),
+    /// The line must be parsed by serde_json.
+    Fallback,
 }
 
 /// Longest run of digits that always fits 64 bits.
 const DIGITS_MAX: usize = 18;
 
 /// Reads a line, without its newline.
-pub(super) fn parse<'a>(line: &'a [u8], intern: &mut Intern) -> Fast<'a> {
+pub(super) fn parse<'a>(line: &'a [u8], intern: &mut Interner) -> Fast<'a> {
     intern.items.clear();
-    Parser { rest: line, intern }.line().unwrap_or(Fast::Unusual)
+    Parser { rest: line, intern }.line().unwrap_or(Fast::Fallback)
 }
 
-/// Reads a transaction on lists whose keys and values are integers, and adds it to `events`; `None` for
-/// anything else, which may have left steps there.
+/// Parses a list-append transaction with integer keys and values into `events`. Returns `None` for
+/// any other line, possibly after adding some of its micro-operations.
 pub(super) fn transaction(
     line: &[u8],
     number: u64,
-    intern: &mut Intern,
+    intern: &mut Interner,
     events: &mut PlainEvents,
 ) -> Option<()> {
     Parser { rest: line, intern }.transaction(number, events)
 }
 
-/// Bytes at the beginning, eight at a time, that neither end a string nor are odd in one.
+/// The length of a prefix without quotes, backslashes, control characters and non-ASCII bytes.
+/// Scans eight bytes at a time (SWAR), and leaves a shorter tail to the caller.
 fn plain_length(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::MAX / 0xff;
     const HIGH: u64 = ONES << 7;
     let mut length = 0;
     while let Some(eight) = bytes[length..].first_chunk::<8>() {
         let word = u64::from_le_bytes(*eight);
-        // The lowest byte that a difference marks is truly one below the bound; what it marks above
-        // that may be a borrow, and is not looked at.
+        // The lowest flagged byte is always below the bound. Higher flags may be caused by a
+        // borrow, and are ignored.
         let below = |word: u64, bound: u64| word.wrapping_sub(ONES * bound) & !word & HIGH;
         let quote = below(word ^ (ONES * u64::from(b'"')), 1);
         let backslash = below(word ^ (ONES * u64::from(b'\\')), 1);
-        let odd = quote | backslash | below(word, 0x20) | (word & HIGH);
-        if odd != 0 {
-            return length + (odd.trailing_zeros() / 8) as usize;
+        let special = quote | backslash | below(word, 0x20) | (word & HIGH);
+        if special != 0 {
+            return length + (special.trailing_zeros() / 8) as usize;
         }
         length += 8;
     }
     length
 }
 
-/// How many digits eight bytes begin with, and the number that these are.
+/// The count and value of the leading decimal digits in eight bytes (SWAR).
 fn leading_digits(bytes: [u8; 8]) -> (usize, i64) {
     const ONES: u64 = u64::MAX / 0xff;
-    // A digit's byte becomes its value, and any other byte more than 9.
+    // Maps a digit to its value, and any other byte to more than 9.
     let values = u64::from_le_bytes(bytes) ^ (ONES * u64::from(b'0'));
-    // Marks bytes of more than 9. What it marks above the first of them may be a carry, and is not
-    // looked at.
+    // Flags bytes above 9. Flags after the first may be caused by a carry, and are ignored.
     let others = (values.wrapping_add(ONES * (0x80 - 10)) | values) & (ONES << 7);
     let length = (others.trailing_zeros() / 8) as usize;
     if length == 0 {
         return (0, 0);
     }
-    // Zeros in front instead of what follows. Then neighbours are joined: digits to pairs, pairs to
-    // fours, and fours to the number.
+    // Left-pads the digits with zeros, then merges adjacent lanes of 1, 2 and 4 digits.
     let digits = values << (64 - 8 * length);
     let pairs = (digits * 10 + (digits >> 8)) & 0x00ff_00ff_00ff_00ff;
     let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_ffff_0000_ffff;
@@ -90,10 +88,10 @@ fn leading_digits(bytes: [u8; 8]) -> (usize, i64) {
 
 struct Parser<'a, 'i> {
     rest: &'a [u8],
-    intern: &'i mut Intern,
+    intern: &'i mut Interner,
 }
 
-/// The judged fields, as bits: each may come once.
+/// The fields that checkers read, as bit flags to detect duplicates.
 #[derive(Clone, Copy)]
 enum Field {
     Process = 1,
@@ -106,7 +104,7 @@ enum Field {
 }
 
 impl<'a> Parser<'a, '_> {
-    /// `None` for what is unusual.
+    /// `None` if the line needs the fallback.
     fn line(mut self) -> Option<Fast<'a>> {
         let mut process = None;
         let mut process_name = None;
@@ -118,15 +116,15 @@ impl<'a> Parser<'a, '_> {
         let mut failure = None;
         let mut seen = 0;
 
-        self.blank();
+        self.skip_blanks();
         self.expect(b'{')?;
         loop {
-            self.blank();
+            self.skip_blanks();
             let name = self.name()?;
-            self.blank();
+            self.skip_blanks();
             let Some(field) = name else {
                 self.skip(0)?;
-                if self.is_last()? {
+                if self.ends_object()? {
                     break;
                 }
                 continue;
@@ -138,7 +136,7 @@ impl<'a> Parser<'a, '_> {
             match field {
                 Field::Process if self.peek()? == b'"' => {
                     let name = self.string()?;
-                    // It may be a number.
+                    // The string may hold a number.
                     if !name.first()?.is_ascii_alphabetic() {
                         return None;
                     }
@@ -153,39 +151,38 @@ impl<'a> Parser<'a, '_> {
                 Field::Error if self.peek()? == b'"' => failure = observed::by_name(self.text()?),
                 Field::Error => failure = observed::in_value(&self.value(0)?),
             }
-            if self.is_last()? {
+            if self.ends_object()? {
                 break;
             }
         }
-        self.blank();
+        self.skip_blanks();
         if !self.rest.is_empty() {
             return None;
         }
         if let Some(name) = process_name {
-            return Some(Fast::Event(Whose::named(name, kind)));
+            return Some(Fast::Event(ParsedEvent::named(name, kind)));
         }
-        Some(Fast::Event(Whose::Client(Fields {
+        Some(Fast::Event(ParsedEvent::Client(Fields {
             process: process?,
             kind: kind?,
             f: Cow::Borrowed(f.or_else(|| may_be_unnamed(kind?, &value).then_some(TXN))?),
             time_ns: time_ns.and_then(|time| u64::try_from(time).ok()),
             key: (key != Value::Null).then_some(key),
-            // Objects as values are not read here.
+            // Objects as values take the fallback.
             named: None,
             value,
             failure,
         })))
     }
 
-    /// The fields of a transaction.
     fn transaction(mut self, line: u64, events: &mut PlainEvents) -> Option<()> {
         let (mut process, mut kind, mut seen) = (None, None, 0);
-        self.blank();
+        self.skip_blanks();
         self.expect(b'{')?;
         loop {
-            self.blank();
+            self.skip_blanks();
             let name = self.name()?;
-            self.blank();
+            self.skip_blanks();
             if let Some(field) = name {
                 if seen & field as u32 != 0 {
                     return None;
@@ -199,11 +196,11 @@ impl<'a> Parser<'a, '_> {
                 Some(Field::Key) => return None,
                 Some(Field::F | Field::Time | Field::Error) | None => self.skip(0)?,
             }
-            if self.is_last()? {
+            if self.ends_object()? {
                 break;
             }
         }
-        self.blank();
+        self.skip_blanks();
         if !self.rest.is_empty() || seen & Field::Value as u32 == 0 {
             return None;
         }
@@ -211,17 +208,17 @@ impl<'a> Parser<'a, '_> {
         Some(())
     }
 
-    /// The steps of a transaction: `[["append",1,2],["r",1,null]]`.
+    /// Parses micro-operations: `[["append",1,2],["r",1,null]]`.
     fn steps(&mut self, events: &mut PlainEvents) -> Option<()> {
         self.expect(b'[')?;
-        self.blank();
+        self.skip_blanks();
         if self.peek()? == b']' {
             return self.expect(b']');
         }
         loop {
-            self.blank();
+            self.skip_blanks();
             self.expect(b'[')?;
-            self.blank();
+            self.skip_blanks();
             let is_append = match self.string()? {
                 b"append" => true,
                 b"r" => false,
@@ -241,33 +238,32 @@ impl<'a> Parser<'a, '_> {
                     self.integers(&mut |item| events.item(item))?;
                 }
             }
-            self.blank();
+            self.skip_blanks();
             self.expect(b']')?;
-            if self.is_end()? {
+            if self.ends_list()? {
                 return Some(());
             }
         }
     }
 
-    /// A list of integers.
     fn integers(&mut self, take: &mut impl FnMut(i64)) -> Option<()> {
         self.expect(b'[')?;
-        self.blank();
+        self.skip_blanks();
         if self.peek()? == b']' {
             return self.expect(b']');
         }
         loop {
-            self.blank();
+            self.skip_blanks();
             take(self.integer()?);
-            if self.is_end()? {
+            if self.ends_list()? {
                 return Some(());
             }
         }
     }
 
-    /// Whether a list ends here, rather than going on with a comma.
-    fn is_end(&mut self) -> Option<bool> {
-        self.blank();
+    /// Consumes a `,` or `]`, and returns whether the list ends.
+    fn ends_list(&mut self) -> Option<bool> {
+        self.skip_blanks();
         let (first, rest) = self.rest.split_first()?;
         self.rest = rest;
         match first {
@@ -278,15 +274,15 @@ impl<'a> Parser<'a, '_> {
     }
 
     fn comma(&mut self) -> Option<()> {
-        self.blank();
+        self.skip_blanks();
         self.expect(b',')?;
-        self.blank();
+        self.skip_blanks();
         Some(())
     }
 
-    /// A field's name and the colon behind it; `Some(None)` for a field that is not judged.
+    /// Parses a field name and its colon; `Some(None)` for an ignored field.
     ///
-    /// Most lines have them without blanks between: compared as whole words, names cost little.
+    /// The colon usually follows without white space, so one prefix comparison suffices.
     fn name(&mut self) -> Option<Option<Field>> {
         let (word, field): (&[u8], _) = match self.rest {
             [_, b'p', ..] => (br#""process":"#, Some(Field::Process)),
@@ -302,7 +298,7 @@ impl<'a> Parser<'a, '_> {
             return Some(field);
         }
         let name = self.string()?;
-        self.blank();
+        self.skip_blanks();
         self.expect(b':')?;
         Some(match name {
             b"process" => Some(Field::Process),
@@ -312,12 +308,11 @@ impl<'a> Parser<'a, '_> {
             b"key" => Some(Field::Key),
             b"value" => Some(Field::Value),
             b"error" => Some(Field::Error),
-            // Another name may hide one of these only behind an escape, and those are unusual.
+            // A known name could be disguised only by an escape, and escapes take the fallback.
             _ => None,
         })
     }
 
-    /// What an event says of its operation.
     fn kind(&mut self) -> Option<EventKind> {
         for (word, kind) in [(&br#""invoke""#[..], EventKind::Invoke), (br#""ok""#, EventKind::Ok)]
         {
@@ -342,16 +337,15 @@ impl<'a> Parser<'a, '_> {
         Some(())
     }
 
-    /// Skips blanks between tokens.
-    fn blank(&mut self) {
+    fn skip_blanks(&mut self) {
         while let [b' ' | b'\t', rest @ ..] = self.rest {
             self.rest = rest;
         }
     }
 
-    /// Whether the object ends here, rather than going on with a comma.
-    fn is_last(&mut self) -> Option<bool> {
-        self.blank();
+    /// Consumes a `,` or `}`, and returns whether the object ends.
+    fn ends_object(&mut self) -> Option<bool> {
+        self.skip_blanks();
         let (first, rest) = self.rest.split_first()?;
         self.rest = rest;
         match first {
@@ -361,7 +355,7 @@ impl<'a> Parser<'a, '_> {
         }
     }
 
-    /// A string without escapes, as its bytes, which are UTF-8.
+    /// The bytes of a valid UTF-8 string without escapes.
     fn string(&mut self) -> Option<&'a [u8]> {
         self.expect(b'"')?;
         let mut at = 0;
@@ -378,8 +372,7 @@ impl<'a> Parser<'a, '_> {
         }
         let (text, rest) = (&self.rest[..at], &self.rest[at + 1..]);
         self.rest = rest;
-        // Of unknown fields serde_json need not look at the encoding: what is not UTF-8 is left
-        // to it.
+        // serde_json may accept invalid UTF-8 in an ignored field, so it must decide.
         (is_ascii || std::str::from_utf8(text).is_ok()).then_some(text)
     }
 
@@ -387,9 +380,9 @@ impl<'a> Parser<'a, '_> {
         std::str::from_utf8(self.string()?).ok()
     }
 
-    /// An integer of a size that fits. What follows must end it.
+    /// Parses an integer. The caller validates the byte that follows.
     fn integer(&mut self) -> Option<i64> {
-        // Most have few digits.
+        // Fast path: non-negative, with fewer than eight digits.
         if let Some(eight) = self.rest.first_chunk::<8>()
             && let (length @ 1..8, number) = leading_digits(*eight)
             && (eight[0] != b'0' || length == 1)
@@ -401,7 +394,7 @@ impl<'a> Parser<'a, '_> {
         self.any_integer()
     }
 
-    /// The same, also of many digits, below zero or at the end of a line.
+    /// Also handles long and negative integers, and those near the end of the line.
     fn any_integer(&mut self) -> Option<i64> {
         let digits = match self.rest {
             [b'-', digits @ ..] => digits,
@@ -420,10 +413,10 @@ impl<'a> Parser<'a, '_> {
             number = number * 10 + i64::from(digit - b'0');
             length += 1;
         }
-        // No number begins with a zero but zero, and a negative zero is a float to serde_json.
-        let is_odd = digits.first() == Some(&b'0') && (length > 1 || is_negative);
-        let goes_on = matches!(digits.get(length), Some(b'.' | b'e' | b'E'));
-        if length == 0 || is_odd || goes_on {
+        // JSON forbids leading zeros, and serde_json parses `-0` as a float.
+        let has_leading_zero = digits.first() == Some(&b'0') && (length > 1 || is_negative);
+        let is_float = matches!(digits.get(length), Some(b'.' | b'e' | b'E'));
+        if length == 0 || has_leading_zero || is_float {
             return None;
         }
         self.rest = &digits[length..];
@@ -435,7 +428,7 @@ impl<'a> Parser<'a, '_> {
         Some(value)
     }
 
-    /// A value that is no object, `depth` lists down.
+    /// Parses any value but an object, at nesting level `depth`.
     fn value(&mut self, depth: usize) -> Option<Value> {
         match self.peek()? {
             b'"' => {
@@ -451,22 +444,22 @@ impl<'a> Parser<'a, '_> {
     }
 
     fn list(&mut self, depth: usize) -> Option<Value> {
-        // The object around it is a level too.
+        // The enclosing object counts as a level.
         if depth + 2 > NESTING_MAX {
             return None;
         }
         self.expect(b'[')?;
-        self.blank();
+        self.skip_blanks();
         if self.peek()? == b']' {
             self.expect(b']')?;
             return Some(Value::List([].into()));
         }
         let begin = self.intern.items.len();
         loop {
-            self.blank();
+            self.skip_blanks();
             let item = self.value(depth + 1)?;
             self.intern.items.push(item);
-            self.blank();
+            self.skip_blanks();
             let (first, rest) = self.rest.split_first()?;
             self.rest = rest;
             match first {
@@ -478,7 +471,7 @@ impl<'a> Parser<'a, '_> {
         Some(Value::List(self.intern.items.drain(begin..).collect()))
     }
 
-    /// Skips a value of a field that is not judged.
+    /// Skips the value of an ignored field.
     fn skip(&mut self, depth: usize) -> Option<()> {
         match self.peek()? {
             b'"' => self.string().map(drop),
@@ -487,14 +480,14 @@ impl<'a> Parser<'a, '_> {
                     return None;
                 }
                 self.expect(b'[')?;
-                self.blank();
+                self.skip_blanks();
                 if self.peek()? == b']' {
                     return self.expect(b']');
                 }
                 loop {
-                    self.blank();
+                    self.skip_blanks();
                     self.skip(depth + 1)?;
-                    self.blank();
+                    self.skip_blanks();
                     let (first, rest) = self.rest.split_first()?;
                     self.rest = rest;
                     match first {
@@ -530,19 +523,19 @@ mod tests {
             assert_eq!(leading_digits(bytes), expected, "{text}");
         }
         let integer =
-            |text: &str| Parser { rest: text.as_bytes(), intern: &mut Intern::new() }.integer();
+            |text: &str| Parser { rest: text.as_bytes(), intern: &mut Interner::new() }.integer();
         for number in [0, 7, 12_345_678, 123_456_789, -9_876_543_210, 999_999_999_999_999_999] {
             for end in ["", "}", ",\"value\":null}"] {
                 assert_eq!(integer(&format!("{number}{end}")), Some(number), "{number}{end}");
             }
         }
-        for odd in ["1234567890123456789", "01", "-0", "1.5,       ", "12345678e5", "-", "x"] {
-            assert_eq!(integer(odd), None, "{odd}");
+        for special in ["1234567890123456789", "01", "-0", "1.5,       ", "12345678e5", "-", "x"] {
+            assert_eq!(integer(special), None, "{special}");
         }
     }
 
     #[test]
-    fn the_lines_of_histories_are_not_unusual() {
+    fn typical_lines_take_the_fast_path() {
         for line in [
             r#"{"index":0,"time":12,"process":3,"type":"invoke","f":"write","key":"k1","value":7,"client":"c3","msg_ids":[41]}"#,
             r#"{"index":2,"time":5,"process":3,"type":"info","f":"write","key":"k1","value":7,"error":"timeout","msg_ids":[41,42],"node":"n2"}"#,
@@ -550,12 +543,12 @@ mod tests {
             r#"{"process":0,"type":"ok","f":"txn","value":[["read","x",1],["write","y",-5]]}"#,
             r#"{"process":0,"type":"ok","f":"get","value":"é"}"#,
         ] {
-            let parsed = parse(line.as_bytes(), &mut Intern::new());
-            assert!(matches!(parsed, Fast::Event(Whose::Client(_))), "{line}: {parsed:?}");
+            let parsed = parse(line.as_bytes(), &mut Interner::new());
+            assert!(matches!(parsed, Fast::Event(ParsedEvent::Client(_))), "{line}: {parsed:?}");
         }
         let nemesis =
             br#"{"index":1,"time":5,"process":"nemesis","type":"info","f":"kill","value":null}"#;
-        let parsed = parse(nemesis, &mut Intern::new());
-        assert!(matches!(parsed, Fast::Event(Whose::Named { kind: None })), "{parsed:?}");
+        let parsed = parse(nemesis, &mut Interner::new());
+        assert!(matches!(parsed, Fast::Event(ParsedEvent::Named { kind: None })), "{parsed:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! The fields of an event, from whatever form they were read, and the event that they make.
+//! The fields of an event, independent of the file format.
 
 use std::borrow::Cow;
 
@@ -7,61 +7,60 @@ use checker::value::Value;
 
 use super::observed::Observed;
 
-/// What an event says.
+/// A client's event, before its key is extracted from its value.
 #[derive(Debug, PartialEq)]
 pub(super) struct Fields<'a> {
     pub process: i64,
     pub kind: EventKind,
     pub f: Cow<'a, str>,
-    /// When, where it is a whole number of nanoseconds.
+    /// Present if the time is a non-negative integer.
     pub time_ns: Option<u64>,
-    /// `None` also where it is null.
+    /// `None` if absent or null.
     pub key: Option<Value>,
-    /// The key and the value that `value` consists of, if its fields have such names.
-    pub named: Option<Box<Named>>,
+    /// Present if `value` is an object such as `{"key": "x", "value": 1}`.
+    pub named: Option<Box<KeyedValue>>,
     pub value: Value,
-    /// What the error says of the state, if anything. Nothing else in an error is judged.
+    /// The state that the error reveals, if any. The rest of the error is ignored.
     pub failure: Option<Observed>,
 }
 
-/// An event, by whose it is.
+/// An event, classified by its process.
 #[derive(Debug, PartialEq)]
-pub(super) enum Whose<'a> {
-    /// A client's: its process is an integer.
+pub(super) enum ParsedEvent<'a> {
+    /// The process is an integer.
     Client(Fields<'a>),
-    /// That of a process by name, which is not judged.
+    /// The process is a name. No checker sees the event.
     Named {
-        /// `None` for the nemesis, which is no client.
+        /// `None` for the nemesis, which is not a client.
         kind: Option<EventKind>,
     },
 }
 
-impl<'a> Whose<'a> {
+impl<'a> ParsedEvent<'a> {
     /// An event of the process with this name.
-    pub fn named(name: &[u8], kind: Option<EventKind>) -> Whose<'a> {
+    pub fn named(name: &[u8], kind: Option<EventKind>) -> ParsedEvent<'a> {
         let is_nemesis = name.windows(7).any(|word| word.eq_ignore_ascii_case(b"nemesis"));
-        Whose::Named { kind: kind.filter(|_| !is_nemesis) }
+        ParsedEvent::Named { kind: kind.filter(|_| !is_nemesis) }
     }
 
-    /// The event, if a client's.
     pub fn client(self) -> Option<Fields<'a>> {
         match self {
-            Whose::Client(fields) => Some(fields),
-            Whose::Named { .. } => None,
+            ParsedEvent::Client(fields) => Some(fields),
+            ParsedEvent::Named { .. } => None,
         }
     }
 }
 
-/// An event, and its time for people and statistics: nothing is ordered by it.
+/// An event and its time. The time serves display and statistics, and does not order events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timed {
     /// The event.
     pub event: Event,
-    /// Nanoseconds since the run began, where the history says it in whole ones.
+    /// Nanoseconds since the run began, if the history gives an integer.
     pub time_ns: Option<u64>,
 }
 
-/// The kind of an event by its word, also in capitals or between blanks.
+/// Parses an event type, ignoring case and surrounding white space.
 pub(super) fn kind_of(word: &[u8]) -> Option<EventKind> {
     match word {
         b"invoke" => Some(EventKind::Invoke),
@@ -75,7 +74,7 @@ pub(super) fn kind_of(word: &[u8]) -> Option<EventKind> {
     }
 }
 
-/// The number of a client's process that is written as a text.
+/// Parses a process id that is written as a string.
 pub(super) fn process_in_text(text: &str) -> Option<i64> {
     text.trim().parse().ok()
 }
@@ -85,22 +84,21 @@ pub(super) fn process_of_client(name: &str) -> Option<i64> {
     name.strip_prefix('c')?.parse().ok()
 }
 
-/// Stands for the missing process of a transaction. With invocations all such are process 0; without
-/// them each is a process of its own.
+/// The placeholder for the missing process of a transaction. In a history with invocations it
+/// becomes process 0; otherwise each such transaction gets its own process.
 pub(super) const ANONYMOUS: i64 = i64::MIN;
 
 impl Fields<'_> {
-    /// The same without anything borrowed.
     pub fn owned(self) -> Fields<'static> {
         let Fields { process, kind, f, time_ns, key, named, value, failure } = self;
         Fields { process, kind, f: Cow::Owned(f.into_owned()), time_ns, key, named, value, failure }
     }
 }
 
-/// The name of transactions, which Elle's histories leave out.
+/// The default `f`, because Elle's histories omit it.
 pub(super) const TXN: &str = "txn";
 
-/// Whether an event of this value does without a name: it is a transaction, or ends something badly.
+/// Whether `f` may be absent: the event is a transaction, a `fail` or an `info`.
 pub(super) fn may_be_unnamed(kind: EventKind, value: &Value) -> bool {
     let is_empty = value.as_list().is_some_and(<[Value]>::is_empty);
     matches!(kind, EventKind::Fail | EventKind::Info) || is_empty || is_transaction(value)
@@ -117,60 +115,57 @@ pub fn is_transaction(value: &Value) -> bool {
     value.as_list().is_some_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
 }
 
-/// What such a value holds beside its key.
+/// The rest of a [`KeyedValue`], besides its key.
 #[derive(Debug, PartialEq)]
-pub(super) enum Given<T> {
-    Nothing,
+pub(super) enum Argument<T> {
+    Absent,
     One(T),
-    /// What a cas expects, and what it puts there.
+    /// The expected and new values of a cas.
     Pair(T, T),
 }
 
-impl<T> Given<T> {
-    /// As a value of the checker's; `None` if a part of it is none.
+impl<T> Argument<T> {
+    /// `None` if `convert` fails for any part.
     fn into_value(self, convert: impl Fn(T) -> Option<Value>) -> Option<Value> {
         Some(match self {
-            Given::Nothing => Value::Null,
-            Given::One(value) => convert(value)?,
-            Given::Pair(expected, new) => Value::list([convert(expected)?, convert(new)?]),
+            Argument::Absent => Value::Null,
+            Argument::One(value) => convert(value)?,
+            Argument::Pair(expected, new) => Value::list([convert(expected)?, convert(new)?]),
         })
     }
 }
 
-/// A value that may name its key. In another history such a value is a document that happens to have
-/// these fields; `KeyEvidence` tells which.
+/// An object value that may contain its key. It could also be a document that happens to have these
+/// fields; `KeyEvidence` decides for the whole history.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Named {
-    /// The key.
+pub(super) struct KeyedValue {
     pub key: Value,
-    /// What stands beside it.
     pub value: Value,
-    /// It has the two values of a compare-and-set.
+    /// `value` is the pair of a compare-and-set.
     pub is_cas: bool,
 }
 
-impl Named {
-    /// Of an event's value, by the names and values of its fields.
+impl KeyedValue {
+    /// Interprets the fields of an event's value.
     pub fn of<'a, T>(
         fields: impl Iterator<Item = (Option<&'a str>, T)>,
         kind: EventKind,
         convert: impl Fn(T) -> Option<Value>,
-    ) -> Option<Box<Named>> {
-        // What an operation of unknown outcome or a failed one carries may be anything.
+    ) -> Option<Box<KeyedValue>> {
+        // The value of an `info` or `fail` may be anything.
         if !matches!(kind, EventKind::Invoke | EventKind::Ok) {
             return None;
         }
         let (key, given) = parts(fields)?;
-        let is_cas = matches!(given, Given::Pair(..));
-        Some(Box::new(Named { key: convert(key)?, value: given.into_value(convert)?, is_cas }))
+        let is_cas = matches!(given, Argument::Pair(..));
+        Some(Box::new(KeyedValue { key: convert(key)?, value: given.into_value(convert)?, is_cas }))
     }
 }
 
-/// The key that the value of an event names, and what stands beside it; `None` for any other object,
-/// such as one with a field of another name.
+/// Splits an object into key and argument; `None` if it has no key, or any unknown field.
 pub(super) fn parts<'a, T>(
     fields: impl Iterator<Item = (Option<&'a str>, T)>,
-) -> Option<(T, Given<T>)> {
+) -> Option<(T, Argument<T>)> {
     let (mut key, mut value, mut expected, mut new) = (None, None, None, None);
     for (name, field) in fields {
         let place = match name? {
@@ -185,9 +180,9 @@ pub(super) fn parts<'a, T>(
         }
     }
     let given = match (value, expected, new) {
-        (None, None, None) => Given::Nothing,
-        (Some(value), None, None) => Given::One(value),
-        (None, Some(expected), Some(new)) => Given::Pair(expected, new),
+        (None, None, None) => Argument::Absent,
+        (Some(value), None, None) => Argument::One(value),
+        (None, Some(expected), Some(new)) => Argument::Pair(expected, new),
         _ => return None,
     };
     Some((key?, given))

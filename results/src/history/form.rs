@@ -1,4 +1,4 @@
-//! What EDN says, before it is compared: forms, and the values that they are.
+//! The EDN syntax tree, and its conversion to comparable values.
 
 use checker::value::Value;
 
@@ -6,27 +6,26 @@ use checker::value::Value;
 pub(super) enum Form {
     /// A scalar.
     Atom(Value),
-    /// What Clojure prints and EDN has no meaning for, such as `#<Object>`, with a problem in words.
-    /// It matters only where a value is judged.
-    Odd(String),
-    /// A vector or a list: these are equal if their items are.
+    /// Clojure output without a meaning in EDN, such as `#<Object>`. Holds the error to report if a
+    /// checker needs the value.
+    Unreadable(String),
+    /// A vector or a list, which EDN compares alike.
     List(Vec<Form>),
     Set(Vec<Form>),
     Map(Vec<(Form, Form)>),
-    /// A form with a tag.
     Tagged(String, Box<Form>),
 }
 
 impl Form {
-    /// As a value that is equal to others as EDN defines.
+    /// Converts to a value whose equality follows EDN's.
     ///
     /// # Errors
-    /// What is odd in it.
+    /// The form contains a [`Form::Unreadable`] or a malformed ordered map.
     pub fn into_value(self) -> Result<Value, String> {
         let all = |items: Vec<Form>| items.into_iter().map(Form::into_value);
         Ok(match self {
             Form::Atom(value) => value,
-            Form::Odd(problem) => return Err(problem),
+            Form::Unreadable(problem) => return Err(problem),
             Form::List(items) => Value::list(all(items).collect::<Result<Vec<_>, _>>()?),
             Form::Set(items) => Value::set(all(items).collect::<Result<Vec<_>, _>>()?),
             Form::Map(entries) => {
@@ -42,7 +41,7 @@ impl Form {
         })
     }
 
-    /// The name that a keyword, symbol or string is.
+    /// The text of a keyword, symbol or string.
     pub fn as_name(&self) -> Option<&str> {
         match self {
             Form::Atom(value) => value.as_name(),
@@ -50,7 +49,7 @@ impl Form {
         }
     }
 
-    /// The form without its tags, as a record is a map.
+    /// Strips tags, so that a record becomes a map.
     pub fn untagged(self) -> Form {
         match self {
             Form::Tagged(_, form) => form.untagged(),
@@ -61,8 +60,7 @@ impl Form {
 
 fn tagged(tag: &str, form: Form) -> Result<Value, String> {
     match (tag, form) {
-        // Collections that keep an order, and those of Jepsen's and Clojure's own, are equal to
-        // plain ones.
+        // Ordered collections, and Jepsen's and Clojure's own types, equal the plain ones.
         ("ordered/set", Form::List(items)) => Form::Set(items).into_value(),
         ("ordered/map", Form::List(pairs)) => {
             let pair = |pair| match pair {
@@ -84,9 +82,9 @@ fn tagged(tag: &str, form: Form) -> Result<Value, String> {
             let time = time.trim_end_matches(['Z', 'z']);
             let time = time.strip_suffix("-00:00").or(time.strip_suffix("+00:00")).unwrap_or(time);
             let time = match time.split_once('.') {
-                Some((whole, fraction)) => match fraction.trim_end_matches('0') {
-                    "" => whole.to_owned(),
-                    fraction => format!("{whole}.{fraction}"),
+                Some((seconds, fraction)) => match fraction.trim_end_matches('0') {
+                    "" => seconds.to_owned(),
+                    fraction => format!("{seconds}.{fraction}"),
                 },
                 None => time.to_owned(),
             };

@@ -2,57 +2,56 @@
 
 use std::io::{self, BufRead};
 
-use super::batch::{Pieces, Purpose};
-use super::steps::{Stepped, Steps};
+use super::batch::{BatchReader, Purpose};
+use super::event_reader::{Batcher, EventReader};
 
-/// A format of histories, as one file has it.
+/// The detected format of a file.
 pub(super) trait Format {
-    /// Reads events one by one.
+    /// A reader of single events.
     ///
     /// # Errors
     /// If the source cannot be read.
-    fn steps(&self, source: Source) -> io::Result<Box<dyn Steps>>;
+    fn events(&self, source: Source) -> io::Result<Box<dyn EventReader>>;
 
-    /// Reads events by the piece.
+    /// A reader of batches.
     ///
     /// # Errors
     /// If the source cannot be read.
-    fn pieces(&self, source: Source, purpose: Purpose) -> io::Result<Box<dyn Pieces>> {
-        Ok(Box::new(Stepped::new(self.steps(source)?, purpose)))
+    fn batches(&self, source: Source, purpose: Purpose) -> io::Result<Box<dyn BatchReader>> {
+        Ok(Box::new(Batcher::new(self.events(source)?, purpose)))
     }
 
-    /// Whether keys have a field of their own, so that no value has to be searched for them.
+    /// Whether keys always have their own field, so that key detection can be skipped.
     fn has_key_fields(&self) -> bool {
         false
     }
 
-    /// Whether the keys of a history lie in its values when every value may be `[key, value]`. Where
-    /// this is `false`, one value has to show it.
+    /// Whether values are taken as `[key, value]` if all of them are pairs. Otherwise an
+    /// unambiguous invocation is required.
     fn are_pairs_keys(&self) -> bool {
         false
     }
 
-    /// Whether events come in the order of their times instead of their lines.
+    /// Whether events are yielded in time order instead of line order.
     fn is_sorted_by_time(&self) -> bool {
         false
     }
 
-    /// What a file that begins so holds.
+    /// Classifies a file of this format by its first bytes.
     fn content(&self, _start: &[u8]) -> Content {
         Content::History
     }
 }
 
-/// What a file is, as its beginning shows.
+/// The classification of a file by its first bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
     /// A history: its first event or operation can be read.
     History,
-    /// Text of such a form, but plainly no history.
+    /// Valid JSON or EDN, but clearly not a history.
     SomethingElse,
-    /// Nothing tells: it may be a history that is damaged.
+    /// Undecided: it may be a corrupt history.
     Unclear,
 }
 
-/// Where a file is read from.
 pub(super) type Source = Box<dyn BufRead + Send>;

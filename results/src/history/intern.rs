@@ -1,4 +1,4 @@
-//! One copy of what the events of a piece of a file say again and again.
+//! Interns the strings that repeat within a batch.
 
 use std::hash::Hasher as _;
 use std::sync::Arc;
@@ -7,24 +7,23 @@ use checker::history::Name;
 use checker::value::Value;
 use rustc_hash::FxHasher;
 
-use super::limits::{NAMES_MAX, SHARED_TEXT_BYTES_MAX, TEXTS};
+use super::limits::{NAMES_MAX, SHARED_TEXT_BYTES_MAX, TEXT_CACHE_SLOTS};
 
-/// Shares operation names, and texts that were met not long ago.
 #[derive(Debug)]
-pub(super) struct Intern {
+pub(super) struct Interner {
     names: Vec<Name>,
-    /// By hash; a text makes room for the next one of its place.
+    /// A direct-mapped cache: a string evicts the previous one in its slot.
     texts: Vec<Option<Arc<str>>>,
-    /// Room for the items of lists while these are read.
+    /// A scratch stack for the items of lists that are being parsed.
     pub items: Vec<Value>,
 }
 
-impl Intern {
-    pub fn new() -> Intern {
-        Intern { names: Vec::new(), texts: Vec::new(), items: Vec::new() }
+impl Interner {
+    pub fn new() -> Interner {
+        Interner { names: Vec::new(), texts: Vec::new(), items: Vec::new() }
     }
 
-    /// An operation's name.
+    /// Interns an operation name.
     pub fn name(&mut self, name: &str) -> Name {
         if let Some(known) = self.names.iter().find(|known| &***known == name) {
             return known.clone();
@@ -41,12 +40,12 @@ impl Intern {
             return Value::text(text);
         }
         if self.texts.is_empty() {
-            self.texts.resize(TEXTS, None);
+            self.texts.resize(TEXT_CACHE_SLOTS, None);
         }
         let mut hasher = FxHasher::default();
         hasher.write(text.as_bytes());
-        // The upper bits of this hash are the good ones.
-        let place = (hasher.finish() >> 32) as usize % TEXTS;
+        // FxHash mixes its upper bits best.
+        let place = (hasher.finish() >> 32) as usize % TEXT_CACHE_SLOTS;
         let slot = &mut self.texts[place];
         match slot {
             Some(known) if **known == *text => Value::Text(Arc::clone(known)),

@@ -7,7 +7,7 @@ struct Entry {
     message: String,
 }
 
-/// Whether a file that begins so is such a log.
+/// Recognises such a log by its first bytes.
 pub(super) fn is_log(start: &[u8]) -> bool {
     let first = start.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
     let has = |text: &[u8], word: &str| memchr::memmem::find(text, word.as_bytes()).is_some();
@@ -19,7 +19,7 @@ pub(super) fn is_log(start: &[u8]) -> bool {
     is_entry && has(first, "\"message\"") && has(start, "jepsen")
 }
 
-/// The message of a line, unless the line is no entry.
+/// The message of a line; `None` if the line is not a log entry.
 pub(super) fn message(line: &[u8]) -> Option<Vec<u8>> {
     serde_json::from_slice(line).ok().map(|entry: Entry| entry.message.into_bytes())
 }

@@ -1,27 +1,27 @@
-//! JSON objects out of anything that holds a row of them: an array, a member of an object that is an
-//! array, objects one after the other, on one line each, on one line all, or printed over several.
+//! Reads a sequence of JSON objects in any layout: an array, an array inside a wrapper object, or
+//! concatenated objects, whether compact or pretty-printed.
 
 use std::io::{self, BufRead};
 
 use serde_json::Value as Json;
 
-use super::fields::{Whose, kind_of};
+use super::event_reader::{EventReader, Parsed, ReadError, not_closed};
+use super::fields::{ParsedEvent, kind_of};
 use super::format::{Content, Format, Source};
-use super::jsonl::{self, Problem};
+use super::jsonl::{self, LineError};
 use super::limits::NESTING_MAX;
-use super::steps::{Step, Steps, Wrong, not_closed};
 use crate::lines::LINE_BYTES_MAX;
 
-/// Events as JSON objects in another row than one a line.
-struct Row(Layout);
+/// JSON events in a layout other than JSON Lines.
+struct JsonSequence(Layout);
 
-/// JSON, by its first bytes, that is neither JSON Lines nor operations with times.
+/// Recognises any JSON. JSON Lines and timed operations must have been ruled out.
 pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
-    is_json(start).then(|| Box::new(Row(layout(start).0)) as Box<dyn Format>)
+    is_json(start).then(|| Box::new(JsonSequence(layout(start).0)) as Box<dyn Format>)
 }
 
-impl Format for Row {
-    fn steps(&self, source: Source) -> io::Result<Box<dyn Steps>> {
+impl Format for JsonSequence {
+    fn events(&self, source: Source) -> io::Result<Box<dyn EventReader>> {
         Ok(Box::new(JsonRecords::new(source, self.0)?))
     }
 
@@ -30,10 +30,10 @@ impl Format for Row {
     }
 }
 
-/// What a file of JSON objects holds.
+/// Classifies a JSON file by its first object.
 pub(super) fn content(start: &[u8]) -> Content {
     match layout(start).1 {
-        // Whatever its values are, an event has fields of its own.
+        // One field name suffices. Invalid values are reported when the file is read.
         Some(first) if ["process", "type", "f"].iter().any(|it| first.get(it).is_some()) => {
             Content::History
         }
@@ -42,7 +42,7 @@ pub(super) fn content(start: &[u8]) -> Content {
     }
 }
 
-/// Whether a text begins as JSON objects do, and not as EDN.
+/// Whether a text starts like a sequence of JSON objects, as opposed to EDN.
 pub(super) fn is_json(start: &[u8]) -> bool {
     let mut significant = start.iter().copied().filter(|byte| !byte.is_ascii_whitespace());
     let first = [significant.next(), significant.next(), significant.next()];
@@ -55,7 +55,7 @@ pub(super) fn is_json(start: &[u8]) -> bool {
     is_possible && !has_edn_names(start)
 }
 
-/// Whether the first name in a map is one of EDN: no colon follows it.
+/// Whether no colon follows the first string, which rules out a JSON object.
 fn has_edn_names(text: &[u8]) -> bool {
     let Some(quote) = memchr::memchr(b'"', text) else { return false };
     let name = &text[quote + 1..];
@@ -64,41 +64,40 @@ fn has_edn_names(text: &[u8]) -> bool {
     next.is_some_and(|next| *next != b':')
 }
 
-/// Reads objects, holding one.
+/// Yields the text of each object, buffering only one.
 pub(super) struct JsonRecords<R> {
     source: R,
     line: u64,
     last_byte: u8,
-    place: Place,
+    position: Position,
     /// The object that was read last.
     record: Vec<u8>,
-    /// Events are counted instead of lines, as they all stand on one.
-    counts: bool,
+    /// All objects share one line, so their ordinals serve as line numbers.
+    numbers_records: bool,
     count: u64,
     /// The longest object that is read.
     pub bytes_max: usize,
 }
 
-/// Where the reader stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
-    /// Between objects that nothing surrounds.
-    Outside,
-    /// In an array that began on a line.
+enum Position {
+    /// At the top level.
+    TopLevel,
+    /// In an array that starts on line `began`.
     Array { began: u64, is_member: bool },
-    /// Behind the array that was a member of an object: the rest of that is not looked at.
-    Behind,
+    /// After the array of a wrapper object, whose other members are ignored.
+    AfterArray,
 }
 
 impl<R: BufRead> JsonRecords<R> {
-    /// Of a file. `member` is where the array begins that holds the objects, if it is a member of
-    /// an object: as many bytes are passed over.
+    /// Skips to the first object. `layout.member` is the number of bytes to skip in a wrapper
+    /// object.
     ///
     /// # Errors
     /// If the source cannot be read.
     pub fn new(mut source: R, layout: Layout) -> io::Result<JsonRecords<R>> {
         let mut line = 1;
-        let mut place = Place::Outside;
+        let mut position = Position::TopLevel;
         if let Some(mut left) = layout.member {
             while left > 0 {
                 let buffer = source.fill_buf()?;
@@ -110,28 +109,28 @@ impl<R: BufRead> JsonRecords<R> {
                 source.consume(length);
                 left -= length;
             }
-            place = Place::Array { began: line, is_member: true };
+            position = Position::Array { began: line, is_member: true };
         }
-        let (record, counts) = (Vec::new(), layout.is_one_line);
+        let (record, numbers_records) = (Vec::new(), layout.is_one_line);
         let bytes_max = LINE_BYTES_MAX;
         Ok(JsonRecords {
             source,
             line,
             last_byte: b'\n',
-            place,
+            position,
             record,
-            counts,
+            numbers_records,
             count: 0,
             bytes_max,
         })
     }
 
-    fn peek(&mut self) -> Result<Option<u8>, Wrong> {
+    fn peek(&mut self) -> Result<Option<u8>, ReadError> {
         loop {
             match self.source.fill_buf() {
                 Ok(buffer) => return Ok(buffer.first().copied()),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(Wrong::Io(error)),
+                Err(error) => return Err(ReadError::Io(error)),
             }
         }
     }
@@ -143,56 +142,59 @@ impl<R: BufRead> JsonRecords<R> {
     }
 
     /// The next object and its line; `None` at the end.
-    pub fn next_record(&mut self) -> Result<Option<(u64, Found<'_>)>, Wrong> {
+    pub fn next_record(&mut self) -> Result<Option<(u64, RawRecord<'_>)>, ReadError> {
         loop {
             let Some(byte) = self.peek()? else {
-                return match self.place {
-                    Place::Array { began, .. } if self.last_byte == b'\n' => Err(not_closed(began)),
-                    Place::Array { .. } => Ok(Some((self.line, Found::Torn))),
-                    Place::Outside | Place::Behind => Ok(None),
+                return match self.position {
+                    Position::Array { began, .. } if self.last_byte == b'\n' => {
+                        Err(not_closed(began))
+                    }
+                    Position::Array { .. } => Ok(Some((self.line, RawRecord::Torn))),
+                    Position::TopLevel | Position::AfterArray => Ok(None),
                 };
             };
-            match (byte, self.place) {
-                (_, Place::Behind) => return Ok(None),
+            match (byte, self.position) {
+                (_, Position::AfterArray) => return Ok(None),
                 (b',' | b' ' | b'\t' | b'\r' | b'\n', _) => self.bump(byte),
-                (b'[', Place::Outside) => {
+                (b'[', Position::TopLevel) => {
                     self.bump(byte);
-                    self.place = Place::Array { began: self.line, is_member: false };
+                    self.position = Position::Array { began: self.line, is_member: false };
                 }
-                (b']', Place::Array { is_member, .. }) => {
+                (b']', Position::Array { is_member, .. }) => {
                     self.bump(byte);
-                    self.place = if is_member { Place::Behind } else { Place::Outside };
+                    self.position =
+                        if is_member { Position::AfterArray } else { Position::TopLevel };
                 }
                 (b'{', _) => {
                     let began = self.line;
-                    let is_whole = self.object(began)?;
+                    let is_complete = self.object(began)?;
                     self.count += 1;
-                    let number = if self.counts { self.count } else { began };
-                    let found = match is_whole {
-                        true => Found::Object(&self.record),
+                    let number = if self.numbers_records { self.count } else { began };
+                    let found = match is_complete {
+                        true => RawRecord::Object(&self.record),
                         false if self.last_byte == b'\n' => return Err(not_closed(began)),
-                        false => Found::Torn,
+                        false => RawRecord::Torn,
                     };
                     return Ok(Some((number, found)));
                 }
                 (other, _) => {
                     let other = char::from(other).escape_default();
                     let problem = format!("`{other}` where a JSON object should begin");
-                    return Err(Wrong::At(self.line, problem));
+                    return Err(ReadError::Malformed(self.line, problem));
                 }
             }
         }
     }
 
     /// Reads an object; `false` if the file ends in it.
-    fn object(&mut self, began: u64) -> Result<bool, Wrong> {
+    fn object(&mut self, began: u64) -> Result<bool, ReadError> {
         self.record.clear();
         let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
         loop {
             if self.peek()?.is_none() {
                 return Ok(false);
             }
-            let buffer = self.source.fill_buf().map_err(Wrong::Io)?;
+            let buffer = self.source.fill_buf().map_err(ReadError::Io)?;
             let mut length = 0;
             let mut is_over = false;
             for &byte in buffer {
@@ -216,11 +218,11 @@ impl<R: BufRead> JsonRecords<R> {
             self.source.consume(length);
             if depth > NESTING_MAX {
                 let problem = format!("a value nested more than {NESTING_MAX} deep");
-                return Err(Wrong::At(began, problem));
+                return Err(ReadError::Malformed(began, problem));
             }
             if self.record.len() > self.bytes_max {
                 let problem = format!("an event of more than {} bytes", self.bytes_max);
-                return Err(Wrong::At(began, problem));
+                return Err(ReadError::Malformed(began, problem));
             }
             if is_over {
                 return Ok(true);
@@ -229,49 +231,52 @@ impl<R: BufRead> JsonRecords<R> {
     }
 }
 
-/// What a reader of records found.
 #[derive(Debug)]
-pub(super) enum Found<'a> {
+pub(super) enum RawRecord<'a> {
     /// An object's text.
     Object(&'a [u8]),
-    /// One that the end of the file cut.
+    /// The file ends inside the object.
     Torn,
 }
 
-impl<R: BufRead + Send> Steps for JsonRecords<R> {
-    fn next(&mut self) -> Result<Step, Wrong> {
+impl<R: BufRead + Send> EventReader for JsonRecords<R> {
+    fn next(&mut self) -> Result<Parsed, ReadError> {
         match self.next_record()? {
-            None => Ok(Step::End),
-            Some((line, Found::Torn)) => Ok(Step::Torn(line)),
-            Some((line, Found::Object(text))) => match jsonl::event_plainly(text) {
-                Ok(Whose::Client(fields)) => Ok(Step::Event(line, Whose::Client(fields.owned()))),
-                Ok(Whose::Named { kind }) => Ok(Step::Event(line, Whose::Named { kind })),
-                Err(Problem::Eof(problem) | Problem::Wrong(problem)) => {
-                    Err(Wrong::At(line, problem))
+            None => Ok(Parsed::End),
+            Some((line, RawRecord::Torn)) => Ok(Parsed::Torn(line)),
+            Some((line, RawRecord::Object(text))) => match jsonl::event_with_serde(text) {
+                Ok(ParsedEvent::Client(fields)) => {
+                    Ok(Parsed::Event(line, ParsedEvent::Client(fields.owned())))
+                }
+                Ok(ParsedEvent::Named { kind }) => {
+                    Ok(Parsed::Event(line, ParsedEvent::Named { kind }))
+                }
+                Err(LineError::Eof(problem) | LineError::Malformed(problem)) => {
+                    Err(ReadError::Malformed(line, problem))
                 }
             },
         }
     }
 }
 
-/// How a file holds its objects, as its beginning tells.
+/// The arrangement of objects in a file, as detected from its first bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Layout {
-    /// The first byte of the array's content, if that is a member of an object.
+    /// The offset of the array's content, if the array is a member of a wrapper object.
     pub member: Option<usize>,
-    /// The first two objects stand on one line.
+    /// The first two objects share a line.
     pub is_one_line: bool,
-    /// It is plain JSON Lines: an object a line, and nothing around them.
+    /// The file is JSON Lines.
     pub is_lines: bool,
 }
 
-/// The layout by a file's beginning, and its first object, if that is whole there.
+/// Detects the layout, and parses the first object if `start` contains all of it.
 pub(super) fn layout(start: &[u8]) -> (Layout, Option<Json>) {
     let mut layout = Layout::default();
     let mut rest = start;
     let first = after_blank(start);
     if let Some(b'{') = first.first()
-        && let Some(member) = row_in(first)
+        && let Some(member) = find_record_array(first)
     {
         let offset = start.len() - first.len() + member;
         layout.member = Some(offset);
@@ -280,7 +285,7 @@ pub(super) fn layout(start: &[u8]) -> (Layout, Option<Json>) {
     let open = after_blank(rest).strip_prefix(b"[").unwrap_or(after_blank(rest));
     let one = after_blank(open);
     let Some(length) = object_length(one) else {
-        // A line that is longer than what was looked at.
+        // The first object is longer than `start`.
         layout.is_lines = layout.member.is_none()
             && first.first() != Some(&b'[')
             && memchr::memchr(b'\n', first).is_none();
@@ -306,7 +311,7 @@ fn after_blank(text: &[u8]) -> &[u8] {
     text.trim_ascii_start()
 }
 
-/// The length of the object or array at the beginning of a text, if it ends there.
+/// The length of the leading object or array, if it ends within `text`.
 fn object_length(text: &[u8]) -> Option<usize> {
     let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
     for (at, &byte) in text.iter().enumerate() {
@@ -325,9 +330,9 @@ fn object_length(text: &[u8]) -> Option<usize> {
     None
 }
 
-/// Where the content of an array begins that is a member of the object at the beginning of a text,
-/// and whose first item looks like an event or an operation. An event has no such member.
-fn row_in(object: &[u8]) -> Option<usize> {
+/// For a wrapper object, the offset of the content of its first array of events or operations.
+/// `None` if the object is itself an event.
+fn find_record_array(object: &[u8]) -> Option<usize> {
     let mut at = 1;
     let next_at = |at: usize| {
         let blank = object[at..].iter().take_while(|b| b.is_ascii_whitespace() || **b == b',');
@@ -352,11 +357,11 @@ fn row_in(object: &[u8]) -> Option<usize> {
         match object.get(at)? {
             b'[' => {
                 let content = next_at(at + 1);
-                let is_row = object_length(&object[content..]).is_some_and(|length| {
+                let has_records = object_length(&object[content..]).is_some_and(|length| {
                     let first = serde_json::from_slice(&object[content..content + length]);
                     first.is_ok_and(|first: Json| looks_like_a_record(&first))
                 });
-                if is_row {
+                if has_records {
                     return Some(at + 1);
                 }
                 at += object_length(&object[at..])?;
@@ -385,12 +390,11 @@ fn string_length(text: &[u8]) -> Option<usize> {
     None
 }
 
-/// Whether an object is an event or an operation.
 fn looks_like_a_record(record: &Json) -> bool {
     is_event(record) || super::roles::is_operation(record)
 }
 
-/// Whether an object is an event: it says what it is of an operation.
+/// Whether an object has a valid event `type`.
 pub(super) fn is_event(record: &Json) -> bool {
     let kind = record.get("type").and_then(Json::as_str);
     kind.is_some_and(|kind| kind_of(kind.as_bytes()).is_some())
@@ -409,15 +413,15 @@ mod tests {
         let mut lines = Vec::new();
         loop {
             match records.next().unwrap_or_else(|wrong| panic!("{text}: {wrong:?}")) {
-                Step::Event(line, Whose::Client(_)) => lines.push(line),
-                Step::End => return lines,
+                Parsed::Event(line, ParsedEvent::Client(_)) => lines.push(line),
+                Parsed::End => return lines,
                 other => panic!("{text}: {other:?}"),
             }
         }
     }
 
     #[test]
-    fn objects_are_found_in_every_row() {
+    fn objects_are_found_in_every_layout() {
         let pretty = serde_json::from_str::<Json>(TWO).unwrap();
         let pretty = serde_json::to_string_pretty(&pretty).unwrap();
         for (text, expected) in [
@@ -442,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn json_lines_are_told_from_other_rows() {
+    fn json_lines_are_distinguished_from_other_layouts() {
         for (text, is_lines) in [
             (format!("{ONE}\n{TWO}\n"), true),
             (format!("\n{ONE}"), true),
@@ -457,21 +461,21 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_or_wrong_is_told() {
+    fn truncated_and_malformed_input_is_reported() {
         let next = |text: &str| {
             let mut records = JsonRecords::new(text.as_bytes(), Layout::default()).unwrap();
             loop {
                 match records.next() {
-                    Ok(Step::Event(..)) => {}
+                    Ok(Parsed::Event(..)) => {}
                     other => return other,
                 }
             }
         };
-        assert!(matches!(next(&format!("[{ONE},\n{{\"a\"")), Ok(Step::Torn(2))));
-        assert!(matches!(next(&format!("[{ONE},")), Ok(Step::Torn(1))));
-        assert!(matches!(next(&format!("[{ONE},\n")), Err(Wrong::At(1, _))));
-        assert!(matches!(next(&format!("[{ONE},\n7]")), Err(Wrong::At(2, _))));
+        assert!(matches!(next(&format!("[{ONE},\n{{\"a\"")), Ok(Parsed::Torn(2))));
+        assert!(matches!(next(&format!("[{ONE},")), Ok(Parsed::Torn(1))));
+        assert!(matches!(next(&format!("[{ONE},\n")), Err(ReadError::Malformed(1, _))));
+        assert!(matches!(next(&format!("[{ONE},\n7]")), Err(ReadError::Malformed(2, _))));
         let deep = format!("{{\"a\":{}", "[".repeat(1_000_000));
-        assert!(matches!(next(&deep), Err(Wrong::At(1, _))));
+        assert!(matches!(next(&deep), Err(ReadError::Malformed(1, _))));
     }
 }

@@ -1,7 +1,7 @@
-//! Lines of JSON as the fields of an event.
+//! Parses one JSON object into an event.
 //!
-//! The fast parser reads what it knows; all else, and everything that may be wrong, is read by
-//! serde_json, whose answer is the one that counts.
+//! The fast parser handles the common case. serde_json handles the rest, reports all errors, and is
+//! the reference for both.
 
 use std::borrow::Cow;
 
@@ -12,68 +12,67 @@ use serde_json::Value as Json;
 
 use super::fast::{self, Fast};
 use super::fields::{
-    ANONYMOUS, Fields, Named, TXN, Whose, is_transaction, kind_of, may_be_unnamed, process_in_text,
-    process_of_client,
+    ANONYMOUS, Fields, KeyedValue, ParsedEvent, TXN, is_transaction, kind_of, may_be_unnamed,
+    process_in_text, process_of_client,
 };
-use super::intern::Intern;
+use super::intern::Interner;
 use super::limits::NESTING_MAX;
 use super::value::json_to_value;
 use super::{numbers, observed};
 use crate::json_log::describe_json_error;
 
-/// What a line of a history should look like; errors end with it.
-pub(super) const WANTED: &str = "an event is one JSON object a line with process, type, f and value, such as \
+/// The hint that ends an error message.
+pub(super) const HINT: &str = "an event is one JSON object a line with process, type, f and value, such as \
     {\"index\":0,\"time\":0,\"process\":0,\"type\":\"invoke\",\"f\":\"read\",\"value\":null}";
 
-/// What is said of an event without a process.
 pub(super) const NO_PROCESS: &str =
     "`process` is missing; it is an integer, or a name such as \"nemesis\"";
 
-/// Why a line is no event.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Problem {
-    /// It ends too early: if no newline ends it, it was cut.
+pub(super) enum LineError {
+    /// The JSON is incomplete. If no newline follows, the line is torn.
     Eof(String),
-    /// It is wrong, and this would be right.
-    Wrong(String),
+    Malformed(String),
 }
 
-/// Reads a line.
-pub(super) fn event<'a>(line: &'a [u8], intern: &mut Intern) -> Result<Whose<'a>, Problem> {
+pub(super) fn event<'a>(
+    line: &'a [u8],
+    intern: &mut Interner,
+) -> Result<ParsedEvent<'a>, LineError> {
     match fast::parse(line, intern) {
         Fast::Event(event) => Ok(event),
-        Fast::Unusual => event_plainly(line),
+        Fast::Fallback => event_with_serde(line),
     }
 }
 
-/// The same by serde_json alone.
-pub(super) fn event_plainly(line: &[u8]) -> Result<Whose<'_>, Problem> {
+/// Parses a line without the fast path.
+pub(super) fn event_with_serde(line: &[u8]) -> Result<ParsedEvent<'_>, LineError> {
     if is_too_deep(line) {
-        return Err(Problem::Wrong(format!("a value nested more than {NESTING_MAX} deep")));
+        return Err(LineError::Malformed(format!("a value nested more than {NESTING_MAX} deep")));
     }
     let marked = match numbers::marked(line) {
         Cow::Borrowed(line) => return event_of(line),
         Cow::Owned(marked) => marked,
     };
     event_of(&marked).map(|event| match event {
-        Whose::Client(fields) => Whose::Client(fields.owned()),
-        Whose::Named { kind } => Whose::Named { kind },
+        ParsedEvent::Client(fields) => ParsedEvent::Client(fields.owned()),
+        ParsedEvent::Named { kind } => ParsedEvent::Named { kind },
     })
 }
 
-fn event_of(line: &[u8]) -> Result<Whose<'_>, Problem> {
+fn event_of(line: &[u8]) -> Result<ParsedEvent<'_>, LineError> {
     match serde_json::from_slice::<JsonFields<'_>>(line) {
         Ok(mut fields) => {
             if fields.process.is_null() {
                 fields.process = client(line);
             }
-            fields.checked().map_err(Problem::Wrong)
+            fields.validate().map_err(LineError::Malformed)
         }
-        Err(error) if error.is_eof() => Err(Problem::Eof(describe_json_error(&error))),
+        Err(error) if error.is_eof() => Err(LineError::Eof(describe_json_error(&error))),
         Err(error) if error.is_syntax() => {
-            Err(Problem::Wrong(format!("not JSON: {}", describe_json_error(&error))))
+            Err(LineError::Malformed(format!("not JSON: {}", describe_json_error(&error))))
         }
-        Err(error) => Err(Problem::Wrong(describe_json_error(&error))),
+        Err(error) => Err(LineError::Malformed(describe_json_error(&error))),
     }
 }
 
@@ -87,7 +86,7 @@ fn client(line: &[u8]) -> Json {
     client.as_str().and_then(process_of_client).map_or(client, Json::from)
 }
 
-/// Whether brackets outside of strings nest deeper than is read.
+/// Whether brackets outside strings nest deeper than [`NESTING_MAX`].
 fn is_too_deep(line: &[u8]) -> bool {
     let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
     for &byte in line {
@@ -115,7 +114,7 @@ fn is_too_deep(line: &[u8]) -> bool {
     false
 }
 
-/// An event as it stands in JSON. Unknown fields are left where they are.
+/// The unvalidated fields of an event. Unknown fields are ignored.
 #[derive(Debug, Deserialize)]
 pub(super) struct JsonFields<'a> {
     #[serde(default)]
@@ -135,19 +134,21 @@ pub(super) struct JsonFields<'a> {
 }
 
 impl<'a> JsonFields<'a> {
-    /// The fields in the types that they should have.
-    pub fn checked(self) -> Result<Whose<'a>, String> {
+    /// Validates the fields and converts their types.
+    pub fn validate(self) -> Result<ParsedEvent<'a>, String> {
         let kind = self.r#type.as_deref().and_then(|word| kind_of(word.as_bytes()));
         let process = match &self.process {
             Json::String(text) if numbers::unmarked(text).is_none() => {
                 match process_in_text(text) {
                     Some(process) => process,
-                    None => return Ok(Whose::named(text.as_bytes(), kind)),
+                    None => return Ok(ParsedEvent::named(text.as_bytes(), kind)),
                 }
             }
             Json::Null if is_transaction(&json_to_value(&self.value)) => ANONYMOUS,
-            // A note that belongs to no process.
-            Json::Null if kind == Some(EventKind::Info) => return Ok(Whose::Named { kind: None }),
+            // An `info` without a process is an annotation.
+            Json::Null if kind == Some(EventKind::Info) => {
+                return Ok(ParsedEvent::Named { kind: None });
+            }
             Json::Null => return Err(NO_PROCESS.to_owned()),
             other => match json_to_value(other) {
                 Value::Int(process) => process,
@@ -176,11 +177,11 @@ impl<'a> JsonFields<'a> {
         let named = match &self.value {
             Json::Object(fields) if key == Value::Null => {
                 let fields = fields.iter().map(|(name, value)| (Some(&**name), value));
-                Named::of(fields, kind, |value| Some(json_to_value(value)))
+                KeyedValue::of(fields, kind, |value| Some(json_to_value(value)))
             }
             _ => None,
         };
-        Ok(Whose::Client(Fields {
+        Ok(ParsedEvent::Client(Fields {
             process,
             kind,
             f,

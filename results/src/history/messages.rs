@@ -1,4 +1,4 @@
-//! Which messages an operation was, for those who follow it into the nodes' traces.
+//! The message ids of operations, which join a history to the nodes' traces.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -18,7 +18,7 @@ pub struct Messages {
     /// The message ids tried so far.
     #[serde(default)]
     pub msg_ids: Vec<u64>,
-    /// The node that was asked first, or answered last.
+    /// The node that was contacted first, or that replied last.
     #[serde(default)]
     pub node: Option<NodeId>,
     /// Nanoseconds since the run began.
@@ -26,8 +26,8 @@ pub struct Messages {
     pub time: Option<u64>,
 }
 
-/// Hands the messages of every event of a run's `history.jsonl` that names any to `take`, with the
-/// event's line, until `take` says that it has seen enough. Other lines are passed over.
+/// Calls `take` with the line number and messages of each event in a run's `history.jsonl`, until
+/// it breaks. Lines without messages, and malformed lines, are skipped.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Line`] for a line that is too long.

@@ -1,24 +1,23 @@
-//! Histories as files: what clients saw, an event a line.
+//! History files: the invocations and completions that clients observed.
 //!
-//! [`HistoryWriter`] makes a run's `history.jsonl`; [`HistoryReader`] takes any history that
-//! follows Jepsen's fields, and some that hold operations with their times, in the forms in which
-//! people keep them, and gives the checker's events.
-//! Whether the events make a history (pairs, one operation a process) is the checker's question.
+//! [`HistoryWriter`] writes a run's `history.jsonl`. [`HistoryReader`] reads any history with
+//! Jepsen's fields, or with call and return times, and yields the checker's events. The checker,
+//! not the reader, verifies that the events are well paired.
 //!
 //! A line of `history.jsonl`:
 //! `{"index":0,"time":12,"process":3,"type":"invoke","f":"write","key":"k1","value":7,
-//! "client":"c3","msg_ids":[41]}`; `key` and `error` are absent where there is none; completions
-//! carry the message ids that were tried and the node that answered last.
+//! "client":"c3","msg_ids":[41]}`. `key` and `error` are optional. A completion lists the message
+//! ids of all attempts, and the node that replied last.
 //!
-//! JSON Lines are read as fast as a disk gives them: in chunks of whole lines, parsed by all
-//! threads and given in order, by a parser of our own for plain lines and serde_json for the rest.
-//! No file exhausts the memory: line length, nesting and what is read ahead are bounded
-//! ([`LINE_BYTES_MAX`](crate::LINE_BYTES_MAX), [`NESTING_MAX`]).
+//! JSON Lines are split into chunks, parsed in parallel and yielded in order. Line length
+//! ([`LINE_BYTES_MAX`](crate::LINE_BYTES_MAX)), nesting ([`NESTING_MAX`]) and read-ahead are
+//! bounded.
 
 mod archive;
 mod batch;
 mod by_time;
 mod chunks;
+mod compat;
 mod completions;
 mod decimal;
 mod decoded;
@@ -26,6 +25,7 @@ mod detect;
 mod edn;
 mod edn_event;
 mod etcd;
+mod event_reader;
 mod fast;
 mod fields;
 mod file_part;
@@ -38,7 +38,6 @@ mod jsonl;
 mod keys;
 mod limits;
 mod messages;
-mod moment;
 mod numbers;
 mod observed;
 mod operations;
@@ -46,27 +45,29 @@ mod outcome;
 mod packed;
 mod pipeline;
 mod printed;
+mod probe;
 mod reader;
 mod records;
 mod roles;
 mod sorter;
 mod source;
-mod steps;
-mod survey;
+mod timestamp;
 mod value;
 mod writer;
 mod zip_times;
 
 pub use archive::{Folder, is_archive, unpack};
+#[expect(deprecated, reason = "the released path")]
+pub use compat::is_something_else;
 pub use fields::{Timed, is_transaction};
 pub use format::Content;
 pub use limits::{ARCHIVE_BYTES_MAX, ARCHIVE_FILES_MAX, NESTING_MAX, PIPE_BYTES_HELD};
 pub use messages::{Messages, read_messages};
 pub use reader::{HistoryReader, Torn, parse_line, parse_line_plainly};
 pub use records::{edn_to_json, for_each_record};
-pub use source::{HistorySource, is_something_else};
+pub use source::HistorySource;
 pub use value::{json_to_value, parse_value};
 pub use writer::{HistoryWriter, Process, Record};
 
-/// Version of the `history.jsonl` format; it stands in `run.json`.
+/// The version of the `history.jsonl` format, recorded in `run.json`.
 pub const HISTORY_FORMAT: u32 = 1;

@@ -1,18 +1,16 @@
-//! Numbers that no parser of JSON here keeps.
+//! Preserves the precision of JSON numbers.
 //!
-//! serde_json makes a float of a number that is no integer of 64 bits, and two different ones may
-//! become the same: a read of a value that was never written would pass. So before it reads a line,
-//! such numbers are put into texts with a mark that no client sends, and taken out of them when the
-//! value is made.
+//! serde_json rounds floats and large integers to `f64`, so distinct values could become equal, and
+//! a read of an unwritten value would pass. Before a line is parsed, such numbers are therefore
+//! wrapped in strings with a marker prefix. They are unwrapped in the conversion to a value.
 
 use std::borrow::Cow;
 
-/// What stands before the digits: no text of JSON has this character but by an escape.
+/// The prefix. JSON can contain its NUL only as an escape.
 const MARK: &str = "\u{0}number ";
-/// The same as it stands in JSON.
 const MARK_ESCAPED: &str = "\\u0000number ";
 
-/// A line of JSON in which numbers that are no integers of 64 bits are marked texts.
+/// Wraps every number that is not an `i64` in a marked string.
 pub(super) fn marked(line: &[u8]) -> Cow<'_, [u8]> {
     let mut out = Vec::new();
     let mut copied = 0;
@@ -29,7 +27,7 @@ pub(super) fn marked(line: &[u8]) -> Cow<'_, [u8]> {
                     })
                     .count();
                 let number = &line[at..at + length];
-                if is_beyond(number) {
+                if needs_mark(number) {
                     out.extend_from_slice(&line[copied..at]);
                     out.push(b'"');
                     out.extend_from_slice(MARK_ESCAPED.as_bytes());
@@ -51,16 +49,16 @@ pub(super) fn marked(line: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(out)
 }
 
-/// Whether this is a number, as JSON has them, but no integer of 64 bits.
-fn is_beyond(number: &[u8]) -> bool {
+/// Whether `number` is a valid JSON number, but not an `i64`.
+fn needs_mark(number: &[u8]) -> bool {
     let is_number = || {
         let digits = |text: &[u8]| text.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let rest = number.strip_prefix(b"-").unwrap_or(number);
-        let whole = digits(rest);
-        if whole == 0 || (whole > 1 && rest[0] == b'0') {
+        let integer_digits = digits(rest);
+        if integer_digits == 0 || (integer_digits > 1 && rest[0] == b'0') {
             return false;
         }
-        let mut rest = &rest[whole..];
+        let mut rest = &rest[integer_digits..];
         if let Some(fraction) = rest.strip_prefix(b".") {
             let length = digits(fraction);
             if length == 0 {
@@ -81,7 +79,7 @@ fn is_beyond(number: &[u8]) -> bool {
         }
         rest.is_empty()
     };
-    // `-0` is a float to serde_json.
+    // serde_json parses `-0` as a float.
     let text = std::str::from_utf8(number).unwrap_or_default();
     (text == "-0" || text.parse::<i64>().is_err()) && is_number()
 }

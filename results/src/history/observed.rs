@@ -1,8 +1,7 @@
-//! What an error says of the state.
+//! Recognises errors that reveal the state: a missing key, a failed comparison, an empty queue.
 //!
-//! Three errors are observations: a missing key, a failed comparison, and an empty queue.
-//! Jepsen's clients and Maelstrom's record them as a name, a code or a text, alone, first in a
-//! vector, or in a map (`:key-does-not-exist`, `[:key-does-not-exist "…"]`, `20`, `{:code 20}`).
+//! Jepsen and Maelstrom clients record them as a name, a code or a message, either alone, first in
+//! a vector, or in a map: `:key-does-not-exist`, `[:key-does-not-exist "…"]`, `20`, `{:code 20}`.
 
 use checker::history::Failure;
 use checker::value::Value;
@@ -37,7 +36,7 @@ impl Observed {
 const CODES: [(i64, Observed); 2] =
     [(20, Observed::KeyDoesNotExist), (22, Observed::PreconditionFailed)];
 
-/// Names in lower case, without what separates words.
+/// Error names, in lower case and without separators.
 const NAMES: [(&str, Observed); 12] = [
     ("empty", Observed::Empty),
     ("emptyqueue", Observed::Empty),
@@ -53,15 +52,15 @@ const NAMES: [(&str, Observed); 12] = [
     ("casfailed", Observed::PreconditionFailed),
 ];
 
-/// Fields of a map that name an error, the most telling first.
+/// The map fields that may name an error, in order of precedence.
 const FIELDS: [&str; 6] = ["code", "type", "name", "error", "text", "message"];
 
-/// Longest name in [`NAMES`] with its separators, more or less; longer texts are sentences.
+/// Longer texts are prose, and match none of [`NAMES`].
 const NAME_BYTES_MAX: usize = 40;
 
-/// What an error's name or text says.
+/// Classifies an error name or message.
 pub(super) fn by_name(text: &str) -> Option<Observed> {
-    // The names that histories mostly have are recognised without looking at each character.
+    // Fast path for the two most common names.
     let name = text.strip_prefix(':').unwrap_or(text);
     for failure in [Observed::PreconditionFailed, Observed::KeyDoesNotExist] {
         if name == failure.name() {
@@ -71,7 +70,7 @@ pub(super) fn by_name(text: &str) -> Option<Observed> {
     if text.len() > NAME_BYTES_MAX {
         return None;
     }
-    // Some write the code before the text.
+    // Some clients put the code before the message.
     let name = text.trim_start_matches(|c: char| !c.is_alphabetic());
     let name: String = name.chars().filter(|c| c.is_alphanumeric()).collect();
     let name = name.to_lowercase();
@@ -82,7 +81,7 @@ fn by_code(code: i64) -> Option<Observed> {
     CODES.iter().find(|(known, _)| *known == code).map(|(_, failure)| *failure)
 }
 
-/// What an error says that is a scalar or a list.
+/// Classifies a scalar or a list.
 pub(super) fn in_value(error: &Value) -> Option<Observed> {
     match error {
         Value::Int(code) => by_code(*code),
@@ -91,7 +90,6 @@ pub(super) fn in_value(error: &Value) -> Option<Observed> {
     }
 }
 
-/// What an error in JSON says.
 pub(super) fn in_json(error: &Json) -> Option<Observed> {
     match error {
         Json::String(text) => by_name(text),
@@ -102,7 +100,6 @@ pub(super) fn in_json(error: &Json) -> Option<Observed> {
     }
 }
 
-/// What an error in EDN says.
 pub(super) fn in_form(error: &Form) -> Option<Observed> {
     match error {
         Form::Atom(value) => in_value(value),
@@ -112,19 +109,19 @@ pub(super) fn in_form(error: &Form) -> Option<Observed> {
             entries.iter().find(named).and_then(|(_, value)| in_form(value))
         }),
         Form::Tagged(_, form) => in_form(form),
-        Form::Odd(_) => None,
+        Form::Unreadable(_) => None,
     }
 }
 
-/// What an error says that Jepsen's `history.txt` ends a line with: printed for people, so that
-/// neither strings nor keywords can be distinguished from other words.
+/// Classifies the error at the end of a line of Jepsen's `history.txt`. It is printed without
+/// quotes, so it cannot be parsed as EDN.
 pub(super) fn in_text(error: &str) -> Option<Observed> {
     let text = error.trim().trim_start_matches(['[', '(', '{']);
     let first = text.split([' ', ',', ']', ')', '}']).find(|word| !word.is_empty())?;
     if let Ok(code) = first.parse::<i64>() {
         return by_code(code);
     }
-    // In a map the name follows its field.
+    // In a map, the error name follows the field name.
     let is_field = error.trim().starts_with('{') && first.starts_with(':');
     if is_field && FIELDS.contains(&&first[1..]) {
         return in_text(text[first.len()..].trim_end_matches('}'));
@@ -139,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_observation_is_known_in_every_form() {
+    fn errors_are_recognised_in_every_form() {
         use Observed::{KeyDoesNotExist as Missing, PreconditionFailed as Other};
         for (error, expected) in [
             (json!("key-does-not-exist"), Some(Missing)),

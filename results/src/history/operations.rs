@@ -1,11 +1,9 @@
-//! Histories that hold an operation with its call and return times in one object, as users of
-//! Porcupine keep them, and etcd's robustness suite.
+//! Histories with one object per operation, holding its call and return times, as written by
+//! Porcupine's users and etcd's robustness suite.
 //!
-//! Such a row stands in no order that can be relied on, so all of it is sorted by time before the first
-//! event is given.
-//!
-//! Field names differ from user to user; [`roles`](super::roles) has those that are known, and
-//! [`outcome`](super::outcome) what says that an operation succeeded.
+//! The records may be in any order, so the whole file is sorted by time before the first event is
+//! yielded. Field names vary: [`roles`](super::roles) lists the known ones, and
+//! [`outcome`](super::outcome) decides whether an operation succeeded.
 
 use std::collections::HashMap;
 use std::io;
@@ -13,17 +11,16 @@ use std::io;
 use checker::value::Value;
 use serde_json::Value as Json;
 
-use super::by_time::{ByTime, Call, Events, Operation};
-use super::fields::Whose;
+use super::by_time::{Call, EventSorter, Events, Operation};
+use super::event_reader::{EventReader, Parsed, ReadError};
+use super::fields::ParsedEvent;
 use super::format::{Format, Source};
-use super::json_records::{self, Found, JsonRecords, Layout};
+use super::json_records::{self, JsonRecords, Layout, RawRecord};
 use super::outcome::{Outcome, outcome};
-use super::roles::{Role, field, has_field, has_moment, is_operation, moment_in, porcupine_event};
-use super::steps::{Step, Steps, Wrong};
+use super::roles::{Role, field, has_field, has_time, is_operation, porcupine_event, time_in};
 use super::value::json_to_value;
-use super::{etcd, moment, numbers};
+use super::{etcd, numbers, timestamp};
 
-/// Operations with their times, a JSON object each.
 struct TimedOperations {
     layout: Layout,
     record_bytes_max: usize,
@@ -32,7 +29,7 @@ struct TimedOperations {
 /// Longest record of an etcd robustness report, in which one record holds a whole watch.
 const ETCD_RECORD_BYTES_MAX: usize = 256 << 20;
 
-/// Operations with their times, by the first one.
+/// Recognises the format by its first record.
 pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
     if !json_records::is_json(start) {
         return None;
@@ -46,7 +43,7 @@ pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
 }
 
 impl Format for TimedOperations {
-    fn steps(&self, source: Source) -> io::Result<Box<dyn Steps>> {
+    fn events(&self, source: Source) -> io::Result<Box<dyn EventReader>> {
         let mut records = JsonRecords::new(source, self.layout)?;
         records.bytes_max = self.record_bytes_max;
         Ok(Box::new(Operations::new(records)))
@@ -61,33 +58,32 @@ impl Format for TimedOperations {
     }
 }
 
-/// The object that holds an operation's request, if that is one of its own.
+/// The nested request object, if the record has one.
 fn input(record: &Json) -> Option<&Json> {
     let input = field(record, Role::Input);
     input.filter(|input| input.is_object() && has_field(input, Role::Name))
 }
 
-/// The operation that an object is.
 fn operation(record: &Json, line: u64) -> Result<Operation, String> {
-    let call = moment_in(record, Role::Call);
+    let call = time_in(record, Role::Call);
     let call = call.ok_or("an operation without an invocation time")?;
-    // Some write a time before the call, or the largest number, so that it never returned.
-    let returned = moment_in(record, Role::Return);
-    let returned = returned.filter(|at| *at >= call && *at != moment::NEVER);
+    // A return before the call, or at `i64::MAX`, marks an operation that never returned.
+    let returned = time_in(record, Role::Return);
+    let returned = returned.filter(|at| *at >= call && *at != timestamp::NEVER);
     let client = field(record, Role::Client).map_or(Value::Null, json_to_value);
     let (input, output) = match input(record) {
-        Some(input) => (input, field(record, Role::Answer).unwrap_or(&Json::Null)),
+        Some(input) => (input, field(record, Role::Output).unwrap_or(&Json::Null)),
         None => (record, record),
     };
-    let (f, key, given) = request(input)?;
+    let (f, key, argument) = request(input)?;
     let outcome = match returned {
         Some(_) => outcome(record, output, &f),
         None => Outcome::Unknown,
     };
-    Ok(Operation { line, client, f, key, input: given, outcome, call, returned })
+    Ok(Operation { line, client, f, key, input: argument, outcome, call, returned })
 }
 
-/// Operations of Porcupine's own key-value model, by their number.
+/// The operation codes of Porcupine's key-value model.
 const NUMBERED: [&str; 3] = ["get", "put", "append"];
 
 /// Name, key and value of a request.
@@ -106,23 +102,23 @@ fn request(input: &Json) -> Result<(String, Option<Value>, Value), String> {
         _ if name.contains("compare") => "cas".to_owned(),
         _ => name,
     };
-    if let Some((key, given)) = arguments(input, &name) {
-        return Ok((name, key, given));
+    if let Some((key, argument)) = arguments(input, &name) {
+        return Ok((name, key, argument));
     }
     let key = field(input, Role::Key).map(json_to_value);
     if name == "cas" && has_field(input, Role::Expected) {
-        let new = field(input, Role::New).or_else(|| field(input, Role::Given));
+        let new = field(input, Role::New).or_else(|| field(input, Role::Value));
         let new = new.ok_or("a cas without its new value, such as \"old\":1,\"new\":2")?;
-        // Null is expected where nothing is there.
+        // An expected value of null means an absent key.
         let expected = field(input, Role::Expected).map_or(Value::Null, json_to_value);
         return Ok((name, key, Value::list([expected, json_to_value(new)])));
     }
-    let given = field(input, Role::Given).filter(|_| !is_read(&name));
-    Ok((name, key, given.map_or(Value::Null, json_to_value)))
+    let argument = field(input, Role::Value).filter(|_| !is_read(&name));
+    Ok((name, key, argument.map_or(Value::Null, json_to_value)))
 }
 
-/// Key and value of a request that has them in a list, as those of a function: `["x", 1]`. Where there
-/// is a key beside it, or one argument less, all of them are the value.
+/// The key and value of a request with positional arguments, such as `["x", 1]`. All arguments form
+/// the value if the key has its own field, or if their count leaves none for a key.
 fn arguments(input: &Json, name: &str) -> Option<(Option<Value>, Value)> {
     let arguments = field(input, Role::Arguments)?.as_array()?;
     let key = field(input, Role::Key).map(json_to_value);
@@ -132,48 +128,48 @@ fn arguments(input: &Json, name: &str) -> Option<(Option<Value>, Value)> {
         "write" | "put" | "set" | "append" | "add" | "enqueue" => 1,
         _ => return None,
     };
-    let (key, given) = match arguments.split_first() {
+    let (key, argument) = match arguments.split_first() {
         Some((first, rest)) if key.is_none() && rest.len() == values => {
             (Some(json_to_value(first)), rest)
         }
         _ if arguments.len() == values => (key, arguments.as_slice()),
         _ => return None,
     };
-    let given = match given {
+    let argument = match argument {
         [] => Value::Null,
         [one] => json_to_value(one),
         several => Value::list(several.iter().map(json_to_value)),
     };
-    Some((key, given))
+    Some((key, argument))
 }
 
 fn is_read(f: &str) -> bool {
     matches!(f, "get" | "read")
 }
 
-/// Which fields the operations of a file have. One that none of them has goes by a name that is not
-/// known here: without it correct systems would be accused.
+/// Tracks which essential fields occur in a file. If no operation has one, the file uses an unknown
+/// name for it, and checking the history would report false violations.
 #[derive(Debug, Default)]
-struct Known {
+struct FieldCensus {
     /// The line of the first operation.
     first: Option<u64>,
     has_return: bool,
-    /// The line of the first write that says nothing of its value.
+    /// The line of the first write without a value.
     write: Option<u64>,
     has_written: bool,
-    /// The line of the first read that succeeded and does not say what it answered.
+    /// The line of the first successful read without a result.
     read: Option<u64>,
-    has_answer: bool,
+    has_result: bool,
 }
 
-impl Known {
-    fn see(&mut self, record: &Json, operation: &Operation) {
+impl FieldCensus {
+    fn observe(&mut self, record: &Json, operation: &Operation) {
         let line = operation.line;
         self.first.get_or_insert(line);
-        self.has_return |= has_moment(record, Role::Return);
-        let has_value = |place| has_field(place, Role::Given) || has_field(place, Role::Answer);
+        self.has_return |= has_time(record, Role::Return);
+        let has_value = |place| has_field(place, Role::Value) || has_field(place, Role::Output);
         if matches!(&*operation.f, "write" | "put" | "set" | "append" | "enqueue") {
-            match has_field(input(record).unwrap_or(record), Role::Given) {
+            match has_field(input(record).unwrap_or(record), Role::Value) {
                 true => self.has_written = true,
                 false => _ = self.write.get_or_insert(line),
             }
@@ -182,59 +178,58 @@ impl Known {
                 ["exists", "found", "Exists", "Found", "error", "err", "Err", "status"];
             let is_absent = says_absent.iter().any(|name| record.get(*name).is_some());
             match has_value(record) || is_absent {
-                true => self.has_answer = true,
+                true => self.has_result = true,
                 false => _ = self.read.get_or_insert(line),
             }
         }
     }
 
-    /// What no operation has, and the line of one that should.
-    fn missing(&self) -> Option<Wrong> {
+    /// An error for a field that no operation has, on the first line that needs it.
+    fn missing(&self) -> Option<ReadError> {
         let (line, problem) = match *self {
-            Known { first: Some(line), has_return: false, .. } => {
+            FieldCensus { first: Some(line), has_return: false, .. } => {
                 (line, "no operation has a completion time: name that field `return`")
             }
-            Known { write: Some(line), has_written: false, .. } => {
+            FieldCensus { write: Some(line), has_written: false, .. } => {
                 (line, "no write has a value: name that field `value`")
             }
-            Known { read: Some(line), has_answer: false, .. } => (
+            FieldCensus { read: Some(line), has_result: false, .. } => (
                 line,
                 "no read has a result: name that field `output`, with null for an absent key",
             ),
             _ => return None,
         };
-        Some(Wrong::At(line, problem.to_owned()))
+        Some(ReadError::Malformed(line, problem.to_owned()))
     }
 }
 
-/// Events of the operations in a file, in the order of their times.
+/// Yields a file's events in time order.
 pub(super) struct Operations {
-    /// The file, until it was read.
+    /// `None` once the file has been read.
     records: Option<JsonRecords<Source>>,
     events: Option<Events>,
     torn: Option<u64>,
 }
 
 impl Operations {
-    /// Of a file's objects.
     pub fn new(records: JsonRecords<Source>) -> Operations {
         Operations { records: Some(records), events: None, torn: None }
     }
 
-    fn read(&mut self, mut records: JsonRecords<Source>) -> Result<Events, Wrong> {
-        let mut all = ByTime::default();
+    fn read(&mut self, mut records: JsonRecords<Source>) -> Result<Events, ReadError> {
+        let mut all = EventSorter::default();
         let mut etcd = etcd::Report::default();
-        let mut known = Known::default();
-        // Porcupine's calls that have not returned yet, by their id.
+        let mut census = FieldCensus::default();
+        // Open calls in Porcupine's event format, by id.
         let mut open: HashMap<String, Call> = HashMap::new();
         let mut count = 0;
         while let Some((line, found)) = records.next_record()? {
-            let Found::Object(text) = found else {
+            let RawRecord::Object(text) = found else {
                 self.torn = Some(line);
                 break;
             };
             count += 1;
-            let wrong = |problem: String| Wrong::At(line, problem);
+            let wrong = |problem: String| ReadError::Malformed(line, problem);
             let record: Json = serde_json::from_slice(&numbers::marked(text))
                 .map_err(|error| wrong(format!("not JSON: {error}")))?;
             if let Some((client, returns, value, id)) = porcupine_event(&record) {
@@ -271,14 +266,14 @@ impl Operations {
                     all.add(operation)?;
                 }
             } else if field(&record, Role::Client).and_then(Json::as_str) == Some("nemesis") {
-                // What it does is judged nowhere.
+                // Nemesis operations are not checked.
             } else {
                 let operation = operation(&record, line).map_err(wrong)?;
-                known.see(&record, &operation);
+                census.observe(&record, &operation);
                 all.add(operation)?;
             }
         }
-        if let Some(wrong) = known.missing() {
+        if let Some(wrong) = census.missing() {
             return Err(wrong);
         }
         if let Some(operation) = etcd.finish() {
@@ -288,16 +283,16 @@ impl Operations {
     }
 }
 
-impl Steps for Operations {
-    fn next(&mut self) -> Result<Step, Wrong> {
+impl EventReader for Operations {
+    fn next(&mut self) -> Result<Parsed, ReadError> {
         if let Some(records) = self.records.take() {
             self.events = Some(self.read(records)?);
         }
         let event = self.events.as_mut().map_or(Ok(None), Events::next)?;
         Ok(match (event, self.torn) {
-            (Some((line, fields)), _) => Step::Event(line, Whose::Client(fields)),
-            (None, Some(line)) => Step::Torn(line),
-            (None, None) => Step::End,
+            (Some((line, fields)), _) => Parsed::Event(line, ParsedEvent::Client(fields)),
+            (None, Some(line)) => Parsed::Torn(line),
+            (None, None) => Parsed::End,
         })
     }
 }
@@ -308,14 +303,14 @@ mod tests {
     use super::super::json_records::Layout;
     use super::*;
 
-    /// Events as text: process, kind, operation, key and value.
+    /// Each event as text: line, process, type, operation, key and value.
     fn events(text: &str) -> Vec<String> {
         let source: Source = Box::new(std::io::Cursor::new(text.as_bytes().to_vec()));
         let mut operations = Operations::new(JsonRecords::new(source, Layout::default()).unwrap());
         let mut events = Vec::new();
         loop {
             match operations.next().unwrap_or_else(|wrong| panic!("{text}: {wrong:?}")) {
-                Step::Event(line, Whose::Client(it)) => {
+                Parsed::Event(line, ParsedEvent::Client(it)) => {
                     let key = it.key.map_or_else(String::new, |key| format!(" {key}"));
                     let failure = it.failure.map_or("", |failure| failure.name());
                     let kind = it.kind.name();
@@ -324,7 +319,7 @@ mod tests {
                         it.process, it.f, it.value
                     ));
                 }
-                Step::End => return events,
+                Parsed::End => return events,
                 other => panic!("{text}: {other:?}"),
             }
         }
@@ -351,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn what_go_programs_write_is_read() {
+    fn porcupine_operations_and_events_are_read() {
         let text = r#"{"ClientId":3,"Input":{"Op":1,"Key":"k","Value":"a"},"Call":1,"Output":{"Value":""},"Return":2}
             {"ClientId":3,"Input":{"Op":0,"Key":"k","Value":""},"Call":3,"Output":{"Value":"a"},"Return":4}"#;
         let expected = [
@@ -372,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_answers_may_be_objects_of_their_own() {
+    fn requests_and_responses_may_be_nested() {
         let text = r#"{"client_id":3,"input":{"op":"w","value":1},"call":1,"output":null,"return":2}
             {"client_id":3,"input":{"op":"r"},"call":3,"output":{"value":1},"return":4}
             {"client_id":3,"input":{"op":"r"},"call":5,"output":1,"return":6}"#;
@@ -412,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_unknown_names_accuse_nobody() {
+    fn unknown_field_names_are_errors_and_not_violations() {
         for (text, expected) in [
             (r#"{"op":"write","value":1,"call":1,"duration":2}"#, "completion time"),
             (r#"{"op":"write","payload":1,"call":1,"return":2}"#, "no write has a value"),
@@ -422,7 +417,9 @@ mod tests {
             let source: Source = Box::new(std::io::Cursor::new(text.as_bytes().to_vec()));
             let records = JsonRecords::new(source, Layout::default()).unwrap();
             match Operations::new(records).next() {
-                Err(Wrong::At(1, problem)) => assert!(problem.contains(expected), "{problem}"),
+                Err(ReadError::Malformed(1, problem)) => {
+                    assert!(problem.contains(expected), "{problem}")
+                }
                 other => panic!("{text}: {other:?}"),
             }
         }

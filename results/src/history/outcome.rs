@@ -1,19 +1,18 @@
-//! How an operation ended that is one JSON object.
+//! Infers the outcome of an operation that is recorded as one JSON object.
 //!
-//! A row that says nothing of it counts as a success, as only what returned is recorded by most. But a
-//! field for the outcome has to say that it succeeded, in words, as a number or as a truth value: any
-//! other content, also null, makes the outcome unknown. Not even `fail` promises here that the
-//! operation had no effect.
+//! A record without a status field is a success, because most tools record only operations that
+//! returned. A status field must signal success, as a word, a number or a boolean. Any other
+//! content, including null, makes the outcome indeterminate. Even `fail` does not guarantee here
+//! that the operation had no effect.
 
 use checker::history::Failure;
 use checker::value::Value;
 use serde_json::Value as Json;
 
 use super::observed;
-use super::roles::{Role, field, plain};
+use super::roles::{Role, field, normalised};
 use super::value::json_to_value;
 
-/// How an operation ended.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Outcome {
     Ok(Value),
@@ -21,7 +20,7 @@ pub(super) enum Outcome {
     Unknown,
 }
 
-/// Fields for the outcome, in lower case and without separators.
+/// Status fields, in lower case and without separators.
 const STATUS: [&str; 13] = [
     "status",
     "outcome",
@@ -38,10 +37,10 @@ const STATUS: [&str; 13] = [
     "httpstatus",
 ];
 
-/// Those of them whose numbers are codes: 0 and those of HTTP from 200 to 299 are successes.
+/// Status fields whose numbers are codes: 0 and HTTP's 2xx mean success.
 const CODES: [&str; 5] = ["status", "outcome", "code", "statuscode", "httpstatus"];
 
-/// Fields for an error.
+/// Error fields.
 const ERRORS: [&str; 9] = [
     "error",
     "err",
@@ -54,8 +53,8 @@ const ERRORS: [&str; 9] = [
     "exception",
 ];
 
-/// Fields that are true where an operation did not certainly succeed.
-const PROBLEMS: [&str; 11] = [
+/// Boolean fields that cast doubt on success when true.
+const FAILURE_FLAGS: [&str; 11] = [
     "timeout",
     "timedout",
     "failed",
@@ -69,15 +68,14 @@ const PROBLEMS: [&str; 11] = [
     "iserror",
 ];
 
-/// Fields that may tell why an operation did not succeed, or anything else.
+/// Free-text fields that may describe an error.
 const REASONS: [&str; 4] = ["reason", "cause", "detail", "details"];
 
-/// Fields that may hold the outcome or something else, such as what was read.
+/// Fields that may hold either a status or data, such as the value that was read.
 const MAYBE_STATUS: [&str; 10] =
     ["result", "type", "kind", "state", "output", "out", "response", "answer", "message", "msg"];
 
-/// Words that say that an operation succeeded.
-const SUCCEEDED: [&str; 18] = [
+const SUCCESS_WORDS: [&str; 18] = [
     "ok",
     "okay",
     "success",
@@ -98,8 +96,8 @@ const SUCCEEDED: [&str; 18] = [
     "found",
 ];
 
-/// Words that say that the outcome is unknown, or that it did not succeed.
-const OTHERWISE: [&str; 14] = [
+/// Words for a failed or indeterminate outcome.
+const FAILURE_WORDS: [&str; 14] = [
     "info",
     "unknown",
     "timeout",
@@ -116,8 +114,8 @@ const OTHERWISE: [&str; 14] = [
     "crashed",
 ];
 
-/// Parts of texts that tell of an error, where a text is not what was read.
-const TROUBLE: [&str; 9] = [
+/// Substrings that identify an error message. Never applied to a value that was read.
+const ERROR_SUBSTRINGS: [&str; 9] = [
     "error",
     "exception",
     "timeout",
@@ -129,41 +127,40 @@ const TROUBLE: [&str; 9] = [
     "fail",
 ];
 
-/// Words for no error.
+/// Values of an error field that mean success.
 const NO_ERROR: [&str; 6] = ["", "ok", "none", "nil", "null", "success"];
 
-/// What a field says against the success of an operation.
-enum Objection {
+/// Evidence in one field that an operation did not succeed.
+enum FailureSign {
     Error(Option<Failure>),
-    /// It was refused, as a cas that found another value.
+    /// The operation returned false, as a cas does on a mismatch.
     Refused,
 }
 
-/// How an operation ended, by what its row and its answer say. They are the same object where the
-/// answer has none of its own.
+/// Infers the outcome. `output` is the nested response, or `record` itself if there is none.
 pub(super) fn outcome(record: &Json, output: &Json, f: &str) -> Outcome {
     let reads = matches!(f, "get" | "read");
-    let has_answer = reads || matches!(f, "dequeue" | "contains" | "remove" | "txn");
-    // Some write what an operation answered, and whether it did, into an object of their own.
-    let inner = field(output, Role::Answer).filter(|inner| is_answer(inner));
+    let returns_value = reads || matches!(f, "dequeue" | "contains" | "remove" | "txn");
+    // Some tools nest the result and its status in a further object.
+    let inner = field(output, Role::Output).filter(|inner| is_envelope(inner));
     for fields in [Some(record), Some(output), inner].into_iter().flatten() {
         for (name, value) in fields.as_object().into_iter().flatten() {
-            match objection(&plain(name), value, has_answer) {
+            match failure_sign(&normalised(name), value, returns_value) {
                 None => {}
-                Some(Objection::Error(Some(Failure::KeyDoesNotExist))) if reads => {
+                Some(FailureSign::Error(Some(Failure::KeyDoesNotExist))) if reads => {
                     return Outcome::Ok(Value::Null);
                 }
-                Some(Objection::Error(Some(failure))) if f == "cas" => {
+                Some(FailureSign::Error(Some(failure))) if f == "cas" => {
                     return Outcome::Failed(failure);
                 }
-                Some(Objection::Refused) if is_refusable(f) => {
+                Some(FailureSign::Refused) if is_refusable(f) => {
                     return Outcome::Ok(Value::Bool(false));
                 }
                 Some(_) => return Outcome::Unknown,
             }
         }
     }
-    if !has_answer {
+    if !returns_value {
         return match output {
             Json::Bool(false) if is_refusable(f) => Outcome::Ok(Value::Bool(false)),
             Json::Bool(false) => Outcome::Unknown,
@@ -175,25 +172,26 @@ pub(super) fn outcome(record: &Json, output: &Json, f: &str) -> Outcome {
     }
     let places = [inner, Some(output)];
     let is_absent = |place: &Json| {
-        let says_so = |name: &&str| place.get(*name) == Some(&Json::Bool(false));
-        ["exists", "found", "Exists", "Found"].iter().any(says_so)
+        let is_false = |name: &&str| place.get(*name) == Some(&Json::Bool(false));
+        ["exists", "found", "Exists", "Found"].iter().any(is_false)
     };
     if places.iter().flatten().any(|place| is_absent(place)) {
         return Outcome::Ok(Value::Null);
     }
-    let is_word = |value: &&Json| value.as_str().is_some_and(|it| SUCCEEDED.contains(&&*plain(it)));
-    let mut answers = places.iter().flatten().filter_map(|place| {
-        let answer = field(place, Role::Answer);
-        let answer = answer.filter(|answer| !is_word(answer) && !is_answer(answer));
-        answer.or_else(|| field(place, Role::Given))
+    let is_word =
+        |value: &&Json| value.as_str().is_some_and(|it| SUCCESS_WORDS.contains(&&*normalised(it)));
+    let mut results = places.iter().flatten().filter_map(|place| {
+        let result = field(place, Role::Output);
+        let result = result.filter(|result| !is_word(result) && !is_envelope(result));
+        result.or_else(|| field(place, Role::Value))
     });
-    Outcome::Ok(answers.next().map_or(Value::Null, json_to_value))
+    Outcome::Ok(results.next().map_or(Value::Null, json_to_value))
 }
 
-/// Whether an object is an answer with fields of its own, and not a value that was read.
-fn is_answer(value: &Json) -> bool {
+/// Whether an object is a response envelope, as opposed to a value that was read.
+fn is_envelope(value: &Json) -> bool {
     let is_known = |name: &String| {
-        let name = plain(name);
+        let name = normalised(name);
         STATUS.contains(&&*name)
             || ERRORS.contains(&&*name)
             || matches!(&*name, "value" | "exists" | "found")
@@ -201,20 +199,19 @@ fn is_answer(value: &Json) -> bool {
     value.as_object().is_some_and(|fields| fields.keys().any(is_known))
 }
 
-/// Operations that answer false where the state does not allow them.
+/// Whether an operation returns false if its precondition fails.
 fn is_refusable(f: &str) -> bool {
     f == "cas" || f.contains("lock") || f.contains("acquire") || f == "release"
 }
 
-/// What a field says against the success of an operation, if anything.
-fn objection(name: &str, value: &Json, has_answer: bool) -> Option<Objection> {
+fn failure_sign(name: &str, value: &Json, returns_value: bool) -> Option<FailureSign> {
     let word = match value {
-        Json::String(word) => plain(word),
+        Json::String(word) => normalised(word),
         Json::Bool(truth) => truth.to_string(),
         _ => String::new(),
     };
     let error =
-        || Some(Objection::Error(observed::in_json(value).and_then(observed::Observed::failure)));
+        || Some(FailureSign::Error(observed::in_json(value).and_then(observed::Observed::failure)));
     if ERRORS.contains(&name) {
         let is_none = match value {
             Json::Null | Json::Bool(false) => true,
@@ -231,32 +228,32 @@ fn objection(name: &str, value: &Json, has_answer: bool) -> Option<Objection> {
         let succeeded = match number {
             Some(code) if CODES.contains(&name) => code == 0 || (200..300).contains(&code),
             Some(number) => number != 0,
-            None => SUCCEEDED.contains(&&*word),
+            None => SUCCESS_WORDS.contains(&&*word),
         };
         return if succeeded { None } else { error() };
     }
-    if PROBLEMS.contains(&name) {
+    if FAILURE_FLAGS.contains(&name) {
         return if *value == Json::Bool(true) { error() } else { None };
     }
-    // These may hold the moment, too.
+    // These fields may hold a timestamp instead of a boolean.
     if matches!(name, "completed" | "finished" | "returned") && *value == Json::Bool(false) {
         return error();
     }
     if matches!(name, "swapped" | "exchanged") && *value == Json::Bool(false) {
-        return Some(Objection::Refused);
+        return Some(FailureSign::Refused);
     }
-    let tells_of_trouble = || TROUBLE.iter().any(|part| word.contains(part));
+    let mentions_error = || ERROR_SUBSTRINGS.iter().any(|part| word.contains(part));
     if REASONS.contains(&name) {
-        return if tells_of_trouble() { error() } else { None };
+        return if mentions_error() { error() } else { None };
     }
     if !MAYBE_STATUS.contains(&name) {
         return None;
     }
     let is_result = matches!(name, "result" | "type" | "kind" | "state");
     match value {
-        Json::Bool(false) if !is_result && !has_answer => Some(Objection::Refused),
-        _ if is_result && OTHERWISE.contains(&&*word) => error(),
-        Json::String(_) if !has_answer && tells_of_trouble() => error(),
+        Json::Bool(false) if !is_result && !returns_value => Some(FailureSign::Refused),
+        _ if is_result && FAILURE_WORDS.contains(&&*word) => error(),
+        Json::String(_) if !returns_value && mentions_error() => error(),
         _ => None,
     }
 }
@@ -272,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_says_that_it_succeeded_did() {
+    fn a_status_field_must_signal_success() {
         for fields in [
             json!({}),
             json!({"ok": true}),
@@ -311,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_found_wherever_they_are() {
+    fn results_are_found_in_every_position() {
         for (fields, expected) in [
             (json!({"value": 3}), Value::Int(3)),
             (json!({"value": 3, "status": "ok"}), Value::Int(3)),

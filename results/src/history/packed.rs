@@ -1,9 +1,8 @@
-//! Values and texts as bytes, for what is kept on the disk while a history is read. No file that lasts
-//! has this form.
+//! A binary encoding of values for the sorter's temporary file. It is never stored permanently.
 
 use checker::value::Value;
 
-/// First byte of a value.
+/// Type tags.
 const NULL: u8 = 0;
 const FALSE: u8 = 1;
 const TRUE: u8 = 2;
@@ -12,7 +11,7 @@ const TEXT: u8 = 4;
 const LIST: u8 = 5;
 const OTHER: u8 = 6;
 
-/// Writes a number, small ones in few bytes: seven bits a byte, the last one below 128.
+/// Writes an unsigned LEB128 varint.
 pub(super) fn put_number(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -21,13 +20,12 @@ pub(super) fn put_number(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
-/// Writes a text.
 pub(super) fn put_text(text: &str, out: &mut Vec<u8>) {
     put_number(text.len() as u64, out);
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Writes a value. No reader gives one that is nested deep.
+/// The recursion is bounded, because the parsers limit nesting.
 pub(super) fn put_value(value: &Value, out: &mut Vec<u8>) {
     match value {
         Value::Null => out.push(NULL),
@@ -52,11 +50,11 @@ pub(super) fn put_value(value: &Value, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads what the functions above wrote. Each gives `None` where the bytes are something else.
+/// The decoder. Its methods return `None` for malformed input.
 #[derive(Debug)]
-pub(super) struct Unpacked<'a>(pub &'a [u8]);
+pub(super) struct Decoder<'a>(pub &'a [u8]);
 
-impl<'a> Unpacked<'a> {
+impl<'a> Decoder<'a> {
     fn take(&mut self, length: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
@@ -122,12 +120,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_packed_is_unpacked(value in values(), number in any::<u64>(), text in ".*") {
+        fn encoding_round_trips(value in values(), number in any::<u64>(), text in ".*") {
             let mut bytes = Vec::new();
             put_number(number, &mut bytes);
             put_value(&value, &mut bytes);
             put_text(&text, &mut bytes);
-            let mut unpacked = Unpacked(&bytes);
+            let mut unpacked = Decoder(&bytes);
             prop_assert_eq!(unpacked.number(), Some(number));
             prop_assert_eq!(unpacked.value(), Some(value));
             prop_assert_eq!(unpacked.text(), Some(&*text));

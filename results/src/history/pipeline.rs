@@ -1,24 +1,23 @@
-//! Chunks of a file, parsed by all threads, given in order.
+//! Parses JSON Lines chunks in parallel, and yields the batches in file order.
 //!
-//! The thread that asks for batches reads the file and hands chunks to the pool; a chunk that
-//! no other thread has begun when its turn comes it parses itself. So the pool only ever helps: a reader
-//! waits for nothing but a chunk that some thread is parsing right now, and a busy pool, a pool of
-//! one thread or a reader that is itself a thread of the pool slow nothing down to a standstill.
-//! What lies ready is bounded in bytes.
+//! The consumer reads the file and submits chunks to rayon's pool. If no worker has started a chunk
+//! when it is needed, the consumer parses it itself. It therefore waits only for a chunk that is
+//! being parsed, and cannot deadlock, even if the pool is busy, has one thread, or runs the
+//! consumer. Read-ahead is bounded in bytes.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use super::batch::{self, Batch, End, Pieces, Purpose, Room};
+use super::batch::{self, Batch, BatchReader, End, EventBuffers, Purpose};
 use super::chunks::{Chunk, Chunks};
+use super::event_reader::EventReader;
 use super::format::{Content, Format, Source};
 use super::json_records::{self, JsonRecords, Layout};
-use super::jsonl::WANTED;
+use super::jsonl::HINT;
 use super::limits::{CHUNKS_PER_THREAD, IN_FLIGHT_BYTES_MAX};
-use super::steps::Steps;
 
-/// A chunk on its way.
+/// A queued chunk.
 struct Slot {
     state: Mutex<State>,
     is_done: Condvar,
@@ -27,11 +26,11 @@ struct Slot {
 }
 
 enum State {
-    /// No thread has begun it; there is memory for its events.
-    Waiting(Chunk, Room),
+    /// No thread has started on it.
+    Waiting(Chunk, EventBuffers),
     Parsing,
     Done(Batch),
-    /// The parser panicked, which is an error of ours.
+    /// The parser panicked.
     Failed,
 }
 
@@ -40,21 +39,21 @@ impl Slot {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Parses the chunk, if no other thread has begun to.
-    fn help(&self) {
+    /// Parses the chunk, unless another thread has claimed it.
+    fn try_parse(&self) {
         let mut state = self.lock();
-        let State::Waiting(chunk, room) = &mut *state else { return };
-        let (chunk, room) = (std::mem::take(chunk), std::mem::take(room));
+        let State::Waiting(chunk, spare) = &mut *state else { return };
+        let (chunk, spare) = (std::mem::take(chunk), std::mem::take(spare));
         *state = State::Parsing;
         drop(state);
-        let parsed = std::panic::catch_unwind(|| batch::parse(chunk, room, self.purpose));
+        let parsed = std::panic::catch_unwind(|| batch::parse(chunk, spare, self.purpose));
         *self.lock() = parsed.map_or(State::Failed, State::Done);
         self.is_done.notify_all();
     }
 
-    /// The batch, once it is there.
+    /// Parses the chunk, or waits for the thread that claimed it.
     fn batch(&self) -> Batch {
-        self.help();
+        self.try_parse();
         let mut state = self.lock();
         loop {
             match std::mem::replace(&mut *state, State::Failed) {
@@ -67,21 +66,20 @@ impl Slot {
     }
 }
 
-/// Parses a file.
 pub(super) struct Pipeline<R> {
     chunks: Chunks<R>,
     purpose: Purpose,
     queue: VecDeque<Arc<Slot>>,
     queue_max: usize,
     in_flight_bytes: usize,
-    /// What ended the reading before the end of the file; reported behind the chunks before it.
+    /// A read error, which is reported after the chunks that precede it.
     error: Option<io::Error>,
     is_read: bool,
-    /// Lines of the chunks that were given.
+    /// The number of lines in the batches yielded so far.
     lines: u64,
-    /// Memory to be used again: what is fresh from the kernel costs as much as parsing does.
+    /// Recycled buffers. Faulting in fresh pages costs as much as parsing.
     buffers: Vec<Vec<u8>>,
-    rooms: Vec<Room>,
+    event_buffers: Vec<EventBuffers>,
 }
 
 impl<R: Read> Pipeline<R> {
@@ -96,7 +94,7 @@ impl<R: Read> Pipeline<R> {
             is_read: false,
             lines: 0,
             buffers: Vec::new(),
-            rooms: Vec::new(),
+            event_buffers: Vec::new(),
         }
     }
 
@@ -106,7 +104,7 @@ impl<R: Read> Pipeline<R> {
             && (self.queue.is_empty() || self.in_flight_bytes < IN_FLIGHT_BYTES_MAX)
         {
             match self.chunks.next(self.buffers.pop().unwrap_or_default()) {
-                Ok(Some(chunk)) => self.hand_out(chunk),
+                Ok(Some(chunk)) => self.submit(chunk),
                 Ok(None) => self.is_read = true,
                 Err(error) => {
                     self.error = Some(error);
@@ -116,25 +114,25 @@ impl<R: Read> Pipeline<R> {
         }
     }
 
-    fn hand_out(&mut self, chunk: Chunk) {
+    fn submit(&mut self, chunk: Chunk) {
         let bytes = chunk.bytes.capacity();
         let slot = Arc::new(Slot {
-            state: Mutex::new(State::Waiting(chunk, self.rooms.pop().unwrap_or_default())),
+            state: Mutex::new(State::Waiting(chunk, self.event_buffers.pop().unwrap_or_default())),
             is_done: Condvar::new(),
             purpose: self.purpose,
             bytes,
         });
         self.in_flight_bytes += bytes;
-        // The first in the queue is parsed by this thread right away.
+        // The consumer parses the head of the queue itself.
         if !self.queue.is_empty() {
             let shared = Arc::clone(&slot);
-            rayon::spawn_fifo(move || shared.help());
+            rayon::spawn_fifo(move || shared.try_parse());
         }
         self.queue.push_back(slot);
     }
 }
 
-impl<R: Read + Send> Pieces for Pipeline<R> {
+impl<R: Read + Send> BatchReader for Pipeline<R> {
     fn next(&mut self) -> io::Result<Option<Batch>> {
         self.read_ahead();
         let Some(slot) = self.queue.pop_front() else {
@@ -145,7 +143,7 @@ impl<R: Read + Send> Pieces for Pipeline<R> {
         if self.buffers.len() < self.queue_max {
             self.buffers.push(std::mem::take(&mut batch.buffer));
         }
-        // Lines count from the beginning of the file.
+        // Converts chunk-relative line numbers to absolute ones.
         let before = self.lines;
         self.lines += batch.lines;
         batch.plain.shift(before);
@@ -153,29 +151,29 @@ impl<R: Read + Send> Pieces for Pipeline<R> {
             timed.event.line += before;
         }
         match &mut batch.end {
-            End::Whole => {}
+            End::Complete => {}
             End::Torn { line } => *line += before,
-            End::Wrong { line, problem } => {
+            End::Malformed { line, problem } => {
                 *line += before;
-                *problem = format!("{problem}; {WANTED}");
+                *problem = format!("{problem}; {HINT}");
             }
         }
         Ok(Some(batch))
     }
 
-    fn give_back(&mut self, mut room: Room) {
-        if self.rooms.len() < self.queue_max {
-            room.events.clear();
-            room.plain.clear();
-            self.rooms.push(room);
+    fn give_back(&mut self, mut spare: EventBuffers) {
+        if self.event_buffers.len() < self.queue_max {
+            spare.events.clear();
+            spare.plain.clear();
+            self.event_buffers.push(spare);
         }
     }
 }
 
-/// JSON Lines: an event a line.
+/// One event per line.
 pub(super) struct JsonLines;
 
-/// JSON with an object a line, by the first ones.
+/// Recognises JSON Lines by the layout of the first objects.
 pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
     if !json_records::is_json(start) {
         return None;
@@ -187,11 +185,11 @@ pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
 }
 
 impl Format for JsonLines {
-    fn steps(&self, source: Source) -> io::Result<Box<dyn Steps>> {
+    fn events(&self, source: Source) -> io::Result<Box<dyn EventReader>> {
         Ok(Box::new(JsonRecords::new(source, Layout::default())?))
     }
 
-    fn pieces(&self, source: Source, purpose: Purpose) -> io::Result<Box<dyn Pieces>> {
+    fn batches(&self, source: Source, purpose: Purpose) -> io::Result<Box<dyn BatchReader>> {
         Ok(Box::new(Pipeline::new(source, purpose)))
     }
 

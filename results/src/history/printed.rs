@@ -1,28 +1,26 @@
-//! The text in which Jepsen prints operations for people: `history.txt`, and the lines of a
-//! `jepsen.log` that tell of operations.
+//! Jepsen's human-readable format: `history.txt`, and the operation lines of a `jepsen.log`.
 //!
-//! A line is process, type, operation and value, with tabs between them, and an error if there was one
+//! A line has a process, type, operation and value, separated by tabs, and optionally an error
 //! (`jepsen.util/prn-op` and `op->str`,
 //! <https://github.com/jepsen-io/jepsen/blob/main/jepsen/src/jepsen/util.clj>). The first four are
-//! EDN; the error is printed for people and may take several lines. In a log something stands before
-//! them, and other lines lie between.
+//! EDN. The error is free text and may span lines. In a log, each operation has a prefix, and
+//! unrelated lines are interleaved.
 
 use std::io::{self, BufRead};
 
 use checker::value::Value;
 
-use super::edn::one_form;
+use super::edn::{EdnError, one_form};
 use super::edn_event::EventForm;
-use super::fields::Whose;
+use super::event_reader::{EventReader, Parsed, ReadError};
+use super::fields::ParsedEvent;
 use super::form::Form;
 use super::format::{Format, Source};
-use super::steps::{Step, Steps, Wrong};
 use super::{json_log, observed};
 use crate::lines::LINE_BYTES_MAX;
 
-/// Operations that are printed a line each.
 struct Text {
-    /// Whether other lines lie between.
+    /// Unrelated lines are interleaved.
     is_log: bool,
     is_json: bool,
 }
@@ -32,7 +30,7 @@ pub(super) fn recognise_json(start: &[u8]) -> Option<Box<dyn Format>> {
     json_log::is_log(start).then(|| Box::new(Text { is_log: true, is_json: true }) as _)
 }
 
-/// Jepsen's text, by the first line of a file, or a log that has such lines or Jepsen's name.
+/// Recognises a `history.txt` by its first line, and a log by any operation or Jepsen log line.
 pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
     let mut lines = start.split(|byte| *byte == b'\n');
     let first = lines.clone().find(|line| !line.trim_ascii().is_empty())?;
@@ -44,7 +42,7 @@ pub(super) fn recognise(start: &[u8]) -> Option<Box<dyn Format>> {
 }
 
 impl Format for Text {
-    fn steps(&self, source: Source) -> io::Result<Box<dyn Steps>> {
+    fn events(&self, source: Source) -> io::Result<Box<dyn EventReader>> {
         Ok(Box::new(Printed { is_json: self.is_json, ..Printed::new(source, self.is_log) }))
     }
 
@@ -53,16 +51,15 @@ impl Format for Text {
     }
 }
 
-/// Reads operations that are printed a line each.
 struct Printed<R> {
     source: R,
     line: u64,
-    /// Whether other lines lie between.
+    /// Unrelated lines are interleaved.
     is_log: bool,
     is_json: bool,
-    /// Whether the last event had an error, which goes on over lines that are no events.
+    /// The last event had an error, which the following lines may continue.
     had_error: bool,
-    /// Whether there was an event.
+    /// An event has been read.
     has_any: bool,
 }
 
@@ -70,67 +67,66 @@ struct Printed<R> {
 struct Line {
     number: u64,
     text: Vec<u8>,
-    is_whole: bool,
+    is_complete: bool,
 }
 
 impl<R: BufRead> Printed<R> {
-    /// Of a file.
     pub fn new(source: R, is_log: bool) -> Printed<R> {
         Printed { source, line: 0, is_log, is_json: false, had_error: false, has_any: false }
     }
 
-    fn next_line(&mut self) -> Result<Option<Line>, Wrong> {
+    fn next_line(&mut self) -> Result<Option<Line>, ReadError> {
         let mut text = Vec::new();
         let limit = LINE_BYTES_MAX as u64 + 1;
         let read = std::io::Read::take(&mut self.source, limit).read_until(b'\n', &mut text);
-        if read.map_err(Wrong::Io)? == 0 {
+        if read.map_err(ReadError::Io)? == 0 {
             return Ok(None);
         }
         self.line += 1;
-        let is_whole = text.ends_with(b"\n");
-        if !is_whole && text.len() > LINE_BYTES_MAX {
+        let is_complete = text.ends_with(b"\n");
+        if !is_complete && text.len() > LINE_BYTES_MAX {
             let problem = format!("a line of more than {LINE_BYTES_MAX} bytes");
-            return Err(Wrong::At(self.line, problem));
+            return Err(ReadError::Malformed(self.line, problem));
         }
         while text.last().is_some_and(|byte| b"\r\n".contains(byte)) {
             text.pop();
         }
-        Ok(Some(Line { number: self.line, text, is_whole }))
+        Ok(Some(Line { number: self.line, text, is_complete }))
     }
 }
 
-impl<R: BufRead + Send> Steps for Printed<R> {
-    fn next(&mut self) -> Result<Step, Wrong> {
+impl<R: BufRead + Send> EventReader for Printed<R> {
+    fn next(&mut self) -> Result<Parsed, ReadError> {
         loop {
             let Some(mut line) = self.next_line()? else {
                 if self.is_log && !self.has_any {
                     let problem = "the log contains no operations";
-                    return Err(Wrong::At(self.line.max(1), problem.to_owned()));
+                    return Err(ReadError::Malformed(self.line.max(1), problem.to_owned()));
                 }
-                return Ok(Step::End);
+                return Ok(Parsed::End);
             };
             if self.is_json && line.text.starts_with(b"{") {
                 line.text = match json_log::message(&line.text) {
                     Some(message) => message,
-                    None if !line.is_whole => return Ok(Step::Torn(line.number)),
+                    None if !line.is_complete => return Ok(Parsed::Torn(line.number)),
                     None => {
                         let problem = "not a JSON log entry with a `message`";
-                        return Err(Wrong::At(line.number, problem.to_owned()));
+                        return Err(ReadError::Malformed(line.number, problem.to_owned()));
                     }
                 };
             }
-            // An operation is a message of its own.
+            // In a JSON log, the message is the operation, without a prefix.
             let Some(start) = start_of(&line.text, self.is_log && !self.is_json) else {
                 let is_blank = line.text.iter().all(u8::is_ascii_whitespace);
                 if self.is_log || self.had_error || is_blank || line.text.starts_with(b"#") {
                     continue;
                 }
-                if !line.is_whole {
-                    return Ok(Step::Torn(line.number));
+                if !line.is_complete {
+                    return Ok(Parsed::Torn(line.number));
                 }
                 let problem = "not an operation; one is a process, a type such as :invoke, an \
                                operation and its value, with tabs between them";
-                return Err(Wrong::At(line.number, problem.to_owned()));
+                return Err(ReadError::Malformed(line.number, problem.to_owned()));
             };
             let number = line.number;
             loop {
@@ -138,31 +134,37 @@ impl<R: BufRead + Send> Steps for Printed<R> {
                     Ok((event, had_error)) => {
                         self.had_error = had_error;
                         self.has_any = true;
-                        return Ok(Step::Event(number, event));
+                        return Ok(Parsed::Event(number, event));
                     }
-                    Err(Some(problem)) => return Err(Wrong::At(number, problem)),
-                    Err(None) if self.is_json => {
-                        return Err(Wrong::At(number, "the value is not closed".to_owned()));
+                    Err(EdnError::Malformed(_, problem)) => {
+                        return Err(ReadError::Malformed(number, problem));
                     }
-                    // A value that goes on in the next line, unless that is an event.
-                    Err(None) => match self.next_line()? {
-                        None if line.is_whole => {
+                    Err(EdnError::Io(error)) => return Err(ReadError::Io(error)),
+                    Err(EdnError::Truncated { .. }) if self.is_json => {
+                        return Err(ReadError::Malformed(
+                            number,
+                            "the value is not closed".to_owned(),
+                        ));
+                    }
+                    // The value continues on the next line, unless that line is an event.
+                    Err(EdnError::Truncated { .. }) => match self.next_line()? {
+                        None if line.is_complete => {
                             let problem = "the value is not closed when the file ends";
-                            return Err(Wrong::At(number, problem.to_owned()));
+                            return Err(ReadError::Malformed(number, problem.to_owned()));
                         }
-                        None => return Ok(Step::Torn(number)),
+                        None => return Ok(Parsed::Torn(number)),
                         Some(more) if start_of(&more.text, self.is_log).is_some() => {
                             let problem = "the value is not closed where the next operation begins";
-                            return Err(Wrong::At(number, problem.to_owned()));
+                            return Err(ReadError::Malformed(number, problem.to_owned()));
                         }
                         Some(more) => {
                             line.text.push(b'\n');
                             line.text.extend_from_slice(&more.text);
-                            line.is_whole = more.is_whole;
+                            line.is_complete = more.is_complete;
                             if line.text.len() > LINE_BYTES_MAX {
                                 let problem =
                                     format!("a value of more than {LINE_BYTES_MAX} bytes");
-                                return Err(Wrong::At(number, problem));
+                                return Err(ReadError::Malformed(number, problem));
                             }
                         }
                     },
@@ -172,18 +174,17 @@ impl<R: BufRead + Send> Steps for Printed<R> {
     }
 }
 
-/// Types of events as they are printed.
 const TYPES: [&[u8]; 4] = [b":invoke", b":ok", b":fail", b":info"];
 
-/// Whether a line is one that Jepsen logs. Its logs begin with much else than operations.
+/// Recognises Jepsen's log lines. The first operation may come long after the start of a log.
 fn is_logged(line: &[u8]) -> bool {
     let has = |word: &[u8]| memchr::memmem::find(line, word).is_some();
     has(b"jepsen") && [&b"INFO"[..], b"WARN", b"DEBUG"].iter().any(|level| has(level))
 }
 
-/// Where the operation begins that a line tells of; `None` if it tells of none.
+/// The offset of the operation in a line, if it has one.
 pub(super) fn start_of(line: &[u8], is_log: bool) -> Option<usize> {
-    // The type is the first word of its kind that blanks surround, and the process stands before.
+    // Finds the first event type between blanks. The process is the preceding word.
     let mut from = 0;
     loop {
         let at = from + memchr::memchr(b':', &line[from..])?;
@@ -210,14 +211,14 @@ pub(super) fn start_of(line: &[u8], is_log: bool) -> Option<usize> {
     }
 }
 
-/// The event that a text begins with, and whether it has an error. `None` if its value goes on.
-fn event(text: &[u8]) -> Result<(Whose<'static>, bool), Option<String>> {
+/// Parses an event, and returns whether an error follows it.
+fn event(text: &[u8]) -> Result<(ParsedEvent<'static>, bool), EdnError> {
     let (process, rest) = one_form(text)?;
     let (kind, rest) = one_form(rest)?;
     let (f, rest) = one_form(rest)?;
     let is_info = !matches!(kind.as_name(), Some("invoke" | "ok"));
     let (value, rest) = match one_form(rest) {
-        // Some versions print an error in the place of the value, or nothing.
+        // Some versions omit the value, or print an error in its place.
         Err(_) if is_info || rest.trim_ascii().is_empty() => (Form::Atom(Value::Null), rest),
         value => value?,
     };
@@ -233,7 +234,8 @@ fn event(text: &[u8]) -> Result<(Whose<'static>, bool), Option<String>> {
     if let Some(failure) = observed::in_text(error) {
         event.error = Some(Form::Atom(Value::text(failure.name())));
     }
-    Ok((event.checked().map_err(Some)?, !error.is_empty() || is_info))
+    let event = event.validate().map_err(|problem| EdnError::Malformed(1, problem))?;
+    Ok((event, !error.is_empty() || is_info))
 }
 
 #[cfg(test)]
@@ -242,19 +244,19 @@ mod tests {
 
     use super::*;
 
-    fn read(text: &str, is_log: bool) -> Result<Vec<(u64, Whose<'static>)>, Wrong> {
+    fn read(text: &str, is_log: bool) -> Result<Vec<(u64, ParsedEvent<'static>)>, ReadError> {
         let mut printed = Printed::new(text.as_bytes(), is_log);
         let mut events = Vec::new();
         loop {
             match printed.next()? {
-                Step::Event(line, event) => events.push((line, event)),
-                Step::Torn(_) | Step::End => return Ok(events),
+                Parsed::Event(line, event) => events.push((line, event)),
+                Parsed::Torn(_) | Parsed::End => return Ok(events),
             }
         }
     }
 
     #[test]
-    fn a_history_txt_is_read_with_errors_of_several_lines() {
+    fn errors_in_history_txt_may_span_lines() {
         let text = "0\t:invoke\t:cas\t[0 [4 1]]\n\
                     0\t:fail\t:cas\t[0 [4 1]]\t[:key-does-not-exist key does not exist]\n\
                     :nemesis\t:info\t:start\t{:a #{1 2}}\n\
@@ -265,13 +267,13 @@ mod tests {
         let events = read(text, false).unwrap();
         let lines: Vec<u64> = events.iter().map(|(line, _)| *line).collect();
         assert_eq!(lines, [1, 2, 3, 4, 5, 7]);
-        let Whose::Client(failed) = &events[1].1 else { panic!("{events:?}") };
+        let ParsedEvent::Client(failed) = &events[1].1 else { panic!("{events:?}") };
         assert_eq!(
             (failed.kind, failed.failure),
             (EventKind::Fail, Some(observed::Observed::KeyDoesNotExist))
         );
-        assert!(matches!(events[2].1, Whose::Named { kind: None }));
-        let Whose::Client(written) = &events[3].1 else { panic!("{events:?}") };
+        assert!(matches!(events[2].1, ParsedEvent::Named { kind: None }));
+        let ParsedEvent::Client(written) = &events[3].1 else { panic!("{events:?}") };
         assert_eq!(written.value, Value::text("a\tb"));
     }
 
@@ -285,13 +287,13 @@ mod tests {
         let events = read(text, true).unwrap();
         let lines: Vec<u64> = events.iter().map(|(line, _)| *line).collect();
         assert_eq!(lines, [1, 2, 4, 5]);
-        let Whose::Client(last) = &events[3].1 else { panic!("{events:?}") };
+        let ParsedEvent::Client(last) = &events[3].1 else { panic!("{events:?}") };
         assert_eq!(last.value.to_string(), "[1,2]");
     }
 
     #[test]
-    fn a_line_that_is_no_operation_is_refused_with_its_number() {
+    fn a_malformed_line_is_reported_with_its_number() {
         let problem = read("0\t:invoke\t:read\tnil\n0\t:ok\t:read\t3\n0 invoke read\n", false);
-        assert!(matches!(problem, Err(Wrong::At(3, _))), "{problem:?}");
+        assert!(matches!(problem, Err(ReadError::Malformed(3, _))), "{problem:?}");
     }
 }

@@ -1,3 +1,5 @@
+//! The streaming reader for all history formats.
+
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,50 +8,55 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use checker::history::Event;
 use checker::transactions::PlainEvents;
 
-use super::batch::{Batch, End, NotJudged, Pieces, Purpose, Room};
+use super::batch::{Batch, BatchReader, End, EventBuffers, Purpose, SkippedEvents};
 use super::decoded::decoded;
-use super::fields::{ANONYMOUS, Timed, Whose};
-use super::intern::Intern;
-use super::jsonl::{self, Problem};
-use super::keys::Keys;
+use super::fields::{ANONYMOUS, ParsedEvent, Timed};
+use super::intern::Interner;
+use super::jsonl::{self, LineError};
+use super::keys::KeyLayout;
 use super::limits::PIPE_BYTES_HELD;
 use super::source::HistorySource;
-use super::{completions, detect, survey};
+use super::{completions, detect, probe};
 use crate::Error;
 use crate::lines::{self, Opened, ShouldStop, Stoppable};
 
-/// A last line that was cut and is not part of the history.
+/// An incomplete last line, which is omitted from the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Torn {
     /// Its number, from 1.
     pub line: u64,
 }
 
-/// Reads a history in the order of its events, holding a bounded piece of it.
+/// Reads the events of a history in order.
 ///
-/// The content shows the format: JSON Lines; other rows of JSON objects, such as an array; EDN as
-/// Jepsen writes it (a map a line, or all events in one vector); the text of its `history.txt`, also
-/// among the lines of a log; and operations with their call and return times, as Porcupine's users and
-/// etcd's robustness suite keep them, which are put in the order of their times. Each may be compressed
-/// with zstd or gzip, and text may be UTF-16. Events of processes that are no integers are passed over.
-/// A last line without a newline that cannot be read was cut by the end of its writer: it is left out
-/// and reported by [`HistoryReader::torn`].
+/// The format is detected from the content:
 ///
-/// Keys may lie in the values, as `independent`'s `[key value]` tuples or as `{"key": "x", "value": 1}`;
-/// a history has them when an invocation can be nothing else, such as a read invoked with `[key, null]`
-/// or `{"key": "x"}`, and in EDN also when all invocations are such pairs. To tell, a file is read twice, as far as it takes; of a pipe, which
-/// cannot be, the beginning is held, up to [`PIPE_BYTES_HELD`].
+/// - JSON Lines, or another sequence of JSON objects, such as an array;
+/// - Jepsen's EDN, with one map per line or all events in one vector;
+/// - Jepsen's `history.txt`, also interleaved with the lines of a log;
+/// - operations with call and return times (Porcupine, etcd's robustness suite), which are sorted
+///   by time.
 ///
-/// It gives events one by one, as an iterator, or by the piece ([`HistoryReader::next_piece`]).
-/// JSON Lines are parsed by the threads of rayon's pool as well as by the caller's.
+/// Input may be compressed with zstd or gzip, and encoded in UTF-16. Events of non-integer
+/// processes are skipped. An incomplete last line without a newline is omitted, and reported by
+/// [`HistoryReader::torn`].
+///
+/// Keys may be embedded in values, as the `[key value]` tuples of `jepsen.independent` or as
+/// `{"key": "x", "value": 1}`. This is assumed if one invocation is unambiguous, such as a read of
+/// `[key, null]` or `{"key": "x"}`, and in EDN also if all invocations are pairs. Detection takes
+/// an extra pass over a prefix of the file. For a pipe, up to [`PIPE_BYTES_HELD`] bytes are
+/// buffered.
+///
+/// Events are available one at a time, from the iterator, or in batches, from
+/// [`HistoryReader::next_piece`]. JSON Lines are parsed on rayon's pool and the calling thread.
 pub struct HistoryReader {
     path: PathBuf,
-    pieces: Box<dyn Pieces>,
-    /// What is wrong behind the events that were given.
+    batches: Box<dyn BatchReader>,
+    /// An error to report after the events that precede it.
     problem: Option<Error>,
     torn: Option<Torn>,
     cut: Arc<AtomicBool>,
-    not_judged: NotJudged,
+    skipped: SkippedEvents,
     lacks_invocations: bool,
     piece: std::vec::IntoIter<Timed>,
     plain: PlainEvents,
@@ -73,8 +80,8 @@ impl HistoryReader {
         HistoryReader::open_until(path, &(Arc::new(|| false) as ShouldStop))
     }
 
-    /// Opens a file or a pipe, and reads until `should_stop` says so: the reading then ends with
-    /// [`Error::Stopped`], after the events that were read before. Asked again and again.
+    /// Opens a file or a pipe, and polls `should_stop` while reading. Once that returns true, the
+    /// reader yields the events read so far and then [`Error::Stopped`].
     ///
     /// # Errors
     /// As for [`HistoryReader::open`]; [`Error::Stopped`].
@@ -82,8 +89,8 @@ impl HistoryReader {
         HistoryReader::open_verbatim(&HistorySource::path(path), should_stop)
     }
 
-    /// The same of whatever a history can be read from. If the history has no invocations, they are
-    /// inferred: see [`HistoryReader::lacks_invocations`].
+    /// Like [`HistoryReader::open_until`], for any source. If the history has no invocations, they
+    /// are inferred: see [`HistoryReader::lacks_invocations`].
     ///
     /// # Errors
     /// As for [`HistoryReader::open_until`].
@@ -95,8 +102,8 @@ impl HistoryReader {
     }
 
     fn with_invocations(self) -> HistoryReader {
-        let (pieces, lacks_invocations) = completions::with_invocations(self.pieces);
-        HistoryReader { pieces, lacks_invocations, ..self }
+        let (batches, lacks_invocations) = completions::with_invocations(self.batches);
+        HistoryReader { batches, lacks_invocations, ..self }
     }
 
     fn open_verbatim(
@@ -105,14 +112,14 @@ impl HistoryReader {
     ) -> Result<HistoryReader, Error> {
         let path = source.name();
         if source.is_lasting() {
-            return HistoryReader::with(path, &|| source.open(should_stop));
+            return HistoryReader::open_with_key_detection(path, &|| source.open(should_stop));
         }
         std::fs::metadata(path).map_err(Error::io("open", path))?;
         HistoryReader::of_pipe(path, source.open_pipe()?, should_stop)
     }
 
-    /// Opens a history of transactions on lists. [`HistoryReader::plain`] gives most of them, and the rest
-    /// comes as from any other history.
+    /// Opens a list-append history. Most transactions are delivered through
+    /// [`HistoryReader::plain`], and the rest as ordinary events.
     ///
     /// # Errors
     /// As for [`HistoryReader::open_until`].
@@ -120,17 +127,17 @@ impl HistoryReader {
         source: &HistorySource,
         should_stop: &ShouldStop,
     ) -> Result<HistoryReader, Error> {
-        HistoryReader::of(source.name(), source.open(should_stop)?, Purpose::Transactions)
+        HistoryReader::from_opened(source.name(), source.open(should_stop)?, Purpose::Transactions)
             .map(HistoryReader::with_invocations)
     }
 
-    /// Reads a history that is already in memory; `label` stands for the path in errors.
+    /// Reads a history from memory. `label` replaces the path in errors.
     ///
     /// # Errors
     /// As for [`HistoryReader::open`].
     pub fn from_bytes(label: &Path, bytes: Vec<u8>) -> Result<HistoryReader, Error> {
         let bytes: Arc<[u8]> = bytes.into();
-        HistoryReader::with(label, &|| {
+        HistoryReader::open_with_key_detection(label, &|| {
             lines::decompressed(Cursor::new(Arc::clone(&bytes)), None)
                 .and_then(decoded)
                 .map_err(Error::io("read", label))
@@ -146,19 +153,19 @@ impl HistoryReader {
         let mut start = Vec::new();
         let limit = PIPE_BYTES_HELD as u64;
         let read = pipe.by_ref().take(limit).read_to_end(&mut start);
-        let is_whole = read.map_err(|error| failed(path, error))? < PIPE_BYTES_HELD;
+        let is_complete = read.map_err(|error| read_error(path, error))? < PIPE_BYTES_HELD;
         let start: Arc<[u8]> = start.into();
         let open_start = || {
             lines::decompressed(Cursor::new(Arc::clone(&start)), None)
                 .and_then(|opened| decoded(opened.until(Arc::clone(should_stop))))
-                .map_err(|error| failed(path, error))
+                .map_err(|error| read_error(path, error))
         };
-        if is_whole {
-            return HistoryReader::with(path, &open_start);
+        if is_complete {
+            return HistoryReader::open_with_key_detection(path, &open_start);
         }
-        let seen =
-            survey::keys(open_start()?.source).map_err(|problem| Error::line(path, 1, problem))?;
-        if !seen.is_settled {
+        let detected =
+            probe::keys(open_start()?.source).map_err(|problem| Error::line(path, 1, problem))?;
+        if !detected.is_settled {
             let problem = format!(
                 "cannot detect from the first {PIPE_BYTES_HELD} bytes of a pipe whether values \
                  are [key, value] tuples: check a file"
@@ -167,28 +174,31 @@ impl HistoryReader {
         }
         let whole = Cursor::new(start).chain(pipe);
         let opened = lines::decompressed(whole, None).and_then(decoded);
-        let purpose = Purpose::Events { keys: seen.keys };
-        HistoryReader::of(path, opened.map_err(|error| failed(path, error))?, purpose)
+        let purpose = Purpose::Events { keys: detected.keys };
+        HistoryReader::from_opened(path, opened.map_err(|error| read_error(path, error))?, purpose)
     }
 
-    fn with(path: &Path, open: &dyn Fn() -> Result<Opened, Error>) -> Result<HistoryReader, Error> {
-        // What cannot be read at all is reported by the pass that reads it.
-        let keys = survey::keys(open()?.source).map_or(Keys::Fields, |seen| seen.keys);
-        HistoryReader::of(path, open()?, Purpose::Events { keys })
+    fn open_with_key_detection(
+        path: &Path,
+        open: &dyn Fn() -> Result<Opened, Error>,
+    ) -> Result<HistoryReader, Error> {
+        // The main pass reports any error.
+        let keys = probe::keys(open()?.source).map_or(KeyLayout::Fields, |detected| detected.keys);
+        HistoryReader::from_opened(path, open()?, Purpose::Events { keys })
     }
 
-    fn of(path: &Path, opened: Opened, purpose: Purpose) -> Result<HistoryReader, Error> {
+    fn from_opened(path: &Path, opened: Opened, purpose: Purpose) -> Result<HistoryReader, Error> {
         let Opened { source, cut } = opened;
-        let (start, source) = survey::peek(source).map_err(|error| failed(path, error))?;
-        let format = detect::of(&start).map_err(|problem| Error::line(path, 1, problem))?;
-        let pieces = format.pieces(source, purpose);
+        let (start, source) = probe::peek(source).map_err(|error| read_error(path, error))?;
+        let format = detect::format(&start).map_err(|problem| Error::line(path, 1, problem))?;
+        let batches = format.batches(source, purpose);
         Ok(HistoryReader {
             path: path.to_path_buf(),
-            pieces: pieces.map_err(|error| failed(path, error))?,
+            batches: batches.map_err(|error| read_error(path, error))?,
             problem: None,
             torn: None,
             cut,
-            not_judged: NotJudged::default(),
+            skipped: SkippedEvents::default(),
             lacks_invocations: false,
             piece: Vec::new().into_iter(),
             plain: PlainEvents::default(),
@@ -198,8 +208,8 @@ impl HistoryReader {
         })
     }
 
-    /// Whether events come in the order of their lines. Operations with times are put in the order of
-    /// these.
+    /// Whether events are yielded in line order. They are not if they are sorted by time, or if
+    /// invocations are inferred.
     pub fn is_in_line_order(&self) -> bool {
         !self.is_sorted_by_time && !self.lacks_invocations
     }
@@ -210,33 +220,32 @@ impl HistoryReader {
         self.lacks_invocations
     }
 
-    /// The last line, if it was cut; known once the reader has ended.
+    /// The torn last line, if any. Known once the reader has ended.
     pub fn torn(&self) -> Option<Torn> {
         self.torn
     }
 
-    /// Whether the file was compressed and is cut: then more than its last line is missing. Known
+    /// Whether a compressed file is truncated, so that more than one line may be missing. Known
     /// once the reader has ended.
     pub fn is_cut(&self) -> bool {
         self.cut.load(Ordering::Relaxed)
     }
 
-    /// How many invocations by processes that are no integers were passed over, in the pieces so
-    /// far, including those that only a completion shows. The nemesis does not count.
+    /// The number of operations skipped so far because their process is not an integer, including
+    /// those with only a completion. The nemesis is not counted.
     pub fn invocations_not_judged(&self) -> u64 {
-        self.not_judged.invocations.max(self.not_judged.outcomes)
+        self.skipped.invocations.max(self.skipped.outcomes)
     }
 
-    /// The time of the event that the iterator gave last, in nanoseconds, if it had one.
+    /// The time of the event that the iterator yielded last, in nanoseconds, if it had one.
     pub fn time_ns(&self) -> Option<u64> {
         self.time_ns
     }
 
-    /// The events of the next piece of the file, perhaps none of them; `None` at the end. After an
-    /// error nothing more comes.
+    /// The next batch of events, which may be empty; `None` at the end and after an error.
     ///
     /// # Errors
-    /// [`Error::Line`] when what follows is no event; [`Error::Io`]; [`Error::Stopped`].
+    /// [`Error::Line`] for a malformed event; [`Error::Io`]; [`Error::Stopped`].
     pub fn next_piece(&mut self) -> Result<Option<Vec<Timed>>, Error> {
         if self.is_done {
             return Ok(None);
@@ -246,13 +255,13 @@ impl HistoryReader {
         piece
     }
 
-    /// Takes back a piece whose events were taken out, so that its memory serves for another one.
+    /// Recycles the allocation of a drained batch.
     pub fn give_back(&mut self, piece: Vec<Timed>) {
         let plain = std::mem::take(&mut self.plain);
-        self.pieces.give_back(Room { events: piece, plain });
+        self.batches.give_back(EventBuffers { events: piece, plain });
     }
 
-    /// The transactions of the last piece. If there are any, nothing else is in it.
+    /// The compact transactions of the last batch. If there are any, the batch had no other events.
     pub fn plain(&self) -> &PlainEvents {
         &self.plain
     }
@@ -261,16 +270,16 @@ impl HistoryReader {
         if let Some(problem) = self.problem.take() {
             return Err(problem);
         }
-        let piece = self.pieces.next().map_err(|error| failed(&self.path, error))?;
-        let Some(Batch { mut events, plain, not_judged, end, .. }) = piece else { return Ok(None) };
+        let piece = self.batches.next().map_err(|error| read_error(&self.path, error))?;
+        let Some(Batch { mut events, plain, skipped, end, .. }) = piece else { return Ok(None) };
         self.plain = plain;
-        self.not_judged.invocations += not_judged.invocations;
-        self.not_judged.outcomes += not_judged.outcomes;
+        self.skipped.invocations += skipped.invocations;
+        self.skipped.outcomes += skipped.outcomes;
         events.iter_mut().for_each(default_process);
         match end {
-            End::Whole => {}
+            End::Complete => {}
             End::Torn { line } => self.torn = Some(Torn { line }),
-            End::Wrong { line, problem } => {
+            End::Malformed { line, problem } => {
                 self.problem = Some(Error::line(&self.path, line, problem));
             }
         }
@@ -299,36 +308,37 @@ impl Iterator for HistoryReader {
     }
 }
 
-/// Reads one line of JSON as a history's reader does, without its newline: an event, `None` for
-/// one that is not judged.
+/// Parses one JSON line, without its newline. Returns `None` for an event that no checker sees,
+/// such as the nemesis's.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The line is not a valid event.
 pub fn parse_line(line: &[u8]) -> Result<Option<Timed>, String> {
-    let mut intern = Intern::new();
+    let mut intern = Interner::new();
     let event = jsonl::event(line, &mut intern);
     one_event(event, intern)
 }
 
-/// The same by serde_json alone. Both say the same of every line: for tests and fuzzing.
+/// Like [`parse_line`], but without the fast path: the reference for tests and fuzzing.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The line is not a valid event.
 pub fn parse_line_plainly(line: &[u8]) -> Result<Option<Timed>, String> {
-    one_event(jsonl::event_plainly(line), Intern::new())
+    one_event(jsonl::event_with_serde(line), Interner::new())
 }
 
 fn one_event(
-    event: Result<Whose<'_>, Problem>,
-    mut intern: Intern,
+    event: Result<ParsedEvent<'_>, LineError>,
+    mut intern: Interner,
 ) -> Result<Option<Timed>, String> {
     match event {
         Ok(event) => {
-            let mut timed = event.client().map(|it| it.into_event(1, Keys::Fields, &mut intern));
+            let mut timed =
+                event.client().map(|it| it.into_event(1, KeyLayout::Fields, &mut intern));
             timed.iter_mut().for_each(default_process);
             Ok(timed)
         }
-        Err(Problem::Eof(problem) | Problem::Wrong(problem)) => Err(problem),
+        Err(LineError::Eof(problem) | LineError::Malformed(problem)) => Err(problem),
     }
 }
 
@@ -338,7 +348,7 @@ fn default_process(timed: &mut Timed) {
     }
 }
 
-fn failed(path: &Path, error: io::Error) -> Error {
+fn read_error(path: &Path, error: io::Error) -> Error {
     if lines::is_stopped(&error) {
         return Error::Stopped { path: path.to_path_buf() };
     }

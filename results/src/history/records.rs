@@ -7,16 +7,16 @@ use checker::value::Value;
 use serde_json::{Value as Json, json};
 
 use super::edn::{EdnError, EdnReader, one_form};
+use super::event_reader::ReadError;
 use super::form::Form;
-use super::json_records::{self, Found, JsonRecords};
+use super::json_records::{self, JsonRecords, RawRecord};
 use super::source::HistorySource;
-use super::steps::Wrong;
-use super::{edn_event, json_log, printed, survey};
+use super::{edn_event, json_log, printed, probe};
 use crate::Error;
 use crate::lines::{LINE_BYTES_MAX, ShouldStop};
 
-/// Visits each record as JSON, with its line, up to the first syntax error, which is for
-/// [`HistoryReader`](super::HistoryReader) to report.
+/// Visits each record as JSON, with its line. Stops silently at the first syntax error, which
+/// [`HistoryReader`](super::HistoryReader) reports.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Stopped`].
@@ -26,17 +26,17 @@ pub fn for_each_record(
     visit: &mut dyn FnMut(u64, Json),
 ) -> Result<(), Error> {
     let failed = |error| Error::io("read", source.name())(error);
-    let (start, mut bytes) = survey::peek(source.open(should_stop)?.source).map_err(failed)?;
+    let (start, mut bytes) = probe::peek(source.open(should_stop)?.source).map_err(failed)?;
     let is_json_log = json_log::is_log(&start);
     if !is_json_log && json_records::is_json(&start) {
         let mut records =
             JsonRecords::new(bytes, json_records::layout(&start).0).map_err(failed)?;
         loop {
             match records.next_record() {
-                Ok(Some((line, Found::Object(text)))) => {
+                Ok(Some((line, RawRecord::Object(text)))) => {
                     visit(line, serde_json::from_slice(text).unwrap_or_default());
                 }
-                Err(Wrong::Io(error)) => return Err(failed(error)),
+                Err(ReadError::Io(error)) => return Err(failed(error)),
                 _ => return Ok(()),
             }
         }
@@ -84,7 +84,7 @@ fn to_json(form: Form) -> Json {
             let text = value.to_string();
             serde_json::from_str(&text).unwrap_or_else(|_| text.trim_start_matches(':').into())
         }
-        Form::Odd(_) => Json::Null,
+        Form::Unreadable(_) => Json::Null,
         Form::List(items) | Form::Set(items) => items.into_iter().map(to_json).collect(),
         Form::Map(entries) => {
             let entry = |(key, value)| match to_json(key) {

@@ -1,14 +1,13 @@
-//! The fields of an operation that is one JSON object, by the names that people give them.
+//! Identifies the fields of an operation record by their common names.
 //!
-//! Names are compared in lower case and without separators: `startTime` and `start_time` are the
-//! same. Fields that hold a moment may also say what they are and count in: `t_start`, `start_ns`,
-//! `started_at`.
+//! Names are compared in lower case and without separators, so `startTime` equals `start_time`. A
+//! timestamp's name may also have a prefix or a unit: `t_start`, `start_ns`, `started_at`.
 
 use serde_json::Value as Json;
 
-use super::moment;
+use super::timestamp;
 
-/// What a field is for.
+/// The meaning of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// When the operation was called.
@@ -19,21 +18,21 @@ pub(super) enum Role {
     /// The operation's name.
     Name,
     Key,
-    /// What it was given. Many write here what a read answered, too.
-    Given,
+    /// The argument. Many tools also store the result of a read here.
+    Value,
     /// The value that a cas expects.
     Expected,
-    /// The value that a cas puts there.
+    /// The value that a cas writes.
     New,
-    Answer,
+    Output,
     /// An object that holds the request.
     Input,
-    /// A list of all that it was given, the key among it.
+    /// Positional arguments, including the key.
     Arguments,
 }
 
 impl Role {
-    /// The names of such fields, the most telling first.
+    /// The field names for this role, in order of precedence.
     fn names(self) -> &'static [&'static str] {
         match self {
             Role::Call => &[
@@ -80,7 +79,7 @@ impl Role {
             ],
             Role::Name => &["op", "f", "operation", "type", "kind", "action", "method", "name"],
             Role::Key => &["key", "k"],
-            Role::Given => {
+            Role::Value => {
                 &["value", "v", "val", "arg", "argument", "args", "input", "new", "newvalue"]
             }
             Role::Expected => &[
@@ -88,19 +87,18 @@ impl Role {
                 "prev", "previous", "current",
             ],
             Role::New => &["new", "newvalue", "newval", "desired", "to", "update", "swap"],
-            Role::Answer => &["output", "out", "response", "answer", "read", "result"],
+            Role::Output => &["output", "out", "response", "answer", "read", "result"],
             Role::Input => &["input", "request"],
             Role::Arguments => &["args", "arguments"],
         }
     }
 }
 
-/// Names of fields that hold a moment only if they say so: `request_time`, but not `request`.
-const MOMENTS_BY_UNIT: [(Role, &[&str]); 2] =
+/// Names that denote a timestamp only with a prefix or suffix: `request_time`, but not `request`.
+const AFFIXED_TIME_NAMES: [(Role, &[&str]); 2] =
     [(Role::Call, &["request"]), (Role::Return, &["response", "resp", "ok", "commit"])];
 
-/// What names of moments end in.
-const UNITS: [&str; 13] = [
+const TIME_SUFFIXES: [&str; 13] = [
     "timestamp",
     "unixnano",
     "nanos",
@@ -116,21 +114,20 @@ const UNITS: [&str; 13] = [
     "at",
 ];
 
-/// What names of moments begin with.
-const MOMENT_PREFIXES: [&str; 3] = ["time", "ts", "t"];
+const TIME_PREFIXES: [&str; 3] = ["time", "ts", "t"];
 
 /// A name in lower case and without separators.
-pub(super) fn plain(name: &str) -> String {
+pub(super) fn normalised(name: &str) -> String {
     name.chars().filter(|c| c.is_alphanumeric()).collect::<String>().to_lowercase()
 }
 
-/// Whether a name is this one, which is in lower case and without separators.
+/// Compares `name` with the normalised name `wanted`, without allocating.
 fn is_named(name: &str, wanted: &str) -> bool {
     let letters = name.chars().filter(|c| c.is_alphanumeric());
     letters.flat_map(char::to_lowercase).eq(wanted.chars())
 }
 
-/// The fields of an object with a role, the most telling first.
+/// The fields with a role, in order of precedence.
 fn fields(record: &Json, role: Role) -> impl Iterator<Item = &Json> {
     let fields = record.as_object();
     role.names().iter().flat_map(move |wanted| {
@@ -144,50 +141,52 @@ pub(super) fn field(record: &Json, role: Role) -> Option<&Json> {
     fields(record, role).find(|value| !value.is_null())
 }
 
-/// Whether there is a field with a role, also one that is null.
+/// Whether any field has the role, even a null one.
 pub(super) fn has_field(record: &Json, role: Role) -> bool {
     fields(record, role).next().is_some()
 }
 
-/// The moment at which an operation was called or returned.
-pub(super) fn moment_in(record: &Json, role: Role) -> Option<i128> {
-    if let Some(moment) = fields(record, role).find_map(moment::of) {
-        return Some(moment);
+/// The call or return time.
+pub(super) fn time_in(record: &Json, role: Role) -> Option<i128> {
+    if let Some(timestamp) = fields(record, role).find_map(timestamp::of) {
+        return Some(timestamp);
     }
     let mut fields = record.as_object()?.iter();
-    fields.find_map(|(name, value)| if is_moment(name, role) { moment::of(value) } else { None })
+    fields.find_map(
+        |(name, value)| if is_time_field(name, role) { timestamp::of(value) } else { None },
+    )
 }
 
-/// Whether there is a field for the moment at which an operation was called or returned.
-pub(super) fn has_moment(record: &Json, role: Role) -> bool {
+/// Whether there is a field for the call or return time.
+pub(super) fn has_time(record: &Json, role: Role) -> bool {
     let names = record.as_object().into_iter().flatten().map(|(name, _)| name);
-    has_field(record, role) || names.into_iter().any(|name| is_moment(name, role))
+    has_field(record, role) || names.into_iter().any(|name| is_time_field(name, role))
 }
 
-/// Whether a name is that of a moment with its unit, or with a prefix.
-fn is_moment(name: &str, role: Role) -> bool {
-    let name = plain(name);
-    let by_unit = MOMENTS_BY_UNIT.iter().find(|(known, _)| *known == role);
+/// Whether `name` is a timestamp's name with a prefix or suffix.
+fn is_time_field(name: &str, role: Role) -> bool {
+    let name = normalised(name);
+    let by_unit = AFFIXED_TIME_NAMES.iter().find(|(known, _)| *known == role);
     let is_known = |name: &str| {
         role.names().contains(&name) || by_unit.is_some_and(|(_, names)| names.contains(&name))
     };
     let without_unit = |name: &str| -> Option<String> {
-        UNITS.iter().find_map(|unit| name.strip_suffix(unit)).map(str::to_owned)
+        TIME_SUFFIXES.iter().find_map(|unit| name.strip_suffix(unit)).map(str::to_owned)
     };
     let once = without_unit(&name);
-    // `start_time_ns` has two.
+    // `start_time_ns` has two suffixes.
     let twice = once.as_deref().and_then(without_unit);
-    let mut prefixes = MOMENT_PREFIXES.iter().filter_map(|prefix| name.strip_prefix(prefix));
+    let mut prefixes = TIME_PREFIXES.iter().filter_map(|prefix| name.strip_prefix(prefix));
     [once, twice].iter().flatten().any(|name| is_known(name)) || prefixes.any(is_known)
 }
 
 /// Whether an object is an operation with its times, or one of Porcupine's events.
 pub(super) fn is_operation(record: &Json) -> bool {
-    let says_what = field(record, Role::Name).is_some() || field(record, Role::Input).is_some();
-    (says_what && moment_in(record, Role::Call).is_some()) || porcupine_event(record).is_some()
+    let has_request = field(record, Role::Name).is_some() || field(record, Role::Input).is_some();
+    (has_request && time_in(record, Role::Call).is_some()) || porcupine_event(record).is_some()
 }
 
-/// Client, whether it returns, value and id of an event as Porcupine has them.
+/// The client, return flag, value and id of a `porcupine.Event`.
 pub(super) fn porcupine_event(record: &Json) -> Option<(&Json, bool, &Json, &Json)> {
     let returns = match record.get("Kind")? {
         Json::Bool(returns) => *returns,
@@ -202,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_known_by_many_names() {
+    fn timestamps_are_recognised_by_many_names() {
         for (call, returned) in [
             ("call", "return"),
             ("start_ns", "end_ns"),
@@ -214,13 +213,10 @@ mod tests {
             ("startUnixNano", "endUnixNano"),
         ] {
             let record = serde_json::json!({call: 1, returned: 2, "request": 3, "response": 4});
-            assert_eq!(moment_in(&record, Role::Call), moment::of(&1.into()), "{call}");
-            assert_eq!(moment_in(&record, Role::Return), moment::of(&2.into()), "{returned}");
+            assert_eq!(time_in(&record, Role::Call), timestamp::of(&1.into()), "{call}");
+            assert_eq!(time_in(&record, Role::Return), timestamp::of(&2.into()), "{returned}");
         }
         let record = serde_json::json!({"request": 3, "response": 4, "status": 5, "at": 6});
-        assert_eq!(
-            (moment_in(&record, Role::Call), moment_in(&record, Role::Return)),
-            (None, None)
-        );
+        assert_eq!((time_in(&record, Role::Call), time_in(&record, Role::Return)), (None, None));
     }
 }

@@ -1,7 +1,8 @@
-//! Records in the order of their times, however many there are.
+//! An external merge sort of records by time.
 //!
-//! What is held is bounded: beyond that, records are sorted by the piece, written to a temporary file
-//! without a name, and merged when they are read.
+//! When the buffer is full, it is sorted and spilled as a run to an anonymous temporary file.
+//! Reading merges all runs with a binary heap. Sorting takes O(n log n) time, and memory for the
+//! buffer plus one read buffer per run.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -10,22 +11,21 @@ use std::io::{self, BufReader, BufWriter, Cursor, Read, Write};
 use std::sync::Arc;
 
 use super::file_part::Part;
-use super::limits::SORTED_BYTES_HELD;
+use super::limits::SORT_BUFFER_BYTES;
 
-/// Bytes that are read at once of each piece.
+/// The read buffer of each run.
 const READ_BYTES: usize = 32 << 10;
 
-/// What records are sorted by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct SortKey {
     pub time: i128,
-    /// At the same moment, calls come before returns.
+    /// At equal times, calls sort before returns.
     pub returns: bool,
-    /// Which operation it is about, in the order of the file.
+    /// The operation's ordinal in the file.
     pub operation: u64,
 }
 
-impl Place {
+impl SortKey {
     fn write(self, out: &mut impl Write) -> io::Result<()> {
         out.write_all(&self.time.to_le_bytes())?;
         out.write_all(&[u8::from(self.returns)])?;
@@ -33,7 +33,7 @@ impl Place {
     }
 
     /// `None` at the end of the source.
-    fn read(source: &mut impl Read) -> io::Result<Option<Place>> {
+    fn read(source: &mut impl Read) -> io::Result<Option<SortKey>> {
         let mut time = [0; 16];
         let first = loop {
             match source.read(&mut time[..1]) {
@@ -49,54 +49,53 @@ impl Place {
         source.read_exact(&mut returns)?;
         source.read_exact(&mut operation)?;
         let (time, operation) = (i128::from_le_bytes(time), u64::from_le_bytes(operation));
-        Ok(Some(Place { time, returns: returns[0] != 0, operation }))
+        Ok(Some(SortKey { time, returns: returns[0] != 0, operation }))
     }
 }
 
-/// Takes records in any order.
+/// Accepts records in any order.
 pub(super) struct Sorter {
-    /// Places of the records that are held, and where each one's bytes lie.
-    held: Vec<(Place, u32, u32)>,
+    /// The key of each buffered record, and its range in `bytes`.
+    buffered: Vec<(SortKey, u32, u32)>,
     bytes: Vec<u8>,
-    /// How much may be held, in bytes.
-    held_max: usize,
+    /// The buffer's limit, in bytes.
+    buffer_bytes_max: usize,
     disk: Option<Disk>,
 }
 
-/// Sorted pieces in a temporary file.
+/// The spilled runs.
 struct Disk {
     file: BufWriter<File>,
-    /// Where each piece ends.
+    /// The end offset of each run.
     ends: Vec<u64>,
 }
 
 impl Default for Sorter {
     fn default() -> Sorter {
-        Sorter::holding(SORTED_BYTES_HELD)
+        Sorter::with_limit(SORT_BUFFER_BYTES)
     }
 }
 
 impl Sorter {
-    fn holding(held_max: usize) -> Sorter {
-        Sorter { held: Vec::new(), bytes: Vec::new(), held_max, disk: None }
+    fn with_limit(buffer_bytes_max: usize) -> Sorter {
+        Sorter { buffered: Vec::new(), bytes: Vec::new(), buffer_bytes_max, disk: None }
     }
 
-    /// Takes a record.
+    /// Adds a record.
     ///
     /// # Errors
-    /// If the disk does not take what has to go there.
-    pub fn add(&mut self, place: Place, record: &[u8]) -> io::Result<()> {
-        let held = self.bytes.len() + size_of_val(self.held.as_slice());
-        if held + record.len() > self.held_max && !self.held.is_empty() {
-            self.spill().map_err(no_room)?;
+    /// Spilling to disk failed.
+    pub fn add(&mut self, key: SortKey, record: &[u8]) -> io::Result<()> {
+        let buffered = self.bytes.len() + size_of_val(self.buffered.as_slice());
+        if buffered + record.len() > self.buffer_bytes_max && !self.buffered.is_empty() {
+            self.spill().map_err(spill_error)?;
         }
         let start = index(self.bytes.len())?;
         self.bytes.extend_from_slice(record);
-        self.held.push((place, start, index(self.bytes.len())?));
+        self.buffered.push((key, start, index(self.bytes.len())?));
         Ok(())
     }
 
-    /// Writes what is held to the disk.
     fn spill(&mut self) -> io::Result<()> {
         let mut disk = match self.disk.take() {
             Some(disk) => disk,
@@ -109,12 +108,12 @@ impl Sorter {
         Ok(())
     }
 
-    /// Writes what is held in its order, and says how many bytes that took.
+    /// Drains the buffer in sorted order, and returns the number of bytes written.
     fn write_sorted(&mut self, out: &mut impl Write) -> io::Result<u64> {
-        self.held.sort_unstable();
+        self.buffered.sort_unstable();
         let mut length = 0;
-        for (place, start, end) in self.held.drain(..) {
-            place.write(out)?;
+        for (key, start, end) in self.buffered.drain(..) {
+            key.write(out)?;
             out.write_all(&(end - start).to_le_bytes())?;
             out.write_all(&self.bytes[start as usize..end as usize])?;
             length += HEAD_BYTES + u64::from(end - start);
@@ -123,41 +122,42 @@ impl Sorter {
         Ok(length)
     }
 
-    /// The records in their order.
+    /// Starts the merge.
     ///
     /// # Errors
-    /// If the disk does not take what has to go there, or give it back.
+    /// The temporary file cannot be written or read.
     pub fn sorted(mut self) -> io::Result<Sorted> {
         let mut last = Vec::new();
         self.write_sorted(&mut last)?;
-        let mut pieces: Vec<Piece> = Vec::new();
+        let mut runs: Vec<Run> = Vec::new();
         if let Some(Disk { file, ends }) = self.disk {
-            let file = Arc::new(file.into_inner().map_err(|error| no_room(error.into_error()))?);
+            let file =
+                Arc::new(file.into_inner().map_err(|error| spill_error(error.into_error()))?);
             let mut start = 0;
             for end in ends {
                 let part = Part { file: Arc::clone(&file), at: start, end };
-                pieces.push(Piece::new(Box::new(BufReader::with_capacity(READ_BYTES, part))));
+                runs.push(Run::new(Box::new(BufReader::with_capacity(READ_BYTES, part))));
                 start = end;
             }
         }
-        pieces.push(Piece::new(Box::new(Cursor::new(last))));
-        let mut sorted = Sorted { pieces, next: BinaryHeap::new(), given: None };
-        for at in 0..sorted.pieces.len() {
+        runs.push(Run::new(Box::new(Cursor::new(last))));
+        let mut sorted = Sorted { runs, next: BinaryHeap::new(), last_run: None };
+        for at in 0..sorted.runs.len() {
             sorted.advance(at)?;
         }
         Ok(sorted)
     }
 }
 
-/// Bytes before each record.
+/// The size of a record's key and length.
 const HEAD_BYTES: u64 = 16 + 1 + 8 + 4;
 
-/// A place in what is held, which is far below 4 GiB.
+/// An offset in the buffer, which is far smaller than 4 GiB.
 fn index(length: usize) -> io::Result<u32> {
     u32::try_from(length).map_err(io::Error::other)
 }
 
-fn no_room(error: io::Error) -> io::Error {
+fn spill_error(error: io::Error) -> io::Error {
     let folder = std::env::temp_dir();
     let problem = format!(
         "sorting the operations by their times needs a temporary file in {}: {error}",
@@ -166,24 +166,23 @@ fn no_room(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), problem)
 }
 
-/// Gives records in their order.
+/// The k-way merge of all runs.
 pub(super) struct Sorted {
-    pieces: Vec<Piece>,
-    /// The first record that is left of each piece.
-    next: BinaryHeap<Reverse<(Place, usize)>>,
-    /// The piece whose record was given last.
-    given: Option<usize>,
+    runs: Vec<Run>,
+    /// The head of each run.
+    next: BinaryHeap<Reverse<(SortKey, usize)>>,
+    /// The run whose record was returned last.
+    last_run: Option<usize>,
 }
 
-/// Records that are sorted.
-struct Piece {
+struct Run {
     source: Box<dyn Read + Send>,
     record: Vec<u8>,
 }
 
-impl Piece {
-    fn new(source: Box<dyn Read + Send>) -> Piece {
-        Piece { source, record: Vec::new() }
+impl Run {
+    fn new(source: Box<dyn Read + Send>) -> Run {
+        Run { source, record: Vec::new() }
     }
 }
 
@@ -191,25 +190,25 @@ impl Sorted {
     /// The next record; `None` at the end.
     ///
     /// # Errors
-    /// If the disk does not give it.
-    pub fn next(&mut self) -> io::Result<Option<(Place, &[u8])>> {
-        if let Some(given) = self.given.take() {
-            self.advance(given)?;
+    /// The temporary file cannot be read.
+    pub fn next(&mut self) -> io::Result<Option<(SortKey, &[u8])>> {
+        if let Some(last_run) = self.last_run.take() {
+            self.advance(last_run)?;
         }
-        let Some(Reverse((place, at))) = self.next.pop() else { return Ok(None) };
-        self.given = Some(at);
-        Ok(Some((place, &self.pieces[at].record)))
+        let Some(Reverse((key, at))) = self.next.pop() else { return Ok(None) };
+        self.last_run = Some(at);
+        Ok(Some((key, &self.runs[at].record)))
     }
 
-    /// Reads the next record of a piece.
+    /// Reads the next record of a run.
     fn advance(&mut self, at: usize) -> io::Result<()> {
-        let Piece { source, record } = &mut self.pieces[at];
-        let Some(place) = Place::read(source)? else { return Ok(()) };
+        let Run { source, record } = &mut self.runs[at];
+        let Some(key) = SortKey::read(source)? else { return Ok(()) };
         let mut length = [0; 4];
         source.read_exact(&mut length)?;
         record.resize(u32::from_le_bytes(length) as usize, 0);
         source.read_exact(record)?;
-        self.next.push(Reverse((place, at)));
+        self.next.push(Reverse((key, at)));
         Ok(())
     }
 }
@@ -223,22 +222,22 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn records_come_in_order_wherever_they_were_kept(
+        fn records_are_sorted_at_any_buffer_size(
             times in prop::collection::vec((-5_i128..50, any::<bool>(), 0_usize..30), 0..200),
-            held_max in 1_usize..8_000,
+            buffer_bytes_max in 1_usize..8_000,
         ) {
-            let mut sorter = Sorter::holding(held_max);
+            let mut sorter = Sorter::with_limit(buffer_bytes_max);
             let mut expected = Vec::new();
             for (operation, (time, returns, length)) in (0_u64..).zip(times) {
-                let place = Place { time, returns, operation };
+                let key = SortKey { time, returns, operation };
                 let record = vec![operation as u8; length];
-                sorter.add(place, &record).unwrap();
-                expected.push((place, record));
+                sorter.add(key, &record).unwrap();
+                expected.push((key, record));
             }
             expected.sort();
             let mut sorted = sorter.sorted().unwrap();
-            for (place, record) in expected {
-                prop_assert_eq!(sorted.next().unwrap(), Some((place, &*record)));
+            for (key, record) in expected {
+                prop_assert_eq!(sorted.next().unwrap(), Some((key, &*record)));
             }
             prop_assert_eq!(sorted.next().unwrap(), None);
         }

@@ -1,4 +1,4 @@
-//! Where a history is read from, more than once if need be.
+//! The sources of a history: files, pipes, archive entries, and concatenations of these.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -10,60 +10,60 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::decoded::decoded;
 use super::file_part::Part;
 use super::format::Content;
-use super::{detect, etcd, survey};
+use super::{detect, etcd, probe};
 use crate::Error;
 use crate::lines::{self, Opened, ShouldStop, Stoppable};
 
 /// Bytes of a pipe that are read ahead. A shorter pipe can then be read repeatedly, like a file.
 const PEEKED_BYTES: u64 = 16 << 20;
 
-/// A history's bytes, and what they are called.
+/// The bytes of a history, and its name in messages.
 #[derive(Clone, Debug)]
 pub struct HistorySource {
     name: PathBuf,
-    place: Place,
+    backing: Backing,
     unread: Vec<String>,
     log: Option<Arc<HistorySource>>,
 }
 
 #[derive(Clone, Debug)]
-enum Place {
+enum Backing {
     /// A file or a pipe by its path.
     Path,
     /// A pipe whose first bytes were already read.
     Peeked { start: Arc<[u8]>, rest: Arc<File> },
     /// The whole content of a pipe.
     Memory(Arc<[u8]>),
-    /// A part of a file, such as one that was unpacked.
+    /// A byte range of a file, such as an unpacked archive entry.
     Part { file: Arc<File>, start: u64, length: u64 },
-    /// What is one history together, one behind the other.
-    Several(Arc<[HistorySource]>),
+    /// Files that form one history when concatenated.
+    Concatenation(Arc<[HistorySource]>),
 }
 
 impl HistorySource {
     /// A file or a pipe.
     pub fn path(path: &Path) -> HistorySource {
-        HistorySource::new(path, Place::Path)
+        HistorySource::new(path, Backing::Path)
     }
 
-    /// `length` bytes of a file from `start` on, under a name for messages.
+    /// `length` bytes of a file from offset `start`. `name` is used in messages.
     pub fn part(name: &Path, file: Arc<File>, start: u64, length: u64) -> HistorySource {
-        HistorySource::new(name, Place::Part { file, start, length })
+        HistorySource::new(name, Backing::Part { file, start, length })
     }
 
-    /// Files that hold one history together, such as those of etcd's robustness suite, which has one
-    /// for each client. Lines are counted through all of them.
+    /// Concatenates files into one history, such as the per-client files of etcd's robustness
+    /// suite. Lines are numbered across all of them.
     pub fn several(name: &Path, files: Vec<PathBuf>) -> HistorySource {
         HistorySource::joined(name, files.iter().map(|file| HistorySource::path(file)).collect())
     }
 
-    /// The same of files that need not have a path of their own, such as those of an archive.
+    /// Like [`HistorySource::several`], for sources without a path, such as archive entries.
     pub fn joined(name: &Path, parts: Vec<HistorySource>) -> HistorySource {
-        HistorySource::new(name, Place::Several(parts.into()))
+        HistorySource::new(name, Backing::Concatenation(parts.into()))
     }
 
-    fn new(name: &Path, place: Place) -> HistorySource {
-        HistorySource { name: name.to_path_buf(), place, unread: Vec::new(), log: None }
+    fn new(name: &Path, backing: Backing) -> HistorySource {
+        HistorySource { name: name.to_path_buf(), backing, unread: Vec::new(), log: None }
     }
 
     /// Adds descriptions of evidence that accompanies the history but is not read.
@@ -87,16 +87,16 @@ impl HistorySource {
         let beside = HistorySource::path(&self.name.with_file_name("jepsen.log"));
         let log = Some(self.log.as_deref().unwrap_or(&beside)).filter(|log| log.is_lasting())?;
         let mut start = Vec::new();
-        log.open_packed().ok()?.source.take(bytes_max).read_to_end(&mut start).ok()?;
+        log.open_undecoded().ok()?.source.take(bytes_max).read_to_end(&mut start).ok()?;
         Some(super::json_log::as_text(start))
     }
 
     /// For a line of joined files: the file, relative to the history's name, and the line in it.
     pub fn locate(&self, mut line: u64) -> Option<(&Path, u64)> {
-        let Place::Several(parts) = &self.place else { return None };
+        let Backing::Concatenation(parts) = &self.backing else { return None };
         for part in parts.iter() {
             // Joining adds a newline to each file.
-            let lines = count_newlines(part.open_packed().ok()?.source).ok()? + 1;
+            let lines = count_newlines(part.open_undecoded().ok()?.source).ok()? + 1;
             if line <= lines {
                 return Some((part.name.strip_prefix(&self.name).unwrap_or(&part.name), line));
             }
@@ -105,12 +105,13 @@ impl HistorySource {
         None
     }
 
-    /// The same source; of a pipe, the first bytes are kept so that its format can be examined.
+    /// Buffers the first bytes of a pipe, so that its format can be detected. Other sources are
+    /// returned unchanged.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn peeked(&self, should_stop: &ShouldStop) -> Result<HistorySource, Error> {
-        if self.is_lasting() || matches!(self.place, Place::Peeked { .. }) {
+        if self.is_lasting() || matches!(self.backing, Backing::Peeked { .. }) {
             return Ok(self.clone());
         }
         let (rest, mut start) = (Arc::new(lines::open_raw(&self.name)?), Vec::new());
@@ -118,11 +119,11 @@ impl HistorySource {
         match pipe.take(PEEKED_BYTES).read_to_end(&mut start) {
             Err(error) if !lines::is_stopped(&error) => Err(Error::io("read", &self.name)(error)),
             Ok(length) if (length as u64) < PEEKED_BYTES => {
-                Ok(HistorySource { place: Place::Memory(start.into()), ..self.clone() })
+                Ok(HistorySource { backing: Backing::Memory(start.into()), ..self.clone() })
             }
             // A stop is reported by the next read.
             _ => Ok(HistorySource {
-                place: Place::Peeked { start: start.into(), rest },
+                backing: Backing::Peeked { start: start.into(), rest },
                 ..self.clone()
             }),
         }
@@ -130,8 +131,8 @@ impl HistorySource {
 
     /// The raw bytes of a pipe.
     pub(super) fn open_pipe(&self) -> Result<Box<dyn Read + Send>, Error> {
-        Ok(match &self.place {
-            Place::Peeked { start, rest } => {
+        Ok(match &self.backing {
+            Backing::Peeked { start, rest } => {
                 Box::new(io::Cursor::new(Arc::clone(start)).chain(Arc::clone(rest)))
             }
             _ => Box::new(lines::open_raw(&self.name)?),
@@ -149,51 +150,53 @@ impl HistorySource {
         self.start(should_stop).is_some_and(|start| etcd::is_report(&start))
     }
 
-    /// Whether all of it must be read and sorted before its first event is known.
+    /// Whether the format must be read completely and sorted before it yields an event.
     pub fn is_sorted_by_time(&self, should_stop: &ShouldStop) -> bool {
-        let format = self.start(should_stop).and_then(|start| detect::of(&start).ok());
+        let format = self.start(should_stop).and_then(|start| detect::format(&start).ok());
         format.is_some_and(|format| format.is_sorted_by_time())
     }
 
     fn start(&self, should_stop: &ShouldStop) -> Option<Vec<u8>> {
-        let opened = match &self.place {
-            Place::Peeked { start, .. } => {
+        let opened = match &self.backing {
+            Backing::Peeked { start, .. } => {
                 lines::decompressed(io::Cursor::new(Arc::clone(start)), None).and_then(decoded).ok()
             }
             _ => self.open(should_stop).ok(),
         };
-        Some(survey::peek(opened?.source).ok()?.0)
+        Some(probe::peek(opened?.source).ok()?.0)
     }
 
-    /// The path, or the name that stands for it.
+    /// The path, or the name that replaces it in messages.
     pub fn name(&self) -> &Path {
         &self.name
     }
 
-    /// Whether it can be read more than once: a pipe cannot.
+    /// Whether it can be read more than once, unlike a pipe.
     pub fn is_lasting(&self) -> bool {
-        match &self.place {
-            Place::Path => std::fs::metadata(&self.name).is_ok_and(|file| file.is_file()),
-            Place::Peeked { .. } => false,
-            Place::Memory(_) | Place::Part { .. } | Place::Several(_) => true,
+        match &self.backing {
+            Backing::Path => std::fs::metadata(&self.name).is_ok_and(|file| file.is_file()),
+            Backing::Peeked { .. } => false,
+            Backing::Memory(_) | Backing::Part { .. } | Backing::Concatenation(_) => true,
         }
     }
 
-    /// What it is, as its beginning shows.
+    /// Classifies it by its first bytes.
     pub fn content(&self) -> Content {
         let never: ShouldStop = Arc::new(|| false);
         self.start(&never).map_or(Content::Unclear, |start| detect::content(&start))
     }
 
-    /// Whether both hold the same bytes. What cannot be read is like nothing else.
+    /// Whether both have the same bytes after decompression; `false` if either is unreadable.
     pub fn is_same_as(&self, other: &HistorySource) -> bool {
-        let (Ok(one), Ok(other)) = (self.open_packed(), other.open_packed()) else { return false };
+        let (Ok(one), Ok(other)) = (self.open_undecoded(), other.open_undecoded()) else {
+            return false;
+        };
         has_same_bytes(one.source, other.source).unwrap_or(false)
     }
 
-    /// Opens it from its beginning, decompressed and as UTF-8.
+    /// Opens it at the start, decompressed and decoded to UTF-8.
     pub(super) fn open(&self, should_stop: &ShouldStop) -> Result<Opened, Error> {
-        decoded(self.open_packed()?.until(Arc::clone(should_stop))).map_err(|error| {
+        decoded(self.open_undecoded()?.until(Arc::clone(should_stop))).map_err(|error| {
             if lines::is_stopped(&error) {
                 return Error::Stopped { path: self.name.clone() };
             }
@@ -201,23 +204,23 @@ impl HistorySource {
         })
     }
 
-    /// Opens it decompressed, in whatever encoding it has.
-    fn open_packed(&self) -> Result<Opened, Error> {
-        match &self.place {
-            Place::Path => lines::open(&self.name),
-            Place::Peeked { .. } => {
+    /// Opens it decompressed, but in its original encoding.
+    fn open_undecoded(&self) -> Result<Opened, Error> {
+        match &self.backing {
+            Backing::Path => lines::open(&self.name),
+            Backing::Peeked { .. } => {
                 lines::decompressed(self.open_pipe()?, None).map_err(Error::io("read", &self.name))
             }
-            Place::Memory(bytes) => lines::decompressed(io::Cursor::new(Arc::clone(bytes)), None)
+            Backing::Memory(bytes) => lines::decompressed(io::Cursor::new(Arc::clone(bytes)), None)
                 .map_err(Error::io("read", &self.name)),
-            Place::Part { file, start, length } => {
+            Backing::Part { file, start, length } => {
                 let part = Part { file: Arc::clone(file), at: *start, end: start + length };
                 lines::decompressed(part, None).map_err(Error::io("read", &self.name))
             }
-            Place::Several(parts) => {
+            Backing::Concatenation(parts) => {
                 let cut = Arc::<AtomicBool>::default();
                 let rest = parts.iter().cloned().collect();
-                let all = OneByOne { rest, current: None, cut: Arc::clone(&cut) };
+                let all = Concatenated { rest, current: None, cut: Arc::clone(&cut) };
                 Ok(Opened { source: Box::new(BufReader::with_capacity(1 << 16, all)), cut })
             }
         }
@@ -252,16 +255,15 @@ fn has_same_bytes(mut one: impl BufRead, mut other: impl BufRead) -> io::Result<
     }
 }
 
-/// Reads sources one behind the other, each opened when it is its turn: there may be more of them
-/// than a process may have open files.
-struct OneByOne {
+/// Concatenates sources. Each is opened lazily, because there may be more than `RLIMIT_NOFILE`.
+struct Concatenated {
     rest: VecDeque<HistorySource>,
     current: Option<Opened>,
-    /// Set when one of them turned out to be cut.
+    /// Set if any source is truncated.
     cut: Arc<AtomicBool>,
 }
 
-impl Read for OneByOne {
+impl Read for Concatenated {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if buffer.is_empty() {
             return Ok(0);
@@ -274,18 +276,12 @@ impl Read for OneByOne {
                 }
                 self.cut.fetch_or(opened.cut.load(Ordering::Relaxed), Ordering::Relaxed);
                 self.current = None;
-                // A last line without an end would run into the next file.
+                // A last line without a newline would merge with the next file.
                 buffer[0] = b'\n';
                 return Ok(1);
             }
             let Some(next) = self.rest.pop_front() else { return Ok(0) };
-            self.current = Some(next.open_packed().map_err(io::Error::other)?);
+            self.current = Some(next.open_undecoded().map_err(io::Error::other)?);
         }
     }
-}
-
-/// Whether a file is plainly no history, though its name might be one's. The same as
-/// [`HistorySource::content`] being [`Content::SomethingElse`].
-pub fn is_something_else(path: &Path) -> bool {
-    HistorySource::path(path).content() == Content::SomethingElse
 }

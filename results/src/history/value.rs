@@ -1,12 +1,14 @@
+//! Conversion of JSON and command-line text to the checker's values.
+
 use checker::value::Value;
 use serde_json::Value as Json;
 
 use super::{decimal, edn, numbers};
 
-/// The checker's value of a JSON value.
+/// Converts JSON to the checker's value.
 ///
-/// A number is its size, however it is written: `1.0` is `1`, as JSON has one kind of number. What is
-/// no integer of 64 bits is compared by its canonical text, and so are objects.
+/// JSON has one numeric type, so `1.0` equals `1`. Objects, and numbers that are not an `i64`, are
+/// compared by their canonical text.
 pub fn json_to_value(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,
@@ -28,10 +30,10 @@ pub fn json_to_value(json: &Json) -> Value {
     }
 }
 
-/// A value that a user typed: JSON, or else EDN.
+/// Parses a value from the command line: JSON, or else EDN.
 ///
 /// # Errors
-/// Why it is neither.
+/// It is neither.
 pub fn parse_value(text: &str) -> Result<Value, String> {
     let marked = numbers::marked(text.as_bytes());
     let problem = match serde_json::from_slice::<Json>(&marked) {
@@ -39,7 +41,7 @@ pub fn parse_value(text: &str) -> Result<Value, String> {
         Err(error) => format!("not JSON: {error}"),
     };
     match edn::one_form(text.as_bytes()) {
-        // Words that only look like values are typing errors more often than symbols.
+        // A bare word is more likely a typo than an EDN symbol.
         Ok((form, rest))
             if rest.trim_ascii().is_empty()
                 && !matches!(
@@ -53,8 +55,8 @@ pub fn parse_value(text: &str) -> Result<Value, String> {
     }
 }
 
-/// JSON with the keys of objects in order of text and numbers as [`json_to_value`] takes them. The
-/// parsers limit how deep a value may be, so the recursion is bounded.
+/// Writes JSON with sorted keys and canonical numbers. The recursion is bounded, because the
+/// parsers limit nesting.
 fn write_canonical(json: &Json, out: &mut String) {
     match json {
         Json::Object(fields) => {

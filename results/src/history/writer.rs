@@ -1,3 +1,5 @@
+//! The writer of a run's `history.jsonl`.
+
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -10,13 +12,13 @@ use serde_json::Value as Json;
 
 use crate::Error;
 
-/// Who did something: a client's process, or somebody by name whose events are kept and not judged.
+/// The process of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Process<'a> {
-    /// A client's process; it gets a new number after every `info`.
+    /// A client, whose id changes after every `info`.
     Client(i64),
-    /// Such as `nemesis`.
+    /// A named process, such as `nemesis`. Its events are recorded, but not checked.
     Named(&'a str),
 }
 
@@ -25,23 +27,23 @@ pub enum Process<'a> {
 pub struct Record<'a> {
     /// Nanoseconds since the run began.
     pub time: u64,
-    /// Who.
+    /// The process.
     pub process: Process<'a>,
-    /// What the event says of the operation.
+    /// The event type.
     pub kind: EventKind,
     /// The operation.
     pub f: &'a str,
     /// Its key, if it has one.
     pub key: Option<&'a Json>,
-    /// What was given or answered.
+    /// The argument or the result.
     pub value: &'a Json,
-    /// Why it did not end with `ok`.
+    /// The cause of a `fail` or `info`.
     pub error: Option<&'a Json>,
     /// On an invoke: the client's id in messages.
     pub client: Option<&'a NodeId>,
-    /// The message ids tried: on an invoke the first, on a completion all of them.
+    /// Message ids: of the first attempt on an invocation, and of all attempts on a completion.
     pub msg_ids: &'a [u64],
-    /// On a completion: the node that answered, or that was asked last.
+    /// On a completion: the node that replied, or that was contacted last.
     pub node: Option<&'a NodeId>,
 }
 
@@ -65,16 +67,16 @@ struct Line<'a> {
     node: Option<&'a NodeId>,
 }
 
-/// Writes `history.jsonl`. The order of the calls is the order of the events.
+/// Writes `history.jsonl`, with events in call order.
 #[derive(Debug)]
 pub struct HistoryWriter {
     out: BufWriter<File>,
     path: PathBuf,
     next_index: u64,
-    /// Operations that have begun and not ended, by process.
+    /// The open operation of each process.
     open: FxHashMap<i64, String>,
-    /// Processes whose last operation ended with `info`: they may never do another one. Each
-    /// costs some 16 bytes; there are as many as unknown outcomes.
+    /// Processes that ended with `info`, and so must not be reused. Costs about 16 bytes per
+    /// indeterminate operation.
     retired: rustc_hash::FxHashSet<i64>,
 }
 
@@ -94,17 +96,16 @@ impl HistoryWriter {
         })
     }
 
-    /// Adds an event to the buffer and gives its index.
+    /// Buffers an event and returns its index.
     ///
     /// # Errors
-    /// [`Error::Io`]; the run is then void, for an event is missing.
+    /// [`Error::Io`]. The history then lacks an event, so the run is void.
     ///
     /// # Panics
-    /// When the event cannot follow those before it: a second operation of a process, a
-    /// completion without invocation or of another `f`, a process going on after `info`. That is
-    /// an error of the caller and must not become a wrong history.
+    /// If the event would make the history ill-formed: a concurrent operation of the same process,
+    /// a completion without a matching invocation, or a process that is reused after `info`.
     pub fn write(&mut self, record: &Record<'_>) -> Result<u64, Error> {
-        self.assert_follows(record);
+        self.assert_well_formed(record);
         let index = self.next_index;
         let line = Line {
             index,
@@ -126,7 +127,7 @@ impl HistoryWriter {
         Ok(index)
     }
 
-    /// Hands everything to the operating system: a killed harness loses nothing of it.
+    /// Flushes to the kernel, so that the events survive a kill of the harness.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -139,7 +140,7 @@ impl HistoryWriter {
         self.next_index
     }
 
-    fn assert_follows(&mut self, record: &Record<'_>) {
+    fn assert_well_formed(&mut self, record: &Record<'_>) {
         let Process::Client(process) = record.process else { return };
         assert!(!self.retired.contains(&process), "process {process} is reused after an `info`");
         if record.kind == EventKind::Invoke {
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_follow_is_an_error_of_the_caller() {
+    fn an_ill_formed_history_panics() {
         use EventKind::{Info, Invoke, Ok};
         let sequences: [&[(i64, EventKind, &str)]; 4] = [
             &[(1, Invoke, "read"), (1, Invoke, "read")],

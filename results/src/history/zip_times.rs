@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 
-/// The end of the file that is searched for central directory headers.
+/// The size of the tail that is searched for central directory headers.
 const TAIL_BYTES_MAX: u64 = 64 << 20;
 const HEADER_SIGNATURE: &[u8] = b"PK\x01\x02";
 /// Offsets in a header (APPNOTE.TXT, 4.3.12).

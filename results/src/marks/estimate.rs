@@ -9,7 +9,7 @@ use crate::checkpoints::{Checkpoint, name_within};
 use crate::fault_group::Group;
 use crate::fault_log::read_fault_log;
 use crate::json_log::read_json_log;
-use crate::window::time_of;
+use crate::time_scan::time_of;
 use crate::{FaultOp, Manifest, RunDir};
 
 pub(super) fn marks(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
@@ -49,7 +49,7 @@ fn lifetimes(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
     marks
 }
 
-/// A checkpoint precedes the next record of the history and of the status log.
+/// Dates each checkpoint's log lengths by the next record of the history or the status log.
 fn log_lengths(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
     let Ok(log) = read_json_log::<Checkpoint>(&run.checkpoints(), "a checkpoint") else {
         return Vec::new();

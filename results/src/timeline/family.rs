@@ -18,13 +18,18 @@ pub(super) fn of(run: &RunDir) -> Option<&'static Family> {
 }
 
 /// Appends a step per event; for an outline only restarts and rare events. Deduplicates decisions.
-pub(super) fn tell(family: &Family, events: Vec<Json>, detail: Detail, steps: &mut Vec<Step>) {
+pub(super) fn push_events(
+    family: &Family,
+    events: Vec<Json>,
+    detail: Detail,
+    steps: &mut Vec<Step>,
+) {
     let mut decided = HashSet::new();
     for event in events {
         let (Ok(head), Json::Object(object)) = (Head::deserialize(&event), event) else { continue };
         let event = Event::new(head, object);
         let Some(kind) = family.event_kinds().find(|it| it.name == event.name()) else { continue };
-        let said = match event.name() {
+        let description = match event.name() {
             "start" if event.head.inc == 0 => continue,
             "start" => "starts again".to_owned(),
             _ if detail == Detail::Outline && kind.counted_as.is_none() => continue,
@@ -34,6 +39,10 @@ pub(super) fn tell(family: &Family, events: Vec<Json>, detail: Detail, steps: &m
             _ => family.narrate(&event),
         };
         let Head { node, t_ns, .. } = &event.head;
-        steps.push(Step::new((*t_ns).max(0) as u64, node.as_str(), format!("{node} {said}")));
+        steps.push(Step::new(
+            (*t_ns).max(0) as u64,
+            node.as_str(),
+            format!("{node} {description}"),
+        ));
     }
 }

@@ -1,4 +1,4 @@
-//! Faults, in sentences.
+//! Describes fault events for the timeline.
 
 use std::time::Duration;
 
@@ -9,12 +9,11 @@ use crate::fault_group::Group;
 use crate::power_loss::PowerLoss;
 use crate::{FaultEvent, FaultOp, Span};
 
-/// Links named at most; more are counted.
-const LINKS_TOLD: usize = 8;
-/// The same for lost writes.
-const LOSSES_TOLD: usize = 3;
+/// Longer lists of links are replaced by a count.
+const LINKS_SHOWN: usize = 8;
+const LOST_WRITES_SHOWN: usize = 3;
 
-pub(super) fn tell_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
+pub(super) fn push_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
     for event in faults {
         let group = Group::of_fault(&event.fault);
         let text = match event.op {
@@ -27,17 +26,17 @@ pub(super) fn tell_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
     }
 }
 
-/// What a fault did to a node after its injection.
+/// Describes the effect that an `evidence` event records.
 fn observed(event: &FaultEvent) -> Option<String> {
     let field = |key: &str| event.evidence.get(key).and_then(Json::as_str);
     let exit = field("exit").unwrap_or("?");
     if let Some(PowerLoss { lost, .. }) = PowerLoss::of(event).filter(|it| !it.lost.is_empty()) {
-        let (told, rest) = lost.split_at(lost.len().min(LOSSES_TOLD));
+        let (shown, rest) = lost.split_at(lost.len().min(LOST_WRITES_SHOWN));
         let more = if rest.is_empty() { "" } else { "; more in faults.jsonl" };
         return Some(format!(
             "{} loses unsynced writes: {}{more}",
             field("node")?,
-            told.join("; ")
+            shown.join("; ")
         ));
     }
     [
@@ -51,7 +50,7 @@ fn observed(event: &FaultEvent) -> Option<String> {
     .find_map(|(key, text)| Some(format!("{} {text}", field(key)?)))
 }
 
-/// What an injected fault does.
+/// Describes an injected fault in one sentence.
 pub fn describe_fault(event: &FaultEvent) -> String {
     injected(event, Group::of_fault(&event.fault))
 }
@@ -132,7 +131,7 @@ fn restart(event: &FaultEvent) -> &'static str {
     }
 }
 
-/// What a disk does: `fails one sync with EIO`.
+/// Describes a disk fault: `fails one sync with EIO`.
 fn disk(event: &FaultEvent) -> String {
     let is_set = |key: &str| event.params.get(key) == Some(&Json::Bool(true));
     let errno = event.params.get("errno").and_then(Json::as_str).unwrap_or("an error");
@@ -147,7 +146,7 @@ fn disk(event: &FaultEvent) -> String {
     }
 }
 
-/// How a clock is set: `is set 1500ms ahead`, `runs 20 % too slow`.
+/// Describes a clock fault: `is set 1500ms ahead`, `runs 20 % too slow`.
 fn clock(event: &FaultEvent) -> String {
     let number = |name: &str| event.params.get(name).and_then(Json::as_i64).filter(|it| *it != 0);
     let offset = number("offset_ns").map(|offset| {
@@ -158,8 +157,8 @@ fn clock(event: &FaultEvent) -> String {
         let side = if rate > 0 { "fast" } else { "slow" };
         format!("runs {} % too {side}", rate.unsigned_abs() as f64 / 1e7)
     });
-    let said: Vec<String> = offset.into_iter().chain(rate).collect();
-    if said.is_empty() { "is right".to_owned() } else { said.join(" and ") }
+    let parts: Vec<String> = offset.into_iter().chain(rate).collect();
+    if parts.is_empty() { "is right".to_owned() } else { parts.join(" and ") }
 }
 
 fn injected_on_links(event: &FaultEvent) -> String {
@@ -177,7 +176,7 @@ fn injected_on_links(event: &FaultEvent) -> String {
         return format!("{sides} cannot reach each other");
     }
     let links = match event.params.get("links").and_then(Json::as_array) {
-        Some(links) if links.len() > LINKS_TOLD => format!("{} links", links.len()),
+        Some(links) if links.len() > LINKS_SHOWN => format!("{} links", links.len()),
         Some(links) => listed(links.iter().filter_map(Json::as_str)),
         None => String::new(),
     };
@@ -202,27 +201,26 @@ fn injected_on_links(event: &FaultEvent) -> String {
     }
 }
 
-/// The sides of a partition, if nothing gets through between them in either direction: `n1, n2 and n3, n4, n5`.
+/// The two sides of a complete, symmetric partition: `n1, n2 and n3, n4, n5`.
 fn sides(event: &FaultEvent) -> Option<String> {
     let effect = event.params.get("effect").and_then(Json::as_str);
     let sides = event.params.get("sides")?.as_array()?;
     let sizes: Vec<usize> = sides.iter().filter_map(|side| Some(side.as_array()?.len())).collect();
     let links = event.params.get("links")?.as_array()?.len();
-    let is_whole = sizes.len() == 2 && links == 2 * sizes[0] * sizes[1];
+    let is_complete = sizes.len() == 2 && links == 2 * sizes[0] * sizes[1];
     let sides: Vec<String> = sides.iter().filter_map(names).collect();
-    (is_whole && matches!(effect, Some("block" | "cut"))).then(|| sides.join(" and "))
+    (is_complete && matches!(effect, Some("block" | "cut"))).then(|| sides.join(" and "))
 }
 
 fn text_param<'a>(event: &'a FaultEvent, key: &str) -> &'a str {
     event.params.get(key).and_then(Json::as_str).unwrap_or("?")
 }
 
-/// The names in a list.
 fn names(list: &Json) -> Option<String> {
     Some(listed(list.as_array()?.iter().filter_map(Json::as_str)))
 }
 
-/// The members that a cluster is asked for, one set after the other.
+/// The requested sequence of voter sets.
 fn members(event: &FaultEvent) -> Option<String> {
     let sets = event.params.get("members")?.as_array()?;
     let voters = sets.iter().map(|set| names(set.get("voters")?));
@@ -250,7 +248,7 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
         Some(Group::Membership) => "the original membership is requested".to_owned(),
         Some(Group::Adversary) => "GST: the held messages are delivered".to_owned(),
         Some(Group::Mitm) => "the man in the middle leaves".to_owned(),
-        // Nothing is undone.
+        // A leadership transfer has nothing to undo.
         Some(Group::Transfer) => return None,
         Some(
             Group::Partition
@@ -313,10 +311,10 @@ mod tests {
             event(FaultOp::Heal, json!({ "restarted": ["n1"] })),
         ];
         let mut steps = Vec::new();
-        tell_faults(&log, &mut steps);
-        let told: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
+        push_faults(&log, &mut steps);
+        let shown: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
         assert_eq!(
-            told,
+            shown,
             [
                 "n1 loses unsynced writes: create a",
                 "n1 was restarted, and is killed again",

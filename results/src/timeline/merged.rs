@@ -8,11 +8,11 @@ use protocol::NodeId;
 use serde::Serialize;
 use serde_json::Value as Json;
 
-use super::{effective_faults, tell_faults, text};
-use crate::carried::called;
+use super::{effective_faults, push_faults, text};
+use crate::entry_ops::operation_label;
 use crate::marks::{RunTimes, UNKNOWN};
-use crate::trace_file::traced_incarnations;
-use crate::window::{self, time_of};
+use crate::run_dir::traced_incarnations;
+use crate::time_scan::{self, time_of};
 use crate::{FaultEvent, FaultOp, RunDir};
 
 /// How far before the interval invocations are read, for the client and keys of their completions.
@@ -131,7 +131,7 @@ pub fn entries<'a>(
 
 fn of_faults<'a>(faults: &[FaultEvent]) -> Source<'a> {
     let mut steps = Vec::new();
-    tell_faults(faults, &mut steps);
+    push_faults(faults, &mut steps);
     Box::new(steps.into_iter().map(|step| Entry::new(step.time, Kind::Fault, None, step.text)))
 }
 
@@ -176,7 +176,7 @@ fn of_traces<'a>(
 
 fn of_history<'a>(run: &RunDir, filter: &'a Filter) -> Source<'a> {
     let times = filter.times.start().saturating_sub(LOOK_BACK_NS)..=*filter.times.end();
-    let lines = window::scan(&run.history(), times, |_, line| time_of(line, "time"));
+    let lines = time_scan::scan(&run.history(), times, |_, line| time_of(line, "time"));
     // Invocations by process, parsed only when they are needed.
     let mut open: HashMap<u64, Vec<u8>> = HashMap::new();
     Box::new(lines.filter_map(move |(time, line)| {
@@ -201,7 +201,7 @@ fn of_history<'a>(run: &RunDir, filter: &'a Filter) -> Source<'a> {
             return None;
         }
         let client = field("client").map_or_else(|| format!("process {process}"), str::to_owned);
-        let mut words = format!("{client} {} {}", text(&record, "type"), called(&record));
+        let mut words = format!("{client} {} {}", text(&record, "type"), operation_label(&record));
         if let Some(error) = record.get("error") {
             let _ = write!(words, " error={error}");
         }

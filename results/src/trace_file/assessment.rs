@@ -1,4 +1,4 @@
-//! Judges each Raft group of a run by itself, and combines the findings.
+//! Judges each Raft group of a run separately, and combines the findings.
 
 use std::collections::BTreeSet;
 
@@ -12,15 +12,15 @@ use crate::manifest::{Manifest, TRACE_EVENTS};
 use crate::observers::{Durability, Observed};
 use crate::{Error, RunDir};
 
-/// What the traces of a run say.
+/// The result of checking a run's traces.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Assessment {
     /// For each invariant, the most severe finding of any group.
     pub findings: Vec<GroupFinding>,
-    /// How long things took; `None` if no complete trace shows a leader.
+    /// Protocol timings; `None` if no complete trace shows a leader.
     pub timing: Option<Timing>,
-    /// What the observers could not show, by invariant.
+    /// The observers' blind spots, by invariant.
     pub not_covered: Vec<String>,
 }
 
@@ -94,8 +94,9 @@ impl Assessment {
             let own = self.findings.iter().zip(&mut stories).filter(|(it, _)| it.index() == group);
             let (findings, slots): (Vec<_>, Vec<_>) =
                 own.map(|(it, slot)| (it.finding.clone(), slot)).unzip();
-            let told = stories_until(&traces_of(run, group), manifest, &findings, should_stop)?;
-            slots.into_iter().zip(told).for_each(|(slot, story)| *slot = story);
+            let witnesses =
+                stories_until(&traces_of(run, group), manifest, &findings, should_stop)?;
+            slots.into_iter().zip(witnesses).for_each(|(slot, story)| *slot = story);
         }
         Ok(stories)
     }
@@ -105,7 +106,7 @@ fn traces_of(run: &RunDir, group: Option<usize>) -> RunDir {
     group.map_or_else(|| run.clone(), |group| run.of_group(group))
 }
 
-/// Judges the invariants. What is unread when `should_stop` returns true is a gap.
+/// Judges the invariants. If `should_stop` returns true, the unread events become a gap.
 ///
 /// # Errors
 /// [`Error::Io`] if an existing trace cannot be read.
@@ -175,7 +176,7 @@ pub fn assess(
     Ok(assessment)
 }
 
-/// One group may have no election. An observer that sees none in any group may be blind.
+/// A single group may have no election, but an observer that sees none in any group may be broken.
 fn require_election(assessment: &mut Assessment) {
     for GroupFinding { finding, .. } in &mut assessment.findings {
         if let (Invariant::ElectionSafety, Outcome::Skipped { .. }) =
@@ -206,7 +207,7 @@ pub(super) fn supply(observed: Option<&Observed>, manifest: &Manifest) -> Supply
     let Some(observed) = observed else { return supply };
     let events = supply.events.insert(BTreeSet::new());
     for (event, durability) in &observed.supplies {
-        // Log lines come late and lack fields, which a complete trace does not allow.
+        // Log lines arrive late and lack fields, which a complete trace does not allow.
         let is_logged = observed.patterns.iter().any(|it| it.event == *event);
         if is_logged && observed.supplies.contains_key("start") {
             continue;

@@ -1,32 +1,37 @@
-//! Views of [`assess`] without Raft groups and coverage.
+//! The predecessors of [`assess`] and [`Assessment`], without Raft groups and coverage.
 
-use checker::invariants::{Finding, Timing};
+#![expect(deprecated, reason = "defines the deprecated items")]
 
-use super::{Assessment, assess};
+use checker::invariants::{Finding, Timing, Witness};
+
+use super::{Assessment, assess, stories_until};
 use crate::manifest::Manifest;
 use crate::{Error, RunDir};
 
-/// What the traces of a run say.
+/// The result of checking a run's traces.
 #[derive(Clone, Debug)]
+#[deprecated(note = "use `trace_file::Assessment`")]
 pub struct Judged {
-    /// Of each invariant; skipped if the run has no traces.
+    /// One finding per invariant. All are skipped if the run has no traces.
     pub findings: Vec<Finding>,
-    /// How long things took; `None` if no trace shows a leader.
+    /// Protocol timings; `None` if no trace shows a leader.
     pub timing: Option<Timing>,
 }
 
-/// What the traces of a run say of the invariants, and how long things took.
+/// Judges the invariants.
 ///
 /// # Errors
-/// [`Error::Io`] when a file that is there cannot be read.
+/// [`Error::Io`] if an existing file cannot be read.
+#[deprecated(note = "use `trace_file::assess`")]
 pub fn judge(run: &RunDir, manifest: &Manifest) -> Result<Judged, Error> {
     judge_until(run, manifest, &|| false)
 }
 
-/// The same, but no more is read once `should_stop` says so: what was not read is a gap.
+/// Like [`judge`]. If `should_stop` returns true, the unread events become a gap.
 ///
 /// # Errors
-/// [`Error::Io`] when a file that is there cannot be read.
+/// [`Error::Io`] if an existing file cannot be read.
+#[deprecated(note = "use `trace_file::assess`")]
 pub fn judge_until(
     run: &RunDir,
     manifest: &Manifest,
@@ -34,4 +39,17 @@ pub fn judge_until(
 ) -> Result<Judged, Error> {
     let Assessment { findings, timing, .. } = assess(run, manifest, should_stop)?;
     Ok(Judged { findings: findings.into_iter().map(|it| it.finding).collect(), timing })
+}
+
+/// The events around each violation; empty for other findings.
+///
+/// # Errors
+/// [`Error::Io`] if an existing file cannot be read.
+#[deprecated(note = "use `Assessment::stories`")]
+pub fn stories(
+    run: &RunDir,
+    manifest: &Manifest,
+    findings: &[Finding],
+) -> Result<Vec<Vec<Witness>>, Error> {
+    stories_until(run, manifest, findings, &|| false)
 }

@@ -3,7 +3,7 @@
 use checker::families::{self, Confirmation, Event, Family, Setting, Traces};
 use checker::invariants::TraceItem;
 
-use super::STOP_LOOK_ITEMS;
+use super::STOP_POLL_ITEMS;
 use super::assessment::supply;
 use super::node_trace::NodeTrace;
 use crate::manifest::{BLOCK_INTERVAL, BYZANTINE, CONFIRMATIONS, Manifest, RunOutcome, TWINS};
@@ -16,12 +16,12 @@ pub fn family_of(manifest: &Manifest) -> Option<&'static Family> {
     families::by_name(&manifest.system_model.family)
 }
 
-/// When a block is final, if the run's system declares it.
+/// The finality rule, if the run's system declares one.
 pub fn confirmation_of(manifest: &Manifest) -> Option<Confirmation> {
     Some(Confirmation::new(manifest.get(CONFIRMATIONS)?, manifest.get(BLOCK_INTERVAL)?.0))
 }
 
-/// The traces as `family` interprets them. What is unread when `should_stop` returns true is a gap.
+/// Reads the traces for `family`. If `should_stop` returns true, the unread events become a gap.
 ///
 /// # Errors
 /// [`Error`] if an existing trace or `observers.json` cannot be read.
@@ -57,7 +57,7 @@ pub fn read_family(
             .twin_of(twins.get(node));
         for items in 0_u64.. {
             if let Some(incarnation) = trace.unread()
-                && items.is_multiple_of(STOP_LOOK_ITEMS)
+                && items.is_multiple_of(STOP_POLL_ITEMS)
                 && should_stop()
             {
                 traces.gap(node, incarnation, "the time for reading it ended");

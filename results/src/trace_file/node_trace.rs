@@ -19,7 +19,7 @@ use crate::manifest::Incarnation;
 use crate::trace_ends::{TraceEnd, TraceEnds};
 use crate::{Error, RunDir, compressed};
 
-/// The trace of a node over all its incarnations, while it is read.
+/// Streams a node's trace across all its incarnations.
 pub(super) struct NodeTrace<'a> {
     run: &'a RunDir,
     node: &'a NodeId,
@@ -31,7 +31,7 @@ pub(super) struct NodeTrace<'a> {
     rest: VecDeque<u32>,
     parser: TraceParser,
     is_partial: bool,
-    dialect: Dialect,
+    mode: ParseMode,
     /// The fact of the event that was returned last.
     pub(super) fact: Option<Box<Fact>>,
     /// Its whole line, if the trace is read [`untyped`](Self::untyped).
@@ -41,9 +41,8 @@ pub(super) struct NodeTrace<'a> {
     pub(super) t_ns: i64,
 }
 
-/// How a line is parsed.
 #[derive(Clone, Copy)]
-enum Dialect {
+enum ParseMode {
     /// As a Raft event with all its fields.
     Complete,
     /// As a [`Fact`].
@@ -52,7 +51,7 @@ enum Dialect {
     Untyped,
 }
 
-/// One file while it is read.
+/// The trace file that is being read.
 struct TraceFile {
     path: PathBuf,
     incarnation: u32,
@@ -61,9 +60,9 @@ struct TraceFile {
     lines: Option<Lines<Box<dyn BufRead + Send>>>,
     /// Set when the file is compressed and truncated.
     cut: Arc<AtomicBool>,
-    /// Whether anything came of it.
+    /// Whether it has yielded an event or a gap.
     has_items: bool,
-    /// What is missing behind its last line.
+    /// Why events after its last line may be missing.
     missing: Option<String>,
 }
 
@@ -78,7 +77,7 @@ impl<'a> NodeTrace<'a> {
         let mut numbers = traced_incarnations(&run.trace_dir(node))?;
         numbers.extend((0..).take(known.len()));
         numbers.extend(ends.incarnations(run, node));
-        // Later ones did not happen before the moment up to which the run is judged.
+        // Later incarnations started after the cut at which the run is judged.
         let last = numbers.iter().rev().find(|number| ends.has_begun(run, node, **number));
         let end = last.map_or(0, |last| last.saturating_add(1));
         numbers.retain(|number| *number < end);
@@ -92,24 +91,24 @@ impl<'a> NodeTrace<'a> {
             parser: TraceParser::default(),
             file: None,
             is_partial,
-            dialect: if is_partial { Dialect::Partial } else { Dialect::Complete },
+            mode: if is_partial { ParseMode::Partial } else { ParseMode::Complete },
             fact: None,
             object: None,
             t_ns: i64::MIN,
         })
     }
 
-    /// Leaves the fields of events to the caller.
+    /// Yields raw JSON objects instead of Raft events.
     pub(super) fn untyped(self) -> Self {
-        NodeTrace { dialect: Dialect::Untyped, ..self }
+        NodeTrace { mode: ParseMode::Untyped, ..self }
     }
 
-    /// Attributes events with the id of this original to the twin whose file has them.
+    /// Attributes events that carry the id of `original` to this twin.
     pub(super) fn twin_of(self, original: Option<&'a NodeId>) -> Self {
         NodeTrace { original, ..self }
     }
 
-    /// The incarnation of which the rest was not read yet; `None` at the end.
+    /// The first incarnation with unread events; `None` at the end.
     pub(super) fn unread(&self) -> Option<u32> {
         self.file.as_ref().map(|file| file.incarnation).or(self.rest.front().copied())
     }
@@ -121,14 +120,14 @@ impl<'a> NodeTrace<'a> {
                 self.file = Some(self.open_file(incarnation)?);
             }
             let Some(file) = &mut self.file else { return Ok(None) };
-            let found = file.next(self.node, self.original, &mut self.parser, self.dialect)?;
+            let found = file.next(self.node, self.original, &mut self.parser, self.mode)?;
             let (node, incarnation) = (self.node.clone(), file.incarnation);
             match found {
-                Some(Found::Event(event, fact, object)) => {
+                Some(ParsedLine::Event(event, fact, object)) => {
                     (self.fact, self.object) = (fact, object);
                     return Ok(Some(TraceItem::Event(event)));
                 }
-                Some(Found::Gap(what)) => {
+                Some(ParsedLine::Gap(what)) => {
                     return Ok(Some(TraceItem::Gap { node, incarnation, what }));
                 }
                 None => {}
@@ -186,10 +185,8 @@ impl<'a> NodeTrace<'a> {
     }
 }
 
-/// What a line holds.
-enum Found {
+enum ParsedLine {
     Event(TraceEvent, Option<Box<Fact>>, Option<Map<String, Json>>),
-    /// What is missing, in words.
     Gap(String),
 }
 
@@ -199,8 +196,8 @@ impl TraceFile {
         node: &NodeId,
         original: Option<&NodeId>,
         parser: &mut TraceParser,
-        dialect: Dialect,
-    ) -> Result<Option<Found>, Error> {
+        mode: ParseMode,
+    ) -> Result<Option<ParsedLine>, Error> {
         let Some(lines) = &mut self.lines else { return Ok(None) };
         let line = match lines.next(&self.path) {
             Ok(Some(line)) => line,
@@ -211,30 +208,31 @@ impl TraceFile {
             Err(Error::Line { line, problem, .. }) => {
                 self.lines = None;
                 self.has_items = true;
-                return Ok(Some(Found::Gap(format!("line {line} is {problem}"))));
+                return Ok(Some(ParsedLine::Gap(format!("line {line} is {problem}"))));
             }
             Err(error) => return Err(error),
         };
         let number = line.number;
         let (mut fact, mut object) = (None, None);
-        let parsed = match dialect {
-            Dialect::Untyped => parse_untyped(line.bytes).map(|(event, whole)| {
-                object = Some(whole);
+        let parsed = match mode {
+            ParseMode::Untyped => parse_untyped(line.bytes).map(|(event, fields)| {
+                object = Some(fields);
                 event
             }),
-            Dialect::Partial => Fact::parse(line.bytes).map(|(event, stated)| {
+            ParseMode::Partial => Fact::parse(line.bytes).map(|(event, stated)| {
                 fact = Some(Box::new(stated));
                 event
             }),
-            Dialect::Complete => parser
+            ParseMode::Complete => parser
                 .parse(line.bytes)
                 .inspect(|event| fact = Fact::supplementing(event, line.bytes).map(Box::new)),
         };
-        // Where only a field of the event is wrong, only the checks that need the event lack it.
+        // If only an event-specific field is invalid, only the checks that need this event have a
+        // gap.
         let mut parsed = parsed.or_else(|error| {
             let problem = format!("line {number}: {}", describe_json_error(&error));
             let head = TraceEvent::parse_head(line.bytes, &problem);
-            head.filter(|_| !matches!(dialect, Dialect::Untyped)).ok_or(error)
+            head.filter(|_| !matches!(mode, ParseMode::Untyped)).ok_or(error)
         });
         if let Ok(event) = &mut parsed
             && Some(&event.head.node) == original
@@ -243,21 +241,21 @@ impl TraceFile {
         }
         let found = match parsed {
             Ok(event) if event.head.node != *node => {
-                Found::Gap(format!("line {number} is of another node, {}", event.head.node))
+                ParsedLine::Gap(format!("line {number} is of another node, {}", event.head.node))
             }
             Ok(event) if event.head.inc != self.incarnation => {
-                Found::Gap(format!("line {number} is of incarnation {}", event.head.inc))
+                ParsedLine::Gap(format!("line {number} is of incarnation {}", event.head.inc))
             }
-            Ok(event) => Found::Event(event, fact, object),
-            Err(error) if !line.is_whole && error.is_eof() => {
+            Ok(event) => ParsedLine::Event(event, fact, object),
+            Err(error) if !line.is_complete && error.is_eof() => {
                 if self.facts.killed != Some(false) {
                     return Ok(None);
                 }
-                Found::Gap(format!(
+                ParsedLine::Gap(format!(
                     "line {number}, the last one, is cut, but the node was not killed"
                 ))
             }
-            Err(error) => Found::Gap(format!(
+            Err(error) => ParsedLine::Gap(format!(
                 "line {number} is no trace event: {}",
                 describe_json_error(&error)
             )),

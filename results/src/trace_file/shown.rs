@@ -5,8 +5,8 @@ use crate::observers::Observed;
 use crate::window::traced;
 use crate::{Check, RunDir, compressed, evidence};
 
-/// The run with the traces of one group, and that group's name: the first that one of `checks`
-/// accuses, else the one with the largest traces. A run without groups is returned as it is.
+/// Restricts the run to one group, and returns its name: the first group with a finding in
+/// `checks`, or else the one with the largest traces. A run without groups is returned unchanged.
 pub fn shown_group<'a>(
     run: &RunDir,
     checks: impl IntoIterator<Item = &'a Check>,

@@ -1,6 +1,5 @@
-//! Escapes in strings of EDN.
+//! Escape sequences in EDN strings.
 
-/// A string whose escapes are replaced by what they stand for.
 pub(super) fn unescaped(text: &str) -> Result<String, String> {
     let mut out = String::with_capacity(text.len());
     let mut rest = text.chars();

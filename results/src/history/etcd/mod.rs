@@ -17,8 +17,8 @@ use checker::value::Value;
 use serde_json::Value as Json;
 
 use super::by_time::Operation;
-use super::moment;
 use super::outcome::Outcome;
+use super::timestamp;
 use super::value::json_to_value;
 use record::Record;
 
@@ -54,7 +54,7 @@ fn is_watch(record: &Json) -> bool {
 pub(super) struct Report {
     /// The latest operation and its request, held back for [`Report::finish`].
     last: Option<(Operation, Json)>,
-    /// Observations that the model has no place for.
+    /// Observations that the model cannot represent.
     omitted: BTreeSet<String>,
 }
 
@@ -81,8 +81,8 @@ impl Report {
         let mut record = Record::from(record);
         let (translated, call, returned) = if record.has("Input") {
             let translated = request::translate(&mut record, &mut omit);
-            let call = moment::of(&record.take("Call")).ok_or("`Call` is no time")?;
-            let returned = moment::of(&record.take("Return")).filter(|at| *at >= call);
+            let call = timestamp::of(&record.take("Call")).ok_or("`Call` is no time")?;
+            let returned = timestamp::of(&record.take("Return")).filter(|at| *at >= call);
             if returned.is_none() && translated.output.is_some() {
                 return Err("`Return` is missing, or earlier than `Call`".to_owned());
             }

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::Translated;
 use super::record::Record;
-use crate::history::moment;
+use crate::history::timestamp;
 
 /// A watch, and the times of its first and last responses.
 pub(super) fn translate(
@@ -26,7 +26,7 @@ pub(super) fn translate(
     ];
     let (mut responses, mut times) = (Vec::new(), Vec::new());
     for mut response in record.records(&["Responses"]) {
-        times.extend(moment::of(&response.take("Time")));
+        times.extend(timestamp::of(&response.take("Time")));
         if response.flag("Error") {
             omit("errors that ended watches");
         }

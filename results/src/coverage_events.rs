@@ -1,4 +1,5 @@
-//! `sightings.jsonl`: when traced nodes did what no other record shows, for the guided search.
+//! `sightings.jsonl`: file operations and traffic patterns of traced nodes, which no other record
+//! shows. The guided search uses them as coverage feedback.
 
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
@@ -6,28 +7,27 @@ use serde::{Deserialize, Serialize};
 use crate::json_log::read_json_log;
 use crate::{Error, RunDir, write_atomically};
 
-/// Characters of a template.
 const TEMPLATE_CHARS_MAX: usize = 160;
 
 /// One line of `sightings.jsonl`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Sighting {
+pub struct CoverageEvent {
     /// Nanoseconds since the run began.
     pub time: u64,
     /// The node.
     pub node: NodeId,
     /// A file operation with the [`template`] of its path, or the sizes of consecutive segments.
     pub what: String,
-    /// For a file operation: how many others of the node lie between `time` and this one.
+    /// For a file operation: the number of the node's file operations between `time` and this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halt_after: Option<u32>,
 }
 
-impl Sighting {
+impl CoverageEvent {
     /// A line with these fields.
-    pub fn new(time: u64, node: NodeId, what: String, halt_after: Option<u32>) -> Sighting {
-        Sighting { time, node, what, halt_after }
+    pub fn new(time: u64, node: NodeId, what: String, halt_after: Option<u32>) -> CoverageEvent {
+        CoverageEvent { time, node, what, halt_after }
     }
 }
 
@@ -35,22 +35,22 @@ impl Sighting {
 ///
 /// # Errors
 /// [`Error::Io`].
-pub fn write(run: &RunDir, sightings: &[Sighting]) -> Result<(), Error> {
+pub fn write(run: &RunDir, events: &[CoverageEvent]) -> Result<(), Error> {
     let mut text = Vec::new();
-    for sighting in sightings {
-        serde_json::to_writer(&mut text, sighting).expect("a sighting has string keys");
+    for event in events {
+        serde_json::to_writer(&mut text, event).expect("an event has string keys");
         text.push(b'\n');
     }
     write_atomically(&run.sightings(), &text)
 }
 
-/// Reads the file. A run without a readable one has no sightings.
-pub fn read(run: &RunDir) -> Vec<Sighting> {
-    read_json_log(&run.sightings(), "a sighting").map(|log| log.records).unwrap_or_default()
+/// Reads the file. A missing or unreadable one yields no events.
+pub fn read(run: &RunDir) -> Vec<CoverageEvent> {
+    read_json_log(&run.sightings(), "a coverage event").map(|log| log.records).unwrap_or_default()
 }
 
-/// The constant part of a log line or a path: `#` replaces each word that has a digit or looks
-/// like an identifier, and each sequence of such words.
+/// The constant part of a log line or a path. Each run of words that contain a digit or look like
+/// an identifier is replaced by `#`.
 pub fn template(text: &str) -> String {
     let is_variable = |word: &str| {
         let changes_case = word
@@ -63,7 +63,7 @@ pub fn template(text: &str) -> String {
             || changes_case.count() * 4 > word.len()
     };
     let mut out = String::new();
-    // The length of `out` up to a `#` that only punctuation follows.
+    // The length of `out` through the last `#`, if only punctuation has followed it.
     let mut variable_end = None;
     for piece in text.trim().split_inclusive(|it: char| !it.is_alphanumeric()) {
         let word = piece.trim_end_matches(|it: char| !it.is_alphanumeric());

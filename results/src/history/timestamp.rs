@@ -1,4 +1,4 @@
-//! Moments as users write them: numbers of any unit, and dates with a time of day (RFC 3339).
+//! Parses timestamps: numbers in any unit, and RFC 3339 dates.
 
 use checker::value::Value;
 use jiff::fmt::temporal::Pieces;
@@ -7,33 +7,33 @@ use serde_json::Value as Json;
 use super::value::json_to_value;
 use crate::date::EPOCH;
 
-/// What a whole unit is made of, so that fractions keep their order.
+/// The fixed-point scale, which preserves nine decimals.
 const UNIT: i128 = 1_000_000_000;
 
-/// A nanosecond, where numbers count these.
-pub(super) const A_NANOSECOND: i128 = UNIT;
+/// One nanosecond, if the file's unit is nanoseconds.
+pub(super) const NANOSECOND: i128 = UNIT;
 
-/// The largest number of 64 bits, which stands for never.
+/// `i64::MAX`, a common marker for an operation that never returned.
 pub(super) const NEVER: i128 = i64::MAX as i128 * UNIT;
 
-/// The moment that a value names, in parts of the file's own unit.
+/// Parses a timestamp into a fixed-point number in the file's own unit.
 pub(super) fn of(value: &Json) -> Option<i128> {
     match json_to_value(value) {
         Value::Int(number) => Some(i128::from(number) * UNIT),
-        Value::Other(number) => in_parts(&number),
-        Value::Text(text) => in_parts(&text).or_else(|| of_date(&text)),
+        Value::Other(number) => fixed_point(&number),
+        Value::Text(text) => fixed_point(&text).or_else(|| of_date(&text)),
         _ => None,
     }
 }
 
-/// A number with up to nine decimals; further ones make no difference.
-fn in_parts(number: &str) -> Option<i128> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let is_number = !whole.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());
+/// Parses a decimal, truncated to nine places.
+fn fixed_point(number: &str) -> Option<i128> {
+    let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let is_number = !integer.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());
     let parts = format!("{:0<9.9}", fraction).parse::<i128>().ok().filter(|_| is_number)?;
-    let whole = whole.parse::<i64>().ok()?;
+    let integer = integer.parse::<i64>().ok()?;
     let sign = if number.starts_with('-') { -1 } else { 1 };
-    Some(i128::from(whole) * UNIT + sign * parts)
+    Some(i128::from(integer) * UNIT + sign * parts)
 }
 
 /// Nanoseconds since 1970 of a timestamp such as `2026-01-02T03:04:05.678+01:00`; UTC by default.
@@ -42,7 +42,7 @@ fn of_date(text: &str) -> Option<i128> {
     // the seconds are parsed here.
     let (minute, rest) = text.split_at_checked("2026-01-02T03:04:".len())?;
     let zone = rest.trim_start_matches(|it: char| it.is_ascii_digit() || it == '.');
-    let seconds = in_parts(rest.strip_suffix(zone)?).filter(|it| *it < 61 * UNIT)?;
+    let seconds = fixed_point(rest.strip_suffix(zone)?).filter(|it| *it < 61 * UNIT)?;
     let minute = format!("{}{zone}", minute.strip_suffix(':')?);
     let minute = Pieces::parse(&minute).ok()?;
     let local = minute.date().to_datetime(minute.time()?).duration_since(EPOCH);
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_ordered_whatever_they_look_like() {
+    fn timestamps_are_ordered_in_every_notation() {
         assert!(of(&json!(1.25)) < of(&json!("1.5")));
         assert_eq!(of(&json!(7)), of(&json!("7.0")));
         let zero = "1970-01-01T00:00:00Z";

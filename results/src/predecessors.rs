@@ -1,23 +1,24 @@
-//! What each node's log had before an entry: whether a follower took one that does not fit.
+//! Reconstructs the predecessor of each appended entry, to show where a follower accepted an entry
+//! although its log did not match the sender's (Raft's `prevLogTerm` check).
 
 use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value as Json;
 
-/// A node, and an entry of its log by index and term.
-type Place<'a> = (&'a str, u64, u64);
+/// A node, and the index and term of an entry in its log.
+type EntryId<'a> = (&'a str, u64, u64);
 
-/// The term of the entry before each one, as far as traces tell.
+/// The term of each entry's predecessor, where the traces show it.
 #[derive(Debug, Default)]
-pub(crate) struct Previous<'a>(HashMap<Place<'a>, u64>);
+pub(crate) struct Predecessors<'a>(HashMap<EntryId<'a>, u64>);
 
-fn place(entry: &Json) -> Option<(u64, u64)> {
+fn index_and_term(entry: &Json) -> Option<(u64, u64)> {
     Some((entry[0].as_u64()?, entry[1].as_u64()?))
 }
 
-impl<'a> Previous<'a> {
-    /// Follows the logs through these events, those of one node in its order. What they do not tell stays unknown.
-    pub(crate) fn of(events: &'a [Json]) -> Previous<'a> {
+impl<'a> Predecessors<'a> {
+    /// Replays the logs. Each node's events must be in their original order.
+    pub(crate) fn of(events: &'a [Json]) -> Predecessors<'a> {
         let mut logs: HashMap<&str, BTreeMap<u64, u64>> = HashMap::new();
         let mut previous = HashMap::new();
         for event in events {
@@ -27,7 +28,9 @@ impl<'a> Previous<'a> {
                 Some("start") => {
                     log.clear();
                     log.extend(event["snap_idx"].as_u64().zip(event["snap_term"].as_u64()));
-                    log.extend(event["tail"].as_array().into_iter().flatten().filter_map(place));
+                    log.extend(
+                        event["tail"].as_array().into_iter().flatten().filter_map(index_and_term),
+                    );
                 }
                 Some("trunc") => {
                     drop(log.split_off(&event["from_idx"].as_u64().unwrap_or(0)));
@@ -38,7 +41,7 @@ impl<'a> Previous<'a> {
                 }
                 Some("append") => {
                     for (index, term) in
-                        event["ents"].as_array().into_iter().flatten().filter_map(place)
+                        event["ents"].as_array().into_iter().flatten().filter_map(index_and_term)
                     {
                         if let Some(before) =
                             index.checked_sub(1).and_then(|before| log.get(&before))
@@ -51,12 +54,13 @@ impl<'a> Previous<'a> {
                 _ => {}
             }
         }
-        Previous(previous)
+        Predecessors(previous)
     }
 
-    /// What does not fit about the entry that a node appends and got from another one, in a clause.
-    pub(crate) fn misfit(&self, node: &str, sender: &str, entry: &Json) -> Option<String> {
-        let (index, term) = place(entry)?;
+    /// A clause that describes the mismatch, if `entry` has different predecessors at `node` and
+    /// `sender`.
+    pub(crate) fn mismatch(&self, node: &str, sender: &str, entry: &Json) -> Option<String> {
+        let (index, term) = index_and_term(entry)?;
         let own = self.0.get(&(node, index, term))?;
         let sent = self.0.get(&(sender, index, term))?;
         let before = index - 1;
@@ -77,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_behind_another_one_than_the_senders_is_seen() {
+    fn a_predecessor_that_differs_from_the_senders_is_reported() {
         let events = [
             event(
                 r#"{"node":"n1","ev":"start","snap_idx":0,"snap_term":0,"tail":[[1,1,"cmd","a"],[2,2,"cmd","b"]]}"#,
@@ -90,12 +94,12 @@ mod tests {
             event(r#"{"node":"n2","ev":"append","src":"n1","ents":[[3,3,"cmd","c"]]}"#),
             event(r#"{"node":"n3","ev":"append","src":"n1","ents":[[3,3,"cmd","c"]]}"#),
         ];
-        let previous = Previous::of(&events);
+        let previous = Predecessors::of(&events);
         let entry = serde_json::json!([3, 3, "cmd", "c"]);
-        let misfit = previous.misfit("n2", "n1", &entry);
+        let mismatch = previous.mismatch("n2", "n1", &entry);
         let expected = ", behind its own entry 2 of term 1: that of n1 is of term 2";
-        assert_eq!(misfit.as_deref(), Some(expected));
-        assert_eq!(previous.misfit("n3", "n1", &entry), None, "its log is not known");
-        assert_eq!(previous.misfit("n1", "n1", &entry), None);
+        assert_eq!(mismatch.as_deref(), Some(expected));
+        assert_eq!(previous.mismatch("n3", "n1", &entry), None, "its log is not known");
+        assert_eq!(previous.mismatch("n1", "n1", &entry), None);
     }
 }

@@ -1,18 +1,18 @@
-//! Output that nodes wrote under an injected storage fault. Its alarms and failed SDK assertions
-//! are no violations, because a node may stop on such a fault.
+//! Node output that was written under an injected storage fault. Its log alarms and failed SDK
+//! assertions are not violations, because a node may abort on such a fault.
 
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::Field;
 
-/// At most one entry per incarnation.
-pub const EXCUSED: Field<Vec<Excused>> = Field::new("excused_output");
+/// The manifest field, with at most one entry per incarnation.
+pub const SUPPRESSED_OUTPUT: Field<Vec<SuppressedOutput>> = Field::new("excused_output");
 
-/// The output of an incarnation from some point on.
+/// The suppressed suffix of an incarnation's output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Excused {
+pub struct SuppressedOutput {
     /// The node.
     pub node: NodeId,
     /// Its incarnation.
@@ -25,10 +25,15 @@ pub struct Excused {
     pub sdk_from: [usize; 2],
 }
 
-impl Excused {
-    /// The output from these positions on.
-    pub fn new(node: NodeId, incarnation: u32, log_from: u64, sdk_from: [usize; 2]) -> Excused {
-        Excused { node, incarnation, log_from, log_to: None, sdk_from }
+impl SuppressedOutput {
+    /// Suppresses all output from these positions on.
+    pub fn new(
+        node: NodeId,
+        incarnation: u32,
+        log_from: u64,
+        sdk_from: [usize; 2],
+    ) -> SuppressedOutput {
+        SuppressedOutput { node, incarnation, log_from, log_to: None, sdk_from }
     }
 
     /// Whether it includes this byte of a node's log.
