@@ -1,20 +1,18 @@
-//! Qualifies the checks of a history file, whatever its model, by the events that they did not see.
+//! Weakens the verdict on a history file if the checker could not see all of its events.
 
 use results::{Check, CheckVerdict};
 
 use super::findings;
 use super::tally::Tally;
 
-/// Withdraws verdicts that ignored operations could overturn, and names missing invocations.
+/// Withdraws verdicts that skipped operations could overturn, and reports missing invocations.
 pub fn qualify(checks: &mut Vec<Check>, tally: &Tally) {
-    if tally.passed_over > 0 {
+    if tally.skipped > 0 {
         let name = checks.first().map(|check| check.name.clone()).unwrap_or_default();
-        let mut withdrawn = Check { name, ..findings::of_other_processes(tally.passed_over) };
+        let mut withdrawn = Check { name, ..findings::of_other_processes(tally.skipped) };
         if tally.invoked > 0 {
-            withdrawn.reason = format!(
-                "operations whose `process` is a name ({}) were not judged",
-                tally.passed_over
-            );
+            withdrawn.reason =
+                format!("operations whose `process` is a name ({}) were not judged", tally.skipped);
         }
         if let Some(found) = checks.iter().find(|it| it.verdict == CheckVerdict::Violation) {
             withdrawn.reason += &format!(", and may explain this: {}", found.reason);

@@ -55,7 +55,7 @@ pub fn check(
     let mut read = || {
         let mut reader = HistoryReader::open_source(source, &watch.for_reader())?;
         while let Some(event) = reader.next().transpose()? {
-            lists.see(&event, reader.time_ns().unwrap_or(0));
+            lists.observe(&event, reader.time_ns().unwrap_or(0));
         }
         Ok(())
     };
@@ -79,7 +79,7 @@ impl List {
 }
 
 impl Lists {
-    fn see(&mut self, event: &Event, time_ns: u64) {
+    fn observe(&mut self, event: &Event, time_ns: u64) {
         if event.kind == EventKind::Invoke {
             self.invoked.insert(event.process, (event.line, time_ns));
             return;
@@ -172,7 +172,7 @@ mod tests {
             for kind in [EventKind::Invoke, outcome] {
                 let (f, value) = ("txn".into(), value.clone());
                 let event = Event { line: 1, process: 0, kind, f, key: None, value, failure: None };
-                lists.see(&event, time_ns);
+                lists.observe(&event, time_ns);
             }
         };
         for (outcome, value) in [(EventKind::Ok, 1), (EventKind::Ok, 2), (EventKind::Info, 3)] {
@@ -185,14 +185,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_read_at_the_limit_accuses() {
+    fn only_a_read_after_the_deadline_proves_a_loss() {
         use CheckVerdict::{Unknown, Valid, Violation};
         assert_eq!(verdict(&[(11, &[1]), (39, &[1, 2])], Some(10)), Valid);
         assert_eq!(verdict(&[(11, &[1]), (40, &[1])], Some(10)), Violation);
         assert_eq!(verdict(&[(5, &[1, 2]), (40, &[])], Some(10)), Violation);
         assert_eq!(verdict(&[(39, &[1])], Some(10)), Unknown);
         assert_eq!(verdict(&[(40, &[1])], None), Unknown);
-        // A fault may have lost the appends since.
+        // A later fault may have lost the appends.
         assert_eq!(verdict(&[(5, &[1, 2])], Some(10)), Unknown);
         assert_eq!(verdict(&[], Some(10)), Unknown);
     }

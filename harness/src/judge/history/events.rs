@@ -1,4 +1,4 @@
-//! Reads a history from its beginning to its end, event by event, and counts its operations.
+//! Streams a history's events into a checker, and counts its operations.
 
 use std::sync::Arc;
 
@@ -7,29 +7,28 @@ use checker::transactions::PlainEvents;
 use results::history::{HistoryReader, HistorySource};
 
 use super::findings::Extent;
-use super::performance::Stopwatch;
+use super::performance::PerformanceMeter;
 use super::tally::{Counter, Origin, Tally};
 use crate::judge::JudgeError;
 use crate::judge::watch::Watch;
 
-/// Takes the events of a history.
-pub trait Take {
-    /// Why an event is refused.
+/// A consumer of events.
+pub trait EventSink {
+    /// Why an event is rejected.
     type Error: std::fmt::Display;
 
-    /// Takes the next one.
     fn event(&mut self, event: Event) -> Result<(), Self::Error>;
 
-    /// Takes the next ones, of a history that was opened as one of transactions.
+    /// Consumes a batch of compact transactions, from [`HistoryReader::open_transactions`].
     fn plain(&mut self, _events: &PlainEvents) -> Result<(), Self::Error> {
         Ok(())
     }
 }
 
-/// Takes events only to have them counted.
+/// Discards events, for callers that need only the tally.
 pub struct Counting;
 
-impl Take for Counting {
+impl EventSink for Counting {
     type Error = std::convert::Infallible;
 
     fn event(&mut self, _: Event) -> Result<(), Self::Error> {
@@ -37,16 +36,16 @@ impl Take for Counting {
     }
 }
 
-/// Hands every event over, until the budget ends.
+/// Feeds every event to `sink`, until the budget runs out.
 ///
 /// # Errors
-/// A line that is no event, or one that is refused; with the file.
-pub fn each<T: Take>(
+/// A line is malformed, or `sink` rejects an event.
+pub fn each<T: EventSink>(
     source: &HistorySource,
     reader: Result<HistoryReader, results::Error>,
     origin: Origin,
     watch: &Arc<Watch>,
-    take: &mut T,
+    sink: &mut T,
 ) -> Result<(Tally, Extent), JudgeError> {
     let mut counter = Counter::new(origin);
     let (mut line, mut extent) = (0, Extent::UpTo { line: 0 });
@@ -55,8 +54,8 @@ pub fn each<T: Take>(
         reader => reader?,
     };
     loop {
-        let mut piece = match reader.next_piece() {
-            Ok(Some(piece)) => piece,
+        let mut batch = match reader.next_piece() {
+            Ok(Some(batch)) => batch,
             Ok(None) => {
                 extent = Extent::Whole;
                 break;
@@ -64,10 +63,10 @@ pub fn each<T: Take>(
             Err(results::Error::Stopped { .. }) => break,
             Err(error) => return Err(error.into()),
         };
-        for timed in piece.drain(..) {
+        for timed in batch.drain(..) {
             counter.count(&timed.event, timed.time_ns);
             line = timed.event.line;
-            take.event(timed.event).map_err(|problem| refused(source, &problem))?;
+            sink.event(timed.event).map_err(|problem| refused(source, &problem))?;
         }
         let plain = reader.plain();
         if let Some(last) = plain.last_line() {
@@ -76,9 +75,9 @@ pub fn each<T: Take>(
             counter.tally.fail += plain.count(EventKind::Fail);
             counter.tally.info += plain.count(EventKind::Info);
             line = last;
-            take.plain(plain).map_err(|problem| refused(source, &problem))?;
+            sink.plain(plain).map_err(|problem| refused(source, &problem))?;
         }
-        reader.give_back(piece);
+        reader.give_back(batch);
         extent = Extent::UpTo { line };
         if watch.should_stop() {
             break;
@@ -86,16 +85,16 @@ pub fn each<T: Take>(
     }
     let tally = Tally {
         torn_line: reader.torn().map(|torn| torn.line),
-        is_cut: reader.is_cut(),
+        is_truncated: reader.is_cut(),
         lacks_invocations: reader.lacks_invocations(),
-        passed_over: reader.invocations_not_judged(),
-        performance: counter.stopwatch.and_then(Stopwatch::stop),
+        skipped: reader.invocations_not_judged(),
+        performance: counter.meter.and_then(PerformanceMeter::stop),
         ..counter.tally
     };
     Ok((tally, extent))
 }
 
-/// The error that refuses a history.
+/// The error for an ill-formed history.
 pub fn refused(source: &HistorySource, problem: &dyn std::fmt::Display) -> JudgeError {
     JudgeError::History { path: source.name().to_owned(), problem: problem.to_string() }
 }

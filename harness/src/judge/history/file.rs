@@ -1,4 +1,4 @@
-//! The verdict on a history file that belongs to no run.
+//! Judges a standalone history file, inferring its checker if none is named.
 
 use std::sync::Arc;
 
@@ -11,15 +11,20 @@ use results::{Check, CheckVerdict, RunVerdict};
 
 use super::findings::Entries;
 use super::model::Model;
-use super::object::beginning;
-use super::quiet::Quiet;
+use super::object::initial_value;
+use super::quiescence::QuiescentReads;
 use super::tally::Origin;
 use super::transactions::{self, Kind};
-use super::{coverage, events, maelstrom, object, questions, revisioned, rivals, workload};
+use super::{
+    ambiguous_model, coverage, events, maelstrom, object, revisioned, workload_checks,
+    workload_detection,
+};
 use crate::judge::watch::Watch;
-use crate::judge::{By, HistoryJudged, HistoryRules, Init, JudgeError, Options, add_duration};
+use crate::judge::{
+    CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError, Options, add_duration,
+};
 
-/// Judges a history file that belongs to no run.
+/// Judges a history file that is not part of a run.
 ///
 /// # Errors
 /// [`JudgeError`].
@@ -32,9 +37,9 @@ pub fn history_file(
     let source = &source.peeked(&watch.for_reader())?;
     let rules = &revisioned::select(source, rules, &watch);
     let (init, level) = (rules.init.as_ref(), rules.level);
-    let file = File { source, init, level, verify: options.verify, watch: &watch };
+    let file = HistoryFile { source, init, level, verify: options.verify, watch: &watch };
     let judged = match rules.model {
-        Some(model) => file.by(model)?,
+        Some(model) => file.judge_with(model)?,
         None => match maelstrom::Test::of(source, &watch) {
             Some(maelstrom::Test { aborted: Some(reason), .. }) => {
                 let checks = vec![Check::new("activity", CheckVerdict::Unknown, reason)];
@@ -44,8 +49,8 @@ pub fn history_file(
                     Vec::new(),
                 ));
             }
-            Some(test) => file.as_test(&test)?,
-            None => file.by_operations()?,
+            Some(test) => file.judge_maelstrom_test(&test)?,
+            None => file.judge_inferred()?,
         },
     };
     Ok(conclude(source, rules, judged, &watch))
@@ -55,7 +60,7 @@ const MULTI_REGISTER: Model = Model::Standard(ModelKind::MultiRegister);
 
 /// A history with the flags that apply to every model.
 #[derive(Clone, Copy)]
-struct File<'a> {
+struct HistoryFile<'a> {
     source: &'a HistorySource,
     init: Option<&'a Init>,
     level: Option<Requirement>,
@@ -63,13 +68,14 @@ struct File<'a> {
     watch: &'a Arc<Watch>,
 }
 
-impl File<'_> {
-    fn by(self, model: By) -> Result<HistoryJudged, JudgeError> {
-        let File { source, init, level, verify, watch } = self;
+impl HistoryFile<'_> {
+    fn judge_with(self, model: CheckerChoice) -> Result<HistoryJudged, JudgeError> {
+        let HistoryFile { source, init, level, verify, watch } = self;
         let refused = |problem: String| Err(events::refused(source, &problem));
         match (model, level) {
-            (By::ListAppend | By::RwRegister, _) => {
-                let kind = if model == By::ListAppend { Kind::Lists } else { Kind::Registers };
+            (CheckerChoice::ListAppend | CheckerChoice::RwRegister, _) => {
+                let kind =
+                    if model == CheckerChoice::ListAppend { Kind::Lists } else { Kind::Registers };
                 transactions::judge(
                     source,
                     kind,
@@ -83,33 +89,37 @@ impl File<'_> {
             (_, Some(level)) => {
                 refused(format!("--consistency {level} is for transactions, not for {model}"))
             }
-            (By::Object(model), _) => self.as_object(Some(model)),
-            (By::Revisioned, _) => revisioned::judge(source, init, verify, Origin::File, watch),
-            (By::Question(question), _) => {
-                questions::judge(source, question, init, Origin::File, watch)
+            (CheckerChoice::Object(model), _) => self.judge_object(Some(model)),
+            (CheckerChoice::Revisioned, _) => {
+                revisioned::judge(source, init, verify, Origin::File, watch)
+            }
+            (CheckerChoice::Workload(question), _) => {
+                workload_checks::judge(source, question, init, Origin::File, watch)
             }
         }
     }
 
     /// Judges a stored Maelstrom test by its own options. `--consistency` overrides them.
-    fn as_test(self, test: &maelstrom::Test) -> Result<HistoryJudged, JudgeError> {
+    fn judge_maelstrom_test(self, test: &maelstrom::Test) -> Result<HistoryJudged, JudgeError> {
         let asked = self.level.unwrap_or_default();
         let weakest = asked.or(Level::ReadUncommitted.into());
         let mut judged = match (test.model, &test.levels) {
-            (By::Object(_) | By::Question(_), _) => File { level: None, ..self }.by(test.model)?,
-            _ if weakest == asked => self.by(test.model)?,
-            (_, Some(levels)) if *levels == asked.levels() => self.by_operations()?,
+            (CheckerChoice::Object(_) | CheckerChoice::Workload(_), _) => {
+                HistoryFile { level: None, ..self }.judge_with(test.model)?
+            }
+            _ if weakest == asked => self.judge_with(test.model)?,
+            (_, Some(levels)) if *levels == asked.levels() => self.judge_inferred()?,
             (_, Some(levels)) => {
-                File { level: Some(Requirement::new(levels, asked.waivers)), ..self }
-                    .by(test.model)?
+                HistoryFile { level: Some(Requirement::new(levels, asked.waivers)), ..self }
+                    .judge_with(test.model)?
             }
             (_, None) => {
-                let strict = self.by_operations()?;
-                let weak = File { level: Some(weakest), ..self };
+                let strict = self.judge_inferred()?;
+                let weak = HistoryFile { level: Some(weakest), ..self };
                 match strict.is(CheckVerdict::Violation)
-                    && !weak.by(test.model)?.is(CheckVerdict::Violation)
+                    && !weak.judge_with(test.model)?.is(CheckVerdict::Violation)
                 {
-                    true => rivals::disagree(
+                    true => ambiguous_model::disagree(
                         strict,
                         "--consistency strict-serializable",
                         "--consistency read-uncommitted",
@@ -120,38 +130,41 @@ impl File<'_> {
         };
         // Maelstrom's checker accepts registers that start at 0, although its workload asks for nil.
         let zero = Init::Same(0.into());
-        if test.model == By::RwRegister
+        if test.model == CheckerChoice::RwRegister
             && self.init.is_none()
             && judged.is(CheckVerdict::Violation)
-            && (File { init: Some(&zero), ..self }).as_test(test)?.is(CheckVerdict::Valid)
+            && (HistoryFile { init: Some(&zero), ..self })
+                .judge_maelstrom_test(test)?
+                .is(CheckVerdict::Valid)
         {
-            judged = rivals::disagree(judged, "--init null", "--init 0");
+            judged = ambiguous_model::disagree(judged, "--init null", "--init 0");
         }
         judged.checks.extend(test.activity(self.source, self.watch));
         Ok(judged)
     }
 
-    /// Judges by the model that the operations show.
-    fn by_operations(self) -> Result<HistoryJudged, JudgeError> {
-        if let Some(question) = workload::question(self.source, self.watch) {
-            let model = By::Question(question);
-            return Ok(self.against_weaker(model, self.by(model)?));
+    /// Infers the checker from the operations.
+    fn judge_inferred(self) -> Result<HistoryJudged, JudgeError> {
+        if let Some(question) = workload_detection::detect(self.source, self.watch) {
+            let model = CheckerChoice::Workload(question);
+            return Ok(self.against_weaker(model, self.judge_with(model)?));
         }
         let has_level = self.level.is_some();
         match transactions::kind(self.source, self.watch) {
-            Some(Kind::Lists) => self.by(By::ListAppend),
-            // Without a level, all of them must be linearizable.
-            Some(Kind::Registers) if has_level => self.by(By::RwRegister),
+            Some(Kind::Lists) => self.judge_with(CheckerChoice::ListAppend),
+            // Without a level, register transactions are checked for linearizability.
+            Some(Kind::Registers) if has_level => self.judge_with(CheckerChoice::RwRegister),
             Some(_) if self.init.is_some_and(Init::needs_rw_register) => {
-                let judged = self.by(By::RwRegister)?;
+                let judged = self.judge_with(CheckerChoice::RwRegister)?;
                 // `rw-register` cannot attribute a value that is written twice.
-                let is_open = judged.is(CheckVerdict::Unknown)
+                let is_undecided = judged.is(CheckVerdict::Unknown)
                     && self.init != Some(&Init::Unknown)
                     && !judged.tally.lacks_invocations;
-                let second = is_open.then(|| self.as_object(Some(MULTI_REGISTER)).ok()).flatten();
+                let second =
+                    is_undecided.then(|| self.judge_object(Some(MULTI_REGISTER)).ok()).flatten();
                 Ok(second.filter(|it| !it.is(CheckVerdict::Unknown)).unwrap_or(judged))
             }
-            Some(Kind::Either) if has_level => self.by(By::ListAppend),
+            Some(Kind::Either) if has_level => self.judge_with(CheckerChoice::ListAppend),
             None if has_level => {
                 let problem = match self.source.is_lasting() {
                     true => "--consistency is for transactions, and it has other operations",
@@ -162,11 +175,11 @@ impl File<'_> {
                 };
                 Err(events::refused(self.source, &problem))
             }
-            _ => self.as_object(None),
+            _ => self.judge_object(None),
         }
     }
 
-    fn as_object(self, model: Option<Model>) -> Result<HistoryJudged, JudgeError> {
+    fn judge_object(self, model: Option<Model>) -> Result<HistoryJudged, JudgeError> {
         let init = match self.init {
             Some(init @ Init::Same(value))
                 if model == Some(MULTI_REGISTER)
@@ -178,7 +191,7 @@ impl File<'_> {
             }
             init => init.cloned(),
         };
-        let question = object::Question {
+        let request = object::CheckRequest {
             source: self.source,
             model,
             init,
@@ -188,9 +201,9 @@ impl File<'_> {
             is_of_run: false,
             reads_within: None,
         };
-        let found = object::judge(&question, self.watch)?;
+        let found = object::judge(&request, self.watch)?;
         let (mut checks, failures) = found.checks(self.watch, &Entries::new());
-        if let Some(hint) = beginning::hint(&question, &found, self.watch) {
+        if let Some(hint) = initial_value::hint(&request, &found, self.watch) {
             checks[0].reason += &format!("; {hint}");
         }
         checks.extend(Check::not_covered(&found.not_covered()));
@@ -200,34 +213,34 @@ impl File<'_> {
         }
         let judged =
             HistoryJudged { checks, failures, tally: found.tally, extent: found.extent, stats };
-        // The checker for the observations that the object ignores.
+        // The checker that covers the observations which the model ignores.
         let second = found.ignored.and_then(|event| match found.model {
             Model::Standard(ModelKind::Mutex) => event.value.as_int().map(|_| Question::Lock),
             Model::Standard(ModelKind::Queue) => Some(Question::TotalQueue),
             _ => None,
         });
-        let inferred = By::Object(found.model);
+        let inferred = CheckerChoice::Object(found.model);
         Ok(
             match (
                 model,
                 second.filter(|_| judged.is(CheckVerdict::Valid) && self.source.is_lasting()),
             ) {
                 (Some(_), _) => judged,
-                (None, Some(second)) => self.with_second(inferred, judged, second),
+                (None, Some(second)) => self.check_ignored(inferred, judged, second),
                 (None, None) => self.against_weaker(inferred, judged),
             },
         )
     }
 
-    /// Checks the observations that a valid, inferred model ignored.
-    fn with_second(
+    /// Checks the observations that an inferred model ignored, after that model found no violation.
+    fn check_ignored(
         self,
-        model: By,
+        model: CheckerChoice,
         mut judged: HistoryJudged,
         question: Question,
     ) -> HistoryJudged {
-        match self.by(By::Question(question)) {
-            Ok(second) if second.is(CheckVerdict::Violation) => rivals::disagree(
+        match self.judge_with(CheckerChoice::Workload(question)) {
+            Ok(second) if second.is(CheckVerdict::Violation) => ambiguous_model::disagree(
                 second,
                 &format!("--model {question}"),
                 &format!("--model {model}"),
@@ -242,16 +255,18 @@ impl File<'_> {
     }
 
     /// Withholds a violation of an inferred model if a weaker one fits and is not violated.
-    fn against_weaker(self, model: By, judged: HistoryJudged) -> HistoryJudged {
+    fn against_weaker(self, model: CheckerChoice, judged: HistoryJudged) -> HistoryJudged {
         if !judged.is(CheckVerdict::Violation) {
             return judged;
         }
-        let is_bank = model == By::Question(Question::Bank) && self.init.is_none();
+        let is_bank = model == CheckerChoice::Workload(Question::Bank) && self.init.is_none();
         let (init, flag) =
             if is_bank { (Some(&Init::Unknown), " --init unknown") } else { (self.init, "") };
-        let mut weaker = rivals::weaker(model).iter();
-        match weaker.find(|weaker| File { init, verify: false, ..self }.is_excused_by(**weaker)) {
-            Some(weaker) => rivals::disagree(
+        let mut weaker = ambiguous_model::weaker(model).iter();
+        match weaker
+            .find(|weaker| HistoryFile { init, verify: false, ..self }.may_satisfy(**weaker))
+        {
+            Some(weaker) => ambiguous_model::disagree(
                 judged,
                 &format!("--model {model}"),
                 &format!("--model {weaker}{flag}"),
@@ -260,16 +275,16 @@ impl File<'_> {
         }
     }
 
-    fn is_excused_by(self, model: By) -> bool {
+    fn may_satisfy(self, model: CheckerChoice) -> bool {
         if !self.source.is_lasting() {
             return true;
         }
-        let Ok(judged) = self.by(model) else { return false };
+        let Ok(judged) = self.judge_with(model) else { return false };
         // An undecided model fits only a history that has its operations and its final reads.
         let fits = || match model {
-            By::Question(question) => {
-                workload::fits(question, self.source, self.watch)
-                    && Quiet::new(self.source, self.watch).has_any()
+            CheckerChoice::Workload(question) => {
+                workload_detection::fits(question, self.source, self.watch)
+                    && QuiescentReads::new(self.source, self.watch).has_any()
             }
             _ => true,
         };
@@ -278,7 +293,7 @@ impl File<'_> {
     }
 }
 
-/// The verdict on a history file, whatever it was judged by.
+/// Adds the checks that apply to every model, and builds the verdict.
 fn conclude(
     source: &HistorySource,
     rules: &HistoryRules,
@@ -296,7 +311,7 @@ fn conclude(
         checks[0].reason =
             format!("nothing succeeded, so this shows nothing: none of {invoked} is ok; {reason}");
     }
-    if tally.is_cut {
+    if tally.is_truncated {
         let reason = "the compressed file is truncated: only its readable prefix was checked";
         checks.push(Check::new("completed", CheckVerdict::Unknown, reason));
     }

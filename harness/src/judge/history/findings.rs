@@ -1,4 +1,4 @@
-//! The checker's answers as checks of a verdict.
+//! Converts the linearizability checker's verdicts to checks.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::judge::watch::Ended;
 /// Name of the check.
 const CHECK: &str = "linearizable";
 
-/// What the log says of operations: by the line of the invocation, in words.
+/// Descriptions of operations' log entries, by the line of the invocation.
 pub type Entries = BTreeMap<u64, String>;
 
 /// How far a history was read.
@@ -21,14 +21,14 @@ pub type Entries = BTreeMap<u64, String>;
 pub enum Extent {
     /// To its end.
     Whole,
-    /// Up to this line, where the budget ended.
+    /// Up to the line at which the budget ran out.
     UpTo {
         /// The line of the last event.
         line: u64,
     },
 }
 
-/// The check `linearizable`. `ended` is what ended the check, if anything did.
+/// The check `linearizable`. `ended` is the reason why checking stopped early, if it did.
 pub fn of_verdict(
     verdict: &Verdict,
     extent: Extent,
@@ -36,7 +36,7 @@ pub fn of_verdict(
     entries: &Entries,
 ) -> Check {
     match (verdict, extent) {
-        // Of a history that cannot be ordered, no longer one can.
+        // Linearizability is prefix-closed, so a violation in a prefix is final.
         (Verdict::Violation(violation), _) => of_violation(violation, entries),
         (Verdict::Valid(stats), Extent::Whole) => {
             Check::new(CHECK, CheckVerdict::Valid, decided(stats))
@@ -52,12 +52,12 @@ pub fn of_verdict(
     }
 }
 
-/// A check that ended before anything was judged.
-pub fn of_nothing(ended: Option<Ended>, while_doing: &str) -> Check {
+/// The check when the budget ran out before any verdict.
+pub fn of_no_verdict(ended: Option<Ended>, while_doing: &str) -> Check {
     ended.unwrap_or(Ended::Time).explain(of_open_question(&format!("while {while_doing}")))
 }
 
-/// A history in which all operations are those of processes that are not judged.
+/// The check for a history in which no operation has an integer process.
 pub fn of_other_processes(invocations: u64) -> Check {
     let reason = format!(
         "nothing was judged: none of the operations ({invocations}) has an integer `process`, as those \
@@ -67,18 +67,18 @@ pub fn of_other_processes(invocations: u64) -> Check {
     Check::new(CHECK, CheckVerdict::Unknown, reason).with_evidence(json!({ "to_do": to_do }))
 }
 
-/// An answer that turns on something that only the user knows.
-pub fn of_open_question(question: &str) -> Check {
-    Check::new(CHECK, CheckVerdict::Unknown, question)
+/// An `unknown` check with this reason.
+pub fn of_open_question(reason: &str) -> Check {
+    Check::new(CHECK, CheckVerdict::Unknown, reason)
 }
 
-/// Two answers contradict each other: neither is given.
-pub fn of_doubt() -> Check {
+/// The check when two checkers disagree, so that neither verdict can be trusted.
+pub fn of_contradiction() -> Check {
     let reason = "the checker contradicts itself: see the harness failure";
     Check::new(CHECK, CheckVerdict::Unknown, reason)
 }
 
-/// What was decided, for a verdict's stats.
+/// The number of keys, and the methods that decided them, for a verdict's `stats`.
 pub fn stats(verdict: &Verdict) -> Map<String, Json> {
     let stats = match verdict {
         Verdict::Valid(stats) => stats,
@@ -112,8 +112,8 @@ pub fn lines(operation: &Operation) -> Vec<u64> {
     [operation.invoked.line].into_iter().chain(ends).collect()
 }
 
-/// The places of an operation's events among all events. Lines do not tell their order where events share
-/// one, or where operations were written with their times.
+/// The positions of an operation's events. Line numbers do not order events that share a line, or
+/// that were sorted by time.
 fn places(operation: &Operation) -> Vec<u64> {
     let end = operation.completed.map(|completed| completed.position);
     [operation.invoked.position].into_iter().chain(end).collect()
@@ -149,7 +149,7 @@ fn of_unknown(unknown: &Unknown, extent: Extent, ended: Option<Ended>) -> Check 
     let name = |undecided: &Undecided| {
         undecided.key.as_ref().map_or("(no key)".to_owned(), ToString::to_string)
     };
-    // The hardest one tells the most of why.
+    // The hardest key best explains why the budget ran out.
     let hardest = unknown.undecided.iter().max_by_key(|key| (key.unknown, key.operations));
     let hardest = hardest.map_or(String::new(), |key| {
         let (operations, unknown) = (key.operations, key.unknown);

@@ -1,4 +1,4 @@
-//! What the objects of a history held before its first operation.
+//! The initial state of a history's objects: `--init`.
 
 use std::collections::HashMap;
 
@@ -11,42 +11,41 @@ use results::Resolved;
 use results::history::{json_to_value, parse_value};
 use serde_json::Value as Json;
 
-use super::by::By;
+use super::checker_choice::CheckerChoice;
 use super::model::Model;
 
-/// An initial state as a user gives it.
+/// An initial state, as given by the user.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Init {
-    /// That of every key.
+    /// The same value for every key.
     Same(Value),
-    /// A JSON object: a value for each key or register that it names, or, where the history has no
-    /// keys, the value itself.
+    /// A JSON object. It maps keys or registers to values, unless the history has no keys.
     Object {
-        /// The value itself.
-        whole: Value,
-        /// What it names, and the values.
+        /// The object as one value, for a history without keys.
+        as_value: Value,
+        /// Its fields.
         entries: Vec<(String, Value)>,
     },
-    /// Unknown: the store was not empty.
+    /// The store was not empty, and its content is unknown.
     Unknown,
 }
 
 impl Init {
-    /// Reads what stands after `--init`.
+    /// Parses the argument of `--init`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// It is neither JSON nor EDN.
     pub fn parse(text: &str) -> Result<Init, String> {
         if text.trim() == "unknown" {
             return Ok(Init::Unknown);
         }
-        let whole = if text.trim() == "nil" { Value::Null } else { parse_value(text)? };
+        let as_value = if text.trim() == "nil" { Value::Null } else { parse_value(text)? };
         Ok(match serde_json::from_str(text) {
             Ok(Json::Object(fields)) => {
                 let entry = |(name, value): (String, Json)| (name, json_to_value(&value));
-                Init::Object { whole, entries: fields.into_iter().map(entry).collect() }
+                Init::Object { as_value, entries: fields.into_iter().map(entry).collect() }
             }
-            _ => Init::Same(whole),
+            _ => Init::Same(as_value),
         })
     }
 
@@ -63,32 +62,34 @@ impl Init {
     ///
     /// # Errors
     /// Why it cannot.
-    pub fn check(&self, model: By) -> Result<(), String> {
+    pub fn check(&self, model: CheckerChoice) -> Result<(), String> {
         let kind = match model {
-            By::Object(Model::Standard(kind)) => kind,
-            By::ListAppend | By::RwRegister => {
+            CheckerChoice::Object(Model::Standard(kind)) => kind,
+            CheckerChoice::ListAppend | CheckerChoice::RwRegister => {
                 let keys = match self {
-                    Init::Object { whole, .. } | Init::Same(whole) => whole.entries(),
+                    Init::Object { as_value, .. } | Init::Same(as_value) => as_value.entries(),
                     Init::Unknown => None,
                 };
                 let keys = keys.into_iter().flatten().map(|(key, _)| key);
-                return self.of_transactions(keys, model == By::ListAppend).map(drop);
+                return self.of_transactions(keys, model == CheckerChoice::ListAppend).map(drop);
             }
-            By::Question(question) => return super::questions::opening(question, self).map(drop),
+            CheckerChoice::Workload(question) => {
+                return super::workload_checks::opening(question, self).map(drop);
+            }
             _ => return Err(format!("--init is not for runs of the model {model}")),
         };
         if *self == Init::Unknown && kind != ModelKind::CasRegister {
             return Err(format!("--init unknown is for registers, not for {model}"));
         }
-        let (spec, own) = self.resolve(kind, Some(&"key".into()));
-        let own = own.into_iter().map(|(_, init)| ModelSpec { kind, init: Some(init) });
-        own.chain([spec]).try_for_each(|spec| {
+        let (spec, overrides) = self.resolve(kind, Some(&"key".into()));
+        let overrides = overrides.into_iter().map(|(_, init)| ModelSpec { kind, init: Some(init) });
+        overrides.chain([spec]).try_for_each(|spec| {
             let checked = checker::check(&History::default(), &spec, &Budget::unlimited());
             checked.map(drop).map_err(|error| format!("--init: {error}"))
         })
     }
 
-    /// Whether `multi-register` cannot start from it: it gives one value for all registers, or none.
+    /// Whether it is unknown, or one value for all registers. `multi-register` supports neither.
     pub fn needs_rw_register(&self) -> bool {
         match self {
             Init::Same(Value::Null | Value::List(_)) | Init::Object { .. } => false,
@@ -107,7 +108,7 @@ impl Init {
         keys: impl Iterator<Item = Value>,
         are_lists: bool,
     ) -> Result<InitialState, String> {
-        let (Init::Same(whole) | Init::Object { whole, .. }) = self else {
+        let (Init::Same(as_value) | Init::Object { as_value, .. }) = self else {
             return Ok(InitialState::Unknown);
         };
         let checked = |value: &Value| match value {
@@ -115,33 +116,37 @@ impl Init {
             _ if are_lists => Err(format!("--init: the keys are lists, and {value} is not a list")),
             _ => Ok(value.clone()),
         };
-        let Some(entries) = whole.entries() else { return checked(whole).map(InitialState::Same) };
+        let Some(entries) = as_value.entries() else {
+            return checked(as_value).map(InitialState::Same);
+        };
         let label = |key: &Value| match key.as_name() {
             Some(name) => name.trim_start_matches(':').to_owned(),
             None => key.to_string(),
         };
         let exact: HashMap<_, _> = entries.iter().map(|(key, value)| (key, value)).collect();
-        let named: HashMap<_, _> = entries.iter().map(|(key, value)| (label(key), value)).collect();
+        let by_label: HashMap<_, _> =
+            entries.iter().map(|(key, value)| (label(key), value)).collect();
         let entry = |key: Value| {
-            let value = *exact.get(&key).or_else(|| named.get(&label(&key)))?;
+            let value = *exact.get(&key).or_else(|| by_label.get(&label(&key)))?;
             Some(checked(value).map(|value| (key, value)))
         };
         keys.filter_map(entry).collect::<Result<_, _>>().map(InitialState::PerKey)
     }
 
-    /// What a model begins with, and which keys begin with something else. `named` is a key or register
-    /// of the history, if it has any: a name in an object stands for one of the same type.
+    /// The model with its default initial state, and the keys that override that. `sample_key` is
+    /// any key or register of the history. The field names of an object are converted to its type.
     pub fn resolve(
         &self,
         kind: ModelKind,
-        named: Option<&Value>,
+        sample_key: Option<&Value>,
     ) -> (ModelSpec, Vec<(Value, Value)>) {
         let spec = |init| ModelSpec { kind, init };
-        match (self, named) {
+        match (self, sample_key) {
             (Init::Unknown, _) => (spec(None), Vec::new()),
             (Init::Same(value), _) => (spec(Some(value.clone())), Vec::new()),
-            (Init::Object { entries, .. }, Some(named)) => {
-                let typed = |(name, value): &(String, Value)| (like(named, name), value.clone());
+            (Init::Object { entries, .. }, Some(sample_key)) => {
+                let typed =
+                    |(name, value): &(String, Value)| (typed_key(sample_key, name), value.clone());
                 let pairs: Vec<(Value, Value)> = entries.iter().map(typed).collect();
                 if kind != ModelKind::MultiRegister {
                     return (spec(None), pairs);
@@ -150,19 +155,19 @@ impl Init {
                     pairs.into_iter().map(|(register, value)| Value::list([register, value]));
                 (spec(Some(Value::list(pairs))), Vec::new())
             }
-            (Init::Object { whole, .. }, None) => (spec(Some(whole.clone())), Vec::new()),
+            (Init::Object { as_value, .. }, None) => (spec(Some(as_value.clone())), Vec::new()),
         }
     }
 }
 
-/// The key of a name, of the type that another key has.
-fn like(sample: &Value, name: &str) -> Value {
+/// Converts a field name to a key of the same type as `sample`.
+fn typed_key(sample: &Value, name: &str) -> Value {
     match (sample, name.parse::<i64>()) {
         (Value::Int(_), Ok(number)) => Value::Int(number),
         (Value::Other(text), _) if text.starts_with(':') => {
             Value::Other(format!(":{}", name.trim_start_matches(':')).into())
         }
-        // Such as a vector, which a name in an object can only spell.
+        // A composite key, such as a vector, is spelled out in the field name.
         (Value::List(_) | Value::Other(_), _) => {
             parse_value(name).unwrap_or_else(|_| Value::text(name))
         }
@@ -175,14 +180,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_stand_for_keys_of_the_type_that_the_history_has() {
+    fn field_names_take_the_type_of_the_historys_keys() {
         let init = Init::parse(r#"{"1":2,"a":3}"#).unwrap();
-        let keys = |named: Value| init.resolve(ModelKind::CasRegister, Some(&named)).1;
+        let keys = |sample_key: Value| init.resolve(ModelKind::CasRegister, Some(&sample_key)).1;
         assert_eq!(keys(7.into()), [(1.into(), 2.into()), ("a".into(), 3.into())]);
         assert_eq!(keys("x".into()), [("1".into(), 2.into()), ("a".into(), 3.into())]);
         let keyword = |name: &str| Value::Other(name.into());
         assert_eq!(keys(keyword(":x")), [(keyword(":1"), 2.into()), (keyword(":a"), 3.into())]);
-        // Without keys the object is what the one register holds.
+        // Without keys, the object is the value of the single register.
         let (spec, keys) = init.resolve(ModelKind::CasRegister, None);
         assert_eq!((spec.init, keys), (Some(parse_value(r#"{"a":3,"1":2}"#).unwrap()), vec![]));
         let (spec, _) = init.resolve(ModelKind::MultiRegister, Some(&7.into()));

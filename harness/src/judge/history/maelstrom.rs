@@ -10,7 +10,7 @@ use checker::transactions::Isolation;
 use results::history::{HistoryReader, HistorySource};
 use results::{Check, CheckVerdict};
 
-use crate::judge::By;
+use crate::judge::CheckerChoice;
 use crate::judge::watch::Watch;
 
 /// Maelstrom's workloads: name, our model, and the operations that a meaningful test completes.
@@ -32,7 +32,7 @@ const LOG_BYTES_MAX: u64 = 1 << 20;
 
 /// A stored test.
 pub struct Test {
-    pub model: By,
+    pub model: CheckerChoice,
     /// Its `--consistency-models`, if the log is there.
     pub levels: Option<Vec<Isolation>>,
     /// Why there is nothing to judge, if the test ended before its first operation.
@@ -53,7 +53,7 @@ impl Test {
         }
         let workload = option(&log, "workload").or_else(|| workload_in_path(source))?;
         let (_, model, operations) = WORKLOADS.iter().find(|(name, ..)| *name == workload)?;
-        // A test of Jepsen may have the same name and another workload.
+        // A Jepsen test may have the same name but another workload.
         let mut events = HistoryReader::open_source(source, &watch.for_reader()).ok()?;
         let is_known = |f: &str| operations.contains(&f) || matches!(f, "assign" | "crash");
         let first = events.next();

@@ -1,6 +1,7 @@
-//! Checks one client history: selects the model, runs its checker and words the findings.
+//! Checks one client history: selects the checker, runs it and reports its findings.
 
-pub(super) mod by;
+mod ambiguous_model;
+pub(super) mod checker_choice;
 mod coverage;
 pub(super) mod durability;
 pub(super) mod events;
@@ -11,10 +12,9 @@ mod maelstrom;
 pub(super) mod model;
 pub(super) mod object;
 mod performance;
-pub(super) mod questions;
-mod quiet;
+mod quiescence;
 pub(super) mod revisioned;
-mod rivals;
 pub(super) mod tally;
 pub(super) mod transactions;
-mod workload;
+pub(super) mod workload_checks;
+mod workload_detection;

@@ -1,4 +1,4 @@
-//! Guesses the model of a history from the names of its operations and the shapes of their values.
+//! Infers a history's model from its operation names and the shapes of their values.
 
 use std::collections::BTreeSet;
 
@@ -7,17 +7,17 @@ use checker::model::ModelKind;
 use checker::value::Value;
 use results::history::is_transaction;
 
-/// What a history can be judged by.
+/// A sequential specification for the linearizability checker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Model {
-    /// One of the checker's standard set.
+    /// One of the checker's built-in models.
     Standard(ModelKind),
-    /// A queue that promises no order.
+    /// A queue that may dequeue in any order.
     UnorderedQueue,
 }
 
 impl Model {
-    /// Every model, in the order in which lists show them.
+    /// All models, in display order.
     pub fn all() -> impl Iterator<Item = Model> {
         ModelKind::ALL.into_iter().map(Model::Standard).chain([Model::UnorderedQueue])
     }
@@ -30,7 +30,7 @@ impl Model {
         }
     }
 
-    /// One line for lists: the operations it knows.
+    /// A one-line description of its operations.
     pub fn summary(self) -> &'static str {
         match self {
             Model::Standard(kind) => kind.summary(),
@@ -39,10 +39,10 @@ impl Model {
     }
 }
 
-/// Other names of operations, and what they stand for.
+/// Pairs of an alias and its canonical operation name.
 type Aliases = &'static [(&'static str, &'static str)];
 
-/// Other names that a model's operations go by in histories of other tools.
+/// The names that other tools use for a model's operations.
 const fn aliases(kind: ModelKind) -> Aliases {
     match kind {
         ModelKind::CasRegister => &[
@@ -73,13 +73,13 @@ const fn aliases(kind: ModelKind) -> Aliases {
 /// evidence of `multi-register`, so they are not among its aliases.
 const TRANSACTION_NAMES: [&str; 6] = ["read", "write", "r", "w", "get", "put"];
 
-/// Whether the model has an operation of this name. Histories may also drain a queue, which is judged as
-/// the dequeues that it stands for.
+/// Whether the model has this operation. A queue also accepts `drain`, which is expanded to
+/// dequeues.
 fn has_operation(kind: ModelKind, name: &str) -> bool {
     kind.operations().any(|known| known == name) || kind == ModelKind::Queue && name == "drain"
 }
 
-/// What an operation is called by the model. Most are called so by the history, too.
+/// The canonical name of `f`, if `f` is an alias.
 pub fn renamed(kind: ModelKind, f: &Name) -> Option<Name> {
     if has_operation(kind, f) {
         return None;
@@ -90,33 +90,33 @@ pub fn renamed(kind: ModelKind, f: &Name) -> Option<Name> {
     aliases(kind).iter().find(|(other, _)| is_same(other, f)).map(|(_, name)| Name::from(*name))
 }
 
-/// Whether two names are the same, with hyphens or underscores between their words.
+/// Compares names, accepting `_` for `-`.
 fn is_same(known: &str, name: &str) -> bool {
     known.len() == name.len()
         && known.bytes().zip(name.bytes()).all(|(a, b)| a == b || (a, b) == (b'-', b'_'))
 }
 
-/// Names that a message lists.
+/// The maximum number of operation names in an error message.
 const NAMES_SHOWN: usize = 12;
 
-/// What the answers of a history's reads are.
+/// The type of a read's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answers {
-    Integers,
-    Collections,
-    Others,
+enum ResultType {
+    Integer,
+    Collection,
+    Other,
 }
 
-/// What is known of a history's model so far.
+/// The evidence for a history's model so far.
 #[derive(Debug, Default)]
-pub struct Guess {
+pub struct ModelInference {
     names: BTreeSet<Name>,
-    /// What reads answered first, other than null.
-    answers: Option<Answers>,
-    /// Something is put that is no string, or is not there yet.
-    puts_no_text: bool,
+    /// The type of the first non-null read result.
+    read_type: Option<ResultType>,
+    /// A `put` or `append` had an argument that is not a string.
+    puts_non_text: bool,
     puts_text: bool,
-    /// The first operation under another name than `txn` that is a transaction.
+    /// The first transaction whose `f` is not `txn`.
     transaction: Option<(u64, Name)>,
     /// The line of a transaction that appends to a list.
     appends: Option<u64>,
@@ -128,9 +128,8 @@ fn appends(value: &Value) -> bool {
     value.as_list().unwrap_or_default().iter().any(|step| name(step) == Some(true))
 }
 
-impl Guess {
-    /// Looks at an event.
-    pub fn see(&mut self, event: &Event) {
+impl ModelInference {
+    pub fn observe(&mut self, event: &Event) {
         match event.kind {
             EventKind::Invoke => {
                 if !self.names.contains(&event.f) {
@@ -139,7 +138,7 @@ impl Guess {
                 match &*event.f {
                     "put" | "append" => {
                         self.puts_text |= event.value.as_text().is_some();
-                        self.puts_no_text |= event.value.as_text().is_none();
+                        self.puts_non_text |= event.value.as_text().is_none();
                     }
                     "txn" if self.appends.is_none() && appends(&event.value) => {
                         self.appends = Some(event.line);
@@ -151,19 +150,19 @@ impl Guess {
                     _ => {}
                 }
             }
-            EventKind::Ok if self.answers.is_none() && &*event.f == "read" => {
-                self.answers = match &event.value {
+            EventKind::Ok if self.read_type.is_none() && &*event.f == "read" => {
+                self.read_type = match &event.value {
                     Value::Null => None,
-                    Value::Int(_) => Some(Answers::Integers),
-                    other if other.items().is_some() => Some(Answers::Collections),
-                    _ => Some(Answers::Others),
+                    Value::Int(_) => Some(ResultType::Integer),
+                    other if other.items().is_some() => Some(ResultType::Collection),
+                    _ => Some(ResultType::Other),
                 };
             }
             EventKind::Ok | EventKind::Fail | EventKind::Info => {}
         }
     }
 
-    /// Whether a model's own operations are named, and nothing else.
+    /// Whether the model has every operation seen so far.
     fn fits(&self, kind: ModelKind, by_alias: bool) -> bool {
         let is_known = |name: &Name| {
             has_operation(kind, name)
@@ -177,20 +176,20 @@ impl Guess {
             ModelKind::ALL.into_iter().filter(|kind| self.fits(*kind, by_alias)).collect()
         };
         let mut fitting = all(false);
-        // What strings are put to may be appended to; other values are a register's.
-        if fitting == [ModelKind::KvAppend] && self.puts_no_text && !self.puts_text {
+        // `kv-append` holds only strings. Puts of other values indicate a register.
+        if fitting == [ModelKind::KvAppend] && self.puts_non_text && !self.puts_text {
             fitting.clear();
         }
         if fitting.is_empty() {
             fitting = all(true);
-            fitting.retain(|kind| *kind != ModelKind::KvAppend || !self.puts_no_text);
+            fitting.retain(|kind| *kind != ModelKind::KvAppend || !self.puts_non_text);
         }
         let has_additions = self.names.iter().any(|name| &**name == "add");
-        match self.answers {
-            Some(Answers::Integers) if has_additions => {
+        match self.read_type {
+            Some(ResultType::Integer) if has_additions => {
                 fitting.retain(|kind| *kind != ModelKind::Set);
             }
-            Some(Answers::Collections) if has_additions => {
+            Some(ResultType::Collection) if has_additions => {
                 fitting.retain(|kind| *kind != ModelKind::Counter);
             }
             _ => {}
@@ -198,8 +197,7 @@ impl Guess {
         fitting
     }
 
-    /// The model, if what was seen leaves but one, or a problem if it leaves none; `None` while
-    /// there are several.
+    /// The model if exactly one fits, an error if none does, and `None` if several do.
     pub fn so_far(&self) -> Option<Result<ModelKind, String>> {
         if let Some((line, f)) = &self.transaction {
             let rename = if TRANSACTION_NAMES.contains(&&**f) { "" } else { "call it txn and " };
@@ -214,20 +212,21 @@ impl Guess {
                 "line {line}: this transaction appends to a list: --model list-append judges it"
             )));
         }
-        // Only what is put tells whether these are strings.
-        let is_open = self.names.iter().all(|name| &**name == "get") && !self.names.is_empty();
+        // Only a put reveals whether the values are strings.
+        let has_only_gets =
+            self.names.iter().all(|name| &**name == "get") && !self.names.is_empty();
         match self.fitting().as_slice() {
-            _ if is_open => None,
+            _ if has_only_gets => None,
             [] => Some(Err(self.problem(&ModelKind::ALL))),
             [only] => Some(Ok(*only)),
             _ => None,
         }
     }
 
-    /// The model once everything was seen.
-    pub fn at_the_end(&self) -> Result<ModelKind, String> {
+    /// The model at the end of the history. It is an error if several fit.
+    pub fn finish(&self) -> Result<ModelKind, String> {
         if self.names.is_empty() || self.names.iter().all(|name| &**name == "get") {
-            // Nothing was done, or nothing was put there: a register tells.
+            // Without any writes, a register will do.
             return Ok(ModelKind::CasRegister);
         }
         self.so_far().unwrap_or_else(|| Err(self.problem(&self.fitting())))
@@ -259,9 +258,9 @@ mod tests {
     }
 
     #[test]
-    fn the_first_name_that_only_one_model_has_tells_it() {
+    fn an_operation_unique_to_one_model_selects_it() {
         let several = ": name it with --model, one of ";
-        for (names, so_far, at_the_end) in [
+        for (names, so_far, finish) in [
             ("", None, Ok(ModelKind::CasRegister)),
             ("read", None, Err(format!("{several}cas-register, set, counter, log"))),
             ("read write", Some(Ok(ModelKind::CasRegister)), Ok(ModelKind::CasRegister)),
@@ -279,9 +278,9 @@ mod tests {
             ("get", None, Ok(ModelKind::CasRegister)),
             ("read txn", Some(Err(several.to_owned())), Err(several.to_owned())),
         ] {
-            let mut guess = Guess::default();
+            let mut guess = ModelInference::default();
             for name in names.split_whitespace() {
-                guess.see(&event(EventKind::Invoke, name, Value::Null));
+                guess.observe(&event(EventKind::Invoke, name, Value::Null));
             }
             let same =
                 |found: &Result<ModelKind, String>, wanted: &Result<ModelKind, String>| match (
@@ -297,13 +296,13 @@ mod tests {
                     assert!(found.is_none() && wanted.is_none(), "{names}: {found:?}")
                 }
             }
-            let found = guess.at_the_end();
-            assert!(same(&found, &at_the_end), "{names}: {found:?}");
+            let found = guess.finish();
+            assert!(same(&found, &finish), "{names}: {found:?}");
         }
     }
 
     #[test]
-    fn values_tell_what_names_do_not() {
+    fn values_decide_when_names_are_ambiguous() {
         use EventKind::{Invoke, Ok as Done};
         let list = || Value::list([1.into()]);
         for (events, expected) in [
@@ -326,13 +325,15 @@ mod tests {
             (vec![(Invoke, "put", "a".into()), (Invoke, "get", Value::Null)], ModelKind::KvAppend),
             (vec![(Invoke, "get", Value::Null), (Invoke, "put", 1.into())], ModelKind::CasRegister),
         ] {
-            let mut guess = Guess::default();
-            events.iter().for_each(|(kind, f, value)| guess.see(&event(*kind, f, value.clone())));
-            assert_eq!(guess.at_the_end(), Ok(expected), "{events:?}");
+            let mut guess = ModelInference::default();
+            events
+                .iter()
+                .for_each(|(kind, f, value)| guess.observe(&event(*kind, f, value.clone())));
+            assert_eq!(guess.finish(), Ok(expected), "{events:?}");
         }
-        let mut guess = Guess::default();
+        let mut guess = ModelInference::default();
         let step = Value::list(["r".into(), 11.into(), Value::Null]);
-        guess.see(&event(Invoke, "read", Value::list([step])));
+        guess.observe(&event(Invoke, "read", Value::list([step])));
         assert!(guess.so_far().unwrap().unwrap_err().contains("a transaction"));
     }
 }

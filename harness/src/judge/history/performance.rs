@@ -1,24 +1,24 @@
-//! How well clients of a run were served: latencies, throughput, and the longest time without an answer.
+//! Client-side performance of a run: latency, throughput and the longest outage.
 
 use checker::history::{Event, EventKind};
 use rustc_hash::FxHashMap;
 use serde_json::{Value as Json, json};
 
-/// What clients of a run saw. All times are those of the run, which in lockstep are virtual.
+/// All times are run time, which is virtual in lockstep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Performance {
-    /// Half of the successful operations took no longer.
+    /// The median latency of successful operations.
     pub latency_ns_p50: u64,
-    /// Nor did 99 of 100.
+    /// Their 99th percentile.
     pub latency_ns_p99: u64,
-    /// The longest time after the first fault in which no operation succeeded.
+    /// The longest interval without a successful operation, after the first fault took effect.
     pub outage_ns: u64,
-    /// Successful operations a second, in thousandths.
+    /// Successful operations per 1,000 seconds.
     pub ok_per_1000_s: u64,
 }
 
 impl Performance {
-    /// What clients saw who did two things at a time: the worse of each, and the sum of what succeeded.
+    /// Combines two concurrent workloads: the worse latencies and outage, and the total throughput.
     #[must_use]
     pub fn and(self, other: Performance) -> Performance {
         Performance {
@@ -29,7 +29,7 @@ impl Performance {
         }
     }
 
-    /// As a verdict's stats show it.
+    /// The entry for a verdict's `stats`.
     pub fn stats(self) -> Json {
         let ms = |ns: u64| (ns as f64 / 1e4).round() / 100.0;
         json!({
@@ -41,10 +41,10 @@ impl Performance {
     }
 }
 
-/// Measures while a history is read.
-pub struct Stopwatch {
+/// Computes a [`Performance`] from a stream of events.
+pub struct PerformanceMeter {
     first_effect_ns: Option<u64>,
-    /// When operations under way began, by process.
+    /// The invocation times of open operations, by process.
     begun: FxHashMap<i64, u64>,
     latencies: Latencies,
     first_ns: Option<u64>,
@@ -53,10 +53,10 @@ pub struct Stopwatch {
     outage_ns: u64,
 }
 
-impl Stopwatch {
-    /// Outages count from the first fault on that took effect; without one there are none.
-    pub fn new(first_effect_ns: Option<u64>) -> Stopwatch {
-        Stopwatch {
+impl PerformanceMeter {
+    /// Outages are measured from `first_effect_ns`, and not at all without it.
+    pub fn new(first_effect_ns: Option<u64>) -> PerformanceMeter {
+        PerformanceMeter {
             first_effect_ns,
             begun: FxHashMap::default(),
             latencies: Latencies::default(),
@@ -67,7 +67,7 @@ impl Stopwatch {
         }
     }
 
-    pub fn see(&mut self, event: &Event, time_ns: u64) {
+    pub fn observe(&mut self, event: &Event, time_ns: u64) {
         self.first_ns.get_or_insert(time_ns);
         self.last_ns = self.last_ns.max(time_ns);
         if event.kind == EventKind::Invoke {
@@ -91,7 +91,7 @@ impl Stopwatch {
         }
     }
 
-    /// What was measured; `None` if there was no event.
+    /// `None` if there was no event.
     pub fn stop(mut self) -> Option<Performance> {
         let first_ns = self.first_ns?;
         self.end_outage(self.last_ns);
@@ -106,10 +106,10 @@ impl Stopwatch {
     }
 }
 
-/// Bits of a latency that are kept beside its magnitude: quantiles are right to 1.6 %.
+/// Mantissa bits per bucket, for a relative error of at most 1.6 %.
 const PRECISION_BITS: u32 = 6;
 
-/// Counts of latencies by their size, in memory that does not grow with their number.
+/// A log-linear histogram, whose size is independent of the number of samples.
 #[derive(Default)]
 struct Latencies {
     buckets: Vec<u64>,
@@ -126,7 +126,7 @@ impl Latencies {
         self.count += 1;
     }
 
-    /// The largest latency of the bucket that so many percent lie in or below.
+    /// The upper bound of the bucket that contains the percentile.
     fn quantile(&self, percent: u64) -> u64 {
         let rank = (self.count * percent).div_ceil(100).max(1);
         let mut seen = 0;
@@ -140,7 +140,7 @@ impl Latencies {
     }
 }
 
-/// Buckets are as wide as their magnitude divided by 64; the first 128 have a value each.
+/// Each power of two is split into 64 buckets. Values below 128 are exact.
 fn bucket(ns: u64) -> usize {
     let shift = (u64::BITS - ns.leading_zeros()).saturating_sub(PRECISION_BITS + 1);
     ((u64::from(shift) << PRECISION_BITS) + (ns >> shift)) as usize
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_those_of_the_sorted_latencies() {
+    fn quantiles_match_the_sorted_latencies() {
         let mut latencies = Latencies::default();
         assert_eq!(latencies.quantile(99), 0);
         (1..=1000).for_each(|ms| latencies.add(ms * 1_000_000));
@@ -172,7 +172,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_bucket_holds_what_is_close(ns in any::<u64>(), small in 0..300u64) {
+        fn buckets_are_contiguous_and_narrow(ns in any::<u64>(), small in 0..300u64) {
             for ns in [ns, small, ns >> 20] {
                 let end = end(bucket(ns));
                 prop_assert!(end >= ns && end - ns <= ns >> PRECISION_BITS);
@@ -182,10 +182,10 @@ mod tests {
         }
     }
 
-    /// What clients saw whose operations ended at these times, each begun 1 ms before.
+    /// The performance of operations that complete at these times, each after 1 ms.
     fn seen(first_effect_ms: Option<u64>, ended: &[(u64, EventKind)]) -> Performance {
         const MS: u64 = 1_000_000;
-        let mut stopwatch = Stopwatch::new(first_effect_ms.map(|ms| ms * MS));
+        let mut meter = PerformanceMeter::new(first_effect_ms.map(|ms| ms * MS));
         let event = |kind, process| Event {
             line: 1,
             process,
@@ -196,10 +196,10 @@ mod tests {
             failure: None,
         };
         for (process, (ms, kind)) in (0..).zip(ended) {
-            stopwatch.see(&event(EventKind::Invoke, process), (ms - 1) * MS);
-            stopwatch.see(&event(*kind, process), ms * MS);
+            meter.observe(&event(EventKind::Invoke, process), (ms - 1) * MS);
+            meter.observe(&event(*kind, process), ms * MS);
         }
-        stopwatch.stop().unwrap()
+        meter.stop().unwrap()
     }
 
     #[test]

@@ -13,12 +13,12 @@ use protocol::NodeId;
 use results::history::{HistoryReader, HistorySource, read_messages};
 use results::{Check, CheckVerdict, evidence, shown};
 
-use super::events::{self, Take};
+use super::events::{self, EventSink};
 use super::findings::{self, Extent};
 use super::model::Model;
 use super::tally::Origin;
 use crate::judge::watch::{Ended, Watch};
-use crate::judge::{By, HistoryJudged, HistoryRules, Init, JudgeError};
+use crate::judge::{CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError};
 
 /// Events examined to recognise the model.
 const EVENTS_SAMPLED: usize = 1_000;
@@ -29,17 +29,20 @@ const CHARS_SHOWN: usize = 500;
 /// Unchecked items that a verdict lists.
 const NOT_COVERED_SHOWN: usize = 40;
 
-/// The rules with this model filled in, if the history is of it. For compatibility, an etcd report
-/// also gets it under `--model cas-register`, whose guarantees it includes.
+/// Selects this model if the history appears to be of it. For compatibility, it also replaces
+/// `--model cas-register` for an etcd report, because it includes that model's guarantees.
 pub fn select(source: &HistorySource, rules: &HistoryRules, watch: &Arc<Watch>) -> HistoryRules {
     let applies = match rules.model {
         None => recognises(source, watch),
-        Some(By::Object(Model::Standard(ModelKind::CasRegister))) => {
+        Some(CheckerChoice::Object(Model::Standard(ModelKind::CasRegister))) => {
             source.is_etcd_report(&watch.for_reader())
         }
         Some(_) => false,
     };
-    HistoryRules { model: applies.then_some(By::Revisioned).or(rules.model), ..rules.clone() }
+    HistoryRules {
+        model: applies.then_some(CheckerChoice::Revisioned).or(rules.model),
+        ..rules.clone()
+    }
 }
 
 fn recognises(source: &HistorySource, watch: &Arc<Watch>) -> bool {
@@ -61,7 +64,7 @@ fn recognises(source: &HistorySource, watch: &Arc<Watch>) -> bool {
     is_characteristic
 }
 
-impl Take for HistoryBuilder {
+impl EventSink for HistoryBuilder {
     type Error = HistoryError;
 
     fn event(&mut self, event: Event) -> Result<(), HistoryError> {
@@ -72,7 +75,7 @@ impl Take for HistoryBuilder {
 /// Reads a history and judges it.
 ///
 /// # Errors
-/// A line that is no event, or events that contradict each other; with file and line.
+/// A line is malformed, or the history is ill-formed.
 pub fn judge(
     source: &HistorySource,
     init: Option<&Init>,
@@ -90,8 +93,8 @@ pub fn judge(
     let mut not_covered = Vec::new();
     let check = if let Extent::UpTo { line } = extent {
         watch.ended().unwrap_or(Ended::Time).explain(unknown(format!("after line {line}")))
-    } else if tally.invoked == 0 && tally.passed_over > 0 {
-        findings::of_other_processes(tally.passed_over)
+    } else if tally.invoked == 0 && tally.skipped > 0 {
+        findings::of_other_processes(tally.skipped)
     } else {
         let history = builder.finish();
         let budget = Budget { should_stop: &|| watch.should_stop(), bytes_max: watch.bytes_max() };
@@ -99,7 +102,7 @@ pub fn judge(
         judgement.not_covered.extend(source.unread().iter().cloned());
         judgement.not_covered.extend(tally.torn_line.map(|line| format!("truncated line {line}")));
         // A prefix of an event log is a history; a prefix of a report lacks arbitrary writes.
-        let lacks_writes = !is_in_line_order && (tally.is_cut || tally.torn_line.is_some());
+        let lacks_writes = !is_in_line_order && (tally.is_truncated || tally.torn_line.is_some());
         let check = match &judgement.violation {
             Some(_) if lacks_writes => unknown(
                 "responses contradict each other, but a file is truncated: what is missing may \
@@ -198,7 +201,8 @@ fn finding(
     Check::new(NAME, CheckVerdict::Violation, abridged(&reason)).with_evidence(evidence)
 }
 
-/// The nodes that these lines of a run's history name. A finding stands without them.
+/// The nodes that these lines of a run's history name. They only annotate a finding, so errors are
+/// ignored.
 fn nodes(source: &HistorySource, lines: &[u64]) -> BTreeMap<u64, NodeId> {
     let mut nodes = BTreeMap::new();
     let read = read_messages(source.name(), &mut |line, messages| {

@@ -1,11 +1,11 @@
-//! How many operations a history has, and what became of them.
+//! Counts a history's operations by outcome.
 
 use std::collections::HashMap;
 
 use checker::history::{Event, EventKind};
 use serde_json::{Map, Value as Json};
 
-use super::performance::{Performance, Stopwatch};
+use super::performance::{Performance, PerformanceMeter};
 
 /// Counts of a history's operations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,23 +22,23 @@ pub struct Tally {
     pub ok_invoked_after_first_effect: u64,
     /// Invoked and completed with `ok` within the span of [`FaultTimes`].
     pub ok_under_faults: u64,
-    /// The line that was cut, if the last one was.
+    /// The number of a torn last line.
     pub torn_line: Option<u64>,
-    /// A compressed file is cut: more than its last line is missing.
-    pub is_cut: bool,
-    /// What was cut off may have been the cause of what is there: the file has operations in another
-    /// order than they happened.
+    /// A compressed file is truncated, so more than one line may be missing.
+    pub is_truncated: bool,
+    /// The file is truncated and not in time order, so the missing operations may precede the
+    /// remaining ones.
     pub lacks_causes: bool,
-    /// Invocations by processes that are no integers, which are not judged.
-    pub passed_over: u64,
+    /// Operations that were skipped because their process is not an integer.
+    pub skipped: u64,
     /// The file has only completions.
     pub lacks_invocations: bool,
-    /// How well clients were served, if that was measured.
+    /// Measured only for runs.
     pub performance: Option<Performance>,
 }
 
 impl Tally {
-    /// Those of two histories of the same run.
+    /// Combines the tallies of two workloads of a run.
     #[must_use]
     pub fn and(self, other: Tally) -> Tally {
         Tally {
@@ -50,9 +50,9 @@ impl Tally {
                 + other.ok_invoked_after_first_effect,
             ok_under_faults: self.ok_under_faults + other.ok_under_faults,
             torn_line: self.torn_line.or(other.torn_line),
-            is_cut: self.is_cut || other.is_cut,
+            is_truncated: self.is_truncated || other.is_truncated,
             lacks_causes: self.lacks_causes || other.lacks_causes,
-            passed_over: self.passed_over + other.passed_over,
+            skipped: self.skipped + other.skipped,
             lacks_invocations: self.lacks_invocations || other.lacks_invocations,
             performance: match (self.performance, other.performance) {
                 (Some(one), Some(other)) => Some(one.and(other)),
@@ -61,7 +61,7 @@ impl Tally {
         }
     }
 
-    /// As a verdict's stats show them.
+    /// The entries for a verdict's `stats`.
     pub fn stats(&self) -> Map<String, Json> {
         let pending = self.invoked - (self.ok + self.fail + self.info).min(self.invoked);
         let counts = [
@@ -83,7 +83,7 @@ impl Tally {
     }
 }
 
-/// When the faults of a run acted.
+/// The period in which a run's faults were active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultTimes {
     /// When the first fault took effect.
@@ -94,42 +94,40 @@ pub struct FaultTimes {
     pub to_ns: u64,
 }
 
-/// Whose history it is.
+/// The producer of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A file from anywhere.
+    /// A standalone file.
     File,
     /// A run.
     Run {
         /// `None` if no fault took effect.
         faults: Option<FaultTimes>,
-        /// Whether the system had its time to show everything in the end.
+        /// Whether the system was given time to converge at the end.
         is_settled: bool,
     },
 }
 
-/// Counts events.
+/// Builds a [`Tally`] from a stream of events.
 pub struct Counter {
-    /// What was counted so far.
     pub tally: Tally,
     /// `None` if no fault took effect.
     faults: Option<FaultTimes>,
     /// The invocation times of pending operations that were invoked after the first effect.
     after: HashMap<i64, u64>,
-    /// Measures how well clients were served, if that is asked for.
-    pub stopwatch: Option<Stopwatch>,
+    /// Present only for runs.
+    pub meter: Option<PerformanceMeter>,
 }
 
 impl Counter {
-    /// Before the first event.
     pub fn new(origin: Origin) -> Counter {
-        let (faults, stopwatch) = match origin {
+        let (faults, meter) = match origin {
             Origin::File => (None, None),
             Origin::Run { faults, .. } => {
-                (faults, Some(Stopwatch::new(faults.map(|it| it.first_effect_ns))))
+                (faults, Some(PerformanceMeter::new(faults.map(|it| it.first_effect_ns))))
             }
         };
-        Counter { tally: Tally::default(), faults, after: HashMap::new(), stopwatch }
+        Counter { tally: Tally::default(), faults, after: HashMap::new(), meter }
     }
 
     pub fn count(&mut self, event: &Event, time_ns: Option<u64>) {
@@ -140,8 +138,8 @@ impl Counter {
             EventKind::Fail => tally.fail += 1,
             EventKind::Info => tally.info += 1,
         }
-        if let (Some(stopwatch), Some(time_ns)) = (&mut self.stopwatch, time_ns) {
-            stopwatch.see(event, time_ns);
+        if let (Some(meter), Some(time_ns)) = (&mut self.meter, time_ns) {
+            meter.observe(event, time_ns);
         }
         let Some(faults) = self.faults else { return };
         if event.kind == EventKind::Invoke {
@@ -152,7 +150,8 @@ impl Counter {
             && event.kind == EventKind::Ok
         {
             tally.ok_invoked_after_first_effect += 1;
-            // An operation that blocks until the last heal succeeds in a healthy cluster.
+            // An operation that blocks until the last heal does not count as a success under
+            // faults.
             let ends_in_time = time_ns.is_some_and(|time_ns| time_ns < faults.to_ns);
             tally.ok_under_faults += u64::from(invoked_ns > faults.from_ns && ends_in_time);
         }

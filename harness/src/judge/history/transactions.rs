@@ -1,4 +1,4 @@
-//! Histories of transactions: judged by the isolation level that is asked for.
+//! Checks a history of transactions against an isolation level.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,25 +13,23 @@ use results::history::{HistoryReader, HistorySource, is_transaction};
 use results::{Check, CheckVerdict, HarnessFailure, evidence};
 use serde_json::{Value as Json, json};
 
-use super::events::{self, Take};
+use super::events::{self, EventSink};
 use super::findings::Extent;
 use super::tally::Origin;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
 
-/// What transactions write.
+/// The data type that transactions update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// They append to lists.
     Lists,
-    /// They write registers.
     Registers,
-    /// They only read, and never see anything.
+    /// Undetermined: there are only reads, and all return null.
     Either,
 }
 
-/// What the transactions of a history write, by the first step that shows it; `None` if it has other
-/// operations, or if it is a pipe, which cannot be read twice.
+/// The data type, from the first micro-operation that reveals it. `None` if the history has other
+/// operations, or is a pipe, which cannot be read twice.
 pub fn kind(source: &HistorySource, watch: &Arc<Watch>) -> Option<Kind> {
     if !source.is_lasting() {
         return None;
@@ -46,7 +44,7 @@ pub fn kind(source: &HistorySource, watch: &Arc<Watch>) -> Option<Kind> {
             }
             has_any = true;
         }
-        if let Some(kind) = steps.iter().find_map(|step| shows(step, event.kind)) {
+        if let Some(kind) = steps.iter().find_map(|step| kind_of_step(step, event.kind)) {
             return Some(kind);
         }
     }
@@ -64,8 +62,8 @@ pub fn keys(source: &HistorySource, watch: &Arc<Watch>) -> BTreeSet<Value> {
     keys
 }
 
-/// What a step says of the kind of transactions.
-fn shows(step: &Value, event: EventKind) -> Option<Kind> {
+/// The data type that a micro-operation reveals, if any.
+fn kind_of_step(step: &Value, event: EventKind) -> Option<Kind> {
     let step = step.as_list()?;
     match (step.first()?.as_name()?, step.get(2)) {
         ("append", _) => Some(Kind::Lists),
@@ -77,7 +75,7 @@ fn shows(step: &Value, event: EventKind) -> Option<Kind> {
     }
 }
 
-impl Take for Transactions {
+impl EventSink for Transactions {
     type Error = TransactionError;
 
     fn event(&mut self, event: Event) -> Result<(), TransactionError> {
@@ -92,7 +90,7 @@ impl Take for Transactions {
 /// Reads a history and judges it.
 ///
 /// # Errors
-/// A line that is no event, or no transaction; with file and line.
+/// A line is malformed, or is not a transaction.
 pub fn judge(
     source: &HistorySource,
     kind: Kind,
@@ -107,7 +105,7 @@ pub fn judge(
             let reader = HistoryReader::open_transactions(source, &watch.for_reader());
             (Transactions::new(), reader)
         }
-        // Of a run the times count, too.
+        // A run's tally needs event times, which compact transactions lack.
         Kind::Lists | Kind::Either => {
             let reader = HistoryReader::open_source(source, &watch.for_reader());
             (Transactions::new(), reader)
@@ -168,7 +166,7 @@ fn discount_real_time(judgement: &mut Judgement<Isolation>) {
     judgement.strongest = holding.iter().copied().filter(is_strongest).collect();
 }
 
-/// Everything that the verdicts do not cover.
+/// The properties that the verdicts do not cover.
 fn limits(
     assessed: &[Assessment],
     requirement: Requirement,
@@ -272,7 +270,7 @@ fn shown(judgement: &Judgement<Isolation>) -> Json {
     first
 }
 
-/// Cycles are re-checked from what their transactions did.
+/// Rechecks each cycle against the micro-operations of its transactions.
 fn verified(assessed: &[Assessment]) -> Result<Check, HarnessFailure> {
     let findings = assessed.iter().flat_map(|one| one.judgement.findings.iter().chain(&one.waived));
     let cycles = findings.filter(|finding| !finding.reasons.is_empty());
@@ -298,7 +296,8 @@ mod tests {
 
     use super::*;
 
-    /// Transactions of four clients in turns, each an append and a read. `stale` reads miss what came last.
+    /// Four clients take turns to append and read. With probability `stale`, a read misses the last
+    /// element.
     fn history(seed: u64, stale: f64) -> String {
         let (mut text, draws) = (String::new(), Stream::new(seed, "transactions"));
         let mut lists = vec![Vec::new(); 3];
@@ -329,12 +328,12 @@ mod tests {
     }
 
     #[test]
-    fn plain_transactions_are_judged_as_all_others() {
+    fn compact_and_general_parsing_give_the_same_verdict() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut violations = 0;
         for seed in 0..40 {
             let text = history(seed, if seed % 2 == 0 { 0.0 } else { 0.02 });
-            // A blank line makes the reader take every line by itself.
+            // A blank line forces the general parser.
             let judged = [text.clone(), text + "\n"].map(|text| {
                 std::fs::write(file.path(), text).unwrap();
                 let source = HistorySource::path(file.path());

@@ -6,7 +6,7 @@ use std::path::Path;
 use results::history::HistorySource;
 use results::shown;
 
-use super::folder::{Entries, Entry, Place};
+use super::folder::{Entries, Entry, Location};
 
 const OPERATIONS: [&str; 3] = ["operations.json", "operations.json.zst", "operations.json.gz"];
 const WATCHES: [&str; 3] = ["watch.json", "watch.json.zst", "watch.json.gz"];
@@ -14,21 +14,22 @@ const WATCHES: [&str; 3] = ["watch.json", "watch.json.zst", "watch.json.gz"];
 /// Removes the parts of a report from a directory's entries, and joins them into one history.
 ///
 /// # Errors
-/// A client's directory cannot be read: without its writes, the other clients would look wrong.
+/// A client's directory cannot be read. Without its writes, the other clients' reads would look
+/// like violations.
 pub fn take(path: &Path, entries: &mut Entries<'_>) -> Result<Option<HistorySource>, String> {
     let (mut operations, mut watches, mut unread) = (Vec::new(), Vec::new(), Vec::new());
     let (mut clients, mut problem) = (Vec::new(), None);
     for (folder, entry) in entries.iter().filter(|(folder, _)| has_prefix(folder, "client-")) {
-        let place = match entry {
-            Entry::Folder(place) => *place,
-            Entry::Link if !folder.is_file() => Place::Disk,
+        let location = match entry {
+            Entry::Folder(location) => *location,
+            Entry::Link if !folder.is_file() => Location::Disk,
             _ => continue,
         };
-        let files = place.entries(folder).unwrap_or_else(|error| {
+        let files = location.entries(folder).unwrap_or_else(|error| {
             problem = Some(format!("cannot read the directory {}: {error}", shown(folder)));
             Entries::new()
         });
-        let [requests, watched] = client_files(place, folder);
+        let [requests, watched] = client_files(location, folder);
         if requests.is_some() || watched.is_some() {
             clients.push(folder.clone());
             let others = files.keys().filter(|file| !is_client_file(file));
@@ -74,9 +75,10 @@ pub fn refuse_part(path: &Path) -> Option<String> {
         here if here.as_os_str().is_empty() => Path::new("."),
         report => report,
     };
-    let entries = Place::Disk.entries(report).ok()?;
+    let entries = Location::Disk.entries(report).ok()?;
     let folders = entries.keys().filter(|folder| has_prefix(folder, "client-"));
-    let counts = folders.map(|folder| client_files(Place::Disk, folder).iter().flatten().count());
+    let counts =
+        folders.map(|folder| client_files(Location::Disk, folder).iter().flatten().count());
     let part = match counts.filter(|count| *count > 0).collect::<Vec<_>>().as_slice() {
         [] | [1] => return None,
         [_] => "a client's operations and watches are one history".to_owned(),
@@ -92,8 +94,8 @@ pub fn refuse_part(path: &Path) -> Option<String> {
     ))
 }
 
-fn client_files(place: Place<'_>, folder: &Path) -> [Option<HistorySource>; 2] {
-    [OPERATIONS, WATCHES].map(|names| names.iter().find_map(|name| place.file(folder, name)))
+fn client_files(location: Location<'_>, folder: &Path) -> [Option<HistorySource>; 2] {
+    [OPERATIONS, WATCHES].map(|names| names.iter().find_map(|name| location.file(folder, name)))
 }
 
 fn has_prefix(path: &Path, prefix: &str) -> bool {

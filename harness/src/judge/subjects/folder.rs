@@ -1,4 +1,4 @@
-//! Folders on the disk and in archives, for those who look for histories in them.
+//! A common view of directories on disk and in archives.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,73 +8,75 @@ use std::path::{Path, PathBuf};
 use results::RunId;
 use results::history::{Folder, HistorySource};
 
-/// Where a folder lies.
+/// The location of a directory.
 #[derive(Clone, Copy)]
-pub enum Place<'a> {
+pub enum Location<'a> {
     Disk,
-    /// In an archive, where it holds this.
+    /// In an archive, with this content.
     Archive(&'a Folder),
 }
 
-/// What a folder holds.
+/// A directory entry.
 pub enum Entry<'a> {
-    /// A file; `None`: one of an archive that was not unpacked.
+    /// A regular file; `None` if it is in an archive and was not unpacked.
     File(Option<HistorySource>),
-    Folder(Place<'a>),
+    Folder(Location<'a>),
     Link,
-    /// A pipe, a device or the like.
-    Odd,
-    /// The system does not say.
+    /// A pipe, device or socket.
+    Special,
+    /// Its type could not be determined.
     Failed(io::Error),
 }
 
-/// What a folder holds, by paths and in their order.
+/// The entries of a directory, sorted by path.
 pub type Entries<'a> = BTreeMap<PathBuf, Entry<'a>>;
 
-impl<'a> Place<'a> {
-    /// What the folder at `path` holds.
+impl<'a> Location<'a> {
+    /// Lists the directory at `path`.
     pub fn entries(self, path: &Path) -> io::Result<Entries<'a>> {
         let folder = match self {
-            Place::Disk => return on_disk(path),
-            Place::Archive(folder) => folder,
+            Location::Disk => return on_disk(path),
+            Location::Archive(folder) => folder,
         };
         let files = folder.files.iter();
         let files = files.map(|(name, file)| (path.join(name), Entry::File(file.clone())));
         let folders = folder.folders.iter();
-        let folders =
-            folders.map(|(name, folder)| (path.join(name), Entry::Folder(Place::Archive(folder))));
+        let folders = folders
+            .map(|(name, folder)| (path.join(name), Entry::Folder(Location::Archive(folder))));
         Ok(files.chain(folders).collect())
     }
 
-    /// A file of the folder at `path`, if it is there.
+    /// The file `name` in the directory at `path`, if it exists.
     pub fn file(self, path: &Path, name: &str) -> Option<HistorySource> {
         match self {
-            Place::Disk => {
+            Location::Disk => {
                 let file = path.join(name);
                 file.is_file().then(|| HistorySource::path(&file))
             }
-            Place::Archive(folder) => folder.files.get(name.as_ref() as &std::ffi::OsStr)?.clone(),
+            Location::Archive(folder) => {
+                folder.files.get(name.as_ref() as &std::ffi::OsStr)?.clone()
+            }
         }
     }
 
-    /// Whether the folder at `path` is a run's.
+    /// Whether `path` is a run directory.
     pub fn is_run(self, path: &Path) -> bool {
         match self {
-            Place::Disk => is_run(path),
-            Place::Archive(folder) => has_file(folder, "run.json"),
+            Location::Disk => is_run(path),
+            Location::Archive(folder) => has_file(folder, "run.json"),
         }
     }
 
-    /// Whether this is what is left of a run that cannot be judged as one: its other files would be
-    /// taken for histories, and a part for the whole.
-    pub fn is_headless_run(self, path: &Path) -> bool {
+    /// Whether `path` is a run directory that lacks its manifest. Its other files must not be
+    /// mistaken for histories.
+    pub fn is_run_without_manifest(self, path: &Path) -> bool {
         let (path, has_nodes, has_faults) = match self {
-            Place::Disk => (
+            Location::Disk => (
                 fs::canonicalize(path).unwrap_or_default(),
                 path.join("nodes").is_dir(),
                 path.join("faults.jsonl").is_file(),
             ),
-            Place::Archive(folder) => (
+            Location::Archive(folder) => (
                 path.to_path_buf(),
                 folder.folders.keys().any(|name| name == "nodes"),
                 has_file(folder, "faults.jsonl"),
@@ -85,7 +87,6 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Whether a directory is a run's.
 pub fn is_run(path: &Path) -> bool {
     path.join("run.json").exists()
 }
@@ -100,10 +101,10 @@ fn on_disk(path: &Path) -> io::Result<Entries<'static>> {
         let entry = entry?;
         let path = entry.path();
         let found = match entry.file_type() {
-            Ok(kind) if kind.is_dir() => Entry::Folder(Place::Disk),
+            Ok(kind) if kind.is_dir() => Entry::Folder(Location::Disk),
             Ok(kind) if kind.is_file() => Entry::File(Some(HistorySource::path(&path))),
             Ok(kind) if kind.is_symlink() => Entry::Link,
-            Ok(_) => Entry::Odd,
+            Ok(_) => Entry::Special,
             Err(error) => Entry::Failed(error),
         };
         entries.insert(path, found);

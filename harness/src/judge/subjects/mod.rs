@@ -1,4 +1,4 @@
-//! What there is to judge at the paths that a user names.
+//! Finds the runs and histories at the paths that the user names.
 
 mod etcd_report;
 mod folder;
@@ -9,42 +9,41 @@ use results::history::{self, Content, HistorySource};
 use results::{RunDir, shown};
 
 use etcd_report::is_client_file;
-use folder::{Entries, Entry, Place};
+use folder::{Entries, Entry, Location};
 
-/// Endings of the files that count as histories in a directory.
-const ENDINGS: [&str; 6] = [".jsonl", ".jsonl.zst", ".jsonl.gz", ".edn", ".edn.zst", ".edn.gz"];
+/// The suffixes of history files within a directory.
+const HISTORY_SUFFIXES: [&str; 6] =
+    [".jsonl", ".jsonl.zst", ".jsonl.gz", ".edn", ".edn.zst", ".edn.gz"];
 
-/// Endings of archives. A directory may hold a test and its archive, so these are judged if named.
-const ARCHIVE_ENDINGS: [&str; 5] = [".zip", ".tar", ".tar.gz", ".tgz", ".tar.zst"];
+/// Archives are judged only if named, because a directory may hold both a test and its archive.
+const ARCHIVE_SUFFIXES: [&str; 5] = [".zip", ".tar", ".tar.gz", ".tgz", ".tar.zst"];
 
-/// The forms in which a test of Jepsen leaves its history, the best first.
+/// The history files of a Jepsen test, in order of preference.
 const JEPSEN_HISTORIES: [&str; 3] = ["history.edn", "history.txt", "jepsen.log"];
 
-/// What else tells a directory that a test of Jepsen left.
+/// Other files that identify a Jepsen test directory.
 const JEPSEN_FILES: [&str; 4] = ["jepsen.log", "results.edn", "test.fressian", "test.jepsen"];
 
-/// Where a test of Jepsen leaves the history of each key, which the whole history holds as well.
+/// Jepsen's directory of per-key histories, which duplicate the main one.
 const JEPSEN_KEYS: &str = "independent";
 
-/// Links of Jepsen to the last test. Some archives have copies in their place.
+/// Jepsen's links to the last test. Some archives hold copies instead.
 const JEPSEN_LINKS: [&str; 2] = ["latest", "current"];
 
-/// What stands for the standard input, and where that is found.
+/// The argument for standard input, and its path.
 const STDIN: [&str; 2] = ["-", "/dev/stdin"];
 
-/// Skipped files that are named.
+/// The maximum number of skipped files that a note lists.
 const SKIPPED_SHOWN: usize = 5;
 
-/// Something that can be judged.
+/// A run or a history to judge.
 pub enum Subject {
-    /// A run's directory.
     Run(RunDir),
-    /// A history that belongs to no run.
+    /// A standalone history.
     History(HistorySource),
 }
 
 impl Subject {
-    /// Where it lies.
     pub fn path(&self) -> &Path {
         match self {
             Subject::Run(run) => run.path(),
@@ -61,34 +60,35 @@ impl Subject {
     }
 }
 
-/// What was found at the paths.
+/// The result of searching the paths.
 #[derive(Default)]
-pub struct Found {
-    /// What can be judged, in the order of the paths and of names within directories.
+pub struct Discovery {
+    /// In the order of the paths, and sorted by name within each.
     pub subjects: Vec<Subject>,
-    /// What was passed over in directories, in words.
+    /// Descriptions of the skipped directory entries.
     pub skipped: Vec<String>,
-    /// What cannot be looked at, in words.
+    /// Messages for the paths that could not be searched.
     pub errors: Vec<String>,
     /// A directory of histories or runs was named.
     has_directory: bool,
 }
 
-impl Found {
-    /// Looks at a path that the user named: it must hold something. In a directory that is no
-    /// run, and in an archive, runs and history files at any depth count.
-    pub fn look(&mut self, path: &Path) {
+impl Discovery {
+    /// Searches a path, and records an error if it holds nothing to judge. Archives, and
+    /// directories other than runs, are searched recursively.
+    pub fn add_path(&mut self, path: &Path) {
         let path = if path == Path::new(STDIN[0]) { Path::new(STDIN[1]) } else { path };
         let before = (self.subjects.len(), self.errors.len());
         if path.is_dir() {
             self.has_directory |= !folder::is_run(path);
-            self.folder(path, Place::Disk, path);
+            self.folder(path, Location::Disk, path);
         } else if let Some((archive, inner)) = in_archive(path) {
             self.archive(archive, inner);
         } else if let Some(problem) = etcd_report::refuse_part(path) {
             self.errors.push(problem);
         } else {
-            // Whatever a named file holds was meant; opening it reports that it is not there.
+            // A file that is named explicitly is always a subject. If it is missing, opening it
+            // fails later.
             self.subjects.push(Subject::History(HistorySource::path(path)));
         }
         if before == (self.subjects.len(), self.errors.len()) {
@@ -96,18 +96,18 @@ impl Found {
                 "nothing to judge in {}: neither a run directory (with run.json) nor histories \
                  ({})",
                 shown(path),
-                ENDINGS.join(", ")
+                HISTORY_SUFFIXES.join(", ")
             ));
         }
         self.drop_copies(before.0, path);
     }
 
-    /// Whether a table is due rather than one verdict.
+    /// Whether to print a table instead of a single verdict.
     pub fn has_several(&self) -> bool {
         self.subjects.len() > 1 || self.has_directory
     }
 
-    /// What was skipped, as one note.
+    /// A note that lists the skipped entries.
     pub fn note(&self) -> Option<String> {
         let shown = self.skipped.len().min(SKIPPED_SHOWN);
         let mut names = self.skipped[..shown].join(", ");
@@ -118,10 +118,10 @@ impl Found {
         (shown > 0).then(|| format!("skipped, being no histories: {names}"))
     }
 
-    /// Looks at what `named` names in an archive; nothing: at all of it.
+    /// Searches the path `named` within an archive, or the whole archive if `named` is empty.
     fn archive(&mut self, archive: &Path, named: &Path) {
         self.has_directory |= named.as_os_str().is_empty();
-        // What one client did is judged with what the others did.
+        // A client's file in an etcd report selects the whole report.
         let inner = match named.parent().filter(|_| is_client_file(named)).and_then(Path::parent) {
             Some(report) => report,
             None => named,
@@ -141,36 +141,36 @@ impl Found {
             path.push(part);
         }
         let skipped = self.skipped.len();
-        self.folder(&path, Place::Archive(folder), &path);
+        self.folder(&path, Location::Archive(folder), &path);
         if path != archive.join(inner) {
-            // A file was named: those beside it were not meant.
+            // A single file was named, so its siblings are not reported as skipped.
             self.skipped.truncate(skipped);
         }
     }
 
-    fn folder(&mut self, path: &Path, place: Place<'_>, root: &Path) {
-        if place.is_run(path) {
-            match place {
-                Place::Disk => match RunDir::open(path) {
+    fn folder(&mut self, path: &Path, location: Location<'_>, root: &Path) {
+        if location.is_run(path) {
+            match location {
+                Location::Disk => match RunDir::open(path) {
                     Ok(run) => self.subjects.push(Subject::Run(run)),
                     Err(error) => self.errors.push(error.to_string()),
                 },
-                Place::Archive(_) => self.errors.push(format!(
+                Location::Archive(_) => self.errors.push(format!(
                     "{}: a run's directory, which is judged with all of its files: unpack it first",
                     shown(path)
                 )),
             }
             return;
         }
-        if place.is_headless_run(path) {
+        if location.is_run_without_manifest(path) {
             let problem = "a run without its run.json: the harness ended before it wrote one, or \
                            it was lost";
-            match (path == root, place) {
+            match (path == root, location) {
                 (false, _) => self.skip(path, problem),
-                (true, Place::Archive(_)) => {
+                (true, Location::Archive(_)) => {
                     self.errors.push(format!("{}: {problem}; unpack it first", shown(path)));
                 }
-                (true, Place::Disk) => self.errors.push(format!(
+                (true, Location::Disk) => self.errors.push(format!(
                     "{}: {problem}; to judge what clients saw alone: whitewater check {}",
                     shown(path),
                     shown(&path.join("history.jsonl"))
@@ -178,7 +178,7 @@ impl Found {
             }
             return;
         }
-        let mut entries = match place.entries(path) {
+        let mut entries = match location.entries(path) {
             Ok(entries) => entries,
             Err(error) => {
                 let problem = format!("cannot read the directory {}: {error}", shown(path));
@@ -190,13 +190,13 @@ impl Found {
             Ok(report) => self.subjects.extend(report.map(Subject::History)),
             Err(problem) => return self.errors.push(problem),
         }
-        self.test_of_jepsen(path, &mut entries);
+        self.jepsen_test(path, &mut entries);
         for (path, entry) in entries {
             match entry {
-                Entry::Folder(place) => self.folder(&path, place, root),
+                Entry::Folder(location) => self.folder(&path, location, root),
                 Entry::File(source) => self.file(&path, source),
                 Entry::Link => self.link(&path, root),
-                Entry::Odd => self.skip(&path, "no regular file"),
+                Entry::Special => self.skip(&path, "no regular file"),
                 Entry::Failed(error) => {
                     self.errors.push(format!("cannot look at {}: {error}", shown(&path)));
                 }
@@ -204,8 +204,9 @@ impl Found {
         }
     }
 
-    /// A test of Jepsen has its history in several forms, of which one is judged.
-    fn test_of_jepsen(&mut self, path: &Path, entries: &mut Entries<'_>) {
+    /// A Jepsen test stores its history in several formats. Selects the best, and drops the rest
+    /// from `entries`.
+    fn jepsen_test(&mut self, path: &Path, entries: &mut Entries<'_>) {
         let mut forms: Vec<(usize, HistorySource)> = Vec::new();
         for (path, entry) in entries.iter() {
             if let (Some(rank), Entry::File(Some(source))) = (jepsen_rank(path), entry) {
@@ -227,13 +228,13 @@ impl Found {
     }
 
     fn file(&mut self, path: &Path, source: Option<HistorySource>) {
-        let source = source.filter(|_| has_ending(path));
+        let source = source.filter(|_| has_history_suffix(path));
         match source.map(|source| (source.content(), source)) {
             None if is_named_like_archive(path) => {
                 self.skip(path, "an archive, to be checked by itself");
             }
             None => self.skip(path, ""),
-            // What is wrong with it is reported when it is judged.
+            // A malformed file is reported when it is judged.
             Some((Content::History | Content::Unclear, source)) => {
                 self.subjects.push(Subject::History(source));
             }
@@ -241,8 +242,8 @@ impl Found {
         }
     }
 
-    /// Links are not followed: they may lead round in a circle, and `latest` and its like point at
-    /// what is found anyway, which is not worth a word.
+    /// Symbolic links are not followed, because they may form cycles. A link within `root`, such as
+    /// `latest`, is skipped silently, because its target is found anyway.
     fn link(&mut self, path: &Path, root: &Path) {
         match (std::fs::canonicalize(path), std::fs::canonicalize(root)) {
             (Ok(target), Ok(root)) if target.starts_with(&root) => {}
@@ -251,8 +252,7 @@ impl Found {
         }
     }
 
-    /// Drops histories below `latest` and its like that are the same as others, and puts the rest
-    /// in the order of names.
+    /// Drops duplicate histories under `latest` and `current`, and sorts the new subjects by path.
     fn drop_copies(&mut self, from: usize, root: &Path) {
         let mut new = self.subjects.split_off(from);
         let is_linked = |subject: &Subject| {
@@ -277,30 +277,30 @@ impl Found {
     }
 }
 
-/// The archive that a path names or leads into, and the path within it.
+/// Splits a path into an archive and the path within it.
 fn in_archive(path: &Path) -> Option<(&Path, &Path)> {
     let archive = path.ancestors().find(|path| path.is_file())?;
     let inner = path.strip_prefix(archive).ok()?;
     history::is_archive(archive).then_some((archive, inner))
 }
 
-fn has_ending(path: &Path) -> bool {
+fn has_history_suffix(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    // Some systems keep what they know of a file in another one, whose name begins like this.
-    !name.starts_with("._") && ENDINGS.iter().any(|ending| name.ends_with(ending))
+    // `._NAME` is an AppleDouble metadata file.
+    !name.starts_with("._") && HISTORY_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
 fn is_named_like_archive(path: &Path) -> bool {
     let name = path.to_string_lossy();
-    ARCHIVE_ENDINGS.iter().any(|ending| name.ends_with(ending))
+    ARCHIVE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
 /// Whether a file in an archive may be a history, by its name.
 fn is_named_like_history(path: &Path) -> bool {
-    has_ending(path) || is_client_file(path) || jepsen_rank(path).is_some()
+    has_history_suffix(path) || is_client_file(path) || jepsen_rank(path).is_some()
 }
 
-/// Which of the forms of a test of Jepsen a file is by its name, the best first.
+/// The rank of a file name in [`JEPSEN_HISTORIES`].
 fn jepsen_rank(path: &Path) -> Option<usize> {
     let name = path.file_name()?.to_str()?;
     let name = name.strip_suffix(".zst").or(name.strip_suffix(".gz")).unwrap_or(name);

@@ -1,25 +1,25 @@
-//! The first operation of a history that cannot be ordered.
+//! Finds the earliest violation of a key by bisection on prefixes.
 //!
-//! A checker may find a violation anywhere. To find its cause people need the first one: the
-//! earliest completion up to which the history has no linearization. Of a history without one no
-//! longer one has any, so that completion is found by bisection. Most checkers report the first
-//! violation anyway, so the completions at and just before the known one are tried first.
+//! A checker may report any violation, but debugging needs the first: the earliest completion whose
+//! prefix has no linearization. Linearizability is prefix-closed, so bisection finds it with O(log
+//! n) checks. Most checkers report the first violation anyway, so the known completion and its
+//! predecessor are tried first.
 
 use checker::history::{History, Operation, Outcome};
 use checker::verdict::{Verdict, Violation};
 
-/// Judges some operations; `None` if a budget ended or they cannot be judged.
+/// Checks a prefix; `None` if the model rejects its operations.
 pub type Judge<'a> = dyn Fn(History) -> Option<Verdict> + 'a;
 
-/// The violation that the operations of a key show first, given one whose cut is at position `known`.
-/// If a budget ends, the earliest found by then.
+/// The earliest violation in a key's operations, given one whose cut is at position `known`. If the
+/// budget runs out, returns the earliest found so far.
 pub fn earliest(operations: &[Operation], known: u64, judge: &Judge<'_>) -> Option<Box<Violation>> {
-    let tells = |operation: &&Operation| {
+    let is_informative = |operation: &&Operation| {
         matches!(operation.outcome, Outcome::Ok(_) | Outcome::Failed(Some(_)))
     };
     let mut ends: Vec<u64> = operations
         .iter()
-        .filter(tells)
+        .filter(is_informative)
         .filter_map(|operation| operation.completed.map(|point| point.position))
         .collect();
     ends.sort_unstable();
@@ -31,14 +31,14 @@ pub fn earliest(operations: &[Operation], known: u64, judge: &Judge<'_>) -> Opti
     while low < high {
         let next =
             guesses.find(|guess| (low..high).contains(guess)).unwrap_or(usize::midpoint(low, high));
-        match judge(up_to(operations, ends[next])) {
+        match judge(prefix(operations, ends[next])) {
             Some(Verdict::Violation(violation)) => (found, high) = (Some(violation), next),
             Some(Verdict::Valid(_)) => low = next + 1,
             Some(Verdict::Unknown(_)) | None => break,
         }
     }
     let mut found = found?;
-    // Operations are shown as they ended, even where that was later.
+    // Restores the real outcomes of operations that were still open at the cut.
     for shown in &mut found.operations {
         let place = operations.binary_search_by_key(&shown.invoked, |operation| operation.invoked);
         *shown = operations[place.ok()?].clone();
@@ -46,14 +46,14 @@ pub fn earliest(operations: &[Operation], known: u64, judge: &Judge<'_>) -> Opti
     Some(found)
 }
 
-/// What was known at a completion: operations that end later may or may not have taken effect.
-fn up_to(operations: &[Operation], end: u64) -> History {
+/// The prefix up to position `end`. Operations that complete later become indeterminate.
+fn prefix(operations: &[Operation], end: u64) -> History {
     let begun = operations.partition_point(|operation| operation.invoked.position < end);
     let known = operations[..begun].iter().filter_map(|operation| {
         let is_later = operation.completed.is_none_or(|point| point.position > end);
         match (&operation.outcome, is_later) {
             (_, false) => Some(operation.clone()),
-            // It never happened, whenever its end was recorded.
+            // An operation that fails later never took effect.
             (Outcome::Failed(_), true) => None,
             (_, true) => {
                 let (outcome, completed) = (Outcome::Unknown, None);
@@ -73,7 +73,7 @@ mod tests {
 
     use super::*;
 
-    /// Writes count up; from one read on all are stale.
+    /// A sequential history of writes and reads, in which reads are stale from `first_stale` on.
     fn operations(count: u64, first_stale: u64) -> Vec<Operation> {
         let operation = |number: u64| {
             let point = |position| Point { position, line: position + 1 };
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_stale_read_is_found_wherever_it_is() {
+    fn the_first_stale_read_is_found_at_any_position() {
         let spec = ModelSpec::natural(ModelKind::CasRegister);
         let judge = |history| checker::check(&history, &spec, &Budget::unlimited()).ok();
         for (count, first_stale) in [(10, 3), (10, 9), (500, 201), (500, 499), (129, 127), (64, 63)]

@@ -1,8 +1,8 @@
-//! The first violation, in full, for one that was found while reading.
+//! Rebuilds a complete counterexample for a violation that the streaming checker found.
 //!
-//! A history that is judged while it is read is forgotten where it is settled, and what a violation
-//! shows may lack operations that were, or come late. The file still has them: the key's events up to
-//! the violation are read again, and the first operation is looked for that cannot be ordered.
+//! The streaming checker discards settled operations, so its counterexample may lack some, or may
+//! not be the earliest. This module rereads the key's events up to the violation, and searches them
+//! for the earliest one.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,38 +15,36 @@ use checker::value::Value;
 use checker::verdict::{Verdict, Violation};
 use results::history::HistoryReader;
 
-use super::Question;
+use super::CheckRequest;
 use super::earliest::earliest;
 use crate::judge::history::model::{Model, renamed};
 use crate::judge::watch::Watch;
 
-/// Proving a prefix valid can be far harder than refuting the whole. So the search for an earlier
-/// violation may poll the budget only so often: a constant, a multiple of what the refutation took,
-/// and once for every few operations.
+/// Proving a prefix valid can be far harder than refuting the history. The search for an earlier
+/// violation is therefore limited, in polls of the budget, to a constant, plus a multiple of the
+/// refutation's polls, plus one for every few operations.
 const POLLS_MIN: usize = 300;
 const POLLS_FACTOR: usize = 20;
 const OPERATIONS_PER_POLL: usize = 50;
 
-/// What reading again gave.
 #[derive(Debug)]
 pub enum FullCounterexample {
-    /// The violation in full.
     Found(Box<Violation>),
-    /// There is none: the file cannot be read a second time, or the budget ended.
+    /// The file cannot be reread, or the budget ran out.
     NotFound,
-    /// The whole was found to be valid: one of the two answers is wrong.
+    /// The in-memory checker finds the prefix valid, so one of the two checkers is wrong.
     Contradiction,
 }
 
-/// Looks for the first violation of the key that `found` is about, in the same history.
+/// Finds the earliest violation on the key of `found`.
 pub fn full_counterexample(
-    question: &Question<'_>,
+    request: &CheckRequest<'_>,
     model: Model,
     found: &Violation,
     watch: &Arc<Watch>,
 ) -> FullCounterexample {
-    let is_lasting = question.source.is_lasting();
-    let Some(builder) = is_lasting.then(|| prefix(question, model, found, watch)).flatten() else {
+    let is_lasting = request.source.is_lasting();
+    let Some(builder) = is_lasting.then(|| prefix(request, model, found, watch)).flatten() else {
         return FullCounterexample::NotFound;
     };
     let (polls, polls_max) = (AtomicUsize::new(0), AtomicUsize::new(usize::MAX));
@@ -55,55 +53,56 @@ pub fn full_counterexample(
             || polls.fetch_add(1, Ordering::Relaxed) > polls_max.load(Ordering::Relaxed)
     };
     let budget = Budget { should_stop: &should_stop, bytes_max: watch.bytes_max() };
-    let rules = question.rules(model, budget);
+    let rules = request.rules(model, budget);
     let history = builder.finish();
-    let whole = match rules.judge_history(&history) {
-        Ok(Verdict::Violation(whole)) => whole,
+    let in_memory = match rules.judge_history(&history) {
+        Ok(Verdict::Violation(in_memory)) => in_memory,
         Ok(Verdict::Valid(_)) => return FullCounterexample::Contradiction,
         Ok(Verdict::Unknown(_)) | Err(_) => return FullCounterexample::NotFound,
     };
     let base = POLLS_MIN + history.operations().len() / OPERATIONS_PER_POLL;
     polls_max.store(base + POLLS_FACTOR * polls.load(Ordering::Relaxed), Ordering::Relaxed);
     let judge = |history| rules.judge_history(&history).ok();
-    let mut violation = earliest(history.operations(), whole.cut.position, &judge).unwrap_or(whole);
+    let mut violation =
+        earliest(history.operations(), in_memory.cut.position, &judge).unwrap_or(in_memory);
     violation.stats = found.stats.clone();
     violation.key = found.key.clone();
     FullCounterexample::Found(violation)
 }
 
-/// The key's events up to the violation, and how the operations ended that were under way then: one
-/// that failed later explains nothing.
+/// The key's events up to the violation, plus the completions of the operations open at that point:
+/// one that fails later cannot explain an observation.
 fn prefix(
-    question: &Question<'_>,
+    request: &CheckRequest<'_>,
     model: Model,
     found: &Violation,
     watch: &Arc<Watch>,
 ) -> Option<HistoryBuilder> {
     let splits_by_key = model != Model::Standard(ModelKind::MultiRegister);
-    let mut of_key = OfKey { key: &found.key, splits_by_key, open: HashSet::new() };
+    let mut filter = KeyFilter { key: &found.key, splits_by_key, open: HashSet::new() };
     let mut builder = HistoryBuilder::new();
-    let mut reader = HistoryReader::open_source(question.source, &watch.for_reader()).ok()?;
+    let mut reader = HistoryReader::open_source(request.source, &watch.for_reader()).ok()?;
     let is_in_line_order = reader.is_in_line_order();
-    while let Some(piece) = reader.next_piece().ok()? {
+    while let Some(batch) = reader.next_piece().ok()? {
         if watch.should_stop() {
             return None;
         }
-        for timed in piece {
+        for timed in batch {
             let mut event = timed.event;
             let is_later = is_in_line_order && event.line > found.cut.line;
-            if is_later && of_key.open.is_empty() {
+            if is_later && filter.open.is_empty() {
                 return Some(builder);
             }
             if is_later && event.kind == EventKind::Invoke {
                 continue;
             }
-            if let (false, Model::Standard(kind)) = (question.is_of_run, model)
+            if let (false, Model::Standard(kind)) = (request.is_of_run, model)
                 && let Some(name) = renamed(kind, &event.f)
             {
                 event.f = name;
             }
-            let is_note = event.kind == EventKind::Info;
-            if of_key.has(&event) && builder.push(event).is_err() && !is_note {
+            let is_annotation = event.kind == EventKind::Info;
+            if filter.accepts(&event) && builder.push(event).is_err() && !is_annotation {
                 return None;
             }
         }
@@ -111,15 +110,15 @@ fn prefix(
     Some(builder)
 }
 
-/// Tells a key's events. A completion is its invocation's, whether it names the key or not.
-struct OfKey<'a> {
+/// Selects the events of one key. A completion follows its invocation, even if it omits the key.
+struct KeyFilter<'a> {
     key: &'a Option<Value>,
     splits_by_key: bool,
     open: HashSet<i64>,
 }
 
-impl OfKey<'_> {
-    fn has(&mut self, event: &Event) -> bool {
+impl KeyFilter<'_> {
+    fn accepts(&mut self, event: &Event) -> bool {
         match event.kind {
             EventKind::Invoke => {
                 let is_of_key = !self.splits_by_key || event.key == *self.key;

@@ -35,7 +35,7 @@ pub fn of(violation: &Violation, initial: Option<&Value>, clients: Option<i64>) 
     format!("Not linearizable{on}: the operations{last} have no legal order.")
 }
 
-/// The anomaly that `op` exhibits, and what its client did.
+/// The anomaly that `op` exhibits, and a description of the operation.
 fn classify(
     violation: &Violation,
     initial: &Value,
@@ -73,8 +73,9 @@ fn classify(
         return Some((if changes(op) { "Lost write" } else { "Stale read" }, what));
     }
     if changes(op) {
-        let rival = short(&all.iter().find(|it| it.invoked != op.invoked && replaces(it))?.input);
-        return Some(("Lost update", format!("{did}, and cas {rival} also succeeded")));
+        let other_cas =
+            short(&all.iter().find(|it| it.invoked != op.invoked && replaces(it))?.input);
+        return Some(("Lost update", format!("{did}, and cas {other_cas} also succeeded")));
     }
     // The newer write may be unacknowledged, but already visible.
     let is_written = |seen: &Value| others().any(|it| written(it) == Some(seen));
@@ -129,7 +130,7 @@ mod tests {
 
     use super::*;
 
-    /// A read, a write or a cas, by what it observes and writes. 0 stands for null.
+    /// A read, write or cas that observes `seen` and writes `new`. 0 stands for null.
     fn op(seen: Option<i64>, new: Option<i64>, span: [u64; 2]) -> Operation {
         let value = |it| if it == 0 { Value::Null } else { Value::Int(it) };
         let (f, input) = match (seen, new) {
@@ -244,15 +245,12 @@ mod tests {
                 all.push(one);
             }
             let Some(found) = check(&all) else { continue };
-            let whole = Violation { operations: all, since: None, ..(*found).clone() };
+            let full = Violation { operations: all, since: None, ..(*found).clone() };
             for one in &found.operations {
                 let Some((name, _)) = classify(&found, &Value::Null, one) else { continue };
-                let of_whole = classify(&whole, &Value::Null, one).map(|it| it.0);
-                let is_stronger = (name, of_whole) == ("Lost update", Some("Lost write"));
-                assert!(
-                    of_whole == Some(name) || is_stronger,
-                    "{name}: {one}: {found:?} {whole:?}"
-                );
+                let of_full = classify(&full, &Value::Null, one).map(|it| it.0);
+                let is_stronger = (name, of_full) == ("Lost update", Some("Lost write"));
+                assert!(of_full == Some(name) || is_stronger, "{name}: {one}: {found:?} {full:?}");
                 named.insert(name);
             }
         }

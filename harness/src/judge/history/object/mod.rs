@@ -1,16 +1,19 @@
-//! The client history: judged while it is read.
+//! Checks a history for linearizability.
+//!
+//! A history is normally checked while it streams in. It is buffered instead if it must be
+//! verified, checked against a claimed order, or normalised first (see `buffered`).
 
-pub(super) mod beginning;
+mod absent_values;
+mod buffered;
 mod earliest;
+mod format_quirks;
 mod full_counterexample;
 mod headline;
+pub(super) mod initial_value;
 mod names;
-mod nothing;
-mod oddities;
 mod reading;
-mod second_opinion;
 mod stale;
-mod whole;
+mod verification;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,82 +33,77 @@ use super::model::{Model, renamed};
 use super::tally::Tally;
 use crate::judge::JudgeError;
 use crate::judge::watch::Watch;
+use buffered::Rules;
+use format_quirks::FormatQuirks;
 use full_counterexample::{FullCounterexample, full_counterexample};
-use oddities::Oddities;
-use reading::{Read, Sink, read};
-use second_opinion::twice;
-use whole::Rules;
+use reading::{PassResult, Sink, read};
+use verification::check_and_verify;
 
-/// Tells an order of a history's operations, by their indexes.
+/// Proposes a linearization order, as indexes into the history's operations.
 pub type Claim<'a> = &'a dyn Fn(&History) -> Vec<u32>;
 
-/// What is asked of a history.
+/// A history, and the settings for checking it.
 #[derive(Clone)]
-pub struct Question<'a> {
-    /// Where it is read from.
+pub struct CheckRequest<'a> {
     pub source: &'a HistorySource,
-    /// The model; `None`: guessed from the operations.
+    /// `None` infers the model from the operations.
     pub model: Option<Model>,
-    /// The initial state; `None`: the model's natural one.
+    /// `None` selects the model's default initial state.
     pub init: Option<Init>,
-    /// When faults acted, if successes under them are counted.
+    /// When faults were active, if successes under faults are to be counted.
     pub faults: Option<super::tally::FaultTimes>,
-    /// Have the answer checked by the independent verifier. The history is then held as a whole.
+    /// Recheck the verdict with the independent verifier. The history is then buffered.
     pub verify: bool,
-    /// Where an order is claimed in which the operations took effect: indexes into the history,
-    /// as [`checker::check_witnessed`] takes them. Models that are not judged on the way are then
-    /// judged by it first.
+    /// A candidate order for [`checker::check_witnessed`]. Models other than registers are then
+    /// buffered, and try this order first.
     pub claim: Option<Claim<'a>>,
-    /// Whether a run of whitewater wrote it. Then its operations are exactly those of the model.
+    /// Whether a run of whitewater wrote the history, so that it needs no normalisation.
     pub is_of_run: bool,
-    /// How old the state may be that a read shows; `None`: it shows the latest.
+    /// The staleness bound for reads; `None` if they must be linearizable.
     pub reads_within: Option<Duration>,
 }
 
-impl Question<'_> {
-    /// The error that refuses the history.
+impl CheckRequest<'_> {
+    /// The error for an ill-formed history.
     pub fn refused(&self, problem: &dyn std::fmt::Display) -> JudgeError {
         let path = self.source.name().to_owned();
         JudgeError::History { path, problem: problem.to_string() }
     }
 
-    /// What operations that are held are judged by.
+    /// The settings for checking buffered operations.
     pub fn rules<'b>(&'b self, model: Model, budget: Budget<'b>) -> Rules<'b> {
         Rules { model, init: self.init.as_ref(), budget }
     }
 }
 
-/// What was found.
+/// The result of a linearizability check.
 pub struct Judged {
-    /// The counts.
     pub tally: Tally,
     pub model: Model,
     /// The initial value of every key, if the keys are registers and it is known.
     initial: Option<Value>,
     /// The number of clients of a run, which maps processes to client names.
     pub clients: Option<i64>,
-    /// The answer; `None` if the budget ended before there could be one, or the checker
-    /// contradicts itself.
+    /// `None` if the budget ran out before any verdict, or if two checkers disagree.
     pub verdict: Option<Verdict>,
     /// The first observation that the model may have ignored.
     pub ignored: Option<Event>,
-    /// The servers added versions or the like to the values, and these were not compared.
+    /// The servers added metadata, such as versions, to the values, and it was not compared.
     pub drops_versions: bool,
-    /// A remark beside the verdict.
+    /// A remark to append to the check's reason.
     pub note: Option<String>,
-    /// Some operations have keys and some have none, or an answer may say in a word that nothing was
-    /// there.
+    /// Only some operations have keys, or a result may be a sentinel for an absent value.
     pub is_ambiguous: bool,
     /// How far the history was read.
     pub extent: Extent,
-    /// A second opinion, or a failure of ours: it contradicts the checker.
-    pub second: Option<Result<Check, HarnessFailure>>,
+    /// The verifier's check, or a harness failure if it contradicts the checker.
+    pub verification: Option<Result<Check, HarnessFailure>>,
 }
 
 impl Judged {
     /// A result without a verdict.
-    fn new(question: &Question<'_>, model: Model, tally: Tally, extent: Extent) -> Judged {
-        let initial = match &question.init {
+    fn new(request: &CheckRequest<'_>, model: Model, tally: Tally, extent: Extent) -> Judged {
+        let initial = match &request.init {
             _ if model != Model::Standard(ModelKind::CasRegister) => None,
             None => Some(Value::Null),
             Some(Init::Same(it @ (Value::Null | Value::Int(_) | Value::Text(_)))) => {
@@ -124,23 +122,23 @@ impl Judged {
             note: None,
             is_ambiguous: false,
             extent,
-            second: None,
+            verification: None,
         }
     }
 
-    /// The checks, with what the log says of operations, and the failures.
+    /// The checks and harness failures. `entries` annotates operations with their log entries.
     pub fn checks(&self, watch: &Watch, entries: &Entries) -> (Vec<Check>, Vec<HarnessFailure>) {
         let mut first = match &self.verdict {
             Some(Verdict::Violation(_)) if self.tally.lacks_causes => findings::of_open_question(
                 "the operations are not linearizable, but the file is truncated, and the \
                  missing events may explain them",
             ),
-            Some(Verdict::Valid(_)) if self.tally.invoked == 0 && self.tally.passed_over > 0 => {
-                findings::of_other_processes(self.tally.passed_over)
+            Some(Verdict::Valid(_)) if self.tally.invoked == 0 && self.tally.skipped > 0 => {
+                findings::of_other_processes(self.tally.skipped)
             }
             Some(verdict) => findings::of_verdict(verdict, self.extent, watch.ended(), entries),
-            None if matches!(self.second, Some(Err(_))) => findings::of_doubt(),
-            None => findings::of_nothing(watch.ended(), "the history was read"),
+            None if matches!(self.verification, Some(Err(_))) => findings::of_contradiction(),
+            None => findings::of_no_verdict(watch.ended(), "the history was read"),
         };
         if let (Some(Verdict::Violation(found)), CheckVerdict::Violation) =
             (&self.verdict, first.verdict)
@@ -150,14 +148,14 @@ impl Judged {
         if let Some(note) = &self.note {
             first.reason += &format!("; {note}");
         }
-        match &self.second {
+        match &self.verification {
             None => (vec![first], Vec::new()),
-            Some(Ok(second)) => (vec![first, second.clone()], Vec::new()),
+            Some(Ok(verified)) => (vec![first, verified.clone()], Vec::new()),
             Some(Err(failure)) => (vec![first], vec![failure.clone()]),
         }
     }
 
-    /// Observations that the model takes no notice of.
+    /// The observations that the model ignores.
     pub fn not_covered(&self) -> Vec<String> {
         let checks_results = self.model == Model::Standard(ModelKind::Log);
         let results = self.ignored.iter().filter(|_| !checks_results).map(|event| {
@@ -173,7 +171,7 @@ impl Judged {
         results.chain(self.drops_versions.then(|| versions.to_owned())).collect()
     }
 
-    /// As a verdict's stats show it.
+    /// The entries for a verdict's `stats`.
     pub fn stats(&self) -> Map<String, Json> {
         let mut stats = self.tally.stats();
         if let Some(verdict) = &self.verdict {
@@ -183,59 +181,61 @@ impl Judged {
     }
 }
 
-/// Reads a history and judges it.
+/// Reads a history and checks it.
 ///
 /// # Errors
-/// A line that is no event, events that contradict each other, operations that the model does not
-/// know or that do not tell the model; all with file and line.
-pub fn judge(question: &Question<'_>, watch: &Arc<Watch>) -> Result<Judged, JudgeError> {
+/// A line is malformed, the history is ill-formed, the model lacks one of its operations, or no
+/// model can be inferred.
+pub fn judge(request: &CheckRequest<'_>, watch: &Arc<Watch>) -> Result<Judged, JudgeError> {
     let is_register =
-        question.model.is_none_or(|model| model == Model::Standard(ModelKind::CasRegister));
-    let holds_whole = question.verify || (question.claim.is_some() && !is_register);
-    let is_held = question.init == Some(Init::Unknown)
-        || question.model == Some(Model::UnorderedQueue)
-        || question.reads_within.is_some();
+        request.model.is_none_or(|model| model == Model::Standard(ModelKind::CasRegister));
+    let buffers = request.verify || (request.claim.is_some() && !is_register);
+    let needs_normalising = request.init == Some(Init::Unknown)
+        || request.model == Some(Model::UnorderedQueue)
+        || request.reads_within.is_some();
     let should_stop = || watch.should_stop();
     let budget = Budget { should_stop: &should_stop, bytes_max: watch.bytes_max() };
-    if is_held {
-        return judge_held(question, watch, budget);
+    if needs_normalising {
+        return judge_normalised(request, watch, budget);
     }
-    let mut judged = match pass(question, watch, budget, holds_whole)? {
+    let mut judged = match pass(request, watch, budget, buffers)? {
         Some(judged) => judged,
-        None => return judge_held(question, watch, budget),
+        None => return judge_normalised(request, watch, budget),
     };
-    let is_lasting = question.source.is_lasting();
+    let is_lasting = request.source.is_lasting();
     match &judged.verdict {
-        // What turns on something forgotten is decided by what the file still has.
+        // The stream discarded operations that it needed, so the file is reread and buffered.
         Some(Verdict::Unknown(Unknown { exhausted: Exhausted::Forgotten, .. })) if is_lasting => {
-            if let Some(whole) = pass(question, watch, budget, true)? {
-                judged = whole;
+            if let Some(in_memory) = pass(request, watch, budget, true)? {
+                judged = in_memory;
             }
         }
-        Some(Verdict::Violation(_)) if question.second_is_due(&judged) => {
-            judged = judge_held(question, watch, budget)?;
+        Some(Verdict::Violation(_)) if request.may_be_artefact(&judged) => {
+            judged = judge_normalised(request, watch, budget)?;
         }
-        Some(Verdict::Violation(_)) if !question.verify => tell_first(question, watch, &mut judged),
+        Some(Verdict::Violation(_)) if !request.verify => {
+            use_earliest_violation(request, watch, &mut judged)
+        }
         _ => {}
     }
     Ok(judged)
 }
 
-impl Question<'_> {
-    /// Whether an accusation may be wrong for a reason that only the whole history shows: a log
-    /// whose appends answer something else than indexes from 0,
-    /// operations without a key beside others, or answers that say in a word that nothing was there.
-    fn second_is_due(&self, judged: &Judged) -> bool {
+impl CheckRequest<'_> {
+    /// Whether a violation may be an artefact that normalisation removes: a log whose appends do
+    /// not return 0-based indexes, a mix of keyed and keyless operations, or sentinels for absent
+    /// values.
+    fn may_be_artefact(&self, judged: &Judged) -> bool {
         let is_log = judged.model == Model::Standard(ModelKind::Log);
         is_log && !self.is_of_run && self.source.is_lasting()
             || judged.is_ambiguous && !self.is_of_run
     }
 }
 
-/// Puts the first violation of the key in the place of the one that was found.
-fn tell_first(question: &Question<'_>, watch: &Arc<Watch>, judged: &mut Judged) {
+/// Replaces a streamed violation by the earliest one on its key.
+fn use_earliest_violation(request: &CheckRequest<'_>, watch: &Arc<Watch>, judged: &mut Judged) {
     let Some(Verdict::Violation(found)) = &mut judged.verdict else { return };
-    match full_counterexample(question, judged.model, found, watch) {
+    match full_counterexample(request, judged.model, found, watch) {
         FullCounterexample::Found(violation) => *found = violation,
         FullCounterexample::NotFound => {}
         FullCounterexample::Contradiction => {
@@ -248,77 +248,82 @@ fn tell_first(question: &Question<'_>, watch: &Arc<Watch>, judged: &mut Judged) 
                 ),
             };
             judged.verdict = None;
-            judged.second = Some(Err(failure));
+            judged.verification = Some(Err(failure));
         }
     }
 }
 
-/// Judges a history as a whole, by the order that is claimed if there is one.
+/// Buffers a run's history and checks it, trying the claimed order if there is one.
 ///
 /// # Errors
 /// As for [`judge`].
-pub fn judge_whole(question: &Question<'_>, watch: &Arc<Watch>) -> Result<Judged, JudgeError> {
+pub fn judge_buffered(
+    request: &CheckRequest<'_>,
+    watch: &Arc<Watch>,
+) -> Result<Judged, JudgeError> {
     let should_stop = || watch.should_stop();
     let budget = Budget { should_stop: &should_stop, bytes_max: watch.bytes_max() };
-    let judged = pass(question, watch, budget, true)?;
-    judged.ok_or_else(|| question.refused(&"the history was not written by a run"))
+    let judged = pass(request, watch, budget, true)?;
+    judged.ok_or_else(|| request.refused(&"the history was not written by a run"))
 }
 
-/// Judges operations whose ends tell what they were.
-fn judge_held(
-    question: &Question<'_>,
+/// Buffers the history, normalises its operations and checks them.
+fn judge_normalised(
+    request: &CheckRequest<'_>,
     watch: &Arc<Watch>,
     budget: Budget<'_>,
 ) -> Result<Judged, JudgeError> {
-    if !question.source.is_lasting() {
+    if !request.source.is_lasting() {
         let problem = "this history must be read twice, which is impossible with a pipe: check \
                        a file";
-        return Err(question.refused(&problem));
+        return Err(request.refused(&problem));
     }
-    let read = read(question, watch, budget, true, true)?;
+    let read = read(request, watch, budget, true, true)?;
     let (mut model, builder) = match (read.reading.model, read.reading.sink) {
-        (model, Sink::Whole(builder)) => {
-            let guessed = || read.reading.guess.at_the_end().map(Model::Standard);
+        (model, Sink::Buffer(builder)) => {
+            let guessed = || read.reading.guess.finish().map(Model::Standard);
             let model = model.map_or_else(guessed, Ok);
-            (model.map_err(|problem| question.refused(&problem))?, builder)
+            (model.map_err(|problem| request.refused(&problem))?, builder)
         }
         _ => unreachable!("the whole history is held"),
     };
     let mut operations = builder.finish().operations().to_vec();
-    if let Some(within) = question.reads_within {
-        stale::relax(&mut operations, within, question.source, watch)?;
+    if let Some(within) = request.reads_within {
+        stale::relax(&mut operations, within, request.source, watch)?;
     }
-    let word = if question.is_of_run { None } else { nothing::as_null(&mut operations) };
+    let sentinel =
+        if request.is_of_run { None } else { absent_values::replace_sentinels(&mut operations) };
     let only_puts = operations.iter().all(|operation| matches!(&*operation.f, "get" | "put"));
-    if (model, &question.init, only_puts)
+    if (model, &request.init, only_puts)
         == (Model::Standard(ModelKind::KvAppend), &Some(Init::Unknown), true)
     {
-        // Strings that nothing is appended to are a register's.
+        // Without appends, a string is a register.
         model = Model::Standard(ModelKind::CasRegister);
     }
     if let Model::Standard(kind) = model {
         rename(kind, &mut operations);
     }
-    let rules = question.rules(model, budget);
-    let outcomes =
-        whole::judge(operations, &rules).map_err(|problem| question.refused(&problem))?;
+    let rules = request.rules(model, budget);
+    let checked =
+        buffered::judge(operations, &rules).map_err(|problem| request.refused(&problem))?;
     let mut judged = Judged {
-        verdict: Some(outcomes.verdict),
-        ignored: read.reading.oddities.ignored,
-        note: match word {
-            Some((line, word)) => {
-                let note =
-                    format!("{word} (line {line}) counts as nothing there: nobody put it there");
-                Some(outcomes.note.map_or(note.clone(), |other| format!("{other}; {note}")))
+        verdict: Some(checked.verdict),
+        ignored: read.reading.quirks.ignored,
+        note: match sentinel {
+            Some((line, sentinel)) => {
+                let note = format!(
+                    "{sentinel} (line {line}) counts as nothing there: nobody put it there"
+                );
+                Some(checked.note.map_or(note.clone(), |other| format!("{other}; {note}")))
             }
-            None => outcomes.note,
+            None => checked.note,
         },
-        drops_versions: outcomes.drops_versions,
-        ..Judged::new(question, model, read.tally, read.extent)
+        drops_versions: checked.drops_versions,
+        ..Judged::new(request, model, read.tally, read.extent)
     };
     if let Some(Verdict::Violation(found)) = &mut judged.verdict {
         let splits = model != Model::Standard(ModelKind::MultiRegister);
-        let of_key: Vec<Operation> = outcomes
+        let of_key: Vec<Operation> = checked
             .operations
             .into_iter()
             .filter(|operation| !splits || operation.key == found.key)
@@ -329,42 +334,42 @@ fn judge_held(
             **found = checker::verdict::Violation { stats, key: found.key.clone(), ..*first };
         }
     }
-    if question.verify {
+    if request.verify {
         let reason = "the operations were normalised before the check";
-        judged.second = Some(Ok(Check::new("verified", CheckVerdict::Skipped, reason)));
+        judged.verification = Some(Ok(Check::new("verified", CheckVerdict::Skipped, reason)));
     }
     Ok(judged)
 }
 
-/// Reads the file once. If it is not to be held as a whole, it is judged on the way. `None` if that
-/// does not do.
+/// Reads and checks the history in one pass, streaming unless `buffers` is set. Returns `None` if
+/// the history turns out to need normalisation.
 fn pass<'a>(
-    question: &'a Question<'a>,
+    request: &'a CheckRequest<'a>,
     watch: &Arc<Watch>,
     budget: Budget<'a>,
-    holds_whole: bool,
+    buffers: bool,
 ) -> Result<Option<Judged>, JudgeError> {
-    let read = read(question, watch, budget, holds_whole, false)?;
-    if read.needs_whole {
+    let read = read(request, watch, budget, buffers, false)?;
+    if read.needs_normalising {
         return Ok(None);
     }
     conclude(read).map(Some)
 }
 
-fn conclude(read: Read<'_>) -> Result<Judged, JudgeError> {
-    let Read { mut reading, tally, extent, .. } = read;
-    let question = reading.question;
+fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
+    let PassResult { mut reading, tally, extent, .. } = read;
+    let request = reading.request;
     let kind = match (reading.model, extent) {
         (Some(Model::Standard(kind)), _) => kind,
-        // It is judged as a whole.
+        // Unreachable in practice: this model always takes `judge_normalised`.
         (Some(Model::UnorderedQueue), _) => ModelKind::Queue,
         (None, Extent::Whole) => {
-            reading.guess.at_the_end().map_err(|problem| question.refused(&problem))?
+            reading.guess.finish().map_err(|problem| request.refused(&problem))?
         }
-        // What would have followed is unknown.
+        // The unread rest could change the inferred model.
         (None, Extent::UpTo { .. }) => {
             return Ok(Judged::new(
-                question,
+                request,
                 Model::Standard(ModelKind::CasRegister),
                 tally,
                 extent,
@@ -374,39 +379,42 @@ fn conclude(read: Read<'_>) -> Result<Judged, JudgeError> {
     let model = Model::Standard(kind);
     reading.model = Some(model);
     reading.open_stream(kind, None)?;
-    let Oddities { puts_scalar, puts_collection, collection_read, has_key, has_none, .. } =
-        reading.oddities;
-    let has_mixed_keys = has_key && has_none && kind != ModelKind::MultiRegister;
-    let is_ambiguous = has_mixed_keys || reading.oddities.has_word_for_nothing;
+    let FormatQuirks {
+        puts_scalar, puts_collection, collection_read, has_key, has_keyless, ..
+    } = reading.quirks;
+    let has_mixed_keys = has_key && has_keyless && kind != ModelKind::MultiRegister;
+    let is_ambiguous = has_mixed_keys || reading.quirks.has_sentinel;
     if let (ModelKind::CasRegister, None, Some(line), true, false) =
-        (kind, question.model, collection_read, puts_scalar, puts_collection)
+        (kind, request.model, collection_read, puts_scalar, puts_collection)
     {
         let problem = format!(
             "line {line}: a read returns several values that were written separately, which no \
              register does; if writes add to a set, call them add, and if they append to a log, \
              call them append; --model causal-reverse checks that writes become visible in order"
         );
-        return Err(question.refused(&problem));
+        return Err(request.refused(&problem));
     }
-    let refused = |error: &dyn std::fmt::Display| question.refused(error);
-    let (verdict, second) = match reading.sink {
+    let refused = |error: &dyn std::fmt::Display| request.refused(error);
+    let (verdict, verification) = match reading.sink {
         Sink::Stream(stream) => (stream.finish().map_err(|error| refused(&error))?, None),
-        Sink::Whole(builder) => {
-            let history = in_terms_of(kind, builder.finish());
+        Sink::Buffer(builder) => {
+            let history = with_canonical_names(kind, builder.finish());
             let budget = &reading.budget;
-            let named = whole::named(history.operations());
+            let sample_key = buffered::sample_key(history.operations());
             let natural = (ModelSpec::natural(kind), Vec::new());
-            let (spec, own) =
-                question.init.as_ref().map_or(natural, |init| init.resolve(kind, named.as_ref()));
-            let judged = match (question.verify, question.claim) {
-                _ if !own.is_empty() => {
-                    let found = question.rules(model, *budget).judge_history(&history);
+            let (spec, overrides) = request
+                .init
+                .as_ref()
+                .map_or(natural, |init| init.resolve(kind, sample_key.as_ref()));
+            let judged = match (request.verify, request.claim) {
+                _ if !overrides.is_empty() => {
+                    let found = request.rules(model, *budget).judge_history(&history);
                     let found = found.map_err(|error| refused(&error))?;
                     let reason = "keys with individual initial values are not re-checked";
-                    let second = Check::new("verified", CheckVerdict::Skipped, reason);
-                    Ok((found, question.verify.then_some(Ok(second))))
+                    let verified = Check::new("verified", CheckVerdict::Skipped, reason);
+                    Ok((found, request.verify.then_some(Ok(verified))))
                 }
-                (true, _) => twice(&history, &spec, budget),
+                (true, _) => check_and_verify(&history, &spec, budget),
                 (false, Some(claim)) => {
                     let claimed = claim(&history);
                     let found = checker::check_witnessed(&history, &spec, &claimed, budget);
@@ -416,15 +424,15 @@ fn conclude(read: Read<'_>) -> Result<Judged, JudgeError> {
             };
             judged.map_err(|error| refused(&error))?
         }
-        // The model is settled.
+        // Unreachable in practice: `open_stream` has replaced this sink.
         Sink::Held(_) => (valid_without_operations(), None),
     };
-    let (verdict, ignored) = (Some(verdict), reading.oddities.ignored);
-    let undecided = Judged::new(question, model, tally, extent);
-    Ok(Judged { verdict, ignored, is_ambiguous, second, ..undecided })
+    let (verdict, ignored) = (Some(verdict), reading.quirks.ignored);
+    let undecided = Judged::new(request, model, tally, extent);
+    Ok(Judged { verdict, ignored, is_ambiguous, verification, ..undecided })
 }
 
-/// Calls operations what the model calls them.
+/// Replaces aliases by the model's operation names.
 fn rename(kind: ModelKind, operations: &mut [Operation]) {
     for operation in operations {
         if let Some(name) = renamed(kind, &operation.f) {
@@ -433,8 +441,8 @@ fn rename(kind: ModelKind, operations: &mut [Operation]) {
     }
 }
 
-/// The same history with the names that the model has for its operations.
-fn in_terms_of(kind: ModelKind, history: History) -> History {
+/// The history with the model's operation names.
+fn with_canonical_names(kind: ModelKind, history: History) -> History {
     if history.operations().iter().all(|operation| renamed(kind, &operation.f).is_none()) {
         return history;
     }
@@ -453,7 +461,8 @@ mod tests {
 
     use super::*;
 
-    /// Clients in turn write and read `keys` registers; the last read may miss its write.
+    /// Clients take turns to write and read `keys` registers. With `is_stale`, the last read misses
+    /// its write.
     fn history(operations: u64, keys: u64, is_stale: bool) -> String {
         let mut text = String::new();
         for number in 0..operations {
@@ -474,13 +483,13 @@ mod tests {
     }
 
     #[test]
-    fn judged_on_the_way_or_as_a_whole_a_history_is_the_same() {
+    fn streaming_and_buffered_checks_agree() {
         let file = tempfile::NamedTempFile::new().unwrap();
         for (operations, keys, is_stale) in
             [(0, 1, false), (2, 1, false), (2, 1, true), (9_000, 3, false), (9_000, 3, true)]
         {
             std::fs::write(file.path(), history(operations, keys, is_stale)).unwrap();
-            let question = Question {
+            let request = CheckRequest {
                 source: &HistorySource::path(file.path()),
                 model: Some(Model::Standard(ModelKind::CasRegister)),
                 init: None,
@@ -493,21 +502,21 @@ mod tests {
             let watch = Watch::start(Default::default(), 1);
             let should_stop = || watch.should_stop();
             let budget = Budget { should_stop: &should_stop, bytes_max: watch.bytes_max() };
-            let whole = pass(&question, &watch, budget, true).unwrap().unwrap();
-            let streamed = judge(&question, &watch).unwrap();
-            assert_eq!(whole.tally, streamed.tally);
-            assert_eq!((whole.extent, streamed.extent), (Extent::Whole, Extent::Whole));
-            match (whole.verdict.unwrap(), streamed.verdict.unwrap()) {
-                (Verdict::Valid(whole), Verdict::Valid(streamed)) => {
+            let in_memory = pass(&request, &watch, budget, true).unwrap().unwrap();
+            let streamed = judge(&request, &watch).unwrap();
+            assert_eq!(in_memory.tally, streamed.tally);
+            assert_eq!((in_memory.extent, streamed.extent), (Extent::Whole, Extent::Whole));
+            match (in_memory.verdict.unwrap(), streamed.verdict.unwrap()) {
+                (Verdict::Valid(in_memory), Verdict::Valid(streamed)) => {
                     assert!(!is_stale);
-                    assert_eq!(whole.operations, streamed.operations);
+                    assert_eq!(in_memory.operations, streamed.operations);
                 }
-                (Verdict::Violation(whole), Verdict::Violation(streamed)) => {
+                (Verdict::Violation(in_memory), Verdict::Violation(streamed)) => {
                     assert!(is_stale && !streamed.forgotten);
                     let lines = |violation: &checker::verdict::Violation| -> Vec<u64> {
                         violation.operations.iter().map(|op| op.invoked.line).collect()
                     };
-                    assert_eq!(lines(&whole), lines(&streamed));
+                    assert_eq!(lines(&in_memory), lines(&streamed));
                 }
                 other => panic!("{operations} {is_stale}: {other:?}"),
             }

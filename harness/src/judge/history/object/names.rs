@@ -1,23 +1,23 @@
-//! What the names of a history's operations say, looked up once for each name.
+//! Caches the classification of a history's operation names.
 
 use checker::history::Name;
 use checker::model::ModelKind;
 
-use super::nothing;
+use super::absent_values;
 use crate::judge::history::model::renamed;
 
-/// Names that are remembered. No history that is judged has more operations.
+/// The size of the cache. No valid history has more distinct names.
 const NAMES_MAX: usize = 16;
 
-/// What an operation does, by its name.
+/// The properties that an operation's name implies.
 #[derive(Clone, Copy, Debug)]
 pub struct Role {
     pub reads: bool,
     pub writes: bool,
     pub drains: bool,
-    /// Its answer says what it found.
-    pub finds: bool,
-    /// Some model takes no notice of its return value.
+    /// Its result is an observed value.
+    pub observes: bool,
+    /// Some model ignores its result.
     pub may_drop_result: bool,
 }
 
@@ -27,24 +27,23 @@ impl Role {
             reads: matches!(f, "read" | "get"),
             writes: matches!(f, "write" | "put"),
             drains: f == "drain",
-            finds: nothing::tells_what_it_found(f),
+            observes: absent_values::returns_observation(f),
             may_drop_result: matches!(f, "add" | "append" | "acquire" | "lock")
                 || f.starts_with("try"),
         }
     }
 }
 
-/// The names so far. Comparing texts for each event would cost as much as parsing it.
+/// The names seen so far. Classifying every event's name would cost as much as parsing the event.
 #[derive(Debug, Default)]
 pub struct Names {
     known: Vec<(Name, Role)>,
     model: Option<ModelKind>,
-    /// Whether the model may call one of them otherwise.
+    /// Whether any name may be an alias in the model.
     has_aliases: bool,
 }
 
 impl Names {
-    /// What an operation of this name does.
     pub fn role(&mut self, f: &Name) -> Role {
         match self.known.iter().find(|(known, _)| known == f) {
             Some((_, role)) => *role,
@@ -62,8 +61,7 @@ impl Names {
         role
     }
 
-    /// Says by which model the history is judged.
-    pub fn judged_by(&mut self, model: ModelKind) {
+    pub fn set_model(&mut self, model: ModelKind) {
         self.model = Some(model);
         self.look_for_aliases();
     }
@@ -74,7 +72,7 @@ impl Names {
             self.known.len() == NAMES_MAX || self.known.iter().any(|(known, _)| is_alias(known));
     }
 
-    /// What the model calls an operation, if that is another name.
+    /// The canonical name of `f`, if `f` is an alias.
     pub fn alias(&self, f: &Name) -> Option<Name> {
         if !self.has_aliases {
             return None;
@@ -88,11 +86,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_the_model_however_many_there_are() {
+    fn aliases_resolve_even_when_the_cache_is_full() {
         let mut names = Names::default();
         assert!(names.role(&"put".into()).writes);
         assert_eq!(names.alias(&"put".into()), None, "the model is not known");
-        names.judged_by(ModelKind::CasRegister);
+        names.set_model(ModelKind::CasRegister);
         assert_eq!(names.alias(&"put".into()), Some("write".into()));
         assert_eq!(names.alias(&"write".into()), None);
         for number in 0..2 * NAMES_MAX {

@@ -1,5 +1,5 @@
-//! Reads a client history: counts its operations, finds out the model, and judges on the way or holds
-//! what it reads.
+//! One pass over a history: counts its operations, infers its model, and streams or buffers its
+//! events.
 
 use std::sync::Arc;
 
@@ -10,58 +10,55 @@ use checker::stream::{StreamChecker, StreamError};
 use checker::value::Value;
 use results::history::{HistoryReader, is_transaction};
 
-use super::Question;
+use super::CheckRequest;
+use super::format_quirks::FormatQuirks;
 use super::names::Names;
-use super::oddities::Oddities;
 use crate::judge::JudgeError;
 use crate::judge::history::findings::Extent;
-use crate::judge::history::model::{Guess, Model};
-use crate::judge::history::performance::Stopwatch;
+use crate::judge::history::model::{Model, ModelInference};
+use crate::judge::history::performance::PerformanceMeter;
 use crate::judge::history::tally::{Counter, Origin, Tally};
 use crate::judge::watch::Watch;
 
-/// Events that are held until their names show the model. Mostly a few are enough.
+/// The most events that are held back to infer the model. A few usually suffice.
 const GUESS_EVENTS_MAX: usize = 1 << 16;
 
-/// Where events go.
+/// The destination of events.
 pub enum Sink<'a> {
-    /// Their names do not tell the model yet.
+    /// Held back until the model is inferred.
     Held(Vec<Event>),
-    /// Judged as they come. The box keeps the others small.
+    /// Boxed to keep the enum small.
     Stream(Box<StreamChecker<'a>>),
-    /// Held as a whole.
-    Whole(HistoryBuilder),
+    Buffer(HistoryBuilder),
 }
 
-/// One history while it is read.
-pub struct Reading<'a> {
-    pub question: &'a Question<'a>,
+/// The state of a pass.
+pub struct Pass<'a> {
+    pub request: &'a CheckRequest<'a>,
     pub budget: Budget<'a>,
-    pub guess: Guess,
+    pub guess: ModelInference,
     pub model: Option<Model>,
     pub sink: Sink<'a>,
-    pub oddities: Oddities,
+    pub quirks: FormatQuirks,
     pub names: Names,
-    /// Events that belong to no operation.
-    pub notes: u64,
+    /// The number of `info` events that complete no operation.
+    pub annotations: u64,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> Pass<'a> {
     fn take(&mut self, event: Event) -> Result<(), JudgeError> {
-        if !self.question.is_of_run {
+        if !self.request.is_of_run {
             let role = self.names.role(&event.f);
-            self.oddities.see(&event, role);
+            self.quirks.observe(&event, role);
         }
         if self.model.is_none() {
-            self.guess.see(&event);
+            self.guess.observe(&event);
             let guessed = match &self.sink {
-                Sink::Held(events) if events.len() == GUESS_EVENTS_MAX => {
-                    Some(self.guess.at_the_end())
-                }
+                Sink::Held(events) if events.len() == GUESS_EVENTS_MAX => Some(self.guess.finish()),
                 _ => self.guess.so_far(),
             };
             if let Some(guessed) = guessed {
-                let kind = guessed.map_err(|problem| self.question.refused(&problem))?;
+                let kind = guessed.map_err(|problem| self.request.refused(&problem))?;
                 self.model = Some(Model::Standard(kind));
             }
         }
@@ -71,18 +68,18 @@ impl<'a> Reading<'a> {
         self.push(event)
     }
 
-    /// The model is known: what was held is judged.
+    /// Starts the streaming checker once the model is known, and feeds it the held events.
     pub fn open_stream(&mut self, kind: ModelKind, next: Option<&Event>) -> Result<(), JudgeError> {
         let Sink::Held(held) = &mut self.sink else { return Ok(()) };
-        self.names.judged_by(kind);
+        self.names.set_model(kind);
         let held = std::mem::take(held);
         let first = held.first().or(next);
-        let (spec, own) = match &self.question.init {
-            Some(init) => init.resolve(kind, first.and_then(named).as_ref()),
+        let (spec, overrides) = match &self.request.init {
+            Some(init) => init.resolve(kind, first.and_then(key_of).as_ref()),
             None => (ModelSpec::natural(kind), Vec::new()),
         };
         let mut stream = StreamChecker::new(spec, self.budget);
-        own.into_iter().for_each(|(key, init)| stream.begins(key, init));
+        overrides.into_iter().for_each(|(key, init)| stream.begins(key, init));
         self.sink = Sink::Stream(Box::new(stream));
         held.into_iter().try_for_each(|event| self.push(event))
     }
@@ -103,122 +100,124 @@ impl<'a> Reading<'a> {
                     Err(error) => error,
                 }
             }
-            Sink::Whole(builder) => match builder.push(event) {
+            Sink::Buffer(builder) => match builder.push(event) {
                 Ok(()) => return Ok(()),
                 Err(error) => error.into(),
             },
         };
         match error {
-            // A client's note between its operations, or during one.
+            // An `info` that matches no invocation is a client's annotation.
             StreamError::History(
                 HistoryError::NotInvoked { .. } | HistoryError::OtherOperation { .. },
             ) if is_info => {
-                self.notes += 1;
+                self.annotations += 1;
                 Ok(())
             }
-            error => Err(self.question.refused(&error)),
+            error => Err(self.request.refused(&error)),
         }
     }
 
-    /// Whether the answer so far is worth nothing without the whole history.
-    fn needs_whole(&self) -> bool {
-        let answers_otherwise = match &self.sink {
+    /// Whether the history must be normalised before a verdict can be trusted.
+    fn needs_normalising(&self) -> bool {
+        let has_other_result = match &self.sink {
             Sink::Stream(stream) => stream.other_answer().is_some(),
-            Sink::Held(_) | Sink::Whole(_) => false,
+            Sink::Held(_) | Sink::Buffer(_) => false,
         };
         // The checker's `multi-register` ignores keys, so they are split beforehand.
         let has_stores =
-            self.oddities.has_key && self.model == Some(Model::Standard(ModelKind::MultiRegister));
-        !self.question.is_of_run && (answers_otherwise || has_stores || self.oddities.need_whole())
+            self.quirks.has_key && self.model == Some(Model::Standard(ModelKind::MultiRegister));
+        !self.request.is_of_run
+            && (has_other_result || has_stores || self.quirks.need_normalising())
     }
 }
 
-/// A key or register that an event names.
-fn named(event: &Event) -> Option<Value> {
+/// The key or first register of an event.
+fn key_of(event: &Event) -> Option<Value> {
     event.key.clone().or_else(|| match is_transaction(&event.value) {
         true => event.value.as_list()?.first()?.as_list()?.get(1).cloned(),
         false => None,
     })
 }
 
-/// What was read.
-pub struct Read<'a> {
-    pub reading: Reading<'a>,
+/// The result of a pass.
+pub struct PassResult<'a> {
+    pub reading: Pass<'a>,
     pub tally: Tally,
     pub extent: Extent,
-    /// It was left at something that only the whole explains.
-    pub needs_whole: bool,
+    /// The pass stopped because the history needs normalisation.
+    pub needs_normalising: bool,
 }
 
-/// Reads the file, or up to where it shows that only the whole explains it, unless `to_the_end`.
+/// Reads the history. Unless `to_the_end` is set, stops as soon as it turns out to need
+/// normalisation.
 pub fn read<'a>(
-    question: &'a Question<'a>,
+    request: &'a CheckRequest<'a>,
     watch: &Arc<Watch>,
     budget: Budget<'a>,
-    holds_whole: bool,
+    buffers: bool,
     to_the_end: bool,
-) -> Result<Read<'a>, JudgeError> {
-    let sink = match holds_whole {
-        true => Sink::Whole(HistoryBuilder::new()),
+) -> Result<PassResult<'a>, JudgeError> {
+    let sink = match buffers {
+        true => Sink::Buffer(HistoryBuilder::new()),
         false => Sink::Held(Vec::new()),
     };
-    let mut reading = Reading {
-        question,
+    let mut reading = Pass {
+        request,
         budget,
-        guess: Guess::default(),
-        model: question.model,
+        guess: ModelInference::default(),
+        model: request.model,
         sink,
-        oddities: Oddities::default(),
+        quirks: FormatQuirks::default(),
         names: Names::default(),
-        notes: 0,
+        annotations: 0,
     };
-    let mut counter = Counter::new(match question.is_of_run {
-        true => Origin::Run { faults: question.faults, is_settled: true },
+    let mut counter = Counter::new(match request.is_of_run {
+        true => Origin::Run { faults: request.faults, is_settled: true },
         false => Origin::File,
     });
     let mut line = 0;
-    let mut reader = match HistoryReader::open_source(question.source, &watch.for_reader()) {
+    let mut reader = match HistoryReader::open_source(request.source, &watch.for_reader()) {
         Err(results::Error::Stopped { .. }) => None,
         opened => Some(opened?),
     };
     let mut extent = Extent::UpTo { line };
-    let mut needs_whole = false;
+    let mut needs_normalising = false;
     while let Some(reader) = &mut reader {
-        let mut piece = match reader.next_piece() {
-            Ok(Some(piece)) => piece,
+        let mut batch = match reader.next_piece() {
+            Ok(Some(batch)) => batch,
             Ok(None) => {
                 counter.tally.torn_line = reader.torn().map(|torn| torn.line);
-                counter.tally.is_cut = reader.is_cut();
+                counter.tally.is_truncated = reader.is_cut();
                 counter.tally.lacks_causes =
                     !reader.is_in_line_order() && (reader.is_cut() || reader.torn().is_some());
                 counter.tally.lacks_invocations = reader.lacks_invocations();
-                counter.tally.passed_over = reader.invocations_not_judged();
+                counter.tally.skipped = reader.invocations_not_judged();
                 extent = Extent::Whole;
                 break;
             }
             Err(results::Error::Stopped { .. }) => break,
             Err(error) => return Err(error.into()),
         };
-        for timed in piece.drain(..) {
+        for timed in batch.drain(..) {
             counter.count(&timed.event, timed.time_ns);
             line = timed.event.line;
             if let Err(error) = reading.take(timed.event) {
-                // It may be one only because it was not judged as a whole.
-                needs_whole = !to_the_end && reading.needs_whole();
-                if needs_whole {
+                // The error may disappear after normalisation.
+                needs_normalising = !to_the_end && reading.needs_normalising();
+                if needs_normalising {
                     break;
                 }
                 return Err(error);
             }
         }
-        reader.give_back(piece);
-        needs_whole |= !to_the_end && reading.needs_whole();
+        reader.give_back(batch);
+        needs_normalising |= !to_the_end && reading.needs_normalising();
         extent = Extent::UpTo { line };
-        if needs_whole || watch.should_stop() {
+        if needs_normalising || watch.should_stop() {
             break;
         }
     }
-    counter.tally.performance = counter.stopwatch.and_then(Stopwatch::stop);
-    counter.tally.info -= reading.notes.min(counter.tally.info);
-    Ok(Read { reading, tally: counter.tally, extent, needs_whole })
+    counter.tally.performance = counter.meter.and_then(PerformanceMeter::stop);
+    counter.tally.info -= reading.annotations.min(counter.tally.info);
+    Ok(PassResult { reading, tally: counter.tally, extent, needs_normalising })
 }

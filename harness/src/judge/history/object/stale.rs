@@ -1,7 +1,7 @@
-//! Reads that may show an old state, of a system that promises only how old.
+//! Bounded staleness, reduced to linearizability.
 //!
-//! Such a read may take effect at any moment since the state that it may show. So its invocation counts as
-//! that much earlier, and the history is judged like any other.
+//! A read that may be stale by some bound can take effect up to that long before its invocation.
+//! Its invocation is therefore moved back by the bound, and the history is checked as usual.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use results::history::{HistoryReader, HistorySource};
 use crate::judge::JudgeError;
 use crate::judge::watch::Watch;
 
-/// Lets reads begin earlier.
+/// Moves the invocation of each successful read back by `within`.
 ///
 /// # Errors
 /// The history cannot be read a second time.
@@ -28,12 +28,12 @@ pub fn relax(
     while let Some(event) = reader.next().transpose()? {
         times.insert(event.line, reader.time_ns().unwrap_or(0));
     }
-    begin_earlier(operations, within, &|line| times.get(&line).copied().unwrap_or(0));
+    backdate_reads(operations, within, &|line| times.get(&line).copied().unwrap_or(0));
     Ok(())
 }
 
-/// `time_ns` tells the time of the event in a line.
-fn begin_earlier(operations: &mut [Operation], within: Duration, time_ns: &dyn Fn(u64) -> u64) {
+/// `time_ns` maps a line to the time of its event.
+fn backdate_reads(operations: &mut [Operation], within: Duration, time_ns: &dyn Fn(u64) -> u64) {
     let within = u64::try_from(within.as_nanos()).unwrap_or(u64::MAX);
     let points = |operation: &Operation| [Some(operation.invoked), operation.completed];
     let mut events: Vec<(u64, u64)> = operations
@@ -43,7 +43,7 @@ fn begin_earlier(operations: &mut [Operation], within: Duration, time_ns: &dyn F
         .map(|point| (point.position, time_ns(point.line)))
         .collect();
     events.sort_unstable();
-    // Where each event stands now: what was moved comes before what happened at that moment.
+    // The new event order. A moved invocation sorts before the event whose position it takes.
     let mut order: Vec<(u64, bool, usize, bool)> = Vec::new();
     for (at, operation) in operations.iter().enumerate() {
         let is_read = &*operation.f == "read" && matches!(operation.outcome, Outcome::Ok(_));
@@ -76,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// Operations one after the other, a second each: writes, and a read of this value.
+    /// A sequential history with one operation per second: `writes` writes, then a read of `read`.
     fn history(writes: i64, read: i64) -> Vec<Operation> {
         let operation = |at: i64| {
             let (f, value) = if at < writes { ("write", at) } else { ("read", read) };
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_read_may_be_as_old_as_promised_and_no_older() {
-        // Operation n begins at n and ends at n + 1/2.
+        // Operation n runs from second n to second n + 1/2.
         let time_ns = |line: u64| (line - 1) * 500_000_000;
         for (read, within_ms, is_valid) in [
             (4, 0, true),
@@ -109,7 +109,7 @@ mod tests {
             (9, 9_000, false),
         ] {
             let mut operations = history(5, read);
-            begin_earlier(&mut operations, Duration::from_millis(within_ms), &time_ns);
+            backdate_reads(&mut operations, Duration::from_millis(within_ms), &time_ns);
             let history = History::from_operations(operations);
             let spec = ModelSpec::natural(ModelKind::CasRegister);
             let verdict = checker::check(&history, &spec, &Budget::unlimited()).unwrap();

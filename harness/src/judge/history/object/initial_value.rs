@@ -1,9 +1,9 @@
-//! A history that began with something: a violation that goes away once that is said.
+//! Suggests `--init` if a violation is explained by a non-null initial value.
 //!
-//! Users who check a history of their own may not know that a register is taken to begin as null. If the
-//! first read of the accused key saw a value, and the whole history is valid for registers that
-//! began with it, the finding says so. It stays a finding: only the user knows how things
-//! began.
+//! Users may not know that registers are assumed to start as null. If the first read of the
+//! violating key returned an unwritten value, and the whole history is valid with that initial
+//! value, the finding says so. The verdict is unchanged, because only the user knows the true
+//! initial state.
 
 use std::sync::Arc;
 
@@ -13,29 +13,29 @@ use checker::value::Value;
 use checker::verdict::Verdict;
 use results::history::{HistoryReader, HistorySource};
 
-use super::{Judged, Question};
+use super::{CheckRequest, Judged};
 use crate::judge::history::findings::Extent;
 use crate::judge::history::init::Init;
 use crate::judge::history::model::Model;
 use crate::judge::history::object;
 use crate::judge::watch::Watch;
 
-/// What to say beside a violation, if the history is valid with another beginning.
-pub fn hint(question: &Question<'_>, judged: &Judged, watch: &Arc<Watch>) -> Option<String> {
+/// The hint to append to a violation, if the history is valid with another initial value.
+pub fn hint(request: &CheckRequest<'_>, judged: &Judged, watch: &Arc<Watch>) -> Option<String> {
     let Some(Verdict::Violation(found)) = &judged.verdict else { return None };
     let is_register = judged.model == Model::Standard(ModelKind::CasRegister);
-    // What is no file cannot be read twice.
-    if question.init.is_some() || !is_register || !question.source.is_lasting() {
+    // A pipe cannot be read twice.
+    if request.init.is_some() || !is_register || !request.source.is_lasting() {
         return None;
     }
-    let init = first_seen(question.source, found.key.as_ref(), watch)?;
-    let with = Question {
+    let init = first_observed(request.source, found.key.as_ref(), watch)?;
+    let retry = CheckRequest {
         model: Some(judged.model),
         init: Some(Init::Same(init.clone())),
         verify: false,
-        ..question.clone()
+        ..request.clone()
     };
-    let again = object::judge(&with, watch).ok()?;
+    let again = object::judge(&retry, watch).ok()?;
     let is_valid =
         matches!((again.verdict, again.extent), (Some(Verdict::Valid(_)), Extent::Whole));
     is_valid.then(|| {
@@ -46,9 +46,13 @@ pub fn hint(question: &Question<'_>, judged: &Judged, watch: &Arc<Watch>) -> Opt
     })
 }
 
-/// What the first operation on this key saw that saw anything, if no write or cas had begun to put it
-/// there.
-fn first_seen(source: &HistorySource, key: Option<&Value>, watch: &Arc<Watch>) -> Option<Value> {
+/// The first non-null value observed on `key`, unless a write or cas of it had been invoked by
+/// then.
+fn first_observed(
+    source: &HistorySource,
+    key: Option<&Value>,
+    watch: &Arc<Watch>,
+) -> Option<Value> {
     let mut reader = HistoryReader::open_source(source, &watch.for_reader()).ok()?;
     let mut written: Vec<Value> = Vec::new();
     while let Some(piece) = reader.next_piece().ok()? {
@@ -67,7 +71,7 @@ fn first_seen(source: &HistorySource, key: Option<&Value>, watch: &Arc<Watch>) -
                 ("read", EventKind::Ok) if event.value != Value::Null => {
                     return (!written.contains(&event.value)).then_some(event.value);
                 }
-                // It found the value that it expected.
+                // A successful cas observes its expected value.
                 ("cas", EventKind::Ok) => {
                     let expected = event.value.as_list()?.first()?.clone();
                     if expected != Value::Null {
@@ -88,7 +92,7 @@ mod tests {
     use super::*;
     use crate::judge::{HistoryRules, Options, history_file};
 
-    /// What the finding says of a history of these operations, one after the other.
+    /// The reason of the first check, for a sequential history of these operations.
     fn reason(operations: &[(&str, &str)]) -> String {
         let file = tempfile::Builder::new().suffix(".jsonl").tempfile().unwrap();
         let mut text = String::new();
@@ -109,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_register_that_began_with_a_value_is_told_from_a_broken_one() {
+    fn only_a_non_null_initial_value_gets_a_hint() {
         let began = reason(&[("read", "0"), ("write", "4"), ("read", "4")]);
         assert!(began.contains("--init '0'"), "{began}");
         let began = reason(&[("cas", "[0,1]"), ("read", "1")]);
@@ -119,8 +123,8 @@ mod tests {
             &[("write", "4"), ("read", "0")],
             &[("write", "4"), ("read", "4"), ("read", "null")],
         ] {
-            let told = reason(broken);
-            assert!(!told.is_empty() && !told.contains("--init"), "{broken:?}: {told}");
+            let reason = reason(broken);
+            assert!(!reason.is_empty() && !reason.contains("--init"), "{broken:?}: {reason}");
         }
     }
 }

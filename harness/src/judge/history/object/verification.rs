@@ -1,4 +1,4 @@
-//! The checker's answer, checked by the independent verifier.
+//! Rechecks the checker's verdict with the independent verifier.
 
 use checker::budget::Budget;
 use checker::history::History;
@@ -7,8 +7,8 @@ use checker::verdict::{Method, Unknown, Verdict};
 use checker::verify::{Opinion, verify_linearization, verify_violation};
 use results::{Check, CheckVerdict, HarnessFailure};
 
-/// Judges a history and has the answer checked by the independent verifier.
-pub fn twice(
+/// Returns the verdict, and the check `verified` or a harness failure if the verifier disagrees.
+pub fn check_and_verify(
     history: &History,
     spec: &ModelSpec,
     budget: &Budget<'_>,
@@ -39,11 +39,11 @@ pub fn twice(
             Ok((CheckVerdict::Skipped, "nothing was decided".to_owned()))
         }
     };
-    let second = opinion.map(|(verdict, reason)| Check::new("verified", verdict, reason)).map_err(
-        |mistrust| HarnessFailure {
+    let verified = opinion
+        .map(|(verdict, reason)| Check::new("verified", verdict, reason))
+        .map_err(|error| HarnessFailure {
             during: "verifying the checker's answer".to_owned(),
-            reason: mistrust.to_string(),
-        },
-    );
-    Ok((verdict, Some(second)))
+            reason: error.to_string(),
+        });
+    Ok((verdict, Some(verified)))
 }

@@ -1,4 +1,4 @@
-//! What a reader notices in a history that decides how it has to be judged.
+//! Detects conventions of other tools' histories that affect how they must be checked.
 
 use std::collections::HashMap;
 
@@ -8,21 +8,20 @@ use results::history::is_transaction;
 
 use super::names::Role;
 
-/// What was seen that only the whole history explains.
 #[derive(Debug, Default)]
-pub struct Oddities {
+pub struct FormatQuirks {
     pub has_key: bool,
-    pub has_none: bool,
+    pub has_keyless: bool,
     pub has_drain: bool,
-    /// A read was invoked with something.
-    pub has_given_read: bool,
-    /// Something was written that is no collection, and something that is.
+    /// A read was invoked with an argument.
+    pub has_read_argument: bool,
+    /// Whether any write stored a scalar, and whether any stored a collection.
     pub puts_scalar: bool,
     pub puts_collection: bool,
-    /// The line of the first read that answers a collection.
+    /// The line of the first read that returned a collection.
     pub collection_read: Option<u64>,
-    /// An answer may say in a word that nothing was there.
-    pub has_word_for_nothing: bool,
+    /// A result may be a sentinel for an absent value.
+    pub has_sentinel: bool,
     /// The first observation that an object model may ignore: the result of an update, such as a
     /// fencing token, or a dequeue that failed because the queue was empty.
     pub ignored: Option<Event>,
@@ -30,18 +29,18 @@ pub struct Oddities {
     arguments: HashMap<i64, Value>,
 }
 
-impl Oddities {
-    /// Looks at an event whose name says this.
-    pub fn see(&mut self, event: &Event, role: Role) {
+impl FormatQuirks {
+    pub fn observe(&mut self, event: &Event, role: Role) {
         if role.may_drop_result && self.ignored.is_none() {
-            self.see_update(event);
+            self.observe_update(event);
         }
         let is_collection = || event.value.items().is_some();
         match event.kind {
             EventKind::Invoke => {
-                *(if event.key.is_some() { &mut self.has_key } else { &mut self.has_none }) = true;
+                *(if event.key.is_some() { &mut self.has_key } else { &mut self.has_keyless }) =
+                    true;
                 self.has_drain |= role.drains;
-                self.has_given_read |=
+                self.has_read_argument |=
                     role.reads && event.value != Value::Null && !is_transaction(&event.value);
                 if role.writes {
                     let puts_collection = is_collection();
@@ -49,10 +48,10 @@ impl Oddities {
                     self.puts_scalar |= !puts_collection;
                 }
             }
-            // Most answers are numbers or nothing.
+            // Most results are integers or null, and need no further tests.
             EventKind::Ok if !matches!(event.value, Value::Int(_) | Value::Null) => {
-                if role.finds && !self.has_word_for_nothing {
-                    self.has_word_for_nothing = event.value.may_be_nothing();
+                if role.observes && !self.has_sentinel {
+                    self.has_sentinel = event.value.may_be_nothing();
                 }
                 if role.reads && self.collection_read.is_none() && is_collection() {
                     self.collection_read = Some(event.line);
@@ -67,7 +66,7 @@ impl Oddities {
         }
     }
 
-    fn see_update(&mut self, event: &Event) {
+    fn observe_update(&mut self, event: &Event) {
         if event.kind == EventKind::Invoke {
             self.arguments.insert(event.process, event.value.clone());
             return;
@@ -84,7 +83,7 @@ impl Oddities {
         }
     }
 
-    pub fn need_whole(&self) -> bool {
-        self.has_drain || self.has_given_read
+    pub fn need_normalising(&self) -> bool {
+        self.has_drain || self.has_read_argument
     }
 }

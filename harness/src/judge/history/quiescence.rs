@@ -1,6 +1,7 @@
-//! Reads that began long after the last change: they show what the system holds for good.
+//! Finds quiescent reads: those invoked long after the last update, which must see the converged
+//! state.
 //!
-//! In a run those are the last reads of what clients still lacked: each goes on until it has everything, or for 10 s.
+//! In a run they are the final reads, which a client repeats until it sees everything, or for 10 s.
 
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
@@ -11,12 +12,11 @@ use results::history::{HistoryReader, HistorySource};
 
 use crate::judge::watch::Watch;
 
-/// Copies that differ for longer than this after the last change are held to stay so. Maelstrom waits for 10 s
-/// before it reads them.
-const QUIET_NS: u64 = 5_000_000_000;
+/// Replicas must converge within this time after the last update. Maelstrom waits 10 s before its
+/// final reads.
+const QUIESCENCE_NS: u64 = 5_000_000_000;
 
-/// Operations that change nothing.
-const LOOKS: [&str; 9] = [
+const READ_ONLY: [&str; 9] = [
     "read",
     "poll",
     "watch",
@@ -28,25 +28,24 @@ const LOOKS: [&str; 9] = [
     "debug-topic-partitions",
 ];
 
-/// Such reads of one history, which is read a second time only if there is a question about them.
-pub struct Quiet<'a> {
+/// The quiescent reads of a history. They are computed lazily, because that takes another pass.
+pub struct QuiescentReads<'a> {
     source: &'a HistorySource,
     watch: &'a Arc<Watch>,
-    /// The lines where they begin.
+    /// The lines of their invocations.
     reads: OnceCell<HashSet<u64>>,
 }
 
-impl Quiet<'_> {
-    pub fn new<'a>(source: &'a HistorySource, watch: &'a Arc<Watch>) -> Quiet<'a> {
-        Quiet { source, watch, reads: OnceCell::new() }
+impl QuiescentReads<'_> {
+    pub fn new<'a>(source: &'a HistorySource, watch: &'a Arc<Watch>) -> QuiescentReads<'a> {
+        QuiescentReads { source, watch, reads: OnceCell::new() }
     }
 
-    /// Whether this read is one.
-    pub fn has(&self, read: &Operation) -> bool {
+    pub fn contains(&self, read: &Operation) -> bool {
         self.reads.get_or_init(|| self.find()).contains(&read.invoked.line)
     }
 
-    /// Whether the history ends with such reads, successful or not.
+    /// Whether the history ends with quiescent reads, successful or not.
     pub fn has_any(&self) -> bool {
         !self.reads.get_or_init(|| self.find()).is_empty()
     }
@@ -56,19 +55,19 @@ impl Quiet<'_> {
         let Some(mut reader) = reader.ok().filter(|_| self.source.is_lasting()) else {
             return HashSet::new();
         };
-        let mut changed = None;
+        let mut last_update_ns = None;
         let mut reads: HashMap<u64, u64> = HashMap::new();
         while let Some(Ok(event)) = reader.next() {
             let time = reader.time_ns();
-            if !LOOKS.contains(&&*event.f) {
-                changed = time;
+            if !READ_ONLY.contains(&&*event.f) {
+                last_update_ns = time;
                 reads.clear();
             } else if let (EventKind::Invoke, Some(time)) = (event.kind, time) {
                 reads.insert(event.line, time);
             }
         }
-        let Some(changed) = changed else { return HashSet::new() };
-        let is_quiet = |time: u64| time.saturating_sub(changed) >= QUIET_NS;
+        let Some(last_update_ns) = last_update_ns else { return HashSet::new() };
+        let is_quiet = |time: u64| time.saturating_sub(last_update_ns) >= QUIESCENCE_NS;
         reads.into_iter().filter_map(|(line, time)| is_quiet(time).then_some(line)).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Recognises a workload by an operation that no linearizable object has.
+//! Recognises a workload by an operation that no linearizability model has.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use crate::judge::watch::Watch;
 /// Events that are examined. Workloads mix their operations from the start.
 const EVENTS_MAX: usize = 4_096;
 
-/// The checker for the workload that the history shows, if it shows one.
-pub fn question(source: &HistorySource, watch: &Arc<Watch>) -> Option<Question> {
+/// The workload-specific checker for a history, if it needs one.
+pub fn detect(source: &HistorySource, watch: &Arc<Watch>) -> Option<Question> {
     if !source.is_lasting() || source.is_sorted_by_time(&watch.for_reader()) {
         return None;
     }
     let reader = HistoryReader::open_source(source, &watch.for_reader()).ok()?;
-    reader.map_while(Result::ok).take(EVENTS_MAX).find_map(|event| shown_by(&event))?
+    reader.map_while(Result::ok).take(EVENTS_MAX).find_map(|event| classify(&event))?
 }
 
 /// Whether every operation of the history belongs to the checker's workload.
@@ -27,7 +27,7 @@ pub fn fits(question: Question, source: &HistorySource, watch: &Arc<Watch>) -> b
 }
 
 /// `Some(None)`: an operation of an object or a transaction. `None`: the event does not decide.
-fn shown_by(event: &Event) -> Option<Option<Question>> {
+fn classify(event: &Event) -> Option<Option<Question>> {
     let first_step = || event.value.as_list()?.first()?.as_list()?.first()?.as_name();
     Some(Some(match &*event.f {
         "echo" => Question::Echo,

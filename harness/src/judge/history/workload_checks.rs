@@ -1,4 +1,4 @@
-//! Questions to a history that no object answers, as checks of a verdict.
+//! Runs a workload-specific checker, and converts its result to a check.
 
 use std::sync::Arc;
 
@@ -7,14 +7,14 @@ use checker::questions::{Answer, Asking, Opening, Question};
 use results::history::{HistoryReader, HistorySource};
 use results::{Check, CheckVerdict, evidence};
 
-use super::events::{self, Take};
+use super::events::{self, EventSink};
 use super::findings::{self, Extent};
-use super::quiet::Quiet;
+use super::quiescence::QuiescentReads;
 use super::tally::Origin;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
 
-impl Take for Asking {
+impl EventSink for Asking {
     type Error = HistoryError;
 
     fn event(&mut self, event: Event) -> Result<(), HistoryError> {
@@ -22,10 +22,10 @@ impl Take for Asking {
     }
 }
 
-/// Reads a history and answers a question.
+/// Reads a history and runs the checker on it.
 ///
 /// # Errors
-/// A line that is no event, or events that contradict each other; with file and line.
+/// A line is malformed, or the history is ill-formed.
 pub fn judge(
     source: &HistorySource,
     question: Question,
@@ -42,13 +42,13 @@ pub fn judge(
     let reader = HistoryReader::open_source(source, &watch.for_reader());
     let (tally, extent) = events::each(source, reader, origin, watch, &mut asking)?;
     let check = |verdict, reason| Check::new(question.name(), verdict, reason);
-    let is_cut = extent != Extent::Whole || tally.is_cut || tally.torn_line.is_some();
+    let is_cut = extent != Extent::Whole || tally.is_truncated || tally.torn_line.is_some();
     let is_settled = !matches!(origin, Origin::Run { is_settled: false, .. });
-    let quiet = Quiet::new(source, watch);
+    let quiescent_reads = QuiescentReads::new(source, watch);
     let has_settled = |read: &Operation| match origin {
         _ if is_cut => false,
         Origin::Run { is_settled: false, .. } => false,
-        _ => quiet.has(read),
+        _ => quiescent_reads.contains(read),
     };
     let conclusion = asking.conclude(&has_settled);
     let check = match (conclusion.answer, extent) {
@@ -63,10 +63,8 @@ pub fn judge(
             let evidence = evidence::of_operations(sentences, &lines);
             check(CheckVerdict::Violation, why).with_evidence(evidence)
         }
-        _ if tally.invoked == 0 && tally.passed_over > 0 => {
-            findings::of_other_processes(tally.passed_over)
-        }
-        // What is missing may be what would answer it.
+        _ if tally.invoked == 0 && tally.skipped > 0 => findings::of_other_processes(tally.skipped),
+        // The unread rest could change the result.
         (_, Extent::UpTo { line }) => {
             let ended = watch.ended().unwrap_or(Ended::Time);
             ended.explain(check(CheckVerdict::Unknown, format!("after line {line}")))
@@ -93,7 +91,7 @@ pub(super) fn opening(question: Question, init: &Init) -> Result<Opening, String
     }
     match init {
         Init::Unknown => Ok(Opening::UNKNOWN),
-        Init::Same(value) | Init::Object { whole: value, .. } => {
+        Init::Same(value) | Init::Object { as_value: value, .. } => {
             Opening::of(value).ok_or_else(|| {
                 format!("--init {value} is neither a balance nor a map from accounts to balances")
             })

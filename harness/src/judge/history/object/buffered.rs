@@ -1,9 +1,9 @@
-//! Histories that have to be seen as a whole before they can be judged.
+//! Normalises a buffered history to the conventions of the checker's models, and checks it.
 //!
-//! Most are judged while they are read. A few say at the end of an operation what it was: servers
-//! choose or extend the values that they are given, a drain tells how many values it took, and what a
-//! store held at first shows in the first answers. Here all operations are at hand with their outcomes,
-//! and are put as the checker's models know them.
+//! In some histories only the completion reveals what an operation did: the server chose or
+//! extended the written value, a drain returned several values, or the first results reveal the
+//! initial state. Such histories cannot be streamed. If a history allows several interpretations, a
+//! violation is reported only if none of those tried is valid.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -17,116 +17,116 @@ use checker::verdict::{KEYS_NAMED_MAX, Stats, Unknown, Verdict, Violation};
 use crate::judge::history::init::Init;
 use crate::judge::history::model::Model;
 
-/// What the operations are judged by.
+/// The settings for checking buffered operations.
 pub struct Rules<'a> {
     pub model: Model,
     pub init: Option<&'a Init>,
     pub budget: Budget<'a>,
 }
 
-/// What came of it.
-pub struct Outcomes {
+pub struct Checked {
     pub verdict: Verdict,
-    /// The operations as they were judged.
+    /// The normalised operations.
     pub operations: Vec<Operation>,
-    /// What must be known beside the verdict.
+    /// A remark to append to the check's reason.
     pub note: Option<String>,
-    /// The servers added versions or the like to the values, and these were not compared.
+    /// The servers added metadata, such as versions, to the values, and it was not compared.
     pub drops_versions: bool,
 }
 
-/// Puts the operations as the model knows them, and judges them.
+/// Normalises the operations and checks them.
 ///
 /// # Errors
-/// What the history contradicts itself in, or the model does not know; with the line.
-pub fn judge(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Outcomes, String> {
+/// The history is ambiguous or ill-formed, or the model lacks one of its operations.
+pub fn judge(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, String> {
     let has_versions = has_versions(&operations);
-    let mut outcomes = by_replies(reads_given_nothing(operations)?, rules)?;
-    outcomes.drops_versions |= has_versions;
-    Ok(outcomes)
+    let mut checked = check_by_results(clear_read_arguments(operations)?, rules)?;
+    checked.drops_versions |= has_versions;
+    Ok(checked)
 }
 
-fn by_replies(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Outcomes, String> {
-    let operations = refused(operations);
-    let operations = without_drains(operations)?;
+fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, String> {
+    let operations = interpret_false(operations);
+    let operations = expand_drains(operations)?;
     if rules.model == Model::Standard(ModelKind::Log) {
-        return by_indexes(operations, rules);
+        return check_log(operations, rules);
     }
-    let answers: Vec<&Operation> =
-        operations.iter().filter(|operation| says_otherwise(operation)).collect();
-    let Some(first) = answers.first() else {
-        return rules.outcomes(operations, None);
+    let differing: Vec<&Operation> =
+        operations.iter().filter(|operation| result_differs(operation)).collect();
+    let Some(first) = differing.first() else {
+        return rules.check(operations, None);
     };
     let line = first.completed.unwrap_or(first.invoked).line;
-    if let Some(nonsense) = answers.iter().find(|it| &*it.f == "cas" && pair(&it.outcome).is_none())
+    if let Some(invalid) =
+        differing.iter().find(|it| &*it.f == "cas" && pair(&it.outcome).is_none())
     {
         return Err(format!(
-            "{nonsense}: a cas must return nothing, a success flag, or its old and new values"
+            "{invalid}: a cas must return nothing, a success flag, or its old and new values"
         ));
     }
-    let is_chosen = answers.iter().all(|operation| operation.input == Value::Null);
-    let part = extended_part(&answers);
+    let is_chosen = differing.iter().all(|operation| operation.input == Value::Null);
+    let part = argument_position(&differing);
     if !is_chosen && part.is_none() {
-        // Either the answers tell what was written, or they tell something else.
-        let by_answers = rules.outcomes(answered(&operations, None), None)?;
-        if !matches!(by_answers.verdict, Verdict::Violation(_)) {
-            return Ok(by_answers);
+        // The results are either the stored values or unrelated data, so both readings are tried.
+        let by_results = rules.check(with_results_as_arguments(&operations, None), None)?;
+        if !matches!(by_results.verdict, Verdict::Violation(_)) {
+            return Ok(by_results);
         }
-        let by_inputs = rules.outcomes(operations.clone(), None)?;
+        let by_inputs = rules.check(operations.clone(), None)?;
         return match by_inputs.verdict {
-            Verdict::Violation(_) => Ok(by_answers),
+            Verdict::Violation(_) => Ok(by_results),
             _ => Err(format!(
                 "line {line}: {} was invoked with {} and returns {}; the history is a violation \
                  if it stored the result, and valid if it stored the argument: omit results \
                  that are not values, such as revisions",
                 first.f,
                 first.input,
-                answer(first).unwrap_or(&Value::Null),
+                result(first).unwrap_or(&Value::Null),
             )),
         };
     }
     let has_cas = operations.iter().any(|operation| &*operation.f == "cas");
     match part {
-        // The expected value of a cas does not have what the server adds.
+        // The expected value of a cas lacks the server's metadata.
         Some(part) if has_cas => {
-            let outcomes = rules.outcomes(only_part(&operations, part), None)?;
-            Ok(Outcomes { drops_versions: true, ..outcomes })
+            let checked = rules.check(project_reads(&operations, part), None)?;
+            Ok(Checked { drops_versions: true, ..checked })
         }
         _ => {
-            let by_answers = rules.outcomes(answered(&operations, part), None)?;
-            if !matches!(by_answers.verdict, Verdict::Violation(_)) || part.is_none() {
-                return Ok(by_answers);
+            let by_results = rules.check(with_results_as_arguments(&operations, part), None)?;
+            if !matches!(by_results.verdict, Verdict::Violation(_)) || part.is_none() {
+                return Ok(by_results);
             }
-            // Reads may answer without what was added.
-            let by_inputs = rules.outcomes(operations, None)?;
+            // Reads may return the value without the metadata.
+            let by_inputs = rules.check(operations, None)?;
             let is_bare = !matches!(by_inputs.verdict, Verdict::Violation(_));
-            Ok(if is_bare { Outcomes { drops_versions: true, ..by_inputs } } else { by_answers })
+            Ok(if is_bare { Checked { drops_versions: true, ..by_inputs } } else { by_results })
         }
     }
 }
 
-fn answer(operation: &Operation) -> Option<&Value> {
+fn result(operation: &Operation) -> Option<&Value> {
     match &operation.outcome {
-        Outcome::Ok(answer) => Some(answer),
+        Outcome::Ok(result) => Some(result),
         _ => None,
     }
 }
 
 fn pair(outcome: &Outcome) -> Option<[Value; 2]> {
-    let Outcome::Ok(answer) = outcome else { return None };
-    match answer.as_list() {
+    let Outcome::Ok(result) = outcome else { return None };
+    match result.as_list() {
         Some([expected, new]) => Some([expected.clone(), new.clone()]),
         _ => None,
     }
 }
 
-/// Whether an operation answers with another value than it was given. Some `cas` answer one of their
-/// two values, which says nothing new.
-fn says_otherwise(operation: &Operation) -> bool {
+/// Whether an update's result differs from its argument. A cas that echoes its old or new value
+/// does not count.
+fn result_differs(operation: &Operation) -> bool {
     operation.answers_otherwise(&operation.outcome)
         && !(&*operation.f == "cas"
-            && answer(operation).is_some_and(|answer| {
-                operation.input.as_list().is_some_and(|pair| pair.contains(answer))
+            && result(operation).is_some_and(|result| {
+                operation.input.as_list().is_some_and(|pair| pair.contains(result))
             }))
 }
 
@@ -134,9 +134,9 @@ fn observes(operation: &Operation) -> bool {
     matches!(&*operation.f, "read" | "get" | "contains")
 }
 
-/// Why operations without a key, beside others that have one, leave it open whether a violation is
-/// one: they may have been on its key.
-fn unkeyed_doubt(operations: &[Operation], found: &Violation) -> Option<String> {
+/// An error if the history mixes keyed and keyless operations, and a keyless one may belong to the
+/// violating key.
+fn keyless_ambiguity(operations: &[Operation], found: &Violation) -> Option<String> {
     if operations.iter().all(|operation| operation.key.is_none()) {
         return None;
     }
@@ -152,21 +152,22 @@ fn unkeyed_doubt(operations: &[Operation], found: &Violation) -> Option<String> 
 }
 
 /// Whether a read's argument is a placeholder for a version and a value.
-fn is_room(value: &Value) -> bool {
+fn is_version_placeholder(value: &Value) -> bool {
     matches!(value.as_list(), Some([Value::Null, Value::Null]))
 }
 
 fn has_versions(operations: &[Operation]) -> bool {
-    operations.iter().any(|it| observes(it) && is_room(&it.input))
+    operations.iter().any(|it| observes(it) && is_version_placeholder(&it.input))
 }
 
-/// A read is given nothing. Some histories repeat its answer, and those of registers with versions
-/// leave room for both.
-fn reads_given_nothing(mut operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
+/// Clears the arguments of reads, where some histories repeat the result or, for versioned
+/// registers, put `[nil nil]`. In the latter case the versions are dropped from all values.
+fn clear_read_arguments(mut operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
     let has_versions = has_versions(&operations);
     for operation in operations.iter_mut().filter(|it| matches!(&*it.f, "read" | "get")) {
-        let is_repeated = answer(operation).is_none_or(|answer| *answer == operation.input);
-        if operation.input == Value::Null || is_repeated || is_room(&operation.input) {
+        let is_repeated = result(operation).is_none_or(|result| *result == operation.input);
+        if operation.input == Value::Null || is_repeated || is_version_placeholder(&operation.input)
+        {
             operation.input = Value::Null;
             continue;
         }
@@ -177,25 +178,25 @@ fn reads_given_nothing(mut operations: Vec<Operation>) -> Result<Vec<Operation>,
         ));
     }
     if has_versions {
-        // Versions are the server's; what was written stands behind them.
+        // Values are `[version value]`, and the server assigns the version.
         for operation in operations.iter_mut().filter(|operation| !observes(operation)) {
             if let Some([Value::Null, value]) = operation.input.as_list() {
                 operation.input = value.clone();
             }
-            if let Outcome::Ok(answer) = &mut operation.outcome {
-                *answer = Value::Null;
+            if let Outcome::Ok(result) = &mut operation.outcome {
+                *result = Value::Null;
             }
         }
-        operations = only_part(&operations, 1);
+        operations = project_reads(&operations, 1);
     }
     Ok(operations)
 }
 
-/// A `cas` that answers false found another value. Of anything else that puts a value, false does not
-/// say that it did, unless truth values are what it puts.
-fn refused(mut operations: Vec<Operation>) -> Vec<Operation> {
+/// Interprets the result `false`. For a cas it is a failed comparison. A write or enqueue becomes
+/// indeterminate, unless its argument is a boolean or null.
+fn interpret_false(mut operations: Vec<Operation>) -> Vec<Operation> {
     for operation in &mut operations {
-        if answer(operation) != Some(&Value::Bool(false)) {
+        if result(operation) != Some(&Value::Bool(false)) {
             continue;
         }
         match &*operation.f {
@@ -211,11 +212,11 @@ fn refused(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations
 }
 
-/// Judges a log by the indexes that its appends answer. Some histories repeat there what was appended,
-/// as Jepsen's clients do, and some servers count from 1: neither is a violation.
-fn by_indexes(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Outcomes, String> {
-    let found = rules.outcomes(operations.clone(), None)?;
-    let index = |operation: &Operation| match answer(operation) {
+/// Checks a log by the indexes that its appends return. Jepsen's clients echo the appended value
+/// instead, and some servers count from 1. Neither convention is a violation.
+fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, String> {
+    let found = rules.check(operations.clone(), None)?;
+    let index = |operation: &Operation| match result(operation) {
         Some(Value::Int(index)) if &*operation.f == "append" => Some(*index),
         _ => None,
     };
@@ -230,7 +231,8 @@ fn by_indexes(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Outcomes,
     for append in operations.iter().filter(|operation| &*operation.f == "append") {
         begun.entry(&append.key).or_default().push(append.invoked);
     }
-    // No append is at an index from 0 that is as large as the number of those that had begun.
+    // A 0-based index is less than the number of appends invoked before its append completed. A
+    // larger one proves another convention.
     let is_certain = indexed.len() > 1
         && indexed.iter().any(|(append, index)| {
             let before = |at: &Point| append.completed.is_some_and(|done| *at < done);
@@ -244,11 +246,11 @@ fn by_indexes(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Outcomes,
     let mut others = operations.clone();
     for operation in &mut others {
         if let Some(index) = index(operation) {
-            let answer = if are_repeated { Value::Null } else { Value::Int(index - 1) };
-            operation.outcome = Outcome::Ok(answer);
+            let result = if are_repeated { Value::Null } else { Value::Int(index - 1) };
+            operation.outcome = Outcome::Ok(result);
         }
     }
-    let otherwise = rules.outcomes(others, Some(note.to_owned()))?;
+    let otherwise = rules.check(others, Some(note.to_owned()))?;
     match otherwise.verdict {
         Verdict::Violation(_) => Ok(found),
         _ if is_certain => Ok(otherwise),
@@ -259,12 +261,12 @@ fn by_indexes(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Outcomes,
     }
 }
 
-/// Where in the answers the values stand that were written, if that is so of all of them.
-fn extended_part(answers: &[&Operation]) -> Option<usize> {
+/// The position at which every write's result contains its argument, if there is one.
+fn argument_position(differing: &[&Operation]) -> Option<usize> {
     fn parts<'a>(operation: &'a &Operation) -> Option<&'a [Value]> {
-        answer(operation)?.as_list()
+        result(operation)?.as_list()
     }
-    let writes = || answers.iter().filter(|operation| &*operation.f != "cas");
+    let writes = || differing.iter().filter(|operation| &*operation.f != "cas");
     let length = parts(writes().next()?)?.len();
     (0..length).find(|&part| {
         writes().all(|operation| {
@@ -273,17 +275,17 @@ fn extended_part(answers: &[&Operation]) -> Option<usize> {
     })
 }
 
-/// The operations with the values that were answered. One of unknown outcome may have brought a value
-/// that was seen and that nothing else explains: the earliest that fits is taken, as it may have taken
-/// effect at any later time.
-fn answered(operations: &[Operation], part: Option<usize>) -> Vec<Operation> {
+/// Replaces the arguments of updates by their results. An indeterminate write has no result, so it
+/// is assigned an observed value that no other write explains. The earliest matching write is
+/// chosen, because it may take effect at any later time.
+fn with_results_as_arguments(operations: &[Operation], part: Option<usize>) -> Vec<Operation> {
     let mut operations = operations.to_vec();
     let mut written: HashSet<(Option<Value>, Value)> = HashSet::new();
     for operation in operations.iter_mut().filter(|operation| !observes(operation)) {
-        if says_otherwise(operation)
-            && let Outcome::Ok(answer) = &operation.outcome
+        if result_differs(operation)
+            && let Outcome::Ok(result) = &operation.outcome
         {
-            operation.input = answer.clone();
+            operation.input = result.clone();
         }
         if matches!(operation.outcome, Outcome::Ok(_)) {
             written.insert((operation.key.clone(), operation.input.clone()));
@@ -304,7 +306,7 @@ fn answered(operations: &[Operation], part: Option<usize>) -> Vec<Operation> {
     let mut seen: Vec<(Point, Option<Value>, Value)> = operations
         .iter()
         .filter(|operation| matches!(&*operation.f, "read" | "get" | "dequeue"))
-        .filter_map(|it| Some((it.completed?, it.key.clone(), answer(it)?.clone())))
+        .filter_map(|it| Some((it.completed?, it.key.clone(), result(it)?.clone())))
         .filter(|(_, _, value)| *value != Value::Null)
         .collect();
     seen.sort_unstable();
@@ -321,37 +323,37 @@ fn answered(operations: &[Operation], part: Option<usize>) -> Vec<Operation> {
             written.insert((key, value));
         }
     }
-    // A value that no operation saw is some value of the server's.
+    // The remaining indeterminate writes get unique values that nothing observes.
     for place in open.into_values().flatten() {
         operations[place].input = Value::Other(format!("(chosen by the server, {place})").into());
     }
     operations
 }
 
-/// The operations with one part of each value.
-fn only_part(operations: &[Operation], part: usize) -> Vec<Operation> {
+/// Reduces each result of a read to its element at `part`.
+fn project_reads(operations: &[Operation], part: usize) -> Vec<Operation> {
     let take = |value: &Value| value.as_list().and_then(|it| it.get(part)).unwrap_or(value).clone();
     let mut operations = operations.to_vec();
     for operation in &mut operations {
-        if let (true, Outcome::Ok(answer)) = (observes(operation), &operation.outcome) {
-            operation.outcome = Outcome::Ok(take(answer));
+        if let (true, Outcome::Ok(result)) = (observes(operation), &operation.outcome) {
+            operation.outcome = Outcome::Ok(take(result));
         }
     }
     operations
 }
 
-/// Dequeues of unknown outcome that a drain of unknown outcome may stand for, at most.
-const UNSEEN_MAX: usize = 10_000;
+/// The most indeterminate dequeues into which an indeterminate drain is expanded.
+const DRAIN_DEQUEUES_MAX: usize = 10_000;
 
-/// A drain as the dequeues that it is: one for each value, and one that finds nothing. While other
-/// operations run, nothing tells when each took effect.
-fn without_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
+/// Expands each drain into one dequeue per value, and a final empty one. They are sequential if the
+/// drain overlaps no other operation, and concurrent otherwise.
+fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
     if !operations.iter().any(|operation| &*operation.f == "drain") {
         return Ok(operations);
     }
-    // Where events stand among those of the drains.
+    // Each event is ordered by its original position, then by its index within a drain.
     let mut timed: Vec<([(u64, usize); 2], Operation)> = Vec::new();
-    let came = |key: &Option<Value>| {
+    let enqueued = |key: &Option<Value>| {
         let on_key = operations.iter().filter(|operation| operation.key == *key);
         on_key.filter(|it| &*it.f == "enqueue" && !matches!(it.outcome, Outcome::Failed(_))).count()
     };
@@ -389,8 +391,8 @@ fn without_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> 
                 }
             }
             Outcome::Ok(_) | Outcome::Unknown => {
-                let unseen = came(&operation.key);
-                if unseen > UNSEEN_MAX {
+                let unseen = enqueued(&operation.key);
+                if unseen > DRAIN_DEQUEUES_MAX {
                     return Err(format!(
                         "{operation}: the dequeued value is unknown, with {unseen} candidates"
                     ));
@@ -401,7 +403,7 @@ fn without_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> 
             }
         }
     }
-    // Positions without gaps, in the same order.
+    // Renumbers the positions consecutively.
     let mut places: Vec<((u64, usize), usize, usize)> = Vec::new();
     for (at, (both, operation)) in timed.iter().enumerate() {
         places.push((both[0], at, 0));
@@ -425,27 +427,23 @@ fn without_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> 
 }
 
 impl Rules<'_> {
-    fn outcomes(
-        &self,
-        operations: Vec<Operation>,
-        note: Option<String>,
-    ) -> Result<Outcomes, String> {
+    fn check(&self, operations: Vec<Operation>, note: Option<String>) -> Result<Checked, String> {
         let history = History::from_operations(operations.clone());
         let verdict = self.judge_history(&history)?;
         if let Verdict::Violation(found) = &verdict
-            && let Some(doubt) = unkeyed_doubt(&operations, found)
+            && let Some(ambiguity) = keyless_ambiguity(&operations, found)
         {
-            return Err(doubt);
+            return Err(ambiguity);
         }
-        Ok(Outcomes { verdict, operations, note, drops_versions: false })
+        Ok(Checked { verdict, operations, note, drops_versions: false })
     }
 
-    /// Judges operations as they are.
+    /// Checks operations without normalising them.
     ///
     /// # Errors
-    /// What the model does not know.
+    /// The model lacks an operation, or does not support the initial state.
     pub fn judge_history(&self, history: &History) -> Result<Verdict, String> {
-        let named = named(history.operations());
+        let sample_key = sample_key(history.operations());
         let kind = match self.model {
             Model::Standard(kind) => kind,
             Model::UnorderedQueue => {
@@ -459,11 +457,12 @@ impl Rules<'_> {
             }
         };
         let natural = (ModelSpec::natural(kind), Vec::new());
-        let (spec, own) = self.init.map_or(natural, |init| init.resolve(kind, named.as_ref()));
+        let (spec, overrides) =
+            self.init.map_or(natural, |init| init.resolve(kind, sample_key.as_ref()));
         let is_unknown = self.init == Some(&Init::Unknown);
         let has_stores = kind == ModelKind::MultiRegister
             && history.operations().iter().any(|operation| operation.key.is_some());
-        if own.is_empty() && !is_unknown && !has_stores {
+        if overrides.is_empty() && !is_unknown && !has_stores {
             return checker::check(history, &spec, &self.budget).map_err(|error| error.to_string());
         }
         let mut keys: BTreeMap<&Option<Value>, Vec<Operation>> = BTreeMap::new();
@@ -477,8 +476,8 @@ impl Rules<'_> {
                     possible_inits(&operations, kind).ok_or_else(|| no_unknown_init(self.model))?
                 }
                 (false, Some(key)) => {
-                    let own = own.iter().find(|(known, _)| known == key);
-                    vec![own.map(|(_, init)| init.clone()).or(spec.init.clone())]
+                    let overrides = overrides.iter().find(|(known, _)| known == key);
+                    vec![overrides.map(|(_, init)| init.clone()).or(spec.init.clone())]
                 }
                 (false, None) => vec![spec.init.clone()],
             };
@@ -507,7 +506,7 @@ impl Rules<'_> {
                 found.why = format!("whatever was there at first: {}", found.why);
             }
             all = match (all, best) {
-                (Some(one), Some(two)) => Some(joined(one, two)),
+                (Some(one), Some(two)) => Some(combine(one, two)),
                 (one, two) => one.or(two),
             };
         }
@@ -517,8 +516,8 @@ impl Rules<'_> {
     }
 }
 
-/// A key or register of the history.
-pub fn named(operations: &[Operation]) -> Option<Value> {
+/// Any key or register of the history.
+pub fn sample_key(operations: &[Operation]) -> Option<Value> {
     let register = || {
         let steps = operations.iter().find(|operation| &*operation.f == "txn")?.input.as_list()?;
         steps.first()?.as_list()?.get(1).cloned()
@@ -534,12 +533,13 @@ fn no_unknown_init(model: Model) -> String {
     )
 }
 
-/// What an object may have held at first, as its first answers tell; `None` where they do not.
+/// The candidate initial states; `None` if the model's results cannot reveal them.
 ///
-/// The first operation to end that tells a register's value saw the first one, or what another put
-/// there that had begun by then. So an operation that saw the first value had begun by then as well.
+/// Consider the first completion that determines a register's value. An operation invoked after it
+/// can observe the initial value only if an earlier-invoked operation observed it too. So the
+/// candidates are the values observed by the operations invoked before that completion.
 fn possible_inits(operations: &[Operation], kind: ModelKind) -> Option<Vec<Option<Value>>> {
-    let told = |operation: &Operation| match (&*operation.f, &operation.outcome) {
+    let revealed = |operation: &Operation| match (&*operation.f, &operation.outcome) {
         ("read", Outcome::Ok(seen)) => Some(Some(seen.clone())),
         ("cas", Outcome::Ok(_)) => Some(operation.input.as_list()?.first().cloned()),
         ("cas", Outcome::Failed(Some(Failure::KeyDoesNotExist))) => Some(Some(Value::Null)),
@@ -549,16 +549,16 @@ fn possible_inits(operations: &[Operation], kind: ModelKind) -> Option<Vec<Optio
     match kind {
         ModelKind::Mutex => Some(vec![Some(false.into()), Some(true.into())]),
         ModelKind::CasRegister => {
-            let tellers = || operations.iter().filter_map(|it| Some((it, told(it)?)));
-            let first_end = tellers().filter_map(|(operation, _)| operation.completed).min();
+            let revealing = || operations.iter().filter_map(|it| Some((it, revealed(it)?)));
+            let first_end = revealing().filter_map(|(operation, _)| operation.completed).min();
             let is_early =
                 |operation: &Operation| first_end.is_some_and(|end| operation.invoked < end);
-            let mut inits: Vec<Option<Value>> = tellers()
+            let mut inits: Vec<Option<Value>> = revealing()
                 .filter(|(operation, value)| value.is_some() && is_early(operation))
                 .map(|(_, value)| value)
                 .collect();
             inits.dedup();
-            // Some value that no operation is about.
+            // The initial value may also be one that no operation observes.
             inits.push(Some(Value::Other("(unknown)".into())));
             Some(inits)
         }
@@ -566,8 +566,8 @@ fn possible_inits(operations: &[Operation], kind: ModelKind) -> Option<Vec<Optio
     }
 }
 
-/// The verdict on two keys together.
-fn joined(one: Verdict, two: Verdict) -> Verdict {
+/// Combines the verdicts on two keys.
+fn combine(one: Verdict, two: Verdict) -> Verdict {
     let add = |mut stats: Stats, other: &Stats| {
         stats.operations += other.operations;
         stats.keys += other.keys;

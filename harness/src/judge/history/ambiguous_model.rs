@@ -1,0 +1,40 @@
+//! Several models may fit the same operations: `add` and `read` belong to a linearizable counter as well
+//! as to a CRDT. If no model was named and they disagree, the verdict is `unknown`.
+
+use checker::model::ModelKind;
+use checker::questions::Question;
+use results::{Check, CheckVerdict};
+
+use super::model::Model;
+use crate::judge::{CheckerChoice, HistoryJudged};
+
+/// The weaker models with the same operations, strongest first.
+pub fn weaker(model: CheckerChoice) -> &'static [CheckerChoice] {
+    match model {
+        CheckerChoice::Object(Model::Standard(ModelKind::Counter)) => {
+            &[CheckerChoice::Workload(Question::PnCounter)]
+        }
+        CheckerChoice::Object(Model::Standard(ModelKind::Set)) => {
+            &[CheckerChoice::Workload(Question::GSet), CheckerChoice::Workload(Question::SetFull)]
+        }
+        CheckerChoice::Object(Model::Standard(ModelKind::Queue)) => &[
+            CheckerChoice::Object(Model::UnorderedQueue),
+            CheckerChoice::Workload(Question::TotalQueue),
+        ],
+        CheckerChoice::Workload(Question::Bank) => &[CheckerChoice::Workload(Question::Ledger)],
+        _ => &[],
+    }
+}
+
+/// Downgrades a violation under the flags `strict` to `unknown`, because the flags `lenient` give
+/// none.
+pub fn disagree(mut judged: HistoryJudged, strict: &str, lenient: &str) -> HistoryJudged {
+    let found = &judged.checks[0];
+    let reason = format!(
+        "several models fit and disagree; name the one that the system promises. No violation was found \
+         for {lenient}, but for {strict}: {}",
+        found.reason
+    );
+    judged.checks = vec![Check::new(&found.name, CheckVerdict::Unknown, reason)];
+    judged
+}
