@@ -63,7 +63,7 @@ pub type ShouldStop = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// The payload of the I/O error for a cancelled read.
 #[derive(Debug, thiserror::Error)]
-#[error("told to stop")]
+#[error("cancelled")]
 struct Stopped;
 
 /// Fails every read once `should_stop` returns true.

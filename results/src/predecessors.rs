@@ -65,9 +65,7 @@ impl<'a> Predecessors<'a> {
         let sent = self.0.get(&(sender, index, term))?;
         let before = index - 1;
         (own != sent).then(|| {
-            format!(
-                ", behind its own entry {before} of term {own}: that of {sender} is of term {sent}"
-            )
+            format!(", after its entry {before} of term {own}, but {sender} has term {sent} there")
         })
     }
 }
@@ -97,7 +95,7 @@ mod tests {
         let previous = Predecessors::of(&events);
         let entry = serde_json::json!([3, 3, "cmd", "c"]);
         let mismatch = previous.mismatch("n2", "n1", &entry);
-        let expected = ", behind its own entry 2 of term 1: that of n1 is of term 2";
+        let expected = ", after its entry 2 of term 1, but n1 has term 2 there";
         assert_eq!(mismatch.as_deref(), Some(expected));
         assert_eq!(previous.mismatch("n3", "n1", &entry), None, "its log is not known");
         assert_eq!(previous.mismatch("n1", "n1", &entry), None);

@@ -171,7 +171,7 @@ impl TryFrom<RawOp> for OpScript {
             (Some(_), Some(_)) => return Err("give `value` or `value_json`, not both".to_owned()),
             (value, None) => value.unwrap_or_default(),
             (None, Some(text)) => serde_json::from_str(&text)
-                .map_err(|error| format!("`value_json` is no JSON: {error}: {text:.200}"))?,
+                .map_err(|error| format!("`value_json` is not JSON: {error}: {text:.200}"))?,
         };
         Ok(OpScript { client, at, f, key, value, node })
     }
@@ -207,11 +207,11 @@ impl FaultScript {
     pub fn validate(&self) -> Result<(), Error> {
         if self.lasts.is_some_and(|lasts| lasts.0.is_zero()) {
             let given = format!("for = \"0s\" of fault {}", self.kind);
-            return Err(Error::setting(&given, "longer than nothing"));
+            return Err(Error::setting(&given, "a positive duration"));
         }
         if self.patience.is_some() && self.when.is_none() {
             let given = format!("patience of fault {}", self.kind);
-            return Err(Error::setting(&given, "beside a `when`: there is nothing to wait for"));
+            return Err(Error::setting(&given, "allowed without a `when`"));
         }
         match &self.when {
             Some(when) => when.validate(),
@@ -250,7 +250,7 @@ impl Trigger {
             return Err(Error::setting(&given(), wanted));
         }
         if self.count == Some(0) {
-            return Err(Error::setting(&given(), "a condition: `count` is from 1"));
+            return Err(Error::setting(&given(), "a condition: `count` must be at least 1"));
         }
         Ok(())
     }
@@ -367,15 +367,15 @@ mod tests {
     #[test]
     fn invalid_scripts_are_rejected() {
         for (text, expected) in [
-            ("kind = \"kill-one\"\nfor = \"0s\"", "longer than nothing"),
+            ("kind = \"kill-one\"\nfor = \"0s\"", "a positive duration"),
             ("kind = \"kill-one\"\ntargets = [\"@node\"]", "needs a `when`"),
             ("kind = \"kill-one\"\nwhen = {}", "names one of `moment`"),
-            ("kind = \"kill-one\"\npatience = \"1s\"", "nothing to wait for"),
+            ("kind = \"kill-one\"\npatience = \"1s\"", "without a `when`"),
             ("kind = \"a\"\nwhen = { trace = \"x\", message = \"y\" }", "names one of `moment`"),
             ("kind = \"a\"\nwhen = { message = \"x\", link = \"n1\" }", "a link such as"),
             ("kind = \"a\"\nwhen = { trace = \"x\", link = \"n1->n2\" }", "no `link`"),
             ("kind = \"a\"\nwhen = { message = \"x\", node = \"n2\" }", "no `node`"),
-            ("kind = \"a\"\nwhen = { trace = \"x\", count = 0 }", "from 1"),
+            ("kind = \"a\"\nwhen = { trace = \"x\", count = 0 }", "at least 1"),
         ] {
             let error = parse(&format!("[[fault]]\n{text}\n")).unwrap().resolve().unwrap_err();
             assert!(error.to_string().contains(expected), "{text:?} gives {error}");

@@ -167,11 +167,11 @@ fn push_messages(messages: &[MessageRecord], steps: &mut Vec<Step>) {
     for alike in hit.chunk_by(is_one) {
         let message = alike[0];
         let fate = match message.fate {
-            Fate::Dropped => "is lost",
-            Fate::Delayed => "comes late",
-            Fate::Duplicated => "comes twice",
-            Fate::Reordered => "is overtaken by later ones",
-            Fate::Replayed => "will come again",
+            Fate::Dropped => "is dropped",
+            Fate::Delayed => "is delayed",
+            Fate::Duplicated => "is duplicated",
+            Fate::Reordered => "is reordered",
+            Fate::Replayed => "will be replayed",
             _ => continue,
         };
         let dests = listed(alike.iter().map(|message| message.dest.as_str()));
@@ -256,8 +256,8 @@ fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
             "invoke" => {
                 let (client, name) = (text(event, "client").to_owned(), operation_label(event));
                 let description = match node {
-                    "" => format!("client {client} begins {name}"),
-                    node => format!("client {client} begins {name} at {node}"),
+                    "" => format!("client {client} invokes {name}"),
+                    node => format!("client {client} invokes {name} at {node}"),
                 };
                 open.insert(process, (client.clone(), name));
                 (client, description)
@@ -271,14 +271,14 @@ fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
                 let description = match (kind, error) {
                     ("ok", _) if text(event, "f") == "read" => {
                         let seen = event.get("value").cloned().unwrap_or(Json::Null);
-                        format!("client {client}: {name} sees {seen} (answer of {node})")
+                        format!("client {client}: {name} sees {seen} (reply from {node})")
                     }
                     ("ok", _) if operation_label(event) == name || event.get("value").is_none() => {
-                        format!("client {client}: {name} is done (answer of {node})")
+                        format!("client {client}: {name} succeeds (reply from {node})")
                     }
                     ("ok", _) => {
                         let answer = &event["value"];
-                        format!("client {client}: {name} answers {answer} (answer of {node})")
+                        format!("client {client}: {name} returns {answer} (reply from {node})")
                     }
                     ("fail", why) => {
                         format!("client {client}: {name} failed ({})", why.unwrap_or_default())
@@ -311,7 +311,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
         let time = event.get("t_ns").and_then(Json::as_i64).unwrap_or(0).max(0) as u64;
         let description = match text(event, "ev") {
             "start" if number(event, "inc") > 0 && event["last"].is_null() => {
-                format!("{node} starts again")
+                format!("{node} restarts")
             }
             // Partial traces may repeat an event, and lack any field.
             "leader" if !led.insert((node, number(event, "inc"), term)) => continue,
@@ -332,9 +332,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                     0 => String::new(),
                     index => format!(", from a snapshot up to index {index}"),
                 };
-                format!(
-                    "{node} starts again: term {term}, vote {vote}, log up to index {last}{from}"
-                )
+                format!("{node} restarts: term {term}, vote {vote}, log up to index {last}{from}")
             }
             // A pre-vote is not binding.
             "vote" if event.get("pre") == Some(&Json::Bool(true)) => continue,
@@ -345,7 +343,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                 format!("{node} votes for {} in term {term}", text(event, "cand"))
             }
             "step" if text(event, "role") == "candidate" => {
-                format!("{node} stands for election in term {term}")
+                format!("{node} becomes a candidate in term {term}")
             }
             "leader" => {
                 let votes = event.get("granted_by").and_then(Json::as_array);
@@ -361,19 +359,16 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                     .collect();
                 let sender = text(event, "src");
                 match sender == node {
-                    true => format!("{node} takes up {}", names.join(", ")),
+                    true => format!("{node} appends {}", names.join(", ")),
                     false => {
                         let mismatch = previous.mismatch(node, sender, &event["ents"][0]);
-                        format!(
-                            "{} reaches {node}{}",
-                            names.join(", "),
-                            mismatch.unwrap_or_default()
-                        )
+                        let (names, mismatch) = (names.join(", "), mismatch.unwrap_or_default());
+                        format!("{node} appends {names} from {sender}{mismatch}")
                     }
                 }
             }
             "trunc" => {
-                format!("{node} removes its entries from index {} on", number(event, "from_idx"))
+                format!("{node} truncates its log from index {}", number(event, "from_idx"))
             }
             "synced" => {
                 // A sync at the time of its append is merged into that step.
@@ -438,7 +433,7 @@ fn push_mismatches(events: &[Json], steps: &mut Vec<Step>) {
         let (node, entry) = (text(event, "node"), &event["ents"][0]);
         if let Some(mismatch) = previous.mismatch(node, text(event, "src"), entry) {
             let description =
-                format!("{} reaches {node}{mismatch}", describe_entry(entry, &EntryOps::default()));
+                format!("{node} appends {}{mismatch}", describe_entry(entry, &EntryOps::default()));
             steps.push(Step::new(number(event, "t_ns"), node, description));
         }
     }
@@ -477,7 +472,10 @@ mod tests {
         let description: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
         assert_eq!(
             description,
-            ["append_entries from n5 to n1, n2 is lost", "append_entries from n5 to n1 is lost"]
+            [
+                "append_entries from n5 to n1, n2 is dropped",
+                "append_entries from n5 to n1 is dropped"
+            ]
         );
     }
 
@@ -486,7 +484,7 @@ mod tests {
         let step = |time, text: String| Step::new(time, "", text);
         let mut steps: Vec<Step> = (0..500).map(|at| step(at, format!("step {at}"))).collect();
         for at in 500..600 {
-            let text = format!("client c{}: read k{} sees 7 (answer of n1)", at % 7, at % 2);
+            let text = format!("client c{}: read k{} sees 7 (reply from n1)", at % 7, at % 2);
             steps.push(step(at, text));
         }
         let description = collapsed(steps);
@@ -498,8 +496,8 @@ mod tests {
         assert_eq!(
             last,
             [
-                "clients: read k1 sees 7 (answer of n1) (50 times)",
-                "clients: read k0 sees 7 (answer of n1) (50 times)"
+                "clients: read k1 sees 7 (reply from n1) (50 times)",
+                "clients: read k0 sees 7 (reply from n1) (50 times)"
             ]
         );
     }
@@ -550,11 +548,11 @@ mod tests {
             description(Detail::Everything),
             [
                 "n1 leads term 2, with the votes of n1, n2",
-                "client c0 begins write k0 7 at n1",
-                "n1 takes up write k0 7 (index 3, term 2), durable",
+                "client c0 invokes write k0 7 at n1",
+                "n1 appends write k0 7 (index 3, term 2), durable",
                 "n1 applies write k0 7 (index 3, term 2)",
                 "n1 is killed",
-                "client c0: write k0 7 is done (answer of n1)",
+                "client c0: write k0 7 succeeds (reply from n1)",
             ]
         );
     }

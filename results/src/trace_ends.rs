@@ -68,7 +68,7 @@ impl TraceEnds {
         if manifest.outcome == RunOutcome::Running && is_real_time {
             ends.snapshot = snapshot_lengths(run, &manifest.nodes);
             if ends.snapshot.is_none() {
-                let why = "its end may be missing: the run still goes on";
+                let why = "its end may be missing: the run is still in progress";
                 ends.gap_reason.get_or_insert(why.to_owned());
             }
         }

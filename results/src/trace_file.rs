@@ -133,7 +133,8 @@ fn read(
         items += 1;
         if is_stopped {
             if let Some(incarnation) = trace.unread() {
-                let (node, what) = (nodes[at].clone(), "the time for reading it ended".to_owned());
+                let (node, what) =
+                    (nodes[at].clone(), "the budget ran out before it was read".to_owned());
                 push(TraceItem::Gap { node, incarnation, what }, None);
             }
             push(TraceItem::End { node: nodes[at].clone() }, None);
@@ -297,7 +298,7 @@ mod tests {
             (
                 vec![Some(torn.as_str())],
                 vec![facts(Some(true), Some(false))],
-                vec!["0.0", "gap 0: line 2, the last one, is cut"],
+                vec!["0.0", "gap 0: line 2, the last one, is truncated"],
             ),
             (vec![Some("")], vec![facts(Some(false), Some(true))], vec!["silent 0"]),
             (vec![Some("{\"v\":1,")], vec![facts(Some(false), Some(true))], vec!["silent 0"]),
@@ -309,9 +310,9 @@ mod tests {
                 vec![Some("x\n"), Some(complete.as_str())],
                 vec![],
                 vec![
-                    "gap 0: line 1 is no trace event: expected value at column 1",
-                    "gap 1: line 1 is of incarnation 0",
-                    "gap 1: line 2 is of incarnation 0",
+                    "gap 0: line 1 is not a trace event: expected value at column 1",
+                    "gap 1: line 1 belongs to incarnation 0",
+                    "gap 1: line 2 belongs to incarnation 0",
                 ],
             ),
         ] {
@@ -325,7 +326,7 @@ mod tests {
         let text = start(0) + &leads(0, 1).replace("\"last\":0", "\"last\":\"0\"") + &leads(0, 2);
         assert_eq!(items(&[Some(&text)], &[known]), ["0.0", "0.1", "0.2"]);
         let other = complete.replace("\"node\":\"n1\"", "\"node\":\"n2\"");
-        assert!(items(&[Some(&other)], &[known])[0].contains("of another node, n2"));
+        assert!(items(&[Some(&other)], &[known])[0].contains("from another node, n2"));
     }
 
     #[test]

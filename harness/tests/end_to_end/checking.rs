@@ -73,9 +73,9 @@ refused - - - all/mixed.jsonl
         assert!(found.is_some(), "no line begins with\n{expected}\n{done}");
     }
     assert!(done.errors().iter().any(|it| it.starts_with("all/broken.jsonl:3: EOF")), "{done}");
-    let note = "skipped, being no histories: all/broken-link.jsonl (a link to nothing), \
+    let note = "skipped, not histories: all/broken-link.jsonl (a dangling link), \
                 all/faults.jsonl (its lines are not events), all/notes.txt, \
-                all/pipe.jsonl (no regular file)";
+                all/pipe.jsonl (not a regular file)";
     assert!(done.words().contains(note), "{done}");
 
     // The same for scripts: those that were judged, in order.

@@ -355,7 +355,7 @@ const CASES: &[Case] = &[
         &[("append", "7", ":type :ok :value 1")],
         "--model log",
         USAGE,
-        "a violation if they are indexes from 0",
+        "a violation if they return 0-based indexes",
     ),
     (
         // An entry that was there may be lost.
@@ -367,7 +367,7 @@ const CASES: &[Case] = &[
         ],
         "",
         USAGE,
-        "a violation if they are indexes from 0",
+        "a violation if they return 0-based indexes",
     ),
     (&[("append", "7", ":type :ok :value true")], "--model log", VALID, ""),
     // Beginnings.
@@ -388,7 +388,7 @@ const CASES: &[Case] = &[
         &[("read", "nil", ":type :ok :value 5"), ("read", "nil", ":type :ok :value 6")],
         "--model cas-register --init unknown",
         VIOLATION,
-        "whatever was there at first",
+        "for every initial state",
     ),
     (&[("release", "nil", ":type :ok")], "--init unknown", VALID, ""),
     (

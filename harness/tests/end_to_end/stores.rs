@@ -140,7 +140,7 @@ fn archives_that_cannot_be_judged_say_why() {
     for (args, code, said) in [
         ("cut.zip", USAGE, "cut.zip: cannot unpack: the zip central directory is missing"),
         ("pictures.zip", USAGE, "nothing to judge in pictures.zip"),
-        ("run.zip", USAGE, "run.zip/r: a run's directory"),
+        ("run.zip", USAGE, "run.zip/r: a run directory"),
         ("mac.zip", VALID, "1 judged: 1 valid"),
         (".", VALID, "./cut.zip (an archive, to be checked by itself)"),
         // What cannot be judged does not keep the rest from being judged.
@@ -197,7 +197,7 @@ fn the_clients_of_a_report_are_one_history() {
     let whole = zstd::encode_all(write.1.as_bytes(), 1).unwrap();
     scene.file(write.0, [&whole, &whole[..whole.len() - 3]].concat());
     let done = scene.whitewater("check report").expect(results::exit_code::UNKNOWN);
-    assert!(done.words().contains("what is missing may explain them"), "{done}");
+    assert!(done.words().contains("the missing operations may explain them"), "{done}");
 }
 
 #[test]

@@ -195,7 +195,7 @@ impl<R: BufRead> EdnReader<R> {
             }
             b'}' | b']' | b')' => {
                 let close = char::from(byte);
-                return Err(self.malformed(format!("a `{close}` that closes nothing")));
+                return Err(self.malformed(format!("a `{close}` without an opening bracket")));
             }
             _ => {
                 let token = self.token()?;
@@ -541,7 +541,7 @@ mod tests {
         for (text, line, expected) in [
             ("{:a 1}\n{:a}\n", 2, "no value"),
             ("[{:a 1}]\n{:a 1}\n", 2, "after the end"),
-            ("{:a 1}}\n", 1, "closes nothing"),
+            ("{:a 1}}\n", 1, "without an opening bracket"),
         ] {
             match read(text.as_bytes()) {
                 Err(EdnError::Malformed(at, problem)) => {

@@ -124,8 +124,8 @@ impl<R: BufRead + Send> EventReader for Printed<R> {
                 if !line.is_complete {
                     return Ok(Parsed::Torn(line.number));
                 }
-                let problem = "not an operation; one is a process, a type such as :invoke, an \
-                               operation and its value, with tabs between them";
+                let problem = "not an operation: expected a process, a type such as :invoke, a \
+                               function and a value, separated by tabs";
                 return Err(ReadError::Malformed(line.number, problem.to_owned()));
             };
             let number = line.number;

@@ -31,7 +31,7 @@ pub(super) fn push_events(
         let Some(kind) = family.event_kinds().find(|it| it.name == event.name()) else { continue };
         let description = match event.name() {
             "start" if event.head.inc == 0 => continue,
-            "start" => "starts again".to_owned(),
+            "start" => "restarts".to_owned(),
             _ if detail == Detail::Outline && kind.counted_as.is_none() => continue,
             "decide" if !decided.insert(["slot", "value"].map(|it| event.get(it).cloned())) => {
                 continue;

@@ -44,7 +44,7 @@ fn observed(event: &FaultEvent) -> Option<String> {
         ("terminated", format!("exits after SIGTERM ({exit})")),
         ("refused_by", format!("exits after the storage fault ({exit})")),
         ("data_of", "is down, and its data directory is replaced".to_owned()),
-        ("switched", "answers with the other version".to_owned()),
+        ("switched", "is up with the other version".to_owned()),
     ]
     .into_iter()
     .find_map(|(key, text)| Some(format!("{} {text}", field(key)?)))
@@ -91,7 +91,7 @@ fn injected(event: &FaultEvent, group: Option<Group>) -> String {
         Some(Group::Lie) => format!("{targets} {are} told to lie"),
         Some(Group::Adversary | Group::Mitm) => injected_on_links(event),
         Some(Group::Clock) => format!("the clock of {targets} {}", clock(event)),
-        Some(Group::Transfer) => format!("the leader is asked to hand over to {targets}"),
+        Some(Group::Transfer) => format!("the leader is asked to transfer leadership to {targets}"),
         Some(Group::Membership) => {
             let members = members(event).unwrap_or_else(|| params(event));
             format!("a membership change is requested: {members}")
@@ -158,12 +158,12 @@ fn clock(event: &FaultEvent) -> String {
         format!("runs {} % too {side}", rate.unsigned_abs() as f64 / 1e7)
     });
     let parts: Vec<String> = offset.into_iter().chain(rate).collect();
-    if parts.is_empty() { "is right".to_owned() } else { parts.join(" and ") }
+    if parts.is_empty() { "is correct".to_owned() } else { parts.join(" and ") }
 }
 
 fn injected_on_links(event: &FaultEvent) -> String {
     if event.params.contains_key("messages") {
-        return format!("from now on single messages are lost or late: {}", params(event));
+        return format!("individual messages are dropped or delayed: {}", params(event));
     }
     if let Some(ring) = event.params.get("ring").and_then(names) {
         return format!("{ring} form a ring, in which each reaches a different majority");

@@ -60,7 +60,7 @@ pub fn read_family(
                 && items.is_multiple_of(STOP_POLL_ITEMS)
                 && should_stop()
             {
-                traces.gap(node, incarnation, "the time for reading it ended");
+                traces.gap(node, incarnation, "the budget ran out before it was read");
                 break;
             }
             match trace.next()? {

@@ -241,10 +241,10 @@ impl TraceFile {
         }
         let found = match parsed {
             Ok(event) if event.head.node != *node => {
-                ParsedLine::Gap(format!("line {number} is of another node, {}", event.head.node))
+                ParsedLine::Gap(format!("line {number} is from another node, {}", event.head.node))
             }
             Ok(event) if event.head.inc != self.incarnation => {
-                ParsedLine::Gap(format!("line {number} is of incarnation {}", event.head.inc))
+                ParsedLine::Gap(format!("line {number} belongs to incarnation {}", event.head.inc))
             }
             Ok(event) => ParsedLine::Event(event, fact, object),
             Err(error) if !line.is_complete && error.is_eof() => {
@@ -252,11 +252,11 @@ impl TraceFile {
                     return Ok(None);
                 }
                 ParsedLine::Gap(format!(
-                    "line {number}, the last one, is cut, but the node was not killed"
+                    "line {number}, the last one, is truncated, but the node was not killed"
                 ))
             }
             Err(error) => ParsedLine::Gap(format!(
-                "line {number} is no trace event: {}",
+                "line {number} is not a trace event: {}",
                 describe_json_error(&error)
             )),
         };

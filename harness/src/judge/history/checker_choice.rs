@@ -89,7 +89,7 @@ impl FromStr for CheckerChoice {
     fn from_str(name: &str) -> Result<CheckerChoice, String> {
         CheckerChoice::all().find(|choice| choice.name() == name).ok_or_else(|| {
             let names: Vec<&str> = CheckerChoice::all().map(CheckerChoice::name).collect();
-            format!("there is no model {name:?}; there are {}", names.join(", "))
+            format!("unknown model {name:?}: expected one of {}", names.join(", "))
         })
     }
 }

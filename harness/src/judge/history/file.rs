@@ -167,7 +167,9 @@ impl HistoryFile<'_> {
             Some(Kind::Either) if has_level => self.judge_with(CheckerChoice::ListAppend),
             None if has_level => {
                 let problem = match self.source.is_lasting() {
-                    true => "--consistency is for transactions, and it has other operations",
+                    true => {
+                        "--consistency is for transactions, but the history has other operations"
+                    }
                     false => {
                         "for long piped input, --consistency also needs --model list-append or \
                         rw-register"

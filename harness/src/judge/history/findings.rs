@@ -42,10 +42,8 @@ pub fn of_verdict(
             Check::new(CHECK, CheckVerdict::Valid, decided(stats))
         }
         (Verdict::Valid(stats), Extent::UpTo { line }) => {
-            let reason = format!(
-                "after line {line}: what was read up to there is valid: {}",
-                decided(stats)
-            );
+            let reason =
+                format!("after line {line}: the prefix up to there is valid: {}", decided(stats));
             ended.unwrap_or(Ended::Time).explain(of_open_question(&reason))
         }
         (Verdict::Unknown(unknown), _) => of_unknown(unknown, extent, ended),
@@ -60,8 +58,8 @@ pub fn of_no_verdict(ended: Option<Ended>, while_doing: &str) -> Check {
 /// The check for a history in which no operation has an integer process.
 pub fn of_other_processes(invocations: u64) -> Check {
     let reason = format!(
-        "nothing was judged: none of the operations ({invocations}) has an integer `process`, as those \
-         of clients have"
+        "nothing was judged: none of the operations ({invocations}) has an integer `process`, \
+         which marks a client"
     );
     let to_do = "Give each client an integer `process`. Names are for the nemesis.";
     Check::new(CHECK, CheckVerdict::Unknown, reason).with_evidence(json!({ "to_do": to_do }))

@@ -105,8 +105,8 @@ pub fn judge(
         let lacks_writes = !is_in_line_order && (tally.is_truncated || tally.torn_line.is_some());
         let check = match &judgement.violation {
             Some(_) if lacks_writes => unknown(
-                "responses contradict each other, but a file is truncated: what is missing may \
-                 explain them"
+                "responses contradict each other, but a file is truncated: the missing \
+                 operations may explain them"
                     .to_owned(),
             ),
             Some(violation) => finding(violation, &history, source, origin),

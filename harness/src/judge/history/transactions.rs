@@ -229,7 +229,7 @@ fn check(judgement: &Judgement<Isolation>, extent: Extent, ended: Option<Ended>)
             Extent::Whole => "while the history was judged".to_owned(),
             Extent::UpTo { line } => format!("after line {line}"),
         };
-        return ended.explain(unknown(format!("{place}; no anomaly was found until then")));
+        return ended.explain(unknown(format!("{place}; no anomaly was found so far")));
     }
     if let Some(doubt) = &judgement.doubt {
         return unknown(doubt.clone());
@@ -284,7 +284,7 @@ fn verified(assessed: &[Assessment]) -> Result<Check, HarnessFailure> {
     }
     Ok(match count {
         0 => Check::new("verified", CheckVerdict::Skipped, "there is no cycle to re-check"),
-        _ => Check::new("verified", CheckVerdict::Valid, "each step of the cycles follows"),
+        _ => Check::new("verified", CheckVerdict::Valid, "every edge of the cycles was confirmed"),
     })
 }
 

@@ -83,7 +83,7 @@ pub fn refuse_part(path: &Path) -> Option<String> {
         [] | [1] => return None,
         [_] => "a client's operations and watches are one history".to_owned(),
         all => format!(
-            "the operations of one client out of {}, which read what others wrote",
+            "the operations of one client out of {}, whose reads depend on the others' writes",
             all.len()
         ),
     };

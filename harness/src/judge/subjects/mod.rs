@@ -115,7 +115,7 @@ impl Discovery {
             0 => {}
             more => names.push_str(&format!(" and {more} more")),
         }
-        (shown > 0).then(|| format!("skipped, being no histories: {names}"))
+        (shown > 0).then(|| format!("skipped, not histories: {names}"))
     }
 
     /// Searches the path `named` within an archive, or the whole archive if `named` is empty.
@@ -156,7 +156,7 @@ impl Discovery {
                     Err(error) => self.errors.push(error.to_string()),
                 },
                 Location::Archive(_) => self.errors.push(format!(
-                    "{}: a run's directory, which is judged with all of its files: unpack it first",
+                    "{}: a run directory cannot be checked inside an archive: unpack it first",
                     shown(path)
                 )),
             }
@@ -171,7 +171,7 @@ impl Discovery {
                     self.errors.push(format!("{}: {problem}; unpack it first", shown(path)));
                 }
                 (true, Location::Disk) => self.errors.push(format!(
-                    "{}: {problem}; to judge what clients saw alone: whitewater check {}",
+                    "{}: {problem}; to check only its history: whitewater check {}",
                     shown(path),
                     shown(&path.join("history.jsonl"))
                 )),
@@ -196,9 +196,9 @@ impl Discovery {
                 Entry::Folder(location) => self.folder(&path, location, root),
                 Entry::File(source) => self.file(&path, source),
                 Entry::Link => self.link(&path, root),
-                Entry::Special => self.skip(&path, "no regular file"),
+                Entry::Special => self.skip(&path, "not a regular file"),
                 Entry::Failed(error) => {
-                    self.errors.push(format!("cannot look at {}: {error}", shown(&path)));
+                    self.errors.push(format!("cannot stat {}: {error}", shown(&path)));
                 }
             }
         }
@@ -248,7 +248,7 @@ impl Discovery {
         match (std::fs::canonicalize(path), std::fs::canonicalize(root)) {
             (Ok(target), Ok(root)) if target.starts_with(&root) => {}
             (Ok(_), _) => self.skip(path, "a link, which is not followed"),
-            (Err(_), _) => self.skip(path, "a link to nothing"),
+            (Err(_), _) => self.skip(path, "a dangling link"),
         }
     }
 

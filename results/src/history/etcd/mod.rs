@@ -81,7 +81,7 @@ impl Report {
         let mut record = Record::from(record);
         let (translated, call, returned) = if record.has("Input") {
             let translated = request::translate(&mut record, &mut omit);
-            let call = timestamp::of(&record.take("Call")).ok_or("`Call` is no time")?;
+            let call = timestamp::of(&record.take("Call")).ok_or("`Call` is not a timestamp")?;
             let returned = timestamp::of(&record.take("Return")).filter(|at| *at >= call);
             if returned.is_none() && translated.output.is_some() {
                 return Err("`Return` is missing, or earlier than `Call`".to_owned());

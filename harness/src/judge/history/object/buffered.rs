@@ -239,8 +239,8 @@ fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, S
             begun[&append.key].partition_point(before) as i64 <= *index
         });
     let note = match are_repeated {
-        true => "what its appends answer is what was appended, and no index",
-        false => "the indexes that its appends answer begin with 1",
+        true => "its appends return the appended value instead of an index",
+        false => "its appends return 1-based indexes",
     };
     let line = indexed[0].0.completed.unwrap_or(indexed[0].0.invoked).line;
     let mut others = operations.clone();
@@ -255,8 +255,8 @@ fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, S
         Verdict::Violation(_) => Ok(found),
         _ if is_certain => Ok(otherwise),
         _ => Err(format!(
-            "line {line}: the log is valid if {note}, and a violation if they are indexes from 0: leave \
-             out answers that are no such indexes"
+            "line {line}: the log is valid if {note}, and a violation if they return \
+             0-based indexes: omit results that are not 0-based indexes"
         )),
     }
 }
@@ -503,7 +503,7 @@ impl Rules<'_> {
                 }
             }
             if let (true, Some(Verdict::Violation(found))) = (is_unknown, &mut best) {
-                found.why = format!("whatever was there at first: {}", found.why);
+                found.why = format!("for every initial state: {}", found.why);
             }
             all = match (all, best) {
                 (Some(one), Some(two)) => Some(combine(one, two)),

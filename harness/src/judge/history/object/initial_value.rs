@@ -39,10 +39,7 @@ pub fn hint(request: &CheckRequest<'_>, judged: &Judged, watch: &Arc<Watch>) -> 
     let is_valid =
         matches!((again.verdict, again.extent), (Some(Verdict::Valid(_)), Extent::Whole));
     is_valid.then(|| {
-        format!(
-            "if it held {init} before the first operation, say so (--init '{init}'): it is valid \
-             then"
-        )
+        format!("the history is valid if the initial value was {init}: if so, pass --init '{init}'")
     })
 }
 

@@ -311,9 +311,8 @@ fn judge_normalised(
         ignored: read.reading.quirks.ignored,
         note: match sentinel {
             Some((line, sentinel)) => {
-                let note = format!(
-                    "{sentinel} (line {line}) counts as nothing there: nobody put it there"
-                );
+                let note =
+                    format!("{sentinel} (line {line}) is treated as null: no operation wrote it");
                 Some(checked.note.map_or(note.clone(), |other| format!("{other}; {note}")))
             }
             None => checked.note,
