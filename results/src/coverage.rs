@@ -30,7 +30,7 @@ const KINDS: [(&str, &str, Option<&str>); 5] = [
 /// The field of a verdict's `stats` that holds a [`Report`].
 pub const STAT: &str = "exercised";
 
-/// What one or more runs exercised.
+/// The coverage of one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

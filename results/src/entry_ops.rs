@@ -192,11 +192,11 @@ fn is_duplicated(run: &RunDir, client: &str, until: u64) -> Option<bool> {
     (!fates.is_empty()).then(|| fates.contains(&true))
 }
 
-fn text<'a>(of: &'a Json, field: &str) -> &'a str {
+pub(crate) fn text<'a>(of: &'a Json, field: &str) -> &'a str {
     of[field].as_str().unwrap_or_default()
 }
 
-fn number(of: &Json, field: &str) -> u64 {
+pub(crate) fn number(of: &Json, field: &str) -> u64 {
     of[field].as_u64().unwrap_or(0)
 }
 

@@ -20,7 +20,7 @@ use protocol::trace::Fact;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use crate::entry_ops::{EntryOps, operation_label};
+use crate::entry_ops::{EntryOps, number, operation_label, text};
 use crate::marks::RunTimes;
 use crate::message_log::{Fate, MessageRecord};
 use crate::predecessors::Predecessors;
@@ -232,14 +232,6 @@ fn elide_middle(mut steps: Vec<Step>) -> Vec<Step> {
 
 fn lines(text: &str) -> Vec<Json> {
     text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
-}
-
-fn text<'a>(of: &'a Json, field: &str) -> &'a str {
-    of.get(field).and_then(Json::as_str).unwrap_or("")
-}
-
-fn number(of: &Json, field: &str) -> u64 {
-    of.get(field).and_then(Json::as_u64).unwrap_or(0)
 }
 
 fn push_operations(history: &[Json], steps: &mut Vec<Step>) {

@@ -28,7 +28,7 @@ const WANTED: [&[u8]; 5] = [b"leader\"", b"trunc\"", b"snap\"", b"cfg\"", b"asse
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Scanned {
-    /// What the run exercised.
+    /// The run's coverage.
     pub coverage: Coverage,
     /// Its assertions.
     pub assertions: Assertions,

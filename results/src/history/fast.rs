@@ -124,7 +124,7 @@ impl<'a> Parser<'a, '_> {
             self.skip_blanks();
             let Some(field) = name else {
                 self.skip(0)?;
-                if self.ends_object()? {
+                if self.ends_with(b'}')? {
                     break;
                 }
                 continue;
@@ -151,7 +151,7 @@ impl<'a> Parser<'a, '_> {
                 Field::Error if self.peek()? == b'"' => failure = observed::by_name(self.text()?),
                 Field::Error => failure = observed::in_value(&self.value(0)?),
             }
-            if self.ends_object()? {
+            if self.ends_with(b'}')? {
                 break;
             }
         }
@@ -196,7 +196,7 @@ impl<'a> Parser<'a, '_> {
                 Some(Field::Key) => return None,
                 Some(Field::F | Field::Time | Field::Error) | None => self.skip(0)?,
             }
-            if self.ends_object()? {
+            if self.ends_with(b'}')? {
                 break;
             }
         }
@@ -240,7 +240,7 @@ impl<'a> Parser<'a, '_> {
             }
             self.skip_blanks();
             self.expect(b']')?;
-            if self.ends_list()? {
+            if self.ends_with(b']')? {
                 return Some(());
             }
         }
@@ -255,22 +255,18 @@ impl<'a> Parser<'a, '_> {
         loop {
             self.skip_blanks();
             take(self.integer()?);
-            if self.ends_list()? {
+            if self.ends_with(b']')? {
                 return Some(());
             }
         }
     }
 
-    /// Consumes a `,` or `]`, and returns whether the list ends.
-    fn ends_list(&mut self) -> Option<bool> {
+    /// Consumes a `,` or `close`, and returns whether it was `close`.
+    fn ends_with(&mut self, close: u8) -> Option<bool> {
         self.skip_blanks();
         let (first, rest) = self.rest.split_first()?;
         self.rest = rest;
-        match first {
-            b',' => Some(false),
-            b']' => Some(true),
-            _ => None,
-        }
+        (*first == b',' || *first == close).then_some(*first == close)
     }
 
     fn comma(&mut self) -> Option<()> {
@@ -340,18 +336,6 @@ impl<'a> Parser<'a, '_> {
     fn skip_blanks(&mut self) {
         while let [b' ' | b'\t', rest @ ..] = self.rest {
             self.rest = rest;
-        }
-    }
-
-    /// Consumes a `,` or `}`, and returns whether the object ends.
-    fn ends_object(&mut self) -> Option<bool> {
-        self.skip_blanks();
-        let (first, rest) = self.rest.split_first()?;
-        self.rest = rest;
-        match first {
-            b',' => Some(false),
-            b'}' => Some(true),
-            _ => None,
         }
     }
 
@@ -459,13 +443,8 @@ impl<'a> Parser<'a, '_> {
             self.skip_blanks();
             let item = self.value(depth + 1)?;
             self.intern.items.push(item);
-            self.skip_blanks();
-            let (first, rest) = self.rest.split_first()?;
-            self.rest = rest;
-            match first {
-                b',' => {}
-                b']' => break,
-                _ => return None,
+            if self.ends_with(b']')? {
+                break;
             }
         }
         Some(Value::List(self.intern.items.drain(begin..).collect()))
@@ -487,13 +466,8 @@ impl<'a> Parser<'a, '_> {
                 loop {
                     self.skip_blanks();
                     self.skip(depth + 1)?;
-                    self.skip_blanks();
-                    let (first, rest) = self.rest.split_first()?;
-                    self.rest = rest;
-                    match first {
-                        b',' => {}
-                        b']' => return Some(()),
-                        _ => return None,
+                    if self.ends_with(b']')? {
+                        return Some(());
                     }
                 }
             }

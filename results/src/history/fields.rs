@@ -43,6 +43,15 @@ impl<'a> ParsedEvent<'a> {
         ParsedEvent::Named { kind: kind.filter(|_| !is_nemesis) }
     }
 
+    pub fn into_owned(self) -> ParsedEvent<'static> {
+        match self {
+            ParsedEvent::Client(fields) => {
+                ParsedEvent::Client(Fields { f: Cow::Owned(fields.f.into_owned()), ..fields })
+            }
+            ParsedEvent::Named { kind } => ParsedEvent::Named { kind },
+        }
+    }
+
     pub fn client(self) -> Option<Fields<'a>> {
         match self {
             ParsedEvent::Client(fields) => Some(fields),
@@ -87,13 +96,6 @@ pub(super) fn process_of_client(name: &str) -> Option<i64> {
 /// The placeholder for the missing process of a transaction. In a history with invocations it
 /// becomes process 0; otherwise each such transaction gets its own process.
 pub(super) const ANONYMOUS: i64 = i64::MIN;
-
-impl Fields<'_> {
-    pub fn owned(self) -> Fields<'static> {
-        let Fields { process, kind, f, time_ns, key, named, value, failure } = self;
-        Fields { process, kind, f: Cow::Owned(f.into_owned()), time_ns, key, named, value, failure }
-    }
-}
 
 /// The default `f`, because Elle's histories omit it.
 pub(super) const TXN: &str = "txn";

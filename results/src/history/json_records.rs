@@ -6,7 +6,7 @@ use std::io::{self, BufRead};
 use serde_json::Value as Json;
 
 use super::event_reader::{EventReader, Parsed, ReadError, not_closed};
-use super::fields::{ParsedEvent, kind_of};
+use super::fields::kind_of;
 use super::format::{Content, Format, Source};
 use super::jsonl::{self, LineError};
 use super::limits::NESTING_MAX;
@@ -245,12 +245,7 @@ impl<R: BufRead + Send> EventReader for JsonRecords<R> {
             None => Ok(Parsed::End),
             Some((line, RawRecord::Torn)) => Ok(Parsed::Torn(line)),
             Some((line, RawRecord::Object(text))) => match jsonl::event_with_serde(text) {
-                Ok(ParsedEvent::Client(fields)) => {
-                    Ok(Parsed::Event(line, ParsedEvent::Client(fields.owned())))
-                }
-                Ok(ParsedEvent::Named { kind }) => {
-                    Ok(Parsed::Event(line, ParsedEvent::Named { kind }))
-                }
+                Ok(event) => Ok(Parsed::Event(line, event.into_owned())),
                 Err(LineError::Eof(problem) | LineError::Malformed(problem)) => {
                     Err(ReadError::Malformed(line, problem))
                 }
@@ -274,7 +269,7 @@ pub(super) struct Layout {
 pub(super) fn layout(start: &[u8]) -> (Layout, Option<Json>) {
     let mut layout = Layout::default();
     let mut rest = start;
-    let first = after_blank(start);
+    let first = start.trim_ascii_start();
     if let Some(b'{') = first.first()
         && let Some(member) = find_record_array(first)
     {
@@ -282,8 +277,8 @@ pub(super) fn layout(start: &[u8]) -> (Layout, Option<Json>) {
         layout.member = Some(offset);
         rest = &start[offset..];
     }
-    let open = after_blank(rest).strip_prefix(b"[").unwrap_or(after_blank(rest));
-    let one = after_blank(open);
+    let open = rest.trim_ascii_start().strip_prefix(b"[").unwrap_or(rest.trim_ascii_start());
+    let one = open.trim_ascii_start();
     let Some(length) = object_length(one) else {
         // The first object is longer than `start`.
         layout.is_lines = layout.member.is_none()
@@ -305,10 +300,6 @@ pub(super) fn layout(start: &[u8]) -> (Layout, Option<Json>) {
         && !between.contains(&b',')
         && memchr::memchr(b'\n', &one[..length]).is_none();
     (layout, serde_json::from_slice(&one[..length]).ok())
-}
-
-fn after_blank(text: &[u8]) -> &[u8] {
-    text.trim_ascii_start()
 }
 
 /// The length of the leading object or array, if it ends within `text`.
@@ -402,6 +393,7 @@ pub(super) fn is_event(record: &Json) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::super::fields::ParsedEvent;
     use super::*;
 
     const ONE: &str = r#"{"process":0,"type":"invoke","f":"write","value":[1,{"a":"}]\""}]}"#;

@@ -54,10 +54,7 @@ pub(super) fn event_with_serde(line: &[u8]) -> Result<ParsedEvent<'_>, LineError
         Cow::Borrowed(line) => return event_of(line),
         Cow::Owned(marked) => marked,
     };
-    event_of(&marked).map(|event| match event {
-        ParsedEvent::Client(fields) => ParsedEvent::Client(fields.owned()),
-        ParsedEvent::Named { kind } => ParsedEvent::Named { kind },
-    })
+    event_of(&marked).map(ParsedEvent::into_owned)
 }
 
 fn event_of(line: &[u8]) -> Result<ParsedEvent<'_>, LineError> {
