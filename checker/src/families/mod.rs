@@ -1,11 +1,11 @@
-//! Protocol families: what `model.family` of a system file selects.
+//! Protocol families, which `model.family` of a system file selects.
 //!
 //! A [`Family`] is a table: its quorum size, trace events, triggers, checks and notion of progress.
-//! Each has a folder, and a line in [`ALL`]. All share the checks of [`SHARED`], which are stated
-//! over the events `propose`, `decide` and `revert`.
+//! Each has a folder, whose `mod.rs` cites its paper, and a line in [`ALL`]. All share the checks
+//! of [`SHARED`], which are stated over the events `propose`, `decide` and `revert`.
 //!
-//! A violation follows from events of correct nodes that are there. A check that argues from the
-//! absence of an event must first ask [`Traces::is_complete`].
+//! A violation must follow from traced events of correct nodes. A check that argues from the
+//! absence of an event must first test [`Traces::is_complete`].
 
 mod casper_ffg;
 mod event;
@@ -52,11 +52,11 @@ pub struct Family {
     pub summary: &'static str,
     /// The failures that it tolerates.
     pub failures: Failures,
-    /// The smallest quorum of so many nodes, or of so much voting power.
+    /// The smallest quorum, given the number of nodes or the total voting power.
     pub quorum: fn(u64) -> u64,
-    /// What an event's `term` is: `view`, `ballot`, `epoch`.
+    /// The family's name for an event's `term`: `view`, `ballot`, `epoch`.
     pub round: &'static str,
-    /// What a healed cluster must achieve.
+    /// The progress that a healed cluster must make.
     pub progress: Progress,
     /// Its events, beside the shared ones.
     pub events: &'static [EventKind],
@@ -78,13 +78,13 @@ pub enum Failures {
     Byzantine,
 }
 
-/// What `liveness` demands after the last heal, beside answers to clients.
+/// The progress that `liveness` requires after the last heal, besides replies to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Progress {
-    /// A stable leader, and every node applies what was committed.
+    /// A stable leader, and every node applies all committed entries.
     Leader,
-    /// Every node applies what was decided. Leaders rotate, or there is none.
+    /// Every node applies all decisions. Leaders rotate, or there is none.
     Decisions,
     /// Nodes converge on one chain, which a check of the family judges.
     Convergence,
@@ -100,7 +100,7 @@ pub const fn majority(total: u64) -> u64 {
     total / 2 + 1
 }
 
-/// The most Byzantine nodes that so many nodes tolerate: the largest f with 3f < n.
+/// The number of Byzantine nodes that `total` nodes tolerate: the largest f with 3f < n.
 pub const fn byzantine_max(total: u64) -> u64 {
     total.saturating_sub(1) / 3
 }

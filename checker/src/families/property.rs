@@ -1,4 +1,4 @@
-//! A check of a family, and how its answer becomes an outcome.
+//! A family's safety property, and the mapping of its result to an [`Outcome`].
 
 use super::event::{Event, Malformed};
 use super::traces::Traces;
@@ -10,20 +10,20 @@ use crate::invariants::{Focus, Outcome};
 pub struct Property {
     /// The name of its check, in kebab case.
     pub name: &'static str,
-    /// What a correct system does, as a clause: `no two correct nodes decide …`.
+    /// Its definition, as a clause: `no two correct nodes decide …`.
     pub statement: &'static str,
     /// The headline of a violation, in full sentences: what happened, and why it matters.
     pub violated: &'static str,
-    /// The events without which it tests nothing. Every run has them, so rare ones are not listed.
+    /// The events that the check requires. Rare events, which a run may lack, are not listed.
     pub needs: &'static [&'static str],
     pub(super) find: for<'a> fn(&'a Traces) -> Result<Option<Violation<'a>>, Malformed>,
 }
 
-/// The first breach of a [`Property`].
+/// The first violation of a [`Property`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Violation<'a> {
-    /// What happened, as a clause with nodes, slots and values.
+    /// A description, as a clause with nodes, slots and values.
     pub why: String,
     /// The events that prove it. The first one's `slot`, or else its `term`, selects the story.
     pub events: Vec<&'a Event>,
@@ -87,7 +87,8 @@ impl Property {
     }
 }
 
-/// Whether no such event is held to the rules. All proposals may be a Byzantine leader's.
+/// Whether only Byzantine nodes traced this event. `propose` is exempt, because all proposals may
+/// come from a Byzantine leader.
 fn is_only_byzantine(traces: &Traces, event: &str) -> bool {
     event != "propose" && traces.of_correct(event).next().is_none()
 }

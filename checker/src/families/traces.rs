@@ -1,4 +1,4 @@
-//! The traces of a run, in memory, and who is held to the rules.
+//! The traces of a run in memory, and which of its nodes are correct.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,16 +8,16 @@ use super::event::{Event, Malformed, clipped};
 use super::{Confirmation, Family};
 use crate::invariants::{Outcome, Supply, Witness};
 
-/// Most events of a run that are judged, at about 400 bytes each. The rest is a gap.
+/// Maximum number of events per run, at about 400 bytes each. Further events are a gap.
 pub const EVENTS_MAX: usize = 4_000_000;
 
-/// Most gaps that are named.
+/// Maximum number of gaps that are reported.
 const GAPS_MAX: usize = 8;
 
-/// Most events in the story of a violation, beside its witnesses.
+/// Approximate number of events in the story of a violation, besides its witnesses.
 const STORY_MAX: usize = 40;
 
-/// What the harness knows about a run.
+/// The parameters of a run that the checks need.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Setting {
@@ -25,17 +25,17 @@ pub struct Setting {
     pub nodes: Vec<NodeId>,
     /// Each twin, with the node whose identity and keys it has.
     pub twins: BTreeMap<NodeId, NodeId>,
-    /// The nodes that are not held to the rules: twins, their originals, and liars.
+    /// The nodes that may violate the protocol: twins, their originals, and nodes that lie.
     pub byzantine: BTreeSet<NodeId>,
     /// Which events the traces supply.
     pub supply: Supply,
     /// When a block is final, if the system declares it.
     pub confirmation: Option<Confirmation>,
-    /// Whether the healed network then had the time of a confirmation, with clients idle.
+    /// Whether the healed network ran for the confirmation time with idle clients.
     pub has_settled: bool,
 }
 
-/// The events of all nodes: each node's in order, and nodes in no order.
+/// The events of all nodes. Each node's events are in order; nodes are not ordered.
 #[derive(Debug)]
 pub struct Traces {
     family: &'static Family,
@@ -100,7 +100,7 @@ impl Traces {
         self.family
     }
 
-    /// What the harness knows about the run.
+    /// The parameters of the run.
     pub fn setting(&self) -> &Setting {
         &self.setting
     }
@@ -175,8 +175,8 @@ impl Traces {
         Witness { node: head.node.clone(), incarnation: head.inc, seq: head.seq, term: None, what }
     }
 
-    /// The events around a violation, node by node: its witnesses, and others of its slot, or
-    /// without a slot of its term.
+    /// The events around a violation, node by node: its witnesses, and other events of its slot, or
+    /// of its term if it has no slot.
     pub fn story(&self, outcome: &Outcome) -> Vec<Witness> {
         let Outcome::Violation { events: witnesses, focus, .. } = outcome else {
             return Vec::new();

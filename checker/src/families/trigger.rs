@@ -4,15 +4,15 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Moment {
-    /// As scenarios name it.
+    /// Its name in scenarios.
     pub name: &'static str,
     /// One line for `whitewater list moments`.
     pub summary: &'static str,
-    /// What shows it.
+    /// The event or message that signals it.
     pub when: When,
 }
 
-/// The trace event or message that shows a [`Moment`].
+/// The trace event or message that signals a [`Moment`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum When {
@@ -31,7 +31,7 @@ impl Moment {
         Moment { name, summary, when }
     }
 
-    /// Whether a trace shows it, else a message.
+    /// Whether a trace event signals it, rather than a message.
     pub fn is_about_traces(&self) -> bool {
         matches!(self.when, When::Trace(..) | When::TraceOfMany(..))
     }

@@ -1,7 +1,12 @@
-//! Accountable safety (Theorem 1): conflicting finality convicts a third of the stake.
+//! Accountable safety: if conflicting checkpoints are finalised, validators with a third of the
+//! stake have broken a slashing condition.
 //!
-//! It holds with any number of Byzantine validators. The votes of a twin and of its original are
-//! those of one validator. Too few convictions prove something only if the traces are complete.
+//! Source: Theorem 1 of the Casper FFG paper.
+//!
+//! It holds with any number of Byzantine validators. A twin and its original count as one
+//! validator. Too little slashable stake is a violation only if the traces are complete.
+//!
+//! Cost: that of `checkpoint-agreement`.
 
 use std::fmt::Write as _;
 
@@ -50,7 +55,7 @@ impl<'a> Conviction<'a> {
         Ok(Conviction { culprits, stake, total: votes.total })
     }
 
-    /// The conflict, and each culprit with its two votes.
+    /// Reports the conflict, and each slashable validator with its two votes.
     pub fn report(&self, [(one, first), (other, second)]: Conflict<'a>) -> Violation<'a> {
         let mut why = format!(
             "{} finalised {one}, and {} the conflicting {other}; {} of {} stake can be slashed",

@@ -1,8 +1,12 @@
-//! No two conflicting checkpoints are finalised (Theorem 1). The finding names the validators that
-//! can be slashed, with two votes of each.
+//! Checkpoint agreement: no two conflicting checkpoints are finalised.
 //!
-//! Only correct nodes' `finalise` events count. Checkpoints of different epochs conflict only if the
-//! traced blocks show that neither descends from the other.
+//! Source: Theorem 1 of the Casper FFG paper.
+//!
+//! Only correct nodes' `finalise` events count. Checkpoints of different epochs conflict only if
+//! the traced blocks show that neither descends from the other. The finding lists the slashable
+//! validators, with two votes of each.
+//!
+//! Cost: O(n log n) for n events, and after a conflict one more pass per validator.
 
 use super::accountable_safety::Conviction;
 use super::tree::conflict;

@@ -1,8 +1,11 @@
-//! A checkpoint is finalised if it is justified, and has a supermajority link to a direct child.
-//! A node decides only the blocks up to a checkpoint that it has finalised.
+//! Finalisation: a checkpoint is finalised if it is justified, and has a supermajority link to a
+//! direct child. A node decides only the blocks up to a checkpoint that it has finalised.
 //!
-//! This is the paper's rule. Gasper's finality over two epochs is not accepted. A checkpoint that a
-//! node finalised stays so in its later incarnations.
+//! Source: section 2 of the Casper FFG paper. Gasper's finality over two epochs is not accepted.
+//!
+//! A checkpoint stays finalised in a node's later incarnations.
+//!
+//! Cost: O(n log n) for n events, plus a walk along each link.
 
 use rustc_hash::FxHashSet;
 

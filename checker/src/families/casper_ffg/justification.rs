@@ -1,8 +1,12 @@
-//! A checkpoint is justified if it is the root, or the target of a supermajority link from a
-//! justified ancestor. The source of a vote is a justified checkpoint.
+//! Justification: a checkpoint is justified if it is the root, or the target of a supermajority
+//! link from a justified ancestor. The source of a vote must be justified.
+//!
+//! Source: section 2 of the Casper FFG paper.
 //!
 //! A source counts as justified if the votes of all traces justify it, whether or not the node saw
-//! them. Missing votes prove something only if the traces are complete.
+//! them. Missing votes are a violation only if the traces are complete.
+//!
+//! Cost: O(n log n) for n events, plus a walk along each link.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +24,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-/// What the traces say about links.
+/// The votes and blocks against which links are validated.
 pub(super) struct Links<'a> {
     pub votes: Votes<'a>,
     pub tree: Tree<'a>,

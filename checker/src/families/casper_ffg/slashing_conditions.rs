@@ -1,8 +1,12 @@
-//! The two slashing conditions (the paper's "Casper Commandments").
+//! Slashing conditions: a validator must not publish two distinct votes (I) with the same target
+//! height, or (II) of which one surrounds the other: h(s1) < h(s2) < h(t2) < h(t1).
 //!
-//! A validator must not publish two distinct votes (I) with the same target height, or (II) of which
-//! one spans the other: h(s1) < h(s2) < h(t2) < h(t1). Repeating a vote is no offence. As in
-//! Ethereum's `is_slashable_attestation_data`, h(s2) < h(t2) is not required of the inner vote.
+//! Source: the "Casper Commandments" of the Casper FFG paper.
+//!
+//! A vote may be repeated. As in Ethereum's `is_slashable_attestation_data`, h(s2) < h(t2) is not
+//! required of the inner vote.
+//!
+//! Cost: O(n log n) for n votes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +23,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-/// Two votes that convict a validator.
+/// Two votes that break a slashing condition.
 pub(super) struct Offence<'a> {
     links: [Link<'a>; 2],
     pub events: [&'a Event; 2],
@@ -39,7 +43,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
 pub(super) fn offence<'a>(
     votes: impl Iterator<Item = &'a Event>,
 ) -> Result<Option<Offence<'a>>, Malformed> {
-    // Without an offence, sources ascend with targets. So a vote's neighbours suffice.
+    // Until the first offence, sources ascend with targets, so it suffices to compare neighbours.
     let mut by_target: BTreeMap<u64, (Link<'a>, &'a Event)> = BTreeMap::new();
     for event in votes {
         let link = Link::of(event)?;

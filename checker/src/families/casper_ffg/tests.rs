@@ -6,7 +6,8 @@ use crate::families::{Property, Setting};
 
 const EQUAL: &str = r#"{"n1":1,"n2":1,"n3":1,"n4":1}"#;
 
-/// The fields of a link such as `a1>a2`. A block's name is its branch and its epoch; `g0` is the root.
+/// The fields of a link such as `a1>a2`. A block's name is its branch and its epoch; `g0` is the
+/// root.
 fn link(link: &str) -> String {
     let (source, target) = link.split_once('>').unwrap();
     let epochs = format!("source_epoch={} target_epoch={}", &source[1..], &target[1..]);
@@ -70,7 +71,7 @@ fn double_and_surround_votes_are_slashable_across_restarts() {
 }
 
 #[test]
-fn repeated_overlapping_and_byzantine_votes_are_no_breach() {
+fn repeated_overlapping_and_byzantine_votes_are_valid() {
     let script = "2 attest g0>a2; 2 attest g0>a1; 2 attest a1>a3; 2 attest g0>a2; 1 attest a1>a2
                   3 attest g0>a1; 3 attest g0>b1";
     assert_eq!(judge_in(&slashing_conditions::PROPERTY, with_twins(), EQUAL, script), "valid");
@@ -78,7 +79,7 @@ fn repeated_overlapping_and_byzantine_votes_are_no_breach() {
 
 proptest! {
     #[test]
-    fn neighbours_decide_as_all_pairs_do(
+    fn comparing_neighbours_agrees_with_comparing_all_pairs(
         votes in prop::collection::vec((0..7_u8, 0..9_u8, prop::bool::weighted(0.9)), 1..6),
     ) {
         let offends = |a: &(u8, u8, bool), b: &(u8, u8, bool)| {

@@ -49,7 +49,7 @@ impl<'a> Votes<'a> {
         validators.into_iter().filter_map(|node| self.stakes.get(node)).sum()
     }
 
-    /// The root, and all that supermajority links reach from it.
+    /// The root, and the checkpoints reachable from it by supermajority links.
     pub fn justified(&self) -> BTreeSet<Checkpoint<'a>> {
         let mut justified = BTreeSet::from([self.root]);
         for (link, voters) in &self.links {
@@ -62,7 +62,7 @@ impl<'a> Votes<'a> {
         justified
     }
 
-    /// Why the link of a `justify` or `finalise` is no supermajority link, as a clause.
+    /// Why the link of a `justify` or `finalise` lacks a supermajority, as a clause.
     pub fn shortfall(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
         let voters = self.links.get(&Link::of(event)?).into_iter().flatten();
         let voters: BTreeSet<NodeId> = voters.copied().cloned().collect();

@@ -1,8 +1,12 @@
-//! A block is committed by a commit QC (Algorithm 2), or as the head of a three-chain of
-//! consecutive views (Algorithm 3), or as an ancestor of such a block.
+//! Commit rule: a block is committed by a commit QC, or as the head of a three-chain of consecutive
+//! views, or as an ancestor of such a block.
 //!
-//! The proof must be in the node's own trace before the decision, in any incarnation. A block that
-//! is committed too early is thus found even if it is committed properly later.
+//! Source: Algorithms 2 and 3 of the HotStuff paper.
+//!
+//! The proof must precede the decision in the node's own trace, in any incarnation. A premature
+//! commit is thus found even if the block is properly committed later.
+//!
+//! Cost: O(n) for n events.
 
 use rustc_hash::FxHashSet;
 

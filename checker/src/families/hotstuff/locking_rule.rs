@@ -1,9 +1,14 @@
-//! The `safeNode` predicate (Algorithm 1): a proposal extends the locked block, or its QC is newer
-//! than the lock.
+//! Locking rule (`safeNode`): a node votes for a proposal only if it extends the locked block, or
+//! its QC is newer than the lock.
 //!
-//! A node is held to the weakest lock on which a commit can rest: a commit vote locks its block
-//! (Algorithm 2), and a generic vote the grandparent, if the three views are consecutive (Algorithm
-//! 3). Implementations that lock sooner, as Algorithm 4 does, refuse more and so pass.
+//! Source: Algorithm 1 of the HotStuff paper.
+//!
+//! The check uses the weakest lock that makes a commit safe: a commit vote locks its block
+//! (Algorithm 2), and a generic vote locks the grandparent if the three views are consecutive
+//! (Algorithm 3). Implementations that lock sooner, as Algorithm 4 does, are stricter and pass.
+//!
+//! Cost: O(n) for n events, plus a walk up the tree for each vote whose QC is not newer than the
+//! lock.
 
 use rustc_hash::FxHashSet;
 

@@ -1,7 +1,11 @@
-//! A QC combines the votes of a quorum for one view, phase and block (section 4.2).
+//! QC validity: a QC combines the votes of a quorum for one view, phase and block.
 //!
-//! A Byzantine node may have signed anything. A threshold signature names no signers, so the votes
-//! of correct nodes and all Byzantine nodes together must then be a quorum.
+//! Source: section 4.2 of the HotStuff paper.
+//!
+//! A Byzantine node may have signed anything. A threshold signature lists no signers, so the
+//! correct voters and all Byzantine nodes together must then be a quorum.
+//!
+//! Cost: O(n) for n events, and O(nodes²) per QC.
 
 use std::collections::BTreeSet;
 

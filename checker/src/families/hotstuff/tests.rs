@@ -87,7 +87,7 @@ fn a_commit_vote_locks_its_block_until_a_newer_qc() {
 }
 
 #[test]
-fn a_tree_that_is_none_is_unknown() {
+fn a_malformed_tree_is_unknown() {
     let judge = |events: String| judge(&locking_rule::PROPERTY, &events);
     let cycle = "n1 block block=p parent=p justify_view=1;".to_owned();
     assert!(judge(cycle + &vote("n1", 4, "d") + &vote("n1", 7, "p")).ends_with("form a cycle"));
@@ -112,7 +112,7 @@ fn a_decision_needs_three_consecutive_views_or_a_commit_qc() {
 }
 
 #[test]
-fn a_decision_is_not_accused_if_its_proof_may_be_missing() {
+fn a_decision_is_unknown_if_its_proof_may_be_missing() {
     let judge = |events: String| judge(&commit_rule::PROPERTY, &events);
     let a = "n1 decide slot=1 value=a;";
     assert!(judge(qc(1, "a") + "n1 GAP;" + a).starts_with("unknown"));

@@ -33,7 +33,7 @@ impl<'a> Tree<'a> {
         Ok(Tree(links))
     }
 
-    /// The link of a block to which `event` leads.
+    /// A block's link to its parent. `event` is blamed for an unknown block.
     pub fn link(&self, block: &str, event: &Event) -> Result<Option<Link<'a>>, Malformed> {
         let missing = || format!("no correct node traced the block {}", clipped(block));
         self.0.get(block).copied().ok_or_else(|| event.malformed(&missing()))

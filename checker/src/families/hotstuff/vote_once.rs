@@ -1,5 +1,10 @@
-//! One vote per view and phase, in views that never decrease (Lemma 1, and `vheight` in Algorithm
-//! 4). A vote that is sent again, however late, is the same vote.
+//! Vote once: a node votes for one block per view and phase, in views that never decrease.
+//!
+//! Source: Lemma 1 of the HotStuff paper, and `vheight` in Algorithm 4.
+//!
+//! A vote may be retransmitted at any time.
+//!
+//! Cost: O(n) for n events.
 
 use rustc_hash::FxHashMap;
 

@@ -17,7 +17,7 @@ pub struct Confirmation {
 }
 
 impl Confirmation {
-    /// A declaration.
+    /// From the declared depth and block interval.
     pub const fn new(depth: u32, block_interval: Duration) -> Confirmation {
         Confirmation { depth, block_interval }
     }
@@ -37,7 +37,8 @@ impl Confirmation {
         self.block_interval.saturating_mul(QUIET_INTERVALS)
     }
 
-    /// Whether faults in force during these times form no longer disturbance than is tolerated.
+    /// Whether no disturbance exceeds [`Confirmation::disturbance_max`]. Faults less than
+    /// [`Confirmation::quiet`] apart form one disturbance.
     pub fn tolerates(self, mut faults: Vec<Range<Duration>>) -> bool {
         faults.sort_by_key(|fault| fault.start);
         let mut current: Option<Range<Duration>> = None;

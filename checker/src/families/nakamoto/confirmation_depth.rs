@@ -1,11 +1,13 @@
-//! No reorganisation reaches the declared confirmation depth.
+//! Confirmation depth: no reorganisation reaches the declared depth.
 //!
 //! Source: the common prefix property of J. Garay, A. Kiayias and N. Leonardos, "The Bitcoin
 //! Backbone Protocol" (2015), between successive chains of one node.
 //!
 //! Unlike `finality`, it takes the depth from the system file and not from the node's `decide`.
-//! Shallower reorganisations are normal. A node that visibly changes branches and traces no `reorg`
-//! leaves the check undecided.
+//! Shallower reorganisations are normal. If a node visibly changes branches but traces no `reorg`,
+//! the outcome is unknown.
+//!
+//! Cost: O(n) for n events.
 
 use crate::families::{Event, Malformed, Property, Traces, Violation};
 

@@ -1,10 +1,12 @@
-//! A healed network converges on a chain with most work.
+//! Convergence: a healed network converges on a chain with most work.
 //!
 //! Source: S. Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System" (2008), section 5.
 //!
-//! Each node's last tip is compared, after the harness has waited for the confirmation time. Blocks
-//! may be in flight at the end, so a node is accused only if its chain ends below a confirmed block.
-//! A smaller lag, or a tie, decides nothing.
+//! The nodes' last tips are compared after the harness has waited for the confirmation time. Blocks
+//! may still be in flight, so only a chain that ends below a confirmed block is a violation. A
+//! smaller lag, or a tie, is unknown.
+//!
+//! Cost: O(n) for n events.
 
 use std::collections::BTreeMap;
 

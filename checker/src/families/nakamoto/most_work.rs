@@ -1,9 +1,11 @@
-//! The fork choice rule: a node never moves to a chain with less work.
+//! Most work (the fork choice rule): a node never moves to a chain with less work.
 //!
 //! Source: S. Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System" (2008), section 5.
 //!
 //! Work is compared, not height, and ties may be broken either way. A restarted node may have lost
 //! its latest blocks, so each incarnation is judged by itself.
+//!
+//! Cost: O(n) for n events.
 
 use crate::families::{Event, Malformed, Property, Traces, Violation};
 

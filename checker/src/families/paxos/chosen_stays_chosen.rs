@@ -2,8 +2,11 @@
 //!
 //! Source: L. Lamport, "Paxos Made Simple" (2001), P2a.
 //!
-//! It holds in terms of ballots, so it needs no order between nodes. Acceptances count towards a
-//! quorum only within one ballot, and a lower ballot may still be accepted with any value.
+//! The property is stated over ballots, so it needs no order between nodes. Acceptances count
+//! towards a quorum only within one ballot, and a lower ballot may still be accepted with any
+//! value.
+//!
+//! Cost: O(n log n) for n events.
 
 use crate::families::event::clipped;
 use crate::families::{Malformed, Property, Traces, Violation};

@@ -1,11 +1,13 @@
-//! An acceptor keeps its promises, also across restarts.
+//! Promises kept: an acceptor keeps its promises, also across restarts.
 //!
 //! Source: L. Lamport, "Paxos Made Simple" (2001), P1a and section 2.5.
 //!
-//! Only one node's events are compared, in their order. An acceptance binds its own slot like a
-//! promise. To answer a lower ballot is harmless by itself, and a node may recover a higher promise
-//! than it lived to trace. To repeat a slot's last acceptance, after a restart or for a duplicate
-//! request, casts no new vote.
+//! Each node's events are checked in order. An acceptance implies a promise for its own slot. A
+//! promise for a lower ballot is harmless by itself, and a node may recover a promise that it
+//! crashed before tracing. Repeating a slot's last acceptance, after a restart or for a duplicate
+//! request, is not a new vote.
+//!
+//! Cost: O(n log n) for n events.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,13 @@
-//! Certificates have a quorum of distinct signers, who voted for what is certified (sections 4.2
-//! to 4.4).
+//! Certificate validity: a certificate has a quorum of distinct signers, each of which cast the
+//! certified vote.
 //!
-//! A vote is traced before it is sent, so in complete traces a correct signer's own trace has it.
-//! A Byzantine replica may have signed anything. Checkpoint messages are not traced, so the signers
+//! Source: sections 4.2 to 4.4 of the PBFT paper.
+//!
+//! A vote is traced before it is sent, so a correct signer's complete trace must contain it. A
+//! Byzantine replica may have signed anything. Checkpoint messages are not traced, so the signers
 //! of a stable checkpoint are only counted.
+//!
+//! Cost: O(n) for n events, and O(nodes²) per certificate.
 
 use protocol::NodeId;
 use rustc_hash::FxHashSet;

@@ -1,8 +1,9 @@
 //! PBFT.
 //!
-//! Source: M. Castro and B. Liskov, "Practical Byzantine Fault Tolerance" (OSDI 1999), section 4.
-//! A slot is a sequence number. The primary's pre-prepare is traced as its `prepare`, so the paper's
-//! pre-prepare with 2f prepares is a quorum. A replica traces `prepared` for the commit that it sends.
+//! Source: M. Castro and B. Liskov, "Practical Byzantine Fault Tolerance" (OSDI 1999), section 4. A
+//! slot is a sequence number. The primary's pre-prepare is traced as its `prepare`, so the paper's
+//! pre-prepare with 2f prepares is a quorum. A replica traces `prepared` for the commit that it
+//! sends.
 
 mod certificates;
 mod prepare_once;

@@ -1,5 +1,9 @@
-//! A correct replica accepts one pre-prepare per view and slot (section 4.2), also across restarts.
+//! Prepare once: a correct replica accepts one pre-prepare per view and slot, also across restarts.
 //! It may repeat its prepare.
+//!
+//! Source: section 4.2 of the PBFT paper.
+//!
+//! Cost: O(n) for n events.
 
 use rustc_hash::FxHashMap;
 

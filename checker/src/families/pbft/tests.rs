@@ -85,7 +85,7 @@ fn a_replica_prepares_one_value_per_view_and_slot() {
 }
 
 #[test]
-fn a_view_change_lists_what_is_prepared_above_its_checkpoint() {
+fn a_view_change_lists_the_prepared_slots_above_its_checkpoint() {
     let listing = |rest| view_change(&format!("n2 start; n2 view_change term=2 {rest}"));
     assert_eq!(
         listing("checkpoint=0 prepared=[]"),

@@ -1,13 +1,17 @@
-//! A view change keeps what was prepared (sections 4.4 and 4.5.1), in two parts.
+//! View-change safety: a view change preserves prepared values.
+//!
+//! Source: sections 4.4 and 4.5.1 of the PBFT paper.
 //!
 //! 1. A correct replica's view-change message lists every slot above its checkpoint that it has
 //!    prepared in an earlier view, with that view or a later one.
-//! 2. Once so many correct replicas have prepared a value in one view that every quorum includes
-//!    one of them, no correct replica votes for another value for that slot in a later view. A
-//!    value that fewer have prepared cannot have committed, and may be replaced.
+//! 2. If the correct replicas that prepared a value in one view intersect every quorum, no correct
+//!    replica votes for another value for that slot in a later view. A value that fewer have
+//!    prepared cannot have committed, and may be replaced.
 //!
-//! The second part does not depend on what a replica says of its view-change or new-view messages.
-//! Both argue only from events that are present.
+//! Rule 2 does not rely on the traced contents of view-change or new-view messages. Both rules
+//! argue only from events that are present.
+//!
+//! Cost: O(n log n) for n events. Each view change is quadratic in the slots above its checkpoint.
 
 use std::collections::BTreeMap;
 

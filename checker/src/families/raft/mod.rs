@@ -103,7 +103,8 @@ pub fn premises(shared: &Property) -> &'static [Invariant] {
     }
 }
 
-/// A Raft event as shared events. A value is a chain hash, so it stands for the log up to its slot.
+/// Translates a Raft event into shared events. A value is a chain hash, so it identifies the log up
+/// to its slot.
 pub(super) fn restate(event: &Event, identity: &NodeId) -> Vec<Event> {
     let stated = |name, slot: Option<&Json>, hash: Option<&Json>| {
         let hash: ChainHash = serde_json::from_value(hash?.clone()).ok()?;

@@ -1,4 +1,8 @@
-//! Agreement: one decision per slot. A node that contradicts itself breaks finality instead.
+//! Agreement: no two correct nodes decide different values for one slot.
+//!
+//! Source: Cachin et al., chapter 5. A node that contradicts itself violates finality instead.
+//!
+//! Cost: O(n log n) for n events.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
-//! Finality: a decision stays. A restarted node may forget one and decide the same again.
+//! Finality: a correct node never changes or reverts a decision.
+//!
+//! Source: integrity in Cachin et al., chapter 5. A restarted node may repeat a decision.
+//!
+//! Cost: O(n log n) for n events.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +32,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                     (earlier, format!("decided {} instead", clipped(value)))
                 }
                 "revert" => match decided.range(event.number("slot")?..).next() {
-                    Some((_, earlier)) => (*earlier, "gave it up".to_owned()),
+                    Some((_, earlier)) => (*earlier, "reverted it".to_owned()),
                     None => continue,
                 },
                 _ => continue,

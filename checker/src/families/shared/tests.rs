@@ -12,7 +12,7 @@ fn all(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn repeated_and_undecided_slots_are_no_breach() {
+fn repeated_and_undecided_slots_are_valid() {
     let text = "n1 decide slot=1 value=a; n2 decide slot=1 value=a; n2 decide slot=2 value=b
                 n1 revert slot=2; n1 start; n1 decide slot=1 value=a";
     assert_eq!(all(text), ["valid"; 3]);
@@ -49,7 +49,7 @@ fn a_decision_that_changes_or_is_reverted_breaks_finality() {
     assert_eq!(all(changed), ["valid", "valid", why]);
     assert!(all(&format!("{changed}; n2 decide slot=1 value=a"))[0].starts_with("violation"));
     let reverted = all("n1 decide slot=2 value=a; n1 revert slot=1");
-    assert_eq!(reverted[2], "violation: n1 decided a for slot 2, and later gave it up");
+    assert_eq!(reverted[2], "violation: n1 decided a for slot 2, and later reverted it");
 }
 
 #[test]

@@ -1,4 +1,8 @@
-//! Validity: a decided value was proposed. A Byzantine node's proposal counts, for any slot.
+//! Validity: every decided value was proposed.
+//!
+//! Source: Cachin et al., chapter 5. A proposal of any node counts, Byzantine or not, for any slot.
+//!
+//! Cost: O(n) for n events.
 
 use rustc_hash::FxHashSet;
 

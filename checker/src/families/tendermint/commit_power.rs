@@ -1,7 +1,10 @@
-//! A commit consists of precommits for its block, from one round, with more than 2/3 of the power.
+//! Commit power: a commit consists of precommits for its block, from one round, with more than 2/3
+//! of the power.
 //!
 //! Source: "Common exit conditions" in CometBFT's `spec/consensus/consensus.md`. A twin and its
 //! original count once. The `term` of `decide` is the round of the commit, not the node's own.
+//!
+//! Cost: O(n log n) for n events, and O(nodes²) per commit.
 
 use super::votes::{Signed, Vote};
 use crate::families::{Malformed, Property, Traces, Violation};

@@ -1,4 +1,5 @@
-//! Tendermint, as CometBFT 0.38 implements it. `slot` is the height, and `term` the round within it.
+//! Tendermint, as CometBFT 0.38 implements it. `slot` is the height, and `term` the round within
+//! it.
 //!
 //! Source: `spec/consensus/consensus.md` and `consensus/state.go` of CometBFT 0.38. All validators
 //! have the same voting power. A vote without a `value` is for nil.

@@ -1,8 +1,11 @@
-//! A correct validator signs one proposal, prevote and precommit for each height and round.
+//! No double signing: a correct validator signs one proposal, prevote and precommit for each height
+//! and round.
 //!
 //! Source: CometBFT's `spec/consensus/signing.md`. Nil conflicts with every block. Signing the same
-//! again is no conflict: WAL replay does so. A signed vote counts even if it was never sent, because
-//! the signer's state is durable before the signature leaves it.
+//! again is no conflict: WAL replay does so. A signed vote counts even if it was never sent,
+//! because the signer's state is durable before the signature leaves it.
+//!
+//! Cost: O(n log n) for n events.
 
 use std::collections::BTreeMap;
 

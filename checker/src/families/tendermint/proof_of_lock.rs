@@ -1,7 +1,8 @@
-//! Locks change only with a proof of lock change (PoLC, or polka): prevotes for one block or for nil,
-//! from one round, with more than 2/3 of the power.
+//! Proof of lock: locks change only with a proof of lock change (PoLC, or polka): prevotes for one
+//! block or for nil, from one round, with more than 2/3 of the power.
 //!
-//! Source: `enterPrecommit`, `defaultDoPrevote` and `addVote` in CometBFT 0.38's `consensus/state.go`.
+//! Source: `enterPrecommit`, `defaultDoPrevote` and `addVote` in CometBFT 0.38's
+//! `consensus/state.go`.
 //!
 //! - A precommit for a block needs a polka for it in the same round, and locks on it.
 //! - A locked validator prevotes its block, or nil as in the paper (Buchman, Kwon and Milosevic, 2018).
@@ -10,6 +11,9 @@
 //!
 //! The lock is derived from signed precommits, not from the node's variables, so a restart cannot
 //! erase it. A polka counts from its first event on, in later incarnations too.
+//!
+//! Cost: O(n log n) for n events, and O(nodes²) per polka. Each prevote against a lock scans the
+//! polkas of its height.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +31,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-/// What a validator has seen and signed at one height.
+/// A validator's polkas and locks at one height.
 #[derive(Default)]
 struct Height<'a> {
     polkas: BTreeSet<Vote<'a>>,
@@ -37,7 +41,7 @@ struct Height<'a> {
 
 fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     let prevotes = Signed::new(traces, "prevote")?;
-    // A missing polka proves nothing if it may be missing only from the trace.
+    // A gap may hide a polka.
     let has_all_polkas = traces.is_complete() && traces.has("polka");
     for trace in traces.correct() {
         let mut heights: BTreeMap<u64, Height<'_>> = BTreeMap::new();

@@ -26,11 +26,11 @@ fn a_commit_needs_distinct_signers_with_more_than_two_thirds() {
     assert_eq!(commit(cluster(4), &format!("term=2 {THREE}")), "valid");
     assert_eq!(
         commit(cluster(4), r#"term=2 signers=["n1","n2","n2"]"#),
-        "violation: n1 committed a at height 1, round 2, with precommits from n1 and n2, but it \
-         takes 3 of 4"
+        "violation: n1 committed a at height 1, round 2, with precommits from n1 and n2, but a \
+         quorum is 3 of 4"
     );
     let two_thirds = r#"term=2 signers=["n1","n2"]"#;
-    assert!(commit(cluster(3), two_thirds).ends_with("it takes 3 of 3"));
+    assert!(commit(cluster(3), two_thirds).ends_with("a quorum is 3 of 3"));
     assert!(commit(with_twin(), r#"term=2 signers=["n1","n4","n5"]"#).ends_with("3 of 4"));
     assert!(commit(cluster(4), "term=2").starts_with("unknown"));
 }
@@ -96,7 +96,7 @@ fn a_lock_needs_a_polka_for_its_block_in_its_round() {
 fn a_polka_needs_a_quorum_of_signed_prevotes() {
     let polka = |signers| locked(&format!("n2 polka slot=1 term=1 value=a signers={signers}"));
     assert_eq!(polka(r#"["n2","n3","n4"]"#), "valid");
-    assert!(polka(r#"["n2","n3"]"#).ends_with("prevotes from n2 and n3, but it takes 3 of 4"));
+    assert!(polka(r#"["n2","n3"]"#).ends_with("prevotes from n2 and n3, but a quorum is 3 of 4"));
     assert!(polka(r#"["n1","n2","n3"]"#).ends_with("a prevote that n1 never signed"));
 }
 

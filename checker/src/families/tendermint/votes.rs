@@ -48,7 +48,7 @@ impl<'a> Signed<'a> {
         Ok(Signed { traces, kind, votes: votes.collect::<Result<_, _>>()? })
     }
 
-    /// Why an event's `signers` are no certificate of such votes, as a phrase after `with`.
+    /// Why an event's `signers` are not a certificate of such votes, as a phrase after `with`.
     ///
     /// A Byzantine validator may have signed anything. A correct one traces a vote before it sends
     /// it, so in complete traces a vote without an event does not exist.
@@ -58,7 +58,7 @@ impl<'a> Signed<'a> {
         if signers.len() < traces.quorum() {
             let (all, quorum) = (traces.members().count(), traces.quorum());
             let who = if signers.is_empty() { "no validator".to_owned() } else { list(&signers) };
-            return Ok(Some(format!("{kind}s from {who}, but it takes {quorum} of {all}")));
+            return Ok(Some(format!("{kind}s from {who}, but a quorum is {quorum} of {all}")));
         }
         let has_not_signed = |node: &&NodeId| {
             !traces.setting().byzantine.contains(*node) && !votes.contains(&(*node, vote))

@@ -1,7 +1,11 @@
-//! One leader per epoch. Source: the paper's invariant that at most one process calls `ready(e)`.
+//! Election safety: an epoch has at most one leader.
+//!
+//! Source: the Zab paper's invariant that at most one process calls `ready(e)`.
 //!
 //! `leader` means an established epoch: a quorum has acknowledged NEWLEADER. Several prospective
 //! leaders may propose the same epoch, and are not traced.
+//!
+//! Cost: O(n log n) for n events.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,12 @@
-//! Global primary order: a node that delivers transactions of two epochs delivers that of the earlier
-//! epoch first. Source: the paper, and `GlobalPrimaryOrder` in ZooKeeper's Zab.tla.
+//! Global primary order: a node that delivers transactions of two epochs delivers that of the
+//! earlier epoch first.
 //!
-//! The order is that of slots, not of events, because a restarted node may deliver its history again.
+//! Source: the Zab paper, and `GlobalPrimaryOrder` in ZooKeeper's Zab.tla.
+//!
+//! The order is that of slots, not of events, because a restarted node may deliver its history
+//! again.
+//!
+//! Cost: O(n log n) for n events.
 
 use super::transaction::{Succession, Zxid, successions};
 use crate::families::{Malformed, Property, Traces, Violation};

@@ -1,8 +1,12 @@
 //! Local primary order: if a leader broadcasts a before b, a node that delivers b has delivered a
-//! before it. Source: the paper, and `LocalPrimaryOrder` in ZooKeeper's Zab.tla.
+//! before it.
 //!
-//! Counters need not be consecutive: a transaction is missed only if a `propose` shows it. The end
-//! of an epoch may be lost.
+//! Source: the Zab paper, and `LocalPrimaryOrder` in ZooKeeper's Zab.tla.
+//!
+//! Counters need not be consecutive, so a transaction counts as skipped only if it has a `propose`
+//! event. The last transactions of an epoch may be lost.
+//!
+//! Cost: O(n log n) for n events.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,13 @@
 //! Primary integrity: a new leader has every transaction of an earlier epoch that any node ever
-//! delivers. Source: the paper, and `PrimaryIntegrity` in ZooKeeper's Zab.tla.
+//! delivers.
+//!
+//! Source: the Zab paper, and `PrimaryIntegrity` in ZooKeeper's Zab.tla.
 //!
 //! Epochs order the events, not time. The leader's initial history is its latest `decide` for each
-//! slot up to `length`; if one is not traced, the result is unknown. Slots are not compared, because
-//! a follower that missed a transaction has the later ones in other slots than its leader.
+//! slot up to `length`; if one is not traced, the result is unknown. Slots are not compared,
+//! because a follower that missed a transaction has the later ones in other slots than its leader.
+//!
+//! Cost: O(n log n) for n events, and O(n) per election.
 
 use std::collections::BTreeMap;
 

@@ -2,8 +2,8 @@ use super::*;
 use crate::families::Property;
 use crate::families::testing::{cluster, judged, traces};
 
-/// Judges a trace in which `n1 proposes 1.2` and `n1 delivers 1.1 1.2` name transactions by epoch and
-/// counter. Deliveries begin at slot 1, and `_` skips a slot.
+/// Judges a trace in which `n1 proposes 1.2` and `n1 delivers 1.1 1.2` name transactions by epoch
+/// and counter. Deliveries begin at slot 1, and `_` skips a slot.
 fn check(property: &Property, text: &str) -> String {
     let expand = |line: &str| {
         let words = Vec::from_iter(line.split_whitespace());

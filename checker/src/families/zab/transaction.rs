@@ -31,7 +31,7 @@ impl fmt::Display for Zxid {
     }
 }
 
-/// All deliveries whose predecessor is known. It is not after a gap, or a snapshot without `decide`s.
+/// The deliveries whose predecessor is known. A gap or a snapshot without `decide` events hides it.
 pub(super) fn successions(traces: &Traces) -> Result<Vec<Succession<'_>>, Malformed> {
     let mut all = Vec::new();
     for trace in traces.correct() {
