@@ -1,36 +1,36 @@
-//! Commit rule: a leader counts an entry as committed only if it is of its own term and a quorum
-//! holds it.
+//! Commit rule: a leader commits an entry by counting replicas only if the entry is of its own term
+//! and a quorum holds it.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), Figure 2
-//! ("if there exists an N such that N > commitIndex, a majority of matchIndex\[i\] >= N, and
-//! log\[N\].term == currentTerm: set commitIndex = N") and section 5.4.2 with Figure 8. It is what Leader
-//! Completeness rests on, and a breach of it shows before anything is lost.
+//! Source: Figure 2 of the Raft paper ("if there exists an N such that N > commitIndex, a majority
+//! of matchIndex\[i\] >= N, and log\[N\].term == currentTerm: set commitIndex = N"), and section
+//! 5.4.2 with Figure 8. Leader Completeness depends on this rule, whose violation shows before data
+//! is lost.
 //!
-//! Judged from what a leader says of itself: its `commit` events with `match`, its log, and the
-//! latest configuration in it that it has traced.
+//! Checked: each `commit` of a leader, against its own `match`, log and traced configuration.
 //!
-//! False alarms: an older entry that *every* voter holds is committed whatever its term
-//! (dissertation, 3.6.2). A commit index that the node had known before it led is no new claim. A
-//! leader that is missing from its own `match` is taken to hold its log. Where the log, the
-//! configuration or `match` is not known, nothing is said.
+//! Allowed: an older entry that *every* voter holds is committed in any term (dissertation, 3.6.2).
+//! A commit index inherited from before the election is not checked. A leader that omits itself
+//! from `match` is assumed to hold its log. A clause is skipped if the log, configuration or
+//! `match` that it needs is unknown.
+//!
+//! Cost: O(nodes) per commit. Constant memory, or one record per term for partial traces.
 
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
 use protocol::trace::TraceKind;
 
-use super::cluster::{Cluster, Offered};
+use super::cluster::{Cluster, Emitted};
 use super::configuration::{Configuration, describe_set};
 use super::coverage::{Clause, Coverage};
-use super::facts::Stated;
-use super::finding::{Earliest, Focus, Invariant, Outcome, Witness, list};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
-use super::rule::{AllTraces, Rule, Traced};
+use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 
 #[derive(Debug, Default)]
 pub(super) struct CommitSafety {
-    found: Earliest,
+    violations: Violations,
     faults: Gaps,
     /// In partial traces, by term, the highest commit that breaks the rule unless it was inherited.
     suspects: BTreeMap<u64, (u64, Place, Outcome)>,
@@ -40,11 +40,11 @@ impl Rule for CommitSafety {
     const INVARIANT: Invariant = Invariant::CommitSafety;
     const EVENTS: &'static [&'static str] = &["leader", "commit"];
 
-    fn needs(offered: &Offered) -> Vec<(&'static str, bool)> {
+    fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
         vec![
-            ("`leader`", offered.leader),
-            ("`append`", offered.append),
-            ("`commit`", offered.commit),
+            ("`leader`", emitted.leader),
+            ("`append`", emitted.append),
+            ("`commit`", emitted.commit),
         ]
     }
 
@@ -60,18 +60,19 @@ impl Rule for CommitSafety {
         let place = Place::new(node, &event.head);
         if let Some(unknown) = cluster.unknown_name(commit.matched.keys()) {
             self.faults.add_fault(&format!(
-                "{} names {unknown:?} in `match`, which is no node",
+                "{} lists the unknown node {unknown:?} in `match`",
                 describe_place(place, &cluster.names)
             ));
             return;
         }
-        let entry = cluster.log(node).and_then(|log| cluster.grid.get(log.at(commit.idx)?));
+        let entry = cluster.log(node).and_then(|log| cluster.table.get(log.at(commit.idx)?));
         let entry = (commit.idx, entry.map(|entry| entry.term));
         let in_force = cluster.in_force(node, commit.idx);
-        let Some(why) = broken(node, term, entry, &commit.matched, in_force, cluster) else {
+        let Some(why) = rule_violation(node, term, entry, &commit.matched, in_force, cluster)
+        else {
             return;
         };
-        self.found.offer(commit.idx, place, || {
+        self.violations.offer(commit.idx, place, || {
             let matched: Vec<String> =
                 commit.matched.iter().map(|(voter, idx)| format!("{voter} {idx}")).collect();
             let matched = if matched.is_empty() {
@@ -82,12 +83,12 @@ impl Rule for CommitSafety {
             let what = format!("commits index {}{matched}", commit.idx);
             let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
             let focus = Focus::idx(commit.idx).and_term(term);
-            Outcome::Violation { why: format!("{}, {why}", event.head.node), events, focus }
+            Outcome::Violation { why, events, focus }
         });
     }
 
-    fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        let Stated { place, term, fact, cluster } = stated;
+    fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        let ObservedFact { place, term, fact, cluster } = observed;
         let ("commit", Some(idx @ 1..)) = (fact.ev.as_str(), fact.idx) else { return };
         if fact.matched.is_empty() || fact.voters.is_empty() {
             return;
@@ -96,13 +97,14 @@ impl Rule for CommitSafety {
         if fact.entry_term.is_some() {
             coverage.add(Clause::CommitTerm);
         }
-        let (entry, voters) = ((idx, fact.entry_term), stated.configuration());
-        let Some(why) = broken(place.node(), term, entry, &fact.matched, voters, cluster) else {
+        let (entry, voters) = ((idx, fact.entry_term), observed.configuration());
+        let Some(why) = rule_violation(place.node(), term, entry, &fact.matched, voters, cluster)
+        else {
             return;
         };
-        let violation = || stated.violation(format!("{}, {why}", stated.name()));
+        let violation = || observed.violation(why);
         if fact.entry_term == Some(term) {
-            self.found.offer(idx, place, violation);
+            self.violations.offer(idx, place, violation);
         } else if self.suspects.get(&term).is_none_or(|known| known.0 < idx) {
             self.suspects.insert(term, (idx, place, violation()));
         }
@@ -112,8 +114,8 @@ impl Rule for CommitSafety {
         for (term, (idx, place, violation)) in std::mem::take(&mut self.suspects) {
             let earlier = all.cluster.facts.committed_before(term);
             // A gap may hide the earlier commit.
-            if all.gaps.found() == 0 && earlier.is_none_or(|it| it.highest.idx < idx) {
-                self.found.offer(idx, place, || violation);
+            if all.gaps.count() == 0 && earlier.is_none_or(|it| it.highest.idx < idx) {
+                self.violations.offer(idx, place, || violation);
             }
         }
         self.finish(all)
@@ -123,12 +125,12 @@ impl Rule for CommitSafety {
         let AllTraces { gaps, .. } = all;
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
-        self.found.outcome(&gaps)
+        self.violations.outcome(&gaps)
     }
 }
 
-/// How the commit breaks the rule, if it does.
-fn broken(
+/// Describes the commit's violation of the rule, if any.
+fn rule_violation(
     node: NodeIndex,
     term: u64,
     (idx, entry_term): (u64, Option<u64>),
@@ -136,9 +138,10 @@ fn broken(
     configuration: Option<Configuration>,
     cluster: &Cluster,
 ) -> Option<String> {
+    let leader = cluster.names.name(node);
     let mut holders =
         cluster.set(matched.iter().filter(|(_, at)| **at >= idx).map(|(voter, _)| voter));
-    if !matched.contains_key(cluster.names.name(node)) {
+    if !matched.contains_key(leader) {
         holders |= 1 << node;
     }
     let counted = configuration.filter(|_| !matched.is_empty());
@@ -146,17 +149,18 @@ fn broken(
         && !configuration.is_quorum(holders)
     {
         return Some(format!(
-            "leader of term {term}, commits index {idx} with {}, which is no quorum of {}",
+            "{leader}, leader of term {term}, commits index {idx} with {}, which is not a quorum \
+             of {}",
             describe_set(holders, &cluster.names),
             configuration.describe(&cluster.names)
         ));
     }
     let entry_term = entry_term?;
-    let is_everywhere = counted.is_none_or(|configuration| configuration.is_everybody(holders));
+    let is_everywhere = counted.is_none_or(|configuration| configuration.includes_all(holders));
     (entry_term != term && !is_everywhere).then(|| {
         format!(
-            "leader of term {term}, commits index {idx}, an entry of term {entry_term}, by counting \
-             who holds it; only an entry of its own term is committed so"
+            "commit of an older term's entry: {leader}, leader of term {term}, commits index \
+             {idx}, an entry of term {entry_term}, by counting replicas"
         )
     })
 }
@@ -191,12 +195,12 @@ mod tests {
     }
 
     #[test]
-    fn less_than_a_quorum_does_not() {
+    fn a_commit_without_a_quorum_is_a_violation() {
         let mut nodes = leading();
         nodes.commit(1, 1, 2, &[(1, 2), (2, 1), (3, 0)]);
         assert_eq!(
             why(&nodes),
-            "n1, leader of term 1, commits index 2 with n1, which is no quorum of n1, n2 and n3"
+            "n1, leader of term 1, commits index 2 with n1, which is not a quorum of n1, n2 and n3"
         );
     }
 
@@ -205,7 +209,7 @@ mod tests {
         let mut nodes = leading();
         nodes.restart(1).leader(1, 3).commit(1, 3, 2, &[(1, 2), (2, 2), (3, 0)]);
         assert!(why(&nodes).contains("commits index 2, an entry of term 1, by counting"));
-        // With an entry of its own term it goes along.
+        // It is committed indirectly, by an entry of the leader's term.
         let mut nodes = leading();
         nodes.restart(1).leader(1, 3).append(1, 3, &[3]);
         nodes.commit(1, 3, 3, &[(1, 3), (2, 3), (3, 0)]);
@@ -213,17 +217,17 @@ mod tests {
     }
 
     #[test]
-    fn near_misses_are_silent() {
-        // Everybody holds it.
+    fn near_misses_are_valid() {
+        // Every voter holds the entry.
         let mut nodes = leading();
         nodes.restart(1).leader(1, 3).commit(1, 3, 2, &[(1, 2), (2, 2), (3, 2)]);
         assert_eq!(judge(&nodes), Outcome::Valid);
-        // It had known that before it led.
+        // The leader inherited the commit index.
         let mut nodes = leading();
         nodes.step(1, 1, "follower").commit_from(1, 2, 2, 2).leader(1, 3);
         nodes.commit(1, 3, 2, &[(1, 2)]);
         assert_eq!(judge(&nodes), Outcome::Valid);
-        // It does not say what is matched, or does not list itself.
+        // `match` is empty, or omits the leader.
         let mut nodes = leading();
         nodes.commit(1, 1, 1, &[]).commit(1, 1, 2, &[(2, 2), (3, 0)]);
         assert_eq!(judge(&nodes), Outcome::Valid);
@@ -237,9 +241,9 @@ mod tests {
         let mut near = nodes.clone();
         near.commit(1, 1, 1, &[(1, 1), (2, 1), (3, 0), (4, 1), (5, 1)]);
         assert_eq!(judge(&near), Outcome::Valid);
-        // Three of five, but only one of the new ones.
+        // Three of five nodes, but only one of the new voters.
         nodes.commit(1, 1, 1, &[(1, 1), (2, 1), (3, 0), (4, 1), (5, 0)]);
-        assert!(why(&nodes).contains("no quorum of n1, n2 and n3 together with n3, n4 and n5"));
+        assert!(why(&nodes).contains("not a quorum of n1, n2 and n3 together with n3, n4 and n5"));
     }
 
     #[test]

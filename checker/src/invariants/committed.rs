@@ -1,78 +1,80 @@
-//! Which entries are committed, whatever nodes claim: an entry of term T once a quorum has it durable
-//! in `synced` events whose own term is T, and all before it in the log.
+//! Derives the committed entries from `synced` events, without trusting any commit index.
 //!
-//! The quorum is one of every configuration that the leader of T may have counted by: the one in
-//! force at the entry, and those that any log shows behind it with entries of T. Where the one in
-//! force is not known, it is one of every configuration that was ever named. Where changes take
-//! effect on apply, nothing counts from a change on until a node calls that change committed. So a
-//! violation around a change of the configuration may be missed, but none is invented.
+//! An entry of term T is committed, with all its predecessors, once a quorum has persisted it while
+//! in term T (section 5.4.2 of the Raft paper). The nodes must be a quorum in every configuration
+//! that the leader of T may have used: the one at the entry, and each later change of term T in any
+//! log. If the configuration at the entry is unknown, all reported configurations are required. In
+//! systems that activate changes on apply, no entry from a change onwards counts until a node
+//! reports that change as committed. This may miss a violation near a configuration change, but
+//! never invents one.
+//!
+//! Cost: one pass over the entry table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::configuration::{Point, PointId, Points};
-use super::grid::{EntryRef, Grid, Variant};
+use super::configuration::{ConfigChange, ConfigHistory, ConfigId};
+use super::entry_table::{EntryInfo, EntryRef, EntryTable};
 
 /// The committed entries.
 #[derive(Debug)]
 pub(super) struct Committed {
-    /// By term, those that no other committed entry of the term comes after; one, unless the
-    /// term had two leaders.
+    /// By term, the committed entries without a committed descendant in that term. There is one per
+    /// term, unless the term had two leaders.
     heads: BTreeMap<u64, Vec<EntryRef>>,
     /// Heads whose log holds all committed entries of earlier terms.
     complete: BTreeSet<EntryRef>,
 }
 
 impl Committed {
-    /// What the grid shows so far.
-    pub fn new(grid: &Grid, points: &Points) -> Committed {
-        let counting = Counting::new(points);
+    pub fn new(table: &EntryTable, configs: &ConfigHistory) -> Committed {
+        let quorums = QuorumTest::new(configs);
         let mut heads: BTreeMap<u64, Vec<EntryRef>> = BTreeMap::new();
-        for idx in grid.indexes() {
-            for (slot, variant) in grid.at(idx) {
-                if variant.durable == 0 || !counting.is_committed(idx, variant) {
+        for idx in table.indexes() {
+            for (slot, info) in table.at(idx) {
+                if info.durable == 0 || !quorums.is_committed(idx, info) {
                     continue;
                 }
                 let entry = EntryRef { idx, slot };
-                let tops = heads.entry(variant.term).or_default();
-                // Indexes come in order, so a top of the same log lies below.
-                tops.retain(|top| grid.ancestor(entry, top.idx) != Some(*top));
-                tops.push(entry);
+                let term_heads = heads.entry(info.term).or_default();
+                // Indexes ascend, so an earlier head on the same branch is an ancestor.
+                term_heads.retain(|head| table.ancestor(entry, head.idx) != Some(*head));
+                term_heads.push(entry);
             }
         }
         let mut complete = BTreeSet::new();
         let mut before: Option<&Vec<EntryRef>> = None;
-        for tops in heads.values() {
-            if let [head] = tops.as_slice() {
+        for term_heads in heads.values() {
+            if let [head] = term_heads.as_slice() {
                 let reaches = |last: &EntryRef| {
                     complete.contains(last)
                         && last.idx <= head.idx
-                        && grid.ancestor(*head, last.idx) == Some(*last)
+                        && table.ancestor(*head, last.idx) == Some(*last)
                 };
                 if before.is_none_or(|before| matches!(before.as_slice(), [last] if reaches(last)))
                 {
                     complete.insert(*head);
                 }
             }
-            before = Some(tops);
+            before = Some(term_heads);
         }
         Committed { heads, complete }
     }
 
-    /// Marks the committed entries and all before them.
-    pub fn mark(&self, grid: &mut Grid) {
+    /// Marks the committed entries and their ancestors in the table.
+    pub fn mark(&self, table: &mut EntryTable) {
         for &head in self.heads.values().flatten() {
             let mut at = Some(head);
             while let Some(entry) = at
-                && let Some(variant) = grid.get_mut(entry)
-                && !variant.is_committed
+                && let Some(info) = table.get_mut(entry)
+                && !info.is_committed
             {
-                variant.is_committed = true;
-                at = grid.before(entry);
+                info.is_committed = true;
+                at = table.before(entry);
             }
         }
     }
 
-    /// By term, the committed entries that no other of the term comes after.
+    /// The last committed entries of each term.
     pub fn heads(&self) -> impl Iterator<Item = (u64, &[EntryRef])> {
         self.heads.iter().map(|(term, heads)| (*term, heads.as_slice()))
     }
@@ -82,48 +84,49 @@ impl Committed {
         self.heads.range(..term).rev().flat_map(|(_, heads)| heads.iter().copied())
     }
 
-    /// Whether a node that holds this entry holds everything committed before it.
+    /// Whether a log with this head also has all committed entries of earlier terms.
     pub fn reaches_all_before(&self, head: EntryRef) -> bool {
         self.complete.contains(&head)
     }
 }
 
-/// By which configurations an entry may have been counted.
-struct Counting<'a> {
-    points: &'a Points,
-    /// By term, the changes of the configuration that entries of it made.
-    by_term: BTreeMap<u64, Vec<&'a Point>>,
-    /// Some change is in no event.
-    has_untold: bool,
+/// Tests an entry against every configuration in which it may have been committed.
+struct QuorumTest<'a> {
+    configs: &'a ConfigHistory,
+    /// The configuration changes, by the term of their entry.
+    by_term: BTreeMap<u64, Vec<&'a ConfigChange>>,
+    /// The contents of some change are unknown.
+    has_unreported: bool,
 }
 
-impl Counting<'_> {
-    fn new(points: &Points) -> Counting<'_> {
-        let mut by_term: BTreeMap<u64, Vec<&Point>> = BTreeMap::new();
-        for point in points.all().skip(2) {
-            by_term.entry(point.term).or_default().push(point);
+impl QuorumTest<'_> {
+    fn new(configs: &ConfigHistory) -> QuorumTest<'_> {
+        let mut by_term: BTreeMap<u64, Vec<&ConfigChange>> = BTreeMap::new();
+        for config in configs.all().skip(2) {
+            by_term.entry(config.term).or_default().push(config);
         }
-        let has_untold = points.all().skip(2).any(|point| points.is_unsaid(point));
-        Counting { points, by_term, has_untold }
+        let has_unreported = configs.all().skip(2).any(|config| configs.is_unreported(config));
+        QuorumTest { configs, by_term, has_unreported }
     }
 
-    fn is_committed(&self, idx: u64, variant: &Variant) -> bool {
-        let later = self.by_term.get(&variant.term).map_or(&[][..], Vec::as_slice);
-        let later = || later.iter().filter(|point| point.idx > idx);
-        if later().any(|point| self.points.is_unsaid(point)) {
+    fn is_committed(&self, idx: u64, info: &EntryInfo) -> bool {
+        let later = self.by_term.get(&info.term).map_or(&[][..], Vec::as_slice);
+        let later = || later.iter().filter(|config| config.idx > idx);
+        if later().any(|config| self.configs.is_unreported(config)) {
             return false;
         }
-        let is_quorum =
-            |point: &Point| point.said.iter().all(|said| said.is_quorum(variant.durable));
-        let point = self.points.get(variant.point);
-        let in_force = if variant.point != PointId::UNKNOWN && !point.said.is_empty() {
-            is_quorum(point) && !self.points.is_pending(point, variant.term)
-        } else {
-            let mut said = self.points.all().flat_map(|point| &point.said).peekable();
-            !self.has_untold
-                && said.peek().is_some()
-                && said.all(|said| said.is_quorum(variant.durable))
+        let is_quorum = |config: &ConfigChange| {
+            config.reported.iter().all(|reported| reported.is_quorum(info.durable))
         };
-        in_force && later().all(|point| is_quorum(point))
+        let config = self.configs.get(info.config);
+        let in_force = if info.config != ConfigId::UNKNOWN && !config.reported.is_empty() {
+            is_quorum(config) && !self.configs.is_pending(config, info.term)
+        } else {
+            let mut reported = self.configs.all().flat_map(|config| &config.reported).peekable();
+            !self.has_unreported
+                && reported.peek().is_some()
+                && reported.all(|reported| reported.is_quorum(info.durable))
+        };
+        in_force && later().all(|config| is_quorum(config))
     }
 }

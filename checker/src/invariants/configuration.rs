@@ -1,9 +1,9 @@
-//! Configurations: which nodes vote, what a quorum is, and which configuration is in force in a log.
+//! Cluster configurations, their quorums, and the history of configuration changes.
 //!
-//! A node uses the latest configuration in its log, committed or not (section 6 of the paper; 4.1 of
-//! Ongaro's dissertation), so the configuration belongs to the entry at the log's end and is
-//! inherited along the log. Each entry of a change is a [`Point`]; `cfg` events say what it holds. A
-//! cut of the log takes its points with it, whatever the node goes on to believe.
+//! A node uses the latest configuration in its log, committed or not (section 6 of the Raft paper;
+//! 4.1 of the dissertation). Each entry therefore inherits its parent's configuration, unless it is
+//! a [`ConfigChange`] itself. `cfg` events supply the contents of a change. Truncating a log
+//! removes its changes, even if the node keeps using them.
 
 use protocol::NodeId;
 
@@ -11,86 +11,86 @@ use super::NODES_MAX;
 use super::finding::list;
 use super::place::Names;
 
-/// Most changes of the configuration that are remembered.
-const POINTS_MAX: usize = 4096;
+/// Maximum number of configuration changes in memory.
+const CHANGES_MAX: usize = 4096;
 
-/// Most voters of two configurations for which every pair of quorums is tried.
-const TRIED_VOTERS_MAX: u32 = 16;
+/// Maximum number of voters for the exponential search for disjoint quorums.
+const SEARCHED_VOTERS_MAX: u32 = 16;
 
-/// Voters as bits, one for each node.
+/// A bit set of voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Voters(pub u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Configuration {
     pub voters: Voters,
-    /// In joint consensus, the old voters: a quorum is one of both.
+    /// The old voters during joint consensus, when a quorum needs a majority of both sets.
     pub old: Option<Voters>,
 }
 
-/// A point of the log from which a configuration is in force.
+/// An index into the [`ConfigHistory`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct PointId(u16);
+pub(super) struct ConfigId(u16);
 
-/// What is known of a point.
+/// A log entry that changes the configuration.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Point {
+pub(super) struct ConfigChange {
     /// The index of its entry, 0 for the configuration of the empty log.
     pub idx: u64,
     /// The term of that entry.
     pub term: u64,
-    /// What nodes said of it; more than one if they contradict each other.
-    pub said: Vec<Configuration>,
-    /// A node did something with it in its log. If none did, nothing was counted by it.
-    has_mattered: bool,
-    /// The lowest term in which a node called its entry committed.
+    /// The contents that nodes reported; more than one if they disagree.
+    pub reported: Vec<Configuration>,
+    /// Some node ran on with the change in its log. Otherwise no quorum can have depended on it.
+    is_used: bool,
+    /// The lowest term in which a node reported the entry as committed.
     committed_in: Option<u64>,
 }
 
-/// Every point.
+/// All configuration changes in any log. The first two elements stand for [`ConfigId::UNKNOWN`] and
+/// [`ConfigId::ROOT`].
 #[derive(Debug)]
-pub(super) struct Points {
-    points: Vec<Point>,
+pub(super) struct ConfigHistory {
+    configs: Vec<ConfigChange>,
     is_full: bool,
-    /// Traces do not say which entries are changes: nothing is known of any configuration.
-    are_distrusted: bool,
-    /// A configuration came into force somewhere before its entry was known to be committed,
-    in_force_early: bool,
-    /// or only then: some systems put one in force when they apply it, and never count by a change that
-    /// is not committed.
-    in_force_late: bool,
+    /// The traces do not mark changes as `cfg` entries, so no configuration is known.
+    is_inconsistent: bool,
+    /// Some node activated a change before it knew the change to be committed.
+    activates_before_commit: bool,
+    /// Some node activated a change only after its commit. Systems that activate changes on apply
+    /// never count quorums in an uncommitted configuration.
+    activates_after_commit: bool,
 }
 
-impl PointId {
-    /// Not known.
-    pub const UNKNOWN: PointId = PointId(0);
+impl ConfigId {
+    pub const UNKNOWN: ConfigId = ConfigId(0);
     /// The configuration of the empty log.
-    pub const ROOT: PointId = PointId(1);
+    pub const ROOT: ConfigId = ConfigId(1);
 }
 
-impl Default for Points {
+impl Default for ConfigHistory {
     fn default() -> Self {
-        Points {
-            points: vec![Point::default(), Point::default()],
+        ConfigHistory {
+            configs: vec![ConfigChange::default(), ConfigChange::default()],
             is_full: false,
-            are_distrusted: false,
-            in_force_early: false,
-            in_force_late: false,
+            is_inconsistent: false,
+            activates_before_commit: false,
+            activates_after_commit: false,
         }
     }
 }
 
-impl Points {
-    /// A new point; unknown if there are too many.
-    pub fn add(&mut self, idx: u64, term: u64) -> PointId {
-        match u16::try_from(self.points.len()) {
-            Ok(id) if self.points.len() < POINTS_MAX => {
-                self.points.push(Point { idx, term, ..Point::default() });
-                PointId(id)
+impl ConfigHistory {
+    /// Adds a change. Returns [`ConfigId::UNKNOWN`] if the history is full.
+    pub fn add(&mut self, idx: u64, term: u64) -> ConfigId {
+        match u16::try_from(self.configs.len()) {
+            Ok(id) if self.configs.len() < CHANGES_MAX => {
+                self.configs.push(ConfigChange { idx, term, ..ConfigChange::default() });
+                ConfigId(id)
             }
             _ => {
                 self.is_full = true;
-                PointId::UNKNOWN
+                ConfigId::UNKNOWN
             }
         }
     }
@@ -99,94 +99,97 @@ impl Points {
         self.is_full
     }
 
-    pub fn get(&self, id: PointId) -> &Point {
-        &self.points[usize::from(id.0)]
+    pub fn get(&self, id: ConfigId) -> &ConfigChange {
+        &self.configs[usize::from(id.0)]
     }
 
-    /// A node says what is in force from this point.
-    pub fn say(&mut self, id: PointId, configuration: Configuration) {
-        const SAID_MAX: usize = 8;
-        let said = &mut self.points[usize::from(id.0)].said;
-        if id != PointId::UNKNOWN && !said.contains(&configuration) && said.len() < SAID_MAX {
-            said.push(configuration);
+    /// Records the contents of a change, as a node reported them.
+    pub fn report(&mut self, id: ConfigId, configuration: Configuration) {
+        const REPORTS_MAX: usize = 8;
+        let reported = &mut self.configs[usize::from(id.0)].reported;
+        if id != ConfigId::UNKNOWN
+            && !reported.contains(&configuration)
+            && reported.len() < REPORTS_MAX
+        {
+            reported.push(configuration);
         }
     }
 
-    /// A node goes on with this point in its log.
-    pub fn matters(&mut self, id: PointId) {
-        self.points[usize::from(id.0)].has_mattered = true;
+    pub fn mark_used(&mut self, id: ConfigId) {
+        self.configs[usize::from(id.0)].is_used = true;
     }
 
-    /// A change is said to be where no log has one.
-    pub fn distrust(&mut self) {
-        self.are_distrusted = true;
+    /// Records that a `cfg` event referred to an entry that is not a change.
+    pub fn mark_inconsistent(&mut self) {
+        self.is_inconsistent = true;
     }
 
-    /// A node in this term called a point's entry committed.
-    pub fn commit(&mut self, id: PointId, term: u64) {
-        let known = &mut self.points[usize::from(id.0)].committed_in;
+    /// Records that a node in this term reported the change as committed.
+    pub fn commit(&mut self, id: ConfigId, term: u64) {
+        let known = &mut self.configs[usize::from(id.0)].committed_in;
         *known = Some(known.map_or(term, |known| known.min(term)));
     }
 
-    /// A node has put a configuration in force, before it knew it to be committed or only then.
-    pub fn come_in_force(&mut self, is_committed: bool) {
-        self.in_force_late |= is_committed;
-        self.in_force_early |= !is_committed;
+    /// Records whether a node knew a change to be committed when it activated the change.
+    pub fn note_activation(&mut self, is_committed: bool) {
+        self.activates_after_commit |= is_committed;
+        self.activates_before_commit |= !is_committed;
     }
 
-    /// Whether changes take effect when they are applied, and this one was not committed up to `term`.
-    pub fn is_pending(&self, point: &Point, term: u64) -> bool {
-        let is_committed = point.idx == 0 || point.committed_in.is_some_and(|it| it <= term);
-        self.in_force_late && !self.in_force_early && !is_committed
+    /// Whether changes take effect when they are applied, and this one was not committed up to
+    /// `term`.
+    pub fn is_pending(&self, config: &ConfigChange, term: u64) -> bool {
+        let is_committed = config.idx == 0 || config.committed_in.is_some_and(|it| it <= term);
+        self.activates_after_commit && !self.activates_before_commit && !is_committed
     }
 
-    /// Whether something may have been counted by a point whose content is unknown.
-    pub fn is_unsaid(&self, point: &Point) -> bool {
-        point.said.is_empty() && point.has_mattered && !self.is_pending(point, u64::MAX)
+    /// Whether a quorum may have depended on this change, although its contents are unknown.
+    pub fn is_unreported(&self, config: &ConfigChange) -> bool {
+        config.reported.is_empty() && config.is_used && !self.is_pending(config, u64::MAX)
     }
 
-    /// Some systems begin every log with a change for each voter that the cluster was founded with,
-    /// before there is a leader, and apply these changes again when they restart. The configurations in
-    /// between are never used for quorums.
+    /// Discards intermediate bootstrap configurations. Some systems begin every log with one change
+    /// per initial voter, before the first election, and replay these changes after a restart. Only
+    /// the last of them is ever used for quorums.
     pub fn forget_bootstrap(&mut self, is_led: impl Fn(u64) -> bool) {
-        let founded_with = self.get(PointId::ROOT).said.clone();
-        let is_at = |point: &Point, idx: u64| point.idx == idx && !is_led(point.term);
+        let initial = self.get(ConfigId::ROOT).reported.clone();
+        let is_at = |config: &ConfigChange, idx: u64| config.idx == idx && !is_led(config.term);
         let mut last = 0;
-        while self.points.iter().skip(2).any(|point| is_at(point, last + 1)) {
+        while self.configs.iter().skip(2).any(|config| is_at(config, last + 1)) {
             last += 1;
         }
-        for point in self.points.iter_mut().skip(2) {
-            if is_at(point, last) && point.said.is_empty() {
-                point.said.clone_from(&founded_with);
-            } else if point.idx < last && !is_led(point.term) {
-                point.said.clear();
-                point.has_mattered = false;
+        for config in self.configs.iter_mut().skip(2) {
+            if is_at(config, last) && config.reported.is_empty() {
+                config.reported.clone_from(&initial);
+            } else if config.idx < last && !is_led(config.term) {
+                config.reported.clear();
+                config.is_used = false;
             }
         }
     }
 
-    /// Points that were in force somewhere, and whose content is unknown.
-    pub fn untold(&self) -> impl Iterator<Item = &Point> {
-        let is_in_force = |point: &&Point| self.in_force_early || point.committed_in.is_some();
-        self.points.iter().skip(2).filter(|point| self.is_unsaid(point)).filter(is_in_force)
+    /// The changes that were active on some node, but whose contents are unknown.
+    pub fn unreported(&self) -> impl Iterator<Item = &ConfigChange> {
+        let is_in_force =
+            |config: &&ConfigChange| self.activates_before_commit || config.committed_in.is_some();
+        self.configs.iter().skip(2).filter(|config| self.is_unreported(config)).filter(is_in_force)
     }
 
-    /// The configuration in force from a point, if it is known and not contradicted.
-    pub fn in_force(&self, id: PointId) -> Option<Configuration> {
-        match self.get(id).said.as_slice() {
-            [only] if id != PointId::UNKNOWN && !self.are_distrusted => Some(*only),
+    /// The configuration after a change, if it is known and all reports agree.
+    pub fn in_force(&self, id: ConfigId) -> Option<Configuration> {
+        match self.get(id).reported.as_slice() {
+            [only] if id != ConfigId::UNKNOWN && !self.is_inconsistent => Some(*only),
             _ => None,
         }
     }
 
-    /// Everything that was ever said of configurations.
-    pub fn all(&self) -> impl Iterator<Item = &Point> {
-        self.points.iter()
+    pub fn all(&self) -> impl Iterator<Item = &ConfigChange> {
+        self.configs.iter()
     }
 }
 
 impl Voters {
-    /// `None` if there are none, or too many to tell apart.
+    /// `None` if the list is empty, or exceeds [`NODES_MAX`].
     pub fn new(names: &mut Names, voters: &[NodeId]) -> Option<Voters> {
         if voters.is_empty() || voters.len() > NODES_MAX {
             return None;
@@ -214,8 +217,8 @@ impl Configuration {
         self.voters.has_majority(nodes) && self.old.is_none_or(|old| old.has_majority(nodes))
     }
 
-    /// Whether these nodes are all voters.
-    pub fn is_everybody(&self, nodes: u64) -> bool {
+    /// Whether these nodes include every voter.
+    pub fn includes_all(&self, nodes: u64) -> bool {
         self.all() & !nodes == 0
     }
 
@@ -224,8 +227,8 @@ impl Configuration {
         self.voters.0 | self.old.map_or(0, |old| old.0)
     }
 
-    /// Two quorums, one of each, that share no node; `None` if there are none, or if there are too
-    /// many voters to try.
+    /// A quorum of `self` and a disjoint quorum of `other`. `None` if no such pair exists, or if
+    /// there are too many voters to try all subsets.
     pub fn disjoint_quorums(&self, other: &Configuration) -> Option<(u64, u64)> {
         if self == other {
             return None;
@@ -234,22 +237,21 @@ impl Configuration {
             .map(|node| 1 << node)
             .filter(|bit| (self.all() | other.all()) & bit != 0)
             .collect();
-        if nodes.len() as u32 > TRIED_VOTERS_MAX {
+        if nodes.len() as u32 > SEARCHED_VOTERS_MAX {
             return None;
         }
-        let everybody = self.all() | other.all();
+        let all = self.all() | other.all();
         (0..1_u64 << nodes.len()).find_map(|picked| {
             let set = nodes
                 .iter()
                 .enumerate()
                 .filter(|(at, _)| picked & (1 << at) != 0)
                 .fold(0, |set, (_, bit)| set | bit);
-            let rest = everybody & !set;
+            let rest = all & !set;
             (self.is_quorum(set) && other.is_quorum(rest)).then_some((set, rest))
         })
     }
 
-    /// In words.
     pub fn describe(&self, names: &Names) -> String {
         match self.old {
             None => self.voters.list(names),
@@ -260,7 +262,7 @@ impl Configuration {
     }
 }
 
-/// Nodes as bits, in words.
+/// Formats a bit set of nodes.
 pub(super) fn describe_set(set: u64, names: &Names) -> String {
     Voters(set).list(names)
 }
@@ -286,7 +288,7 @@ mod tests {
             (simple(0b111), 0b001, false),
             (simple(0b1111), 0b0011, false),
             (simple(0b1), 0b1, true),
-            // Nodes that are no voters do not count.
+            // Non-voters do not count.
             (simple(0b111), 0b1111_1001, false),
             (joint(0b00111, 0b11100), 0b00110, false),
             (joint(0b00111, 0b11100), 0b01110, true),
@@ -317,7 +319,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn overlap_is_what_trying_all_pairs_says(a in 1..64_u64, b in 1..64_u64, old in 0..64_u64) {
+        fn disjoint_quorums_agrees_with_brute_force(a in 1..64_u64, b in 1..64_u64, old in 0..64_u64) {
             let first = if old == 0 { simple(a) } else { joint(old, a) };
             let second = simple(b);
             let pair = (0..64_u64).any(|x| (0..64_u64).any(|y| {

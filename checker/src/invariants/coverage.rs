@@ -1,4 +1,4 @@
-//! Which clauses of the invariants observed traces allowed to be judged.
+//! The clauses of each invariant that observed traces covered.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::supply::Supply;
 
 macro_rules! clauses {
     ($($Name:ident: $invariant:ident, $event:literal, $what:literal;)*) => {
-        /// A part of an invariant that can be judged without the rest.
+        /// A part of an invariant that can be checked on its own.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(super) enum Clause { $($Name,)* }
 
@@ -39,7 +39,7 @@ clauses! {
     ReadApplied: ReadSafety, "apply", "the applied index at a read";
 }
 
-/// The clauses that were judged.
+/// The clauses that were checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage(BTreeSet<Clause>);
 
@@ -58,12 +58,12 @@ impl Coverage {
         self.0.insert(clause);
     }
 
-    /// Adds what another Raft group covered.
+    /// Adds the coverage of another Raft group.
     pub fn extend(&mut self, other: &Coverage) {
         self.0.extend(&other.0);
     }
 
-    /// The clauses of an invariant that were not judged, in words.
+    /// Descriptions of the invariant's unchecked clauses.
     pub fn missing(&self, invariant: Invariant) -> Vec<&'static str> {
         let missing = CLAUSES.iter().filter(|it| it.1 == invariant && !self.0.contains(&it.0));
         missing.map(|it| it.3).collect()

@@ -1,24 +1,26 @@
-//! Durable before sent: votes and acknowledgements are given only for what is durable.
+//! Durable before sent: a node persists a vote or an entry before it grants or acknowledges it.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), Figure 2:
-//! term, vote and log are "updated on stable storage before responding to RPCs"; Ongaro's
-//! dissertation (2014), 3.8 and 10.2.1 (a leader may send entries before they are durable on itself, but not
-//! count itself). Traces are written after what they claim and before what depends on it, so:
+//! Source: Figure 2 of the Raft paper (term, vote and log are "updated on stable storage before
+//! responding to RPCs"); 3.8 and 10.2.1 of the dissertation (a leader may send entries before it
+//! persists them, but must not count itself).
 //!
-//! 1. a granted `vote` comes after a `hard` (or a `start`) with that term and vote;
-//! 2. a leader's `commit` needs itself for a quorum only up to its own `synced`;
-//! 3. a follower that a leader counts has the entry durable at some time;
-//! 4. and it has it before it learns from that leader of a commit that counted it: the leader
-//!    counted before it sent the commit index, so the acknowledgement lies further back still;
-//! 5. an entry that a node had durable and that is committed is found again by its next
-//!    incarnation;
-//! 6. an `ack` comes after its entries are durable.
+//! Checked: a node traces an action after performing it, and before any message that depends on it.
+//! Therefore:
 //!
-//! False alarms: only the order of one node's own events is used, and in rule 4 what a message
-//! proves. A restart that lacks an uncommitted entry may have removed it just before it was
-//! killed. What a snapshot covers is durable with it. What a leader lists in `match` beyond the index
-//! that it commits says nothing. Rule 3 asks for a whole trace of the follower, with some `synced`
-//! in it. Without `hard` rule 1 is not judged, without `synced` the others are not.
+//! 1. A granted `vote` follows a `hard` or `start` with that term and vote.
+//! 2. A leader counts itself towards a quorum only up to its own `synced` index.
+//! 3. A follower that a leader counts for an entry persists that entry at some time.
+//! 4. It does so before it learns of the commit that counted it, because its acknowledgement
+//!    happened before that commit.
+//! 5. A persisted, committed entry is present in the node's next incarnation.
+//! 6. An `ack` follows the `synced` of its entries.
+//!
+//! Allowed: an uncommitted entry may be missing after a restart, since it may have been truncated
+//! just before the crash. Entries in a snapshot are durable. A leader's own `match` beyond the
+//! commit index is ignored. Rule 1 needs `hard` events, and the others `synced`. Rule 3 also needs
+//! a trace of the follower without gaps. Only rule 4 orders events across nodes.
+//!
+//! Cost: amortised O(nodes) per commit. Memory is two bounded queues per term, leader and follower.
 
 mod messages;
 
@@ -28,48 +30,48 @@ use protocol::NodeId;
 use protocol::trace::{Commit, TraceEvent, TraceKind};
 use rustc_hash::FxHashMap;
 
-use super::cluster::{Cluster, Offered};
+use super::cluster::{Cluster, Emitted};
 use super::coverage::Coverage;
-use super::facts::Stated;
-use super::finding::{Earliest, Focus, Outcome, Witness};
+use super::entry_table::EntryRef;
+use super::finding::{Focus, Outcome, Violations, Witness};
 use super::gaps::{Gaps, describe_place};
-use super::grid::EntryRef;
 use super::leader_completeness::LeaderCompleteness;
 use super::leader_order::rank;
 use super::node_log::NodeLog;
 use super::place::{NodeIndex, Place};
+use super::rule::ObservedFact;
 use super::stream::Streams;
 
-/// Most pairs of a leader in a term and a follower that are remembered.
+/// Maximum number of (term, leader, follower) records.
 const PAIRS_MAX: usize = 1 << 16;
 
-/// Most claims, or commits learned of, that wait for their counterpart in another trace.
+/// Maximum length of each queue of a [`Pair`].
 const WAITING_MAX: usize = 1 << 16;
 
-/// Names of the trace events that this invariant looks at.
+/// As `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["hard", "vote", "leader", "commit"];
 
-/// What some node must trace, and whether one does.
-pub(super) fn needs(offered: &Offered) -> Vec<(&'static str, bool)> {
+/// As `Rule::needs`.
+pub(super) fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
     vec![
-        ("`hard`", offered.hard),
-        ("`vote`", offered.vote),
-        ("`synced`", offered.synced),
-        ("`commit` with `match`", offered.matched || offered.ack),
+        ("`hard`", emitted.hard),
+        ("`vote`", emitted.vote),
+        ("`synced`", emitted.synced),
+        ("`commit` with `match`", emitted.matched || emitted.ack),
     ]
 }
 
 #[derive(Debug, Default)]
 pub(super) struct DurableBeforeSent {
-    votes: Earliest,
-    /// Votes for another candidate than the durable one of the same term.
-    for_others: Earliest,
-    other_votes: u32,
-    entries: Earliest,
+    votes: Violations,
+    /// Granted votes whose candidate differs from the durable vote of the same term.
+    mismatched_votes: Violations,
+    mismatched_count: u32,
+    entries: Violations,
     messages: messages::Messages,
-    /// Breaches of rule 4, by the term, the leader, and the commit index learned. They hold if the
-    /// leader committed that far at all.
-    too_early: FxHashMap<(u64, NodeIndex), BTreeMap<u64, Earliest>>,
+    /// Violations of rule 4, by term, leader and learned commit index. Each counts only if the
+    /// leader's trace confirms that commit index.
+    too_early: FxHashMap<(u64, NodeIndex), BTreeMap<u64, Violations>>,
     /// By term and leader, the highest index that it committed.
     committed: FxHashMap<(u64, NodeIndex), u64>,
     pairs: FxHashMap<(u64, NodeIndex, NodeIndex), Pair>,
@@ -77,31 +79,31 @@ pub(super) struct DurableBeforeSent {
     is_full: bool,
 }
 
-/// What a leader claims of a follower, and what that follower learned from it.
+/// Joins a leader's `match` for one follower with the commits that the follower learned from it.
 #[derive(Debug, Default)]
 struct Pair {
-    /// Commit index and matched index, both rising.
+    /// The leader's commit index and the follower's match index, both ascending.
     claims: VecDeque<(u64, u64)>,
-    /// Commit index and what was durable when the follower learned of it.
+    /// The learned commit index, and the follower's durable index at that event.
     learned: VecDeque<(u64, u64, Place)>,
-    /// The highest claim: the entry, and where it was made.
+    /// The entry at the highest match index, and the `commit` that reported it.
     highest: Option<(EntryRef, Place)>,
 }
 
 impl DurableBeforeSent {
-    pub fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        self.messages.push(stated, coverage);
+    pub fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        self.messages.push(observed, coverage);
     }
 
-    pub fn break_off(&mut self, node: NodeIndex, incarnation: u32) {
-        self.messages.break_off(node, incarnation);
+    pub fn invalidate(&mut self, node: NodeIndex, incarnation: u32) {
+        self.messages.invalidate(node, incarnation);
     }
 
     pub fn finish_facts(&self, gaps: &Gaps) -> Outcome {
-        self.messages.found.outcome(gaps)
+        self.messages.violations.outcome(gaps)
     }
 
-    /// `cluster` is as it was before the event.
+    /// Checks an event against the state of `cluster` before it.
     pub fn push(&mut self, node: NodeIndex, event: &TraceEvent, cluster: &Cluster) {
         let Some(state) = cluster.nodes.get(node) else { return };
         if matches!(event.kind, TraceKind::Append(_) | TraceKind::Trunc(_) | TraceKind::Snap(_))
@@ -114,13 +116,13 @@ impl DurableBeforeSent {
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {
                 let term = event.head.term;
                 let Some(hard) = &state.hard else { return };
-                // What is traced when more is durable already was durable, too, if it ever was.
+                // A delayed event: the durable state has moved on, and may have held this vote.
                 let is_greater = |durable: &NodeId| rank(durable) > rank(&vote.cand);
-                let is_late = hard.term > term
+                let is_delayed = hard.term > term
                     || cluster.has_several_leaders
                         && hard.term == term
                         && hard.vote.as_ref().is_some_and(is_greater);
-                if is_late || hard.term == term && hard.vote.as_ref() == Some(&vote.cand) {
+                if is_delayed || hard.term == term && hard.vote.as_ref() == Some(&vote.cand) {
                     return;
                 }
                 let place = Place::new(node, &event.head);
@@ -128,17 +130,17 @@ impl DurableBeforeSent {
                 if let Some(unknown) = cluster.unknown_name(durable.into_iter().chain([&vote.cand]))
                 {
                     self.gaps.add_fault(&format!(
-                        "{} grants a vote, and {unknown:?}, which it or the durable vote names, is \
-                         no node",
+                        "{} grants a vote, but its candidate or the durable one is the unknown node \
+                         {unknown:?}",
                         describe_place(place, &cluster.names)
                     ));
                     return;
                 }
-                // A node that repeats its vote has a vote of this term in its trace already.
+                // A mismatched candidate may be a tracing fault; `finish` decides.
                 let votes = match durable {
                     Some(_) => {
-                        self.other_votes += 1;
-                        &mut self.for_others
+                        self.mismatched_count += 1;
+                        &mut self.mismatched_votes
                     }
                     None => &mut self.votes,
                 };
@@ -220,7 +222,7 @@ impl DurableBeforeSent {
         });
     }
 
-    /// A leader says what is matched.
+    /// Records the match index of each follower in a leader's `commit`.
     fn claim(
         &mut self,
         node: NodeIndex,
@@ -231,9 +233,9 @@ impl DurableBeforeSent {
     ) {
         let term = event.head.term;
         let place = Place::new(node, &event.head);
-        // A node that learns of a later commit index than the one before hears from the leader after this.
+        // A follower that learns of this index heard from the leader after this event.
         let before = cluster.nodes.get(node).map_or(0, |state| state.commit);
-        let told_with = commit.idx.max(before.saturating_add(1));
+        let visible_at = commit.idx.max(before.saturating_add(1));
         for (voter, &matched) in commit.matched.iter().filter(|(voter, _)| **voter != commit.src) {
             let Some(follower) = cluster.names.find(voter) else { continue };
             let Some(entry) = log.at(matched) else { continue };
@@ -243,12 +245,12 @@ impl DurableBeforeSent {
                 continue;
             }
             pair.highest = Some((entry, place));
-            pair.claims.push_back((told_with, matched));
+            pair.claims.push_back((visible_at, matched));
             self.compare(key, cluster);
         }
     }
 
-    /// Rule 4: pairs each claim with the first commit learned of that is not below it.
+    /// Rule 4: joins each claim with the first learned commit index at or above the claim's.
     fn compare(&mut self, key: (u64, NodeIndex, NodeIndex), cluster: &Cluster) {
         let (term, leader, follower) = key;
         let Some(pair) = self.pairs.get_mut(&key) else { return };
@@ -263,15 +265,15 @@ impl DurableBeforeSent {
             if durable >= matched {
                 continue;
             }
-            let found = self.too_early.entry((term, leader)).or_default();
-            let found = found.entry(learned).or_default();
-            found.offer(matched, place, || {
+            let violations = self.too_early.entry((term, leader)).or_default();
+            let violations = violations.entry(learned).or_default();
+            violations.offer(matched, place, || {
                 let names = &cluster.names;
                 let (leader, follower) = (names.name(leader), names.name(follower));
                 let why = format!(
                     "{leader}, leader of term {term}, counted {follower} for index {matched} before \
-                     {follower} had it durable: it learns of commit index {learned} with its log \
-                     durable only up to {durable}"
+                     {follower} had persisted it: the follower learns of commit index {learned} \
+                     while its log is durable only up to {durable}"
                 );
                 let what = format!("learns from {leader} that index {learned} is committed");
                 let mut events = vec![Witness::new(names, place, Some(term), what)];
@@ -294,8 +296,7 @@ impl DurableBeforeSent {
         }
     }
 
-    /// What lies below `floor` is about to be forgotten: pairs of terms that both have left are
-    /// judged and dropped.
+    /// Before an eviction, checks and drops the pairs whose nodes have both left the term.
     pub fn settle(&mut self, cluster: &Cluster, streams: &Streams) {
         let is_over = |node: NodeIndex, term: u64| {
             cluster.nodes.get(node).is_some_and(|state| state.has_ended || state.term > term)
@@ -322,14 +323,14 @@ impl DurableBeforeSent {
         streams: &Streams,
     ) {
         let Some((entry, place)) = pair.highest else { return };
-        let Some(variant) = cluster.grid.get(entry) else { return };
+        let Some(info) = cluster.table.get(entry) else { return };
         let covered = cluster.nodes.get(follower).map_or(0, |state| state.snapshot_ever);
-        let is_stored = variant.stored & (1 << follower) != 0 || covered >= entry.idx;
-        let is_told = streams.is_whole(follower) && cluster.has_followed(follower);
-        if is_stored || !is_told || !cluster.offered.synced {
+        let is_stored = info.stored & (1 << follower) != 0 || covered >= entry.idx;
+        let is_traced = streams.is_complete(follower) && cluster.is_replayed(follower);
+        if is_stored || !is_traced || !cluster.emitted.synced {
             return;
         }
-        if !cluster.offered_by(follower).synced {
+        if !cluster.emitted_by(follower).synced {
             self.gaps.add(format!("{}: it traced no `synced`", cluster.names.name(follower)));
             return;
         }
@@ -338,7 +339,7 @@ impl DurableBeforeSent {
             let (leader, follower) = (names.name(leader), names.name(follower));
             let why = format!(
                 "{leader}, leader of term {term}, counted {follower} for index {}, which {follower} \
-                 never had durable",
+                 never persisted",
                 entry.idx
             );
             let what = format!("counts {follower} as matched up to {}", entry.idx);
@@ -347,7 +348,7 @@ impl DurableBeforeSent {
         });
     }
 
-    /// Rule 5 rests on what `completeness` found to be committed.
+    /// Rule 5 uses the committed entries that `completeness` has marked.
     pub fn finish(
         &mut self,
         cluster: &Cluster,
@@ -358,18 +359,18 @@ impl DurableBeforeSent {
         for (key, pair) in std::mem::take(&mut self.pairs) {
             self.never_durable(key, &pair, cluster, streams);
         }
-        let lost = completeness.lost_and_committed(&cluster.grid);
-        // Which entries are committed shows only where each has its leader.
-        for (node, incarnation, entry, variant) in lost.filter(|_| !cluster.has_several_leaders) {
+        let lost = completeness.lost_and_committed(&cluster.table);
+        // Commitment can be derived only if each term has one leader.
+        for (node, incarnation, entry, info) in lost.filter(|_| !cluster.has_several_leaders) {
             let node_place = Place { node: node as u8, incarnation, seq: 0 };
             self.entries.offer(entry.idx, node_place, || {
                 let names = &cluster.names;
                 let why = format!(
-                    "{} had the committed entry at index {} (term {}) durable, and its incarnation \
-                     {incarnation} did not find it again",
+                    "lost durable entry: {} had persisted the committed entry at index {} (term \
+                     {}), but incarnation {incarnation} starts without it",
                     names.name(node),
                     entry.idx,
-                    variant.term
+                    info.term
                 );
                 let what = format!("begins without index {}", entry.idx);
                 let events = vec![Witness::new(names, node_place, None, what)];
@@ -380,9 +381,9 @@ impl DurableBeforeSent {
         gaps.extend(&self.gaps);
         for (key, too_early) in &self.too_early {
             let committed = self.committed.get(key).copied().unwrap_or_default();
-            for (learned, found) in too_early {
+            for (learned, violations) in too_early {
                 if *learned <= committed {
-                    self.entries.extend(found);
+                    self.entries.extend(violations);
                 } else {
                     let (leader, term) = (cluster.names.name(key.1), key.0);
                     gaps.add_fault(&format!(
@@ -392,26 +393,24 @@ impl DurableBeforeSent {
                 }
             }
         }
-        match self.other_votes {
+        match self.mismatched_count {
             0 => {}
-            // One event may name the wrong candidate. If the node did vote twice, `election-safety` says so.
-            1 => {
-                gaps.add_fault("one vote names another candidate than the durable one of its term")
-            }
-            _ => self.votes.extend(&self.for_others),
+            // One event may be a tracing fault. `election-safety` detects a real double vote.
+            1 => gaps.add_fault("one vote's candidate differs from the durable vote of its term"),
+            _ => self.votes.extend(&self.mismatched_votes),
         }
-        // An observer that supplies an event and never sees it shows that it never happened.
+        // If an observer supplies an event, its absence proves that it never happened.
         let is_declared = |event| cluster.supply.is_observed() && cluster.supply.has(event);
-        let votes = (cluster.offered.hard || is_declared("hard")).then_some(&self.votes);
+        let votes = (cluster.emitted.hard || is_declared("hard")).then_some(&self.votes);
         let acks =
-            (cluster.offered.synced || is_declared("synced")).then_some(&self.messages.found);
-        let entries = cluster.offered.synced.then_some(&self.entries);
-        let found = votes.into_iter().chain(acks).chain(entries);
-        if let Some(found) = found.filter_map(|found| found.found(&mut gaps)).next() {
-            return found;
+            (cluster.emitted.synced || is_declared("synced")).then_some(&self.messages.violations);
+        let entries = cluster.emitted.synced.then_some(&self.entries);
+        let violations = votes.into_iter().chain(acks).chain(entries);
+        if let Some(violation) = violations.filter_map(|list| list.first(&mut gaps)).next() {
+            return violation;
         }
         if self.is_full {
-            gaps.add("there are too many acknowledgements to remember".to_string());
+            gaps.add("too many acknowledgements to keep in memory".to_string());
         }
         gaps.into_outcome()
     }
@@ -424,7 +423,7 @@ fn volatile_vote(
     (durable_term, durable_vote): (u64, Option<&NodeId>),
 ) -> String {
     format!(
-        "{voter} grants its vote of term {term} to {candidate}, but what is durable is term \
+        "{voter} grants its vote of term {term} to {candidate}, but its durable state is term \
          {durable_term} with a vote for {}",
         durable_vote.map_or("nobody", NodeId::as_str)
     )
@@ -457,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_counted_is_durable() {
+    fn counting_durable_entries_is_valid() {
         let mut nodes = leading();
         nodes.commit(1, 1, 1, &[(1, 2), (2, 1), (3, 0)]).commit_from(2, 1, 1, 1).synced(2, 1);
         nodes.commit(1, 1, 2, &[(1, 2), (2, 2), (3, 0)]).commit_from(2, 1, 1, 2);
@@ -470,15 +469,15 @@ mod tests {
         nodes.vote(3, 1, 1, true);
         assert_eq!(
             why(&nodes),
-            "n3 grants its vote of term 1 to n1, but what is durable is term 0 with a vote for \
+            "n3 grants its vote of term 1 to n1, but its durable state is term 0 with a vote for \
              nobody"
         );
-        // For another candidate than the durable one; a single one may be a mistake of the trace.
+        // The candidate differs from the durable vote. One such event may be a tracing fault.
         let mut nodes = leading();
         nodes.hard(3, 1, Some(2)).vote(3, 1, 1, true);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
         assert!(why(nodes.hard(3, 2, Some(2)).vote(3, 2, 1, true)).contains("a vote for n2"));
-        // A vote that a restart found; a pre-vote; a refusal.
+        // A vote recovered at a restart, a pre-vote, and a refusal.
         let mut nodes = leading();
         nodes.commit(1, 1, 1, &[(1, 2), (2, 1)]);
         nodes
@@ -500,28 +499,28 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_is_not_counted_for_what_it_never_had_durable() {
+    fn a_follower_is_not_counted_for_an_entry_that_it_never_persists() {
         let mut nodes = leading();
         nodes.commit(1, 1, 2, &[(1, 2), (2, 2), (3, 0)]);
         assert_eq!(
             why(&nodes),
-            "n1, leader of term 1, counted n2 for index 2, which n2 never had durable"
+            "n1, leader of term 1, counted n2 for index 2, which n2 never persisted"
         );
-        // In a trace with a gap it is unknown.
+        // A gap may hide the `synced`.
         nodes.skip_seq(2).step(2, 1, "follower");
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
     }
 
     #[test]
-    fn a_follower_is_not_counted_before_it_has_it_durable() {
+    fn a_follower_is_not_counted_before_it_persists_the_entry() {
         let mut nodes = leading();
         nodes.commit(1, 1, 2, &[(1, 2), (2, 2), (3, 0)]).commit_from(2, 1, 1, 2).synced(2, 1);
         assert!(
-            why(&nodes).contains("counted n2 for index 2 before n2 had it durable"),
+            why(&nodes).contains("counted n2 for index 2 before n2 had persisted it"),
             "{}",
             why(&nodes)
         );
-        // The commit index that it learns of may be one for which it was not counted.
+        // The follower may learn of a commit that did not count it.
         let mut nodes = leading();
         nodes.commit(1, 1, 2, &[(1, 2), (2, 1), (3, 2)]).commit_from(2, 1, 1, 2).synced(2, 1);
         nodes.append(3, 1, &[1, 1]).synced(3, 1);
@@ -529,18 +528,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_durable_and_committed_is_found_again() {
+    fn a_durable_committed_entry_survives_a_restart() {
         let mut nodes = leading();
         nodes.lose(2, 1).restart(2);
-        assert!(why(&nodes).contains("n2 had the committed entry at index 1 (term 1) durable"));
-        // An uncommitted one may have been removed just before the end.
+        assert!(why(&nodes).contains("n2 had persisted the committed entry at index 1 (term 1)"));
+        // An uncommitted entry may have been truncated just before the crash.
         let mut nodes = leading();
         nodes.commit(1, 1, 1, &[(1, 2), (2, 1)]).lose(1, 2).restart(1);
         assert_eq!(judge(&nodes), Outcome::Valid);
     }
 
     #[test]
-    fn what_is_not_traced_is_not_judged() {
+    fn the_check_is_skipped_without_hard_and_synced() {
         let mut nodes = Nodes::new(3);
         nodes.start_all().vote(1, 1, 1, true).leader(1, 1).append(1, 1, &[1]);
         nodes.commit(1, 1, 1, &[(1, 1), (2, 1), (3, 1)]);

@@ -1,49 +1,48 @@
-//! Which nodes hold an entry durably: marks in the grid, kept up to date from each node's log.
+//! Records in the entry table which nodes have persisted each entry.
 
-use super::grid::{EntryRef, Grid};
+use super::entry_table::{EntryRef, EntryTable};
 use super::node_log::NodeLog;
 use super::place::NodeIndex;
 
-/// Marks what the log holds durably as stored by the node.
-pub(super) fn mark_stored(log: &NodeLog, node: NodeIndex, grid: &mut Grid) {
+/// Adds the node to `stored` of each entry in the log's durable prefix.
+pub(super) fn mark_stored(log: &NodeLog, node: NodeIndex, table: &mut EntryTable) {
     let bit = 1 << node;
     let mut idx = log.durable_to();
-    // Below an entry that is marked all are marked, since a log only grows at its end.
+    // A log grows only at its end, so the ancestors of a marked entry are marked.
     while let Some(entry) = log.at(idx)
-        && let Some(variant) = grid.get_mut(entry)
-        && variant.stored & bit == 0
+        && let Some(info) = table.get_mut(entry)
+        && info.stored & bit == 0
     {
-        variant.stored |= bit;
+        info.stored |= bit;
         idx -= 1;
     }
 }
 
-/// Marks the entries of the event's own term up to `idx`; what is new of them.
+/// Adds the node to `durable` of each entry of `term` up to `idx`. Returns the newly marked range.
 pub(super) fn mark_durable(
     log: &NodeLog,
     idx: u64,
     term: u64,
     node: NodeIndex,
-    grid: &mut Grid,
+    table: &mut EntryTable,
 ) -> Option<(u64, u64)> {
     let bit = 1 << node;
     let mut fresh: Option<(u64, u64)> = None;
     let mut at = idx;
-    // Terms do not decrease along a log, so those of the current term lie together at its end;
-    // and below one that is marked all are marked.
+    // Terms never decrease along a log, so the current term's entries are a suffix.
     while let Some(entry) = log.at(at)
-        && let Some(variant) = grid.get_mut(entry)
-        && variant.term == term
-        && variant.durable & bit == 0
+        && let Some(info) = table.get_mut(entry)
+        && info.term == term
+        && info.durable & bit == 0
     {
-        variant.durable |= bit;
+        info.durable |= bit;
         fresh = Some((at, fresh.map_or(at, |(_, to)| to)));
         at -= 1;
     }
     fresh
 }
 
-/// The first durable entry of the last incarnation that is gone or another one in this one.
+/// The first durable entry of the previous incarnation that is now missing or different.
 pub(super) fn lost(before: &NodeLog, now: &NodeLog) -> Option<EntryRef> {
     let to_idx = before.durable_to();
     let mut idx = before.base().idx.max(now.base().idx).checked_add(1)?;

@@ -1,18 +1,20 @@
-//! Election restriction: a node votes only for candidates whose log is at least as up-to-date as
+//! Election restriction: a node votes only for a candidate whose log is at least as up-to-date as
 //! its own.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), 5.4.1 and
-//! Figure 2 (RequestVote, receiver implementation, 2): of two logs the one whose last entry has the
-//! later term is more up-to-date, and if those are equal the longer one. Leader Completeness rests
-//! on it, so a breach counts as one of that, and is seen here before anything is lost.
+//! Source: section 5.4.1 of the Raft paper, and Figure 2 (RequestVote, receiver rule 2). Logs are
+//! compared by last term, then by last index. Leader Completeness depends on the restriction, so
+//! violations are reported under that invariant. They show before data is lost.
 //!
-//! False alarms: what a voter holds is only what it has durable, since it has vouched for nothing
-//! else. Other threads may tell of a vote late, when more has come from a leader of the same term,
-//! and several steps may be traced as one. So a candidate is compared with the least that its voter
-//! had at any moment of the term, and what was traced after the term was over is not judged. Nodes
-//! that name no end of any other candidate's log, but 0, do not know it. Where the candidate itself
-//! traces where its log ended, in its vote for itself, its `leader` event or its log, and the voter
-//! says something else, one of the two traces is wrong: a tracing fault, not a violation.
+//! Checked: each granted vote, against the least up-to-date durable log that the voter had during
+//! the term. Only durable entries count, since the voter has acknowledged no others. The minimum is
+//! needed because another thread may trace the vote late, after the new leader has changed the log,
+//! and because one event may cover several steps.
+//!
+//! Allowed: votes traced after their term are ignored. So are voters that always report (0, 0) for
+//! other candidates' logs, which they evidently do not know. If a voter and the candidate disagree
+//! on the end of the candidate's log, that is a tracing fault.
+//!
+//! Cost: O(log n) per vote, and memory for each of the n candidacies.
 
 use std::collections::BTreeMap;
 
@@ -21,41 +23,42 @@ use protocol::trace::{TraceEvent, TraceKind, Vote};
 use super::NODES_MAX;
 use super::cluster::Cluster;
 use super::coverage::{Clause, Coverage};
-use super::facts::Stated;
-use super::finding::{Earliest, Focus, Outcome, Witness};
+use super::finding::{Focus, Outcome, Violations, Witness};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
+use super::rule::ObservedFact;
 
 /// The end of a log: term and index of its last entry. The greater one is more up-to-date.
 type End = (u64, u64);
 
-/// Most candidacies that are remembered.
+/// Maximum number of candidacies in memory.
 const CANDIDACIES_MAX: usize = 1 << 20;
 
-/// What traces say of the end of a candidate's log.
+/// The reported ends of a candidate's log in one term.
 #[derive(Debug, Default)]
 struct Candidacy {
-    /// The candidate itself, in up to three ways.
+    /// From the candidate's own `vote`, `leader` and `hard` events.
     own: Vec<(End, Place)>,
-    /// Its voters.
-    told: Vec<(End, Place)>,
+    /// From the `vote` events of other nodes.
+    by_voters: Vec<(End, Place)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ElectionRestriction {
     /// By term and candidate.
     candidacies: BTreeMap<(u64, NodeIndex), Candidacy>,
-    found: Earliest,
-    /// By voter, what is found if it knows where candidates' logs end.
-    unsaid: BTreeMap<NodeIndex, Earliest>,
-    /// Voters that do, as bits.
-    say: u64,
-    /// By node, its latest term and the least durable log that it had in it, if that is known.
+    violations: Violations,
+    /// By voter, the violations for a candidate's log end of (0, 0). They count only if the voter
+    /// is in `reports_ends`.
+    with_zero_end: BTreeMap<NodeIndex, Violations>,
+    /// The voters that have reported a non-zero log end of another candidate, as a bit set.
+    reports_ends: u64,
+    /// By node, its latest term and the minimum of its durable log end during that term, if known.
     least: Vec<(u64, Option<End>)>,
 }
 
 impl ElectionRestriction {
-    /// `cluster` is as it was before the event.
+    /// Checks an event against the state of `cluster` before it.
     pub fn push(&mut self, node: NodeIndex, event: &TraceEvent, cluster: &Cluster) {
         let term = event.head.term;
         self.note_end(node, event, cluster);
@@ -68,13 +71,13 @@ impl ElectionRestriction {
         if term < *known_term || term == *known_term && changes_nothing {
             return;
         }
-        let held = cluster.log(node).and_then(|log| log.durable_end(&cluster.grid));
+        let held = cluster.log(node).and_then(|log| log.durable_end(&cluster.table));
         // A snapshot of a later term than the node's is a tracing fault, and proves nothing.
         let held = held.filter(|(last_term, _)| *last_term <= term);
         if term > *known_term {
             (*known_term, *least) = (term, held);
         }
-        // Entries of the term itself came behind what the node had when it began.
+        // Entries of the current term were appended after the election.
         if held.is_none_or(|(last_term, _)| last_term < term) {
             *least = (*least).min(held);
         }
@@ -84,32 +87,34 @@ impl ElectionRestriction {
         }
         let end = (vote.cand_last_term, vote.cand_last_idx);
         if end != (0, 0) {
-            self.say |= 1 << node;
+            self.reports_ends |= 1 << node;
         }
         if !vote.granted || vote.pre || end >= least {
             return;
         }
         let place = Place::new(node, &event.head);
-        let found = match end {
-            (0, 0) => self.unsaid.entry(node).or_default(),
-            _ => &mut self.found,
+        let violations = match end {
+            (0, 0) => self.with_zero_end.entry(node).or_default(),
+            _ => &mut self.violations,
         };
-        found.offer(term, place, || violation(vote, least, term, place, cluster));
+        violations.offer(term, place, || violation(vote, least, term, place, cluster));
     }
 
     /// In a partial trace, the vote itself states both log ends.
-    pub fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        let Stated { place, term, fact, .. } = stated;
-        let Some(candidate) = fact.binding_vote().filter(|it| *it != stated.name()) else { return };
+    pub fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        let ObservedFact { place, term, fact, .. } = observed;
+        let Some(candidate) = fact.binding_vote().filter(|it| *it != observed.name()) else {
+            return;
+        };
         let Some(end) = fact.cand_last_term.zip(fact.cand_last_idx) else { return };
         let Some(held) = fact.last_term.zip(fact.last).filter(|held| held.0 < term) else { return };
         coverage.add(Clause::Restriction);
         if end < held {
-            self.found.offer(term, place, || {
-                stated.violation(format!(
+            self.violations.offer(term, place, || {
+                observed.violation(format!(
                     "{} grants its vote of term {term} to {candidate}, whose log ends at index {} \
                      (term {}), though its own reaches index {} (term {})",
-                    stated.name(),
+                    observed.name(),
                     end.1,
                     end.0,
                     held.1,
@@ -119,14 +124,14 @@ impl ElectionRestriction {
         }
     }
 
-    /// The node's earlier log no longer binds it.
+    /// Discards the log end of a node that was replaced.
     pub fn forget(&mut self, node: NodeIndex) {
         if let Some(least) = self.least.get_mut(node) {
             *least = (0, None);
         }
     }
 
-    /// Notes where a candidate's log ends, as it says itself or as a voter heard it.
+    /// Records the end of a candidate's log, as the candidate or a voter reports it.
     fn note_end(&mut self, node: NodeIndex, event: &TraceEvent, cluster: &Cluster) {
         let (term, own_name) = (event.head.term, &event.head.node);
         let (candidate, end) = match &event.kind {
@@ -135,13 +140,13 @@ impl ElectionRestriction {
                 let Some(candidate) = cluster.names.find(&vote.cand) else { return };
                 (candidate, (vote.cand_last_term, vote.cand_last_idx))
             }
-            // Its own entries of the term may be there already.
+            // The event may already include the leader's entries of this term.
             TraceKind::Leader(leader) if leader.last_term < term => {
                 (node, (leader.last_term, leader.last))
             }
             TraceKind::HardState(hard) if hard.vote.as_ref() == Some(own_name) => {
-                let log = cluster.log(node).filter(|_| cluster.offered_by(node).append);
-                let Some(end) = log.and_then(|log| log.end(&cluster.grid)) else { return };
+                let log = cluster.log(node).filter(|_| cluster.emitted_by(node).append);
+                let Some(end) = log.and_then(|log| log.end(&cluster.table)) else { return };
                 (node, end)
             }
             _ => return,
@@ -151,28 +156,30 @@ impl ElectionRestriction {
             return;
         }
         let candidacy = self.candidacies.entry(key).or_default();
-        let ends = if candidate == node { &mut candidacy.own } else { &mut candidacy.told };
+        let ends = if candidate == node { &mut candidacy.own } else { &mut candidacy.by_voters };
         if ends.len() < NODES_MAX && ends.iter().all(|(known, _)| *known != end) {
             ends.push((end, Place::new(node, &event.head)));
         }
     }
 
-    /// Votes that contradict what the candidate says of its own log are not believed.
-    pub fn doubt_votes(&self, cluster: &Cluster, gaps: &mut Gaps) {
-        for (&(term, candidate), Candidacy { own, told }) in &self.candidacies {
-            // A node that always says 0 of others does not know where their logs end.
+    /// Distrusts the votes that contradict the candidate's own report of its log.
+    pub fn distrust_votes(&self, cluster: &Cluster, gaps: &mut Gaps) {
+        for (&(term, candidate), Candidacy { own, by_voters }) in &self.candidacies {
+            // A voter that always reports (0, 0) does not know the candidates' logs.
             let is_known = |end: End, place: Place| {
-                end != (0, 0) || place.node() == candidate || self.say & (1 << place.node()) != 0
+                end != (0, 0)
+                    || place.node() == candidate
+                    || self.reports_ends & (1 << place.node()) != 0
             };
-            // Nor does a candidate that says it of itself, when others know more.
+            // A candidate's own (0, 0) may also mean unknown.
             let Some(&(own_end, own_place)) = own.iter().filter(|own| own.0 != (0, 0)).max() else {
                 continue;
             };
-            for &(end, place) in told {
+            for &(end, place) in by_voters {
                 if is_known(end, place) && own.iter().all(|(own, _)| *own != end) {
                     let fault = format!(
-                        "{} says that the log of {}, candidate in term {term}, ends at index {} \
-                         (term {}); {} says that it ends at index {} (term {})",
+                        "{} reports that the log of {}, candidate in term {term}, ends at index {} \
+                         (term {}); {} reports index {} (term {})",
                         describe_place(place, &cluster.names),
                         cluster.names.name(candidate),
                         end.1,
@@ -182,17 +189,18 @@ impl ElectionRestriction {
                         own_end.0
                     );
                     gaps.add_fault(&fault);
-                    gaps.doubt(place, &cluster.names, fault);
+                    gaps.distrust(place, &cluster.names, fault);
                 }
             }
         }
     }
 
-    /// The first breach, if there is one.
-    pub fn found(&self, gaps: &mut Gaps) -> Option<Outcome> {
-        let said = self.unsaid.iter().filter(|(node, _)| self.say & (1 << **node) != 0);
-        let found = [&self.found].into_iter().chain(said.map(|(_, found)| found));
-        found.filter_map(|found| found.found(gaps)).next()
+    /// The first violation, if any.
+    pub fn first(&self, gaps: &mut Gaps) -> Option<Outcome> {
+        let confirmed =
+            self.with_zero_end.iter().filter(|(node, _)| self.reports_ends & (1 << **node) != 0);
+        let violations = [&self.violations].into_iter().chain(confirmed.map(|(_, list)| list));
+        violations.filter_map(|list| list.first(gaps)).next()
     }
 }
 
@@ -216,39 +224,39 @@ mod tests {
     use super::super::testing::{Nodes, name, outcome};
     use super::super::{Invariant::LeaderCompleteness, Outcome};
 
-    /// How the restriction is breached, if it is.
-    fn breach(nodes: &Nodes) -> Option<String> {
+    /// The reason of the violation, if any.
+    fn reason(nodes: &Nodes) -> Option<String> {
         match outcome(nodes, LeaderCompleteness) {
             Outcome::Violation { why, .. } => Some(why),
             _ => None,
         }
     }
 
-    /// n2 has entries of terms 1 and 2 durable, and one of term 2 that is not.
+    /// n2 has persisted entries of terms 1 and 2, and has one more of term 2 that is not durable.
     fn voter() -> Nodes {
         let mut nodes = Nodes::new(3);
         nodes.start_all().append(2, 2, &[1, 2]).synced(2, 2).append(2, 2, &[2]);
         nodes
     }
 
-    /// n2 grants its vote to n1, whose log ends there.
+    /// n2 votes for n1, whose log has this last term and index.
     fn grant(nodes: &mut Nodes, term: u64, (cand_last_term, cand_last_idx): (u64, u64)) {
         let vote = Vote { cand: name(1), granted: true, pre: false, cand_last_term, cand_last_idx };
         nodes.event(2, term, vote);
     }
 
-    fn is_breached_by(end: (u64, u64)) -> bool {
+    fn is_violated_by(end: (u64, u64)) -> bool {
         let mut nodes = voter();
         grant(&mut nodes, 3, end);
-        breach(&nodes).is_some()
+        reason(&nodes).is_some()
     }
 
     #[test]
     fn logs_are_compared_by_their_last_term_and_then_by_their_length() {
-        assert!(is_breached_by((2, 1)));
-        assert!(is_breached_by((1, 9)));
-        assert!(!is_breached_by((2, 2)), "n2 has vouched for no more than that");
-        assert!(!is_breached_by((3, 1)));
+        assert!(is_violated_by((2, 1)));
+        assert!(is_violated_by((1, 9)));
+        assert!(!is_violated_by((2, 2)), "only n2's durable entries count");
+        assert!(!is_violated_by((3, 1)));
     }
 
     #[test]
@@ -256,37 +264,37 @@ mod tests {
         let mut nodes = voter();
         grant(&mut nodes, 3, (1, 4));
         assert_eq!(
-            breach(&nodes).unwrap(),
+            reason(&nodes).unwrap(),
             "n2 grants its vote of term 3 to n1, whose log ends at index 4 (term 1), though its own \
              is durable up to index 2 (term 2)"
         );
     }
 
     #[test]
-    fn what_was_cut_or_is_told_late_counts_for_nothing() {
-        // A leader of term 3 replaces the end of its log, and more comes in before the vote is traced.
+    fn truncated_entries_and_delayed_votes_are_ignored() {
+        // The leader of term 3 overwrites the log's end before the vote is traced.
         let mut nodes = voter();
         nodes.overwrite(2, 3, 2, &[1, 1, 3]).synced(2, 3);
         grant(&mut nodes, 3, (1, 1));
-        assert_eq!(breach(&nodes), None);
-        // Or it is traced when the term is over.
+        assert_eq!(reason(&nodes), None);
+        // The vote is traced after its term.
         let mut nodes = voter();
         nodes.step(2, 4, "follower");
         grant(&mut nodes, 3, (1, 1));
-        assert_eq!(breach(&nodes), None);
+        assert_eq!(reason(&nodes), None);
     }
 
     #[test]
-    fn who_never_knows_where_logs_end_is_not_judged() {
+    fn a_voter_that_reports_no_log_ends_is_not_checked() {
         let mut nodes = voter();
         grant(&mut nodes, 3, (0, 0));
-        assert_eq!(breach(&nodes), None);
-        // Everybody knows where its own log ends.
+        assert_eq!(reason(&nodes), None);
+        // Reporting the end of its own log does not count.
         let own =
             Vote { cand: name(2), granted: true, pre: false, cand_last_term: 2, cand_last_idx: 3 };
         nodes.event(2, 4, own);
-        assert_eq!(breach(&nodes), None);
+        assert_eq!(reason(&nodes), None);
         grant(&mut nodes, 5, (2, 2));
-        assert!(breach(&nodes).is_some(), "it does, so the log was empty");
+        assert!(reason(&nodes).is_some(), "n2 reports log ends, so (0, 0) was an empty log");
     }
 }

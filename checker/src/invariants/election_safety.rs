@@ -1,52 +1,49 @@
-//! Election Safety: at most one node leads a term.
+//! Election Safety: a term has at most one leader.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), Figure 3
-//! and section 5.2; its ground is that a node votes for at most one candidate in a term, over all
-//! its incarnations, and that a leader has the votes of a quorum. Both are checked as well
-//! (`RequestVote` rule 2 of Figure 2, with `votedFor` on stable storage; candidates: "if votes
-//! received from majority of servers: become leader").
+//! Source: Figure 3 and section 5.2 of the Raft paper.
 //!
-//! Some systems have several leaders a term, ordered by node (see [`super::leader_order`]). There a node
-//! votes for ever greater candidates within a term, and each leader has a quorum.
+//! Checked: the property, and its two premises from Figure 2. A node votes for at most one
+//! candidate per term, across restarts, and a leader has the votes of a quorum. In systems with
+//! several leaders per term (see `leader_order.rs`), a node's votes within a term must
+//! instead go to ascending candidates.
 //!
-//! False alarms: pre-votes are no promise and are left out; a node that leads its term again after a
-//! restart is the same node; votes are compared per voter and term, never by time. A leader that
-//! names no voters does not say who voted; the configuration that its votes are counted by is the
-//! latest in its own log, and where that is not known they are not counted. A vote that a leader
-//! names and the voter does not show is missed only where the voter traces votes at all and its trace
-//! is whole, for a vote is traced before it is sent. That a leader voted for itself goes without
-//! saying.
+//! Allowed: pre-votes are ignored, and a leader may resume its term after a restart. A leader
+//! implicitly votes for itself. Its quorum is counted in the latest configuration of its log, and
+//! only if that is known and `granted_by` is not empty. A vote is traced before it is sent, so a
+//! vote in `granted_by` must be in the voter's trace, provided that the voter traces votes and its
+//! trace has no gap.
+//!
+//! Cost: O(log n) per event, and memory for all n elections and votes.
 
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
 use protocol::trace::TraceKind;
 
-use super::REMEMBERED_MAX;
+use super::RECORDS_MAX;
 use super::cluster::Cluster;
 use super::configuration::Configuration;
 use super::coverage::{Clause, Coverage};
-use super::facts::Stated;
-use super::finding::{Earliest, Focus, Invariant, Outcome, Witness, list};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
 use super::gaps::{Gaps, describe_place};
 use super::leader_order::rank;
 use super::place::{Names, NodeIndex, Place};
-use super::rule::{AllTraces, Rule, Traced};
+use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 use super::stream::Streams;
 
-/// Most leaders or candidates of one term that are remembered; two make a violation.
+/// Maximum number of candidates kept per voter and term. Two suffice for a violation.
 const RIVALS_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct ElectionSafety {
     /// By term, the nodes that lead it.
-    leaders: BTreeMap<u64, BTreeMap<NodeIndex, Led>>,
-    /// By term and voter, the candidates it granted its vote: where it first did.
+    leaders: BTreeMap<u64, BTreeMap<NodeIndex, Election>>,
+    /// By term and voter, the first granted vote for each candidate.
     votes: BTreeMap<(u64, NodeIndex), BTreeMap<NodeId, Place>>,
-    /// By term and voter, the candidate of a durable vote that the traced one contradicts.
+    /// By term and voter, the durable vote, if a `vote` event contradicts it.
     durable: BTreeMap<(u64, NodeIndex), NodeId>,
-    /// A leader that names too few voters.
-    without_quorum: Earliest,
+    /// Leaders whose `granted_by` is not a quorum.
+    without_quorum: Violations,
     is_full: bool,
     faults: Gaps,
 }
@@ -73,13 +70,13 @@ impl Rule for ElectionSafety {
         }
     }
 
-    fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        let Stated { place, term, fact, cluster } = stated;
+    fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        let ObservedFact { place, term, fact, cluster } = observed;
         if fact.ev == "leader" {
             coverage.add(Clause::OneLeader);
             if !fact.granted_by.is_empty() && !fact.voters.is_empty() {
                 coverage.add(Clause::ElectionQuorum);
-                self.check_quorum(place, term, &fact.granted_by, stated.configuration(), cluster);
+                self.check_quorum(place, term, &fact.granted_by, observed.configuration(), cluster);
             }
             self.lead(place, term, &fact.granted_by);
         } else if let Some(candidate) = fact.binding_vote() {
@@ -93,7 +90,7 @@ impl Rule for ElectionSafety {
 
     fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
         for (&term, rivals) in &mut self.leaders {
-            rivals.retain(|_, led| !all.cluster.may_be_undone("leader", led.place, term));
+            rivals.retain(|_, election| !all.cluster.may_be_undone("leader", election.place, term));
         }
         self.finish(all)
     }
@@ -103,20 +100,20 @@ impl Rule for ElectionSafety {
         let mut gaps = gaps.clone();
         let has_leaders = !self.leaders.is_empty();
         let has_votes = !self.votes.is_empty();
-        self.leave_out_doubted(cluster, &mut gaps);
+        self.remove_suspect(cluster, &mut gaps);
         let names = &cluster.names;
         let rivals = match cluster.has_several_leaders {
             true => self.vote_for_lower(cluster),
             false => self.rivals(cluster),
         };
-        if let Some(found) = rivals {
-            return found;
+        if let Some(violation) = rivals {
+            return violation;
         }
-        if let Some(found) = self.without_quorum.found(&mut gaps) {
-            return found;
+        if let Some(violation) = self.without_quorum.first(&mut gaps) {
+            return violation;
         }
-        if let Some(found) = self.vote_never_given(cluster, streams, &mut gaps) {
-            return found;
+        if let Some(violation) = self.vote_never_given(cluster, streams, &mut gaps) {
+            return violation;
         }
         gaps.extend(&self.faults);
         let expects = |event| !cluster.supply.is_partial() && cluster.supply.has(event);
@@ -124,25 +121,25 @@ impl Rule for ElectionSafety {
             gaps.add("no `leader` event was traced".to_string());
         }
         if !has_votes && expects("vote") && names.len() > 1 {
-            gaps.add("no granted `vote` was traced, so double votes cannot be told".to_string());
+            gaps.add("no granted `vote` was traced, so double votes are undetectable".to_string());
         }
         if self.is_full {
-            gaps.add(format!("more than {REMEMBERED_MAX} terms and votes to remember"));
+            gaps.add(format!("more than {RECORDS_MAX} terms and votes to keep in memory"));
         }
         gaps.into_outcome()
     }
 }
 
-/// Where a node first says that it leads, and its voters.
+/// A node's first `leader` event in a term.
 #[derive(Debug)]
-struct Led {
+struct Election {
     place: Place,
     granted_by: Vec<NodeId>,
 }
 
 impl ElectionSafety {
     fn has_room(&self) -> bool {
-        self.leaders.len() + self.votes.len() < REMEMBERED_MAX
+        self.leaders.len() + self.votes.len() < RECORDS_MAX
     }
 
     fn lead(&mut self, place: Place, term: u64, granted_by: &[NodeId]) {
@@ -154,7 +151,7 @@ impl ElectionSafety {
         let rivals = self.leaders.entry(term).or_default();
         rivals
             .entry(place.node())
-            .or_insert_with(|| Led { place, granted_by: granted_by.collect() });
+            .or_insert_with(|| Election { place, granted_by: granted_by.collect() });
     }
 
     fn vote(&mut self, place: Place, term: u64, candidate: &NodeId, cluster: &Cluster) {
@@ -178,47 +175,47 @@ impl ElectionSafety {
         }
     }
 
-    /// A leader that names its voters names a quorum of the configuration in its log.
+    /// A non-empty `granted_by` must be a quorum of the leader's configuration.
     fn check_quorum(
         &mut self,
         place: Place,
         term: u64,
-        by: &[NodeId],
+        granted_by: &[NodeId],
         in_force: Option<Configuration>,
         cluster: &Cluster,
     ) {
-        if let Some(unknown) = cluster.unknown_name(by.iter()) {
+        if let Some(unknown) = cluster.unknown_name(granted_by.iter()) {
             self.faults.add_fault(&format!(
-                "{} names {unknown:?} in `granted_by`, which is no node",
+                "{} lists the unknown node {unknown:?} in `granted_by`",
                 describe_place(place, &cluster.names)
             ));
             return;
         }
         let Some(configuration) = in_force else { return };
-        // It voted for itself, said or not.
-        let voters = cluster.set(by) | 1 << place.node();
-        if by.is_empty() || configuration.is_quorum(voters) {
+        // A leader implicitly votes for itself.
+        let voters = cluster.set(granted_by) | 1 << place.node();
+        if granted_by.is_empty() || configuration.is_quorum(voters) {
             return;
         }
         self.without_quorum.offer(term, place, || {
             let names = &cluster.names;
             let leader = names.name(place.node());
             let why = format!(
-                "{leader} leads term {term} by the votes of {}, which is no quorum of {}",
-                list(by),
+                "{leader} leads term {term} by the votes of {}, which is not a quorum of {}",
+                list(granted_by),
                 configuration.describe(names)
             );
-            let what = format!("leads term {term}, granted by {}", list(by));
+            let what = format!("leads term {term}, granted by {}", list(granted_by));
             let events = vec![Witness::new(names, place, Some(term), what)];
             Outcome::Violation { why, events, focus: Focus::term(term) }
         });
     }
 
-    /// Two leaders of a term, or two votes.
+    /// Finds two leaders of one term, or a double vote.
     fn rivals(&self, cluster: &Cluster) -> Option<Outcome> {
         let names = &cluster.names;
-        // Of several violations the one of the lowest term is shown, since others may follow
-        // from it; of those, two leaders before two votes.
+        // The lowest term is reported, since later violations may be its consequences. Within a
+        // term, two leaders take precedence.
         let rivals = self.leaders.iter().find(|(_, rivals)| rivals.len() > 1);
         let double = self.votes.iter().find(|(_, candidates)| is_double(candidates, cluster));
         match (rivals, double) {
@@ -231,7 +228,7 @@ impl ElectionSafety {
         }
     }
 
-    /// Where a term may have several leaders: a vote after one for a greater leader.
+    /// With several leaders per term: finds a vote that follows a vote for a higher candidate.
     fn vote_for_lower(&self, cluster: &Cluster) -> Option<Outcome> {
         let names = &cluster.names;
         for (&(term, voter), candidates) in &self.votes {
@@ -243,8 +240,8 @@ impl ElectionSafety {
             };
             let Some([(_, greater), (_, lower)]) = given.windows(2).find(falls) else { continue };
             let why = format!(
-                "{} granted its vote of term {term} to {lower} after it had granted it to {greater}, \
-                 a greater leader",
+                "double vote: {} voted in term {term} for {lower} after voting for {greater}, which \
+                 has a higher leader id",
                 names.name(voter)
             );
             let events = granted(names, term, candidates).collect();
@@ -253,14 +250,15 @@ impl ElectionSafety {
         None
     }
 
-    /// Of two leaders or two votes of a term, leaves out what the traces contradict: an event whose
-    /// term is odd, and a vote for a candidate that does not exist or never was in that term.
-    fn leave_out_doubted(&mut self, cluster: &Cluster, gaps: &mut Gaps) {
+    /// Removes suspect events from conflicts: distrusted ones, and votes for a candidate that does
+    /// not exist or never reached the term.
+    fn remove_suspect(&mut self, cluster: &Cluster, gaps: &mut Gaps) {
         let names = &cluster.names;
-        let mut is_doubted =
-            |place: Place| gaps.is_doubted(names.name(place.node()), place.incarnation, place.seq);
+        let mut is_distrusted = |place: Place| {
+            gaps.is_distrusted(names.name(place.node()), place.incarnation, place.seq)
+        };
         for rivals in self.leaders.values_mut().filter(|rivals| rivals.len() > 1) {
-            rivals.retain(|_, led| !is_doubted(led.place));
+            rivals.retain(|_, election| !is_distrusted(election.place));
         }
         for (&(term, _), candidates) in &mut self.votes {
             // Log lines may name all candidates by the product's own ids.
@@ -271,15 +269,15 @@ impl ElectionSafety {
             }
             candidates.retain(|candidate, place| {
                 let why = match names.find(candidate) {
-                    None => format!("{candidate:?} is no node"),
+                    None => format!("{candidate:?} is an unknown node"),
                     Some(index) => {
                         let state = cluster.nodes.get(index).filter(|state| state.has_started);
                         let highest = state.map_or(u64::MAX, |state| state.highest_term);
-                        // A candidate makes its term durable before it asks.
-                        if !cluster.offered.hard || highest >= term {
-                            return !is_doubted(*place);
+                        // A candidate persists its term before it requests votes.
+                        if !cluster.emitted.hard || highest >= term {
+                            return !is_distrusted(*place);
                         }
-                        format!("{candidate} never came further than term {highest}")
+                        format!("{candidate} reached only term {highest}")
                     }
                 };
                 self.faults.add_fault(&format!(
@@ -293,12 +291,12 @@ impl ElectionSafety {
 
     fn two_leaders(&self, term: u64, names: &Names) -> Outcome {
         let rivals = &self.leaders[&term];
-        let leader = |led: &Led| {
-            let what = match led.granted_by.as_slice() {
+        let leader = |election: &Election| {
+            let what = match election.granted_by.as_slice() {
                 [] => format!("leads term {term}"),
-                by => format!("leads term {term}, granted by {}", list(by)),
+                granted_by => format!("leads term {term}, granted by {}", list(granted_by)),
             };
-            Witness::new(names, led.place, Some(term), what)
+            Witness::new(names, election.place, Some(term), what)
         };
         let mut events: Vec<Witness> = rivals.values().map(leader).collect();
         events.sort();
@@ -322,52 +320,57 @@ impl ElectionSafety {
         let (name, candidates) =
             doubles.min_by_key(|&(name, _)| name).expect("the caller found such a voter");
         let why = format!(
-            "{name} granted its vote of term {term} to {}, but a node has one vote a term",
+            "double vote: {name} granted its vote of term {term} to {}",
             list(candidates.keys())
         );
         let events = granted(names, term, candidates).collect();
         Outcome::Violation { why, events, focus: Focus::term(term) }
     }
 
-    /// A vote is traced before it is sent: one that a whole trace does not show was never given.
+    /// Finds a vote in `granted_by` that is absent from the voter's complete trace.
     fn vote_never_given(
         &self,
         cluster: &Cluster,
         streams: &Streams,
         gaps: &mut Gaps,
     ) -> Option<Outcome> {
-        if !cluster.offered.vote || !cluster.supply.has_in_order("vote") || self.is_full {
+        if !cluster.emitted.vote || !cluster.supply.has_in_order("vote") || self.is_full {
             return None;
         }
         let names = &cluster.names;
         for (&term, rivals) in &self.leaders {
-            for (&node, led) in rivals {
+            for (&node, election) in rivals {
                 let leader = names.name(node);
-                if gaps.is_doubted(leader, led.place.incarnation, led.place.seq) {
+                if gaps.is_distrusted(leader, election.place.incarnation, election.place.seq) {
                     continue;
                 }
-                for voter in led.granted_by.iter().filter(|voter| *voter != leader) {
+                for voter in election.granted_by.iter().filter(|voter| *voter != leader) {
                     let Some(index) = names.find(voter) else { continue };
                     let given = self.votes.get(&(term, index));
                     let has_given = given.is_some_and(|given| {
                         given.contains_key(leader) || given.len() >= RIVALS_MAX
                     });
-                    let tells = cluster.offered_by(index).ballot && streams.is_whole(index);
-                    if has_given || !tells || self.may_be_meant(index, term, leader, names, gaps) {
+                    let traces_votes =
+                        cluster.emitted_by(index).ballot && streams.is_complete(index);
+                    if has_given
+                        || !traces_votes
+                        || self.may_be_mistraced(index, term, leader, names, gaps)
+                    {
                         continue;
                     }
                     if self.durable.get(&(term, index)) == Some(leader) {
                         gaps.add_fault(&format!(
-                            "{voter} traced a vote for another node than {leader}, for whom its \
-                             durable vote of term {term} is"
+                            "the durable vote of {voter} in term {term} is for {leader}, but its \
+                             `vote` event has another candidate"
                         ));
                         continue;
                     }
                     let why = format!(
                         "{leader} leads term {term} by a vote of {voter}, which {voter} never gave"
                     );
-                    let what = format!("leads term {term}, granted by {}", list(&led.granted_by));
-                    let events = vec![Witness::new(names, led.place, Some(term), what)];
+                    let what =
+                        format!("leads term {term}, granted by {}", list(&election.granted_by));
+                    let events = vec![Witness::new(names, election.place, Some(term), what)];
                     return Some(Outcome::Violation { why, events, focus: Focus::term(term) });
                 }
             }
@@ -375,8 +378,9 @@ impl ElectionSafety {
         None
     }
 
-    /// Whether a vote with an odd term or candidate may be the one for this leader.
-    fn may_be_meant(
+    /// Whether the voter's vote for this leader may have been traced with a wrong term or
+    /// candidate.
+    fn may_be_mistraced(
         &self,
         voter: NodeIndex,
         term: u64,
@@ -384,7 +388,7 @@ impl ElectionSafety {
         names: &Names,
         gaps: &mut Gaps,
     ) -> bool {
-        // A node that traces its own votes was a candidate in the terms of these alone.
+        // If a node traces its own votes, they show all terms in which it was a candidate.
         let was_candidate = |at: u64| {
             let own = names.find(leader).and_then(|index| self.votes.get(&(at, index)));
             own.is_some_and(|own| own.contains_key(leader))
@@ -392,11 +396,11 @@ impl ElectionSafety {
         for (&(at, _), candidates) in self.votes.iter().filter(|((_, node), _)| *node == voter) {
             for (candidate, &place) in candidates {
                 let fault = if at == term && names.find(candidate).is_none() {
-                    format!("{candidate:?} is no node")
+                    format!("{candidate:?} is an unknown node")
                 } else if candidate == leader && was_candidate(term) && !was_candidate(at) {
-                    format!("{leader} was no candidate in that term, but in term {term}")
+                    format!("{leader} was a candidate in term {term}, not in term {at}")
                 } else if candidate == leader
-                    && gaps.is_doubted(names.name(voter), place.incarnation, place.seq)
+                    && gaps.is_distrusted(names.name(voter), place.incarnation, place.seq)
                 {
                     return true;
                 } else {
@@ -444,7 +448,7 @@ mod tests {
     }
 
     /// n1 leads term 1 and n2 leads term 2.
-    fn silent() -> Nodes {
+    fn valid() -> Nodes {
         let mut nodes = Nodes::new(3);
         nodes.start_all();
         nodes.vote(1, 1, 1, true).vote(3, 1, 1, true).elected(1, 1, &[1, 3]);
@@ -454,7 +458,7 @@ mod tests {
 
     #[test]
     fn one_leader_a_term_is_valid() {
-        assert_eq!(judge(&silent()), Outcome::Valid);
+        assert_eq!(judge(&valid()), Outcome::Valid);
     }
 
     #[test]
@@ -471,20 +475,20 @@ mod tests {
 
     #[test]
     fn two_votes_in_a_term_are_a_violation_over_incarnations() {
-        let mut nodes = silent();
+        let mut nodes = valid();
         let mut odd = nodes.clone();
         nodes.restart(3).vote(3, 2, 1, true);
         let Outcome::Violation { why, events, .. } = judge(&nodes) else { panic!() };
         assert!(why.contains("n3 granted its vote of term 2 to n1 and n2"), "{why}");
         assert_eq!(events.iter().map(|event| event.incarnation).collect::<Vec<_>>(), [1, 0]);
-        // Candidates make their term durable, and n1 never did that in this one.
+        // n1 never persisted term 2, so it cannot have been a candidate in it.
         odd.hard(2, 2, Some(2)).restart(3).vote(3, 2, 1, true);
         assert!(matches!(judge(&odd), Outcome::Unknown { .. }));
     }
 
     #[test]
-    fn near_misses_are_silent() {
-        let mut nodes = silent();
+    fn near_misses_are_valid() {
+        let mut nodes = valid();
         // The same vote again, a refusal, a pre-vote, another term, the same leader again.
         nodes.restart(3).vote(3, 2, 2, true).vote(3, 2, 1, false).pre_vote(3, 2, 1);
         nodes.vote(3, 3, 1, true).restart(2).leader(2, 2);
@@ -503,15 +507,16 @@ mod tests {
 
     #[test]
     fn a_gap_hides_votes_but_not_a_proven_violation() {
-        let mut nodes = silent();
+        let mut nodes = valid();
         nodes.skip_seq(3);
         nodes.vote(3, 3, 1, true);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
         nodes.leader(1, 2);
         assert!(matches!(judge(&nodes), Outcome::Violation { .. }));
     }
+
     #[test]
-    fn a_leader_names_a_quorum_of_voters_or_nobody() {
+    fn granted_by_is_a_quorum_or_empty() {
         let mut nodes = Nodes::new(5);
         nodes.start_all();
         for voter in 1..=3 {
@@ -519,17 +524,17 @@ mod tests {
         }
         let mut near = nodes.clone();
         assert_eq!(judge(near.elected(1, 1, &[1, 2, 3])), Outcome::Valid);
-        let mut silent = nodes.clone();
-        assert_eq!(judge(silent.elected(1, 1, &[])), Outcome::Valid);
+        let mut valid = nodes.clone();
+        assert_eq!(judge(valid.elected(1, 1, &[])), Outcome::Valid);
         let Outcome::Violation { why, .. } = judge(nodes.elected(1, 1, &[1, 2])) else { panic!() };
         assert_eq!(
             why,
-            "n1 leads term 1 by the votes of n1 and n2, which is no quorum of n1, n2, n3, n4 and n5"
+            "n1 leads term 1 by the votes of n1 and n2, which is not a quorum of n1, n2, n3, n4 and n5"
         );
     }
 
     #[test]
-    fn a_vote_that_was_never_given_is_missed_only_in_a_whole_trace() {
+    fn a_missing_vote_is_a_violation_only_in_a_complete_trace() {
         let mut nodes = Nodes::new(3);
         nodes.start_all();
         nodes.vote(1, 1, 1, true).vote(2, 1, 1, false).elected(1, 1, &[1, 2]);

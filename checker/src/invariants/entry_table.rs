@@ -1,123 +1,118 @@
-//! Every log entry that any trace mentions, by its index.
+//! The table of all log entries in any trace, interned by index, term and chain hash.
 //!
-//! A chain hash stands for an entry and all before it, so (index, term, chain hash) names a whole
-//! log prefix: a log is the entry at its end, two logs agree up to an index if they hold the same
-//! entry there, and remembering a log at some moment costs nothing. What comes before an entry may
-//! not be known (it was compacted away before the trace began); it becomes known when another
-//! trace shows it.
+//! A chain hash covers an entry and all its predecessors, so an entry identifies a whole log
+//! prefix. Two logs agree up to an index if they have the same entry there, and a past state of a
+//! log is just a reference to its last entry. An entry's parent may be unknown because of
+//! compaction, until another trace reveals it.
 //!
-//! **Memory.** The grid holds the indexes from its floor up. The floor follows the node whose
-//! snapshot is furthest behind: no log reaches below it any more. Where that is not enough, the
-//! lower half is given up, and what would have needed it is unknown.
+//! Cost: a lookup is O(1), and interning is linear in the number of entries at the index, usually
+//! one. The table holds the indexes from its floor up. The floor follows the oldest of the nodes'
+//! latest snapshots. If the table still exceeds its cap, the lower half is evicted, and checks that
+//! need it are unknown.
 
 use protocol::trace::ChainHash;
 use rustc_hash::FxHashMap;
 
-use super::configuration::PointId;
+use super::configuration::ConfigId;
 use super::place::Place;
 
-/// Indexes that are held and dropped together.
+/// Rows are allocated and evicted in blocks of this size.
 const BLOCK: u64 = 256;
 
-/// Most different entries at one index that are distinguished. Each takes a leader of its own whose
-/// entry did not last.
-const VARIANTS_MAX: usize = 512;
+/// Maximum number of distinct entries at one index. Each needs a leader whose entry was
+/// overwritten.
+const SLOTS_MAX: usize = 512;
 
-/// An entry that some trace mentions.
+/// A reference into the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct EntryRef {
-    /// Its index.
     pub idx: u64,
-    /// Its number among those of that index.
+    /// Its position among the entries at that index.
     pub slot: u16,
 }
 
-/// What stands before an entry.
+/// The predecessor of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Parent {
-    /// No event says it.
     #[default]
     Unknown,
-    /// Nothing: it is the first.
+    /// The entry is the first of the log.
     Root,
-    /// The entry of this number at the index before.
+    /// The entry in this slot at the previous index.
     Slot(u16),
     /// Traces contradict each other.
     Contradiction,
 }
 
-/// An entry and what is known of it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Variant {
+pub(super) struct EntryInfo {
     pub term: u64,
     pub ch: ChainHash,
-    /// The nodes that had it durable while its term was theirs, a bit each.
+    /// The nodes that persisted it while they were in its term, as a bit set.
     pub durable: u64,
-    /// The nodes that had it durable at any time.
+    /// The nodes that persisted it in any term.
     pub stored: u64,
-    /// It is known to be committed, by the definition of Leader Completeness.
+    /// Set by `Committed::mark`.
     pub is_committed: bool,
-    /// Some log calls it a command, so that it must reach the state machine.
+    /// All logs give it the kind `cmd`, so it must reach the state machine.
     pub is_command: bool,
-    /// Where a log was first seen to hold it; `None`: in no log, only applied.
+    /// The first event that showed it in a log; `None` if it was only applied.
     pub logged: Option<Place>,
-    /// Where it was first applied.
+    /// The first event that applied it.
     pub applied: Option<Place>,
     pub parent: Parent,
     /// The configuration in force in a log that ends with it.
-    pub point: PointId,
+    pub config: ConfigId,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Row {
-    first: Option<Variant>,
-    /// There is more than one only where leaders' entries did not last.
+    first: Option<EntryInfo>,
+    /// Further entries exist only where a leader's entry was overwritten.
     #[expect(clippy::box_collection, reason = "rows without it, nearly all, are 16 bytes smaller")]
-    more: Option<Box<Vec<Variant>>>,
+    more: Option<Box<Vec<EntryInfo>>>,
 }
 
-/// Why an entry cannot be remembered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refused {
-    /// It lies below the floor.
+pub(super) enum InternError {
+    /// The index is below the floor.
     Evicted,
-    /// There are too many at this index.
+    /// The index has [`SLOTS_MAX`] entries.
     TooMany,
 }
 
-/// What interning an entry showed.
+/// The result of [`EntryTable::intern`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Interned {
     pub entry: EntryRef,
-    /// No log was known to hold it.
+    /// The entry was in no log before.
     pub is_new: bool,
-    /// Another entry of the same index and term, or the same entry after another one.
     pub mismatch: Option<Mismatch>,
 }
 
-/// Two logs that do not match.
+/// A violation of Log Matching.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Mismatch {
-    /// This entry has the same index and term and another hash.
+    /// This other entry has the same index and term, but a different hash.
     Differs(EntryRef),
-    /// The entry stands after another one than this.
+    /// The entry follows this slot in the new log, and a different one in an earlier log.
     After(u16),
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Grid {
+pub(super) struct EntryTable {
     blocks: FxHashMap<u64, Box<[Row]>>,
     floor: u64,
 }
 
-impl Grid {
-    /// The lowest index that is remembered.
+impl EntryTable {
+    /// The lowest index that has not been evicted.
     pub fn floor(&self) -> u64 {
         self.floor
     }
 
-    /// How many entries there is room for in what is held.
-    pub fn room(&self) -> u64 {
+    /// The number of allocated rows.
+    pub fn capacity(&self) -> u64 {
         (self.blocks.len() as u64).saturating_mul(BLOCK)
     }
 
@@ -137,22 +132,22 @@ impl Grid {
         &mut block[(idx % BLOCK) as usize]
     }
 
-    /// The entries at an index, with their numbers.
-    pub fn at(&self, idx: u64) -> impl Iterator<Item = (u16, &Variant)> {
+    /// The entries at an index, with their slots.
+    pub fn at(&self, idx: u64) -> impl Iterator<Item = (u16, &EntryInfo)> {
         let row = self.row(idx);
         let first = row.and_then(|row| row.first.as_ref());
         let more = row.and_then(|row| row.more.as_deref()).map_or(&[][..], Vec::as_slice);
         (0..).zip(first.into_iter().chain(more))
     }
 
-    /// The entry of this term at an index, if one alone is known.
+    /// The entry of this term at an index, if exactly one is known.
     pub fn only_of_term(&self, idx: u64, term: u64) -> Option<EntryRef> {
         let mut found = self.at(idx).filter(|(_, entry)| entry.term == term);
         let (slot, _) = found.next()?;
         found.next().is_none().then_some(EntryRef { idx, slot })
     }
 
-    pub fn get(&self, entry: EntryRef) -> Option<&Variant> {
+    pub fn get(&self, entry: EntryRef) -> Option<&EntryInfo> {
         let row = self.row(entry.idx)?;
         match usize::from(entry.slot).checked_sub(1) {
             None => row.first.as_ref(),
@@ -160,7 +155,7 @@ impl Grid {
         }
     }
 
-    pub fn get_mut(&mut self, entry: EntryRef) -> Option<&mut Variant> {
+    pub fn get_mut(&mut self, entry: EntryRef) -> Option<&mut EntryInfo> {
         if entry.idx < self.floor {
             return None;
         }
@@ -172,14 +167,14 @@ impl Grid {
         }
     }
 
-    /// Whether another entry at the index has the same chain hash. A hash covers the term, so one of
-    /// the two terms is wrong.
-    pub fn has_twin(&self, entry: EntryRef) -> bool {
+    /// Whether another entry at the index has the same chain hash. A hash covers the term, so one
+    /// of the two terms is wrong.
+    pub fn has_duplicate_hash(&self, entry: EntryRef) -> bool {
         let Some(known) = self.get(entry) else { return false };
         self.at(entry.idx).any(|(slot, other)| slot != entry.slot && other.ch == known.ch)
     }
 
-    /// The entry before, if that is known and remembered.
+    /// The entry's parent, if known and not evicted.
     pub fn before(&self, entry: EntryRef) -> Option<EntryRef> {
         match self.get(entry)?.parent {
             Parent::Slot(slot) => {
@@ -199,45 +194,45 @@ impl Grid {
         (at.idx == idx).then_some(at)
     }
 
-    /// The entry that a log holds (`logged`) or that is only known to have been applied.
-    /// `point` gives the configuration in force behind a new one.
+    /// Finds or inserts an entry. `logged` is the event that shows it in a log, or `None` if it was
+    /// only applied. `config` is the configuration that it inherits from its parent.
     pub fn intern(
         &mut self,
         idx: u64,
         (term, ch): (u64, ChainHash),
         parent: Parent,
         logged: Option<Place>,
-        point: PointId,
-    ) -> Result<Interned, Refused> {
+        config: ConfigId,
+    ) -> Result<Interned, InternError> {
         if idx < self.floor {
-            return Err(Refused::Evicted);
+            return Err(InternError::Evicted);
         }
         let row = self.row_mut(idx);
         let mut mismatch = None;
         let known =
             row.first.iter_mut().chain(row.more.iter_mut().flat_map(|more| more.iter_mut()));
-        for (slot, variant) in (0..).zip(known) {
-            if variant.term != term {
+        for (slot, info) in (0..).zip(known) {
+            if info.term != term {
                 continue;
             }
             let entry = EntryRef { idx, slot };
-            if variant.ch != ch {
-                if logged.is_some() && variant.logged.is_some() {
+            if info.ch != ch {
+                if logged.is_some() && info.logged.is_some() {
                     mismatch = mismatch.or(Some(Mismatch::Differs(entry)));
                 }
                 continue;
             }
-            let is_new = variant.logged.is_none();
+            let is_new = info.logged.is_none();
             if logged.is_some() {
-                variant.logged = variant.logged.or(logged);
-                mismatch = mismatch.or(variant.follow(parent));
-                if variant.point == PointId::UNKNOWN {
-                    variant.point = point;
+                info.logged = info.logged.or(logged);
+                mismatch = mismatch.or(info.set_parent(parent));
+                if info.config == ConfigId::UNKNOWN {
+                    info.config = config;
                 }
             }
             return Ok(Interned { entry, is_new, mismatch });
         }
-        let variant = Variant {
+        let info = EntryInfo {
             term,
             ch,
             durable: 0,
@@ -247,26 +242,26 @@ impl Grid {
             logged,
             applied: None,
             parent,
-            point,
+            config,
         };
         let slot = match (&row.first, &mut row.more) {
             (None, _) => {
-                row.first = Some(variant);
+                row.first = Some(info);
                 0
             }
-            (Some(_), Some(more)) if more.len() + 1 >= VARIANTS_MAX => {
-                return Err(Refused::TooMany);
+            (Some(_), Some(more)) if more.len() + 1 >= SLOTS_MAX => {
+                return Err(InternError::TooMany);
             }
             (Some(_), more) => {
                 let more = more.get_or_insert_default();
-                more.push(variant);
+                more.push(info);
                 more.len() as u16
             }
         };
         Ok(Interned { entry: EntryRef { idx, slot }, is_new: true, mismatch })
     }
 
-    /// Forgets what lies below `floor`.
+    /// Evicts the indexes below `floor`.
     pub fn raise_floor(&mut self, floor: u64) {
         if floor <= self.floor {
             return;
@@ -275,18 +270,18 @@ impl Grid {
         self.blocks.retain(|block, _| block.saturating_mul(BLOCK).saturating_add(BLOCK) > floor);
     }
 
-    /// An index that half of what is held lies below.
-    pub fn middle(&self) -> u64 {
+    /// The start of the median block, or `u64::MAX` if there are fewer than two blocks.
+    pub fn median(&self) -> u64 {
         let mut blocks: Vec<u64> = self.blocks.keys().copied().collect();
         let at = blocks.len() / 2;
         if at == 0 {
             return u64::MAX;
         }
-        let (_, middle, _) = blocks.select_nth_unstable(at);
-        middle.saturating_mul(BLOCK).max(self.floor)
+        let (_, median, _) = blocks.select_nth_unstable(at);
+        median.saturating_mul(BLOCK).max(self.floor)
     }
 
-    /// The indexes that are held, in order.
+    /// The allocated indexes, in ascending order.
     pub fn indexes(&self) -> impl Iterator<Item = u64> {
         let mut blocks: Vec<u64> = self.blocks.keys().copied().collect();
         blocks.sort_unstable();
@@ -297,7 +292,7 @@ impl Grid {
 }
 
 impl Parent {
-    /// The entry that it stands for, at this index.
+    /// The parent as a reference, given its index.
     pub fn at(self, idx: u64) -> Option<EntryRef> {
         match self {
             Parent::Slot(slot) => Some(EntryRef { idx, slot }),
@@ -306,15 +301,15 @@ impl Parent {
     }
 }
 
-impl Variant {
-    /// Takes in what stands before it.
-    fn follow(&mut self, parent: Parent) -> Option<Mismatch> {
+impl EntryInfo {
+    /// Records a parent, and reports a conflict with the known one.
+    fn set_parent(&mut self, parent: Parent) -> Option<Mismatch> {
         match (self.parent, parent) {
-            (Parent::Unknown, said) => self.parent = said,
-            (known, said) if known == said || said == Parent::Unknown => {}
-            (Parent::Slot(_) | Parent::Root, Parent::Slot(said)) => {
+            (Parent::Unknown, new) => self.parent = new,
+            (known, new) if known == new || new == Parent::Unknown => {}
+            (Parent::Slot(_) | Parent::Root, Parent::Slot(new)) => {
                 self.parent = Parent::Contradiction;
-                return Some(Mismatch::After(said));
+                return Some(Mismatch::After(new));
             }
             _ => self.parent = Parent::Contradiction,
         }
@@ -330,74 +325,74 @@ mod tests {
         Some(Place { node: 0, incarnation: 0, seq: 0 })
     }
 
-    fn intern(grid: &mut Grid, idx: u64, term: u64, ch: u64, parent: Parent) -> Interned {
-        grid.intern(idx, (term, ChainHash(ch)), parent, place(), PointId::UNKNOWN).unwrap()
+    fn intern(table: &mut EntryTable, idx: u64, term: u64, ch: u64, parent: Parent) -> Interned {
+        table.intern(idx, (term, ChainHash(ch)), parent, place(), ConfigId::UNKNOWN).unwrap()
     }
 
     #[test]
     fn entries_are_shared_and_contradictions_are_kept_apart() {
-        let mut grid = Grid::default();
-        let first = intern(&mut grid, 1, 1, 1, Parent::Root).entry;
-        let second = intern(&mut grid, 2, 1, 2, Parent::Unknown).entry;
-        assert_eq!(grid.ancestor(second, 1), None);
-        let again = intern(&mut grid, 2, 1, 2, Parent::Slot(first.slot));
+        let mut table = EntryTable::default();
+        let first = intern(&mut table, 1, 1, 1, Parent::Root).entry;
+        let second = intern(&mut table, 2, 1, 2, Parent::Unknown).entry;
+        assert_eq!(table.ancestor(second, 1), None);
+        let again = intern(&mut table, 2, 1, 2, Parent::Slot(first.slot));
         assert_eq!((again.entry, again.is_new), (second, false));
-        assert_eq!(grid.ancestor(second, 1), Some(first));
-        // Another entry of the same term at the index before.
-        let other = intern(&mut grid, 1, 1, 9, Parent::Root);
+        assert_eq!(table.ancestor(second, 1), Some(first));
+        // A second entry of the same term at the previous index.
+        let other = intern(&mut table, 1, 1, 9, Parent::Root);
         assert!(matches!(other.mismatch, Some(Mismatch::Differs(entry)) if entry == first));
-        let after = intern(&mut grid, 2, 1, 2, Parent::Slot(other.entry.slot));
+        let after = intern(&mut table, 2, 1, 2, Parent::Slot(other.entry.slot));
         assert!(matches!(after.mismatch, Some(Mismatch::After(1))));
-        assert_eq!(grid.ancestor(second, 1), None);
-        assert_eq!(grid.ancestor(second, 2), Some(second));
+        assert_eq!(table.ancestor(second, 1), None);
+        assert_eq!(table.ancestor(second, 2), Some(second));
     }
 
     #[test]
-    fn what_lies_below_the_floor_is_gone_and_what_lies_on_it_is_not() {
-        let mut grid = Grid::default();
-        let mut entries = vec![intern(&mut grid, 1, 1, 1, Parent::Root).entry];
+    fn eviction_removes_only_indexes_below_the_floor() {
+        let mut table = EntryTable::default();
+        let mut entries = vec![intern(&mut table, 1, 1, 1, Parent::Root).entry];
         for idx in 2..=1000 {
             let parent = Parent::Slot(entries.last().unwrap().slot);
-            entries.push(intern(&mut grid, idx, 1, idx, parent).entry);
+            entries.push(intern(&mut table, idx, 1, idx, parent).entry);
         }
-        let room = grid.room();
-        grid.raise_floor(600);
-        assert!(grid.room() < room);
-        assert_eq!(grid.get(entries[598]).map(|variant| variant.ch.0), None);
-        assert_eq!(grid.get(entries[599]).map(|variant| variant.ch.0), Some(600));
-        assert_eq!(grid.ancestor(entries[999], 600), Some(entries[599]));
-        assert_eq!(grid.ancestor(entries[999], 599), None);
-        let refused = grid.intern(5, (1, ChainHash(5)), Parent::Unknown, None, PointId::UNKNOWN);
-        assert_eq!(refused.unwrap_err(), Refused::Evicted);
-        assert_eq!(grid.indexes().next(), Some(600));
-        let (room, middle) = (grid.room(), grid.middle());
-        grid.raise_floor(middle);
-        assert!(grid.floor() > 600 && grid.room() < room);
+        let capacity = table.capacity();
+        table.raise_floor(600);
+        assert!(table.capacity() < capacity);
+        assert_eq!(table.get(entries[598]).map(|info| info.ch.0), None);
+        assert_eq!(table.get(entries[599]).map(|info| info.ch.0), Some(600));
+        assert_eq!(table.ancestor(entries[999], 600), Some(entries[599]));
+        assert_eq!(table.ancestor(entries[999], 599), None);
+        let error = table.intern(5, (1, ChainHash(5)), Parent::Unknown, None, ConfigId::UNKNOWN);
+        assert_eq!(error.unwrap_err(), InternError::Evicted);
+        assert_eq!(table.indexes().next(), Some(600));
+        let (capacity, median) = (table.capacity(), table.median());
+        table.raise_floor(median);
+        assert!(table.floor() > 600 && table.capacity() < capacity);
     }
 
     #[test]
-    fn absurd_indexes_cost_no_more_than_a_block_each() {
-        let mut grid = Grid::default();
+    fn extreme_indexes_cost_one_block_each() {
+        let mut table = EntryTable::default();
         for idx in [0, u64::MAX, u64::MAX / 2] {
-            intern(&mut grid, idx, 1, 1, Parent::Unknown);
+            intern(&mut table, idx, 1, 1, Parent::Unknown);
         }
-        assert_eq!(grid.room(), 3 * BLOCK);
-        assert_eq!(grid.indexes().filter(|idx| grid.at(*idx).count() > 0).count(), 3);
+        assert_eq!(table.capacity(), 3 * BLOCK);
+        assert_eq!(table.indexes().filter(|idx| table.at(*idx).count() > 0).count(), 3);
         for _ in 0..3 {
-            let middle = grid.middle();
-            grid.raise_floor(middle);
+            let median = table.median();
+            table.raise_floor(median);
         }
-        assert!(grid.room() <= BLOCK);
-        let mut grid = Grid::default();
-        for term in 0..2 * VARIANTS_MAX as u64 {
-            let logged = grid.intern(
+        assert!(table.capacity() <= BLOCK);
+        let mut table = EntryTable::default();
+        for term in 0..2 * SLOTS_MAX as u64 {
+            let logged = table.intern(
                 u64::MAX,
                 (term, ChainHash(term)),
                 Parent::Unknown,
                 None,
-                PointId::UNKNOWN,
+                ConfigId::UNKNOWN,
             );
-            assert_eq!(logged.is_err(), term >= VARIANTS_MAX as u64);
+            assert_eq!(logged.is_err(), term >= SLOTS_MAX as u64);
         }
     }
 }

@@ -1,14 +1,15 @@
-//! Exactly-once: a client's request takes effect at one index at most.
+//! Exactly-once: a client's request takes effect at no more than one index.
 //!
-//! Source: Ongaro's dissertation, "Consensus: Bridging Theory and Practice" (2014), 6.3 (sessions);
-//! section 8 of the paper. Judged only of systems that promise it (`retry_safe`): one that does not
-//! may apply a request as often as it is delivered.
+//! Source: section 6.3 of the dissertation (client sessions), and section 8 of the Raft paper.
 //!
-//! A request (its client and message id) may lie in the log more than once; the state machine then
-//! leaves out all but the first. So an `apply` whose `result` is `"duplicate"` had no effect. Each
-//! index counts once, whichever nodes apply it, and however often.
+//! Checked: the `req` of each `apply`, for systems that promise `retry_safe`. A request is
+//! identified by its client and message id.
 //!
-//! **Memory** is a bit a request, in blocks of 64 message ids of one client.
+//! Allowed: a request may be in the log more than once if the state machine deduplicates it, which
+//! an `apply` shows with the `result` `"duplicate"`. Each index counts once, however many nodes and
+//! incarnations apply it.
+//!
+//! Cost: O(1) per `apply`. One bit per request, in blocks of 64 message ids.
 
 use std::collections::VecDeque;
 
@@ -16,25 +17,25 @@ use protocol::NodeId;
 use protocol::trace::{ChainHash, TraceKind};
 use rustc_hash::FxHashMap;
 
-use super::REMEMBERED_MAX;
-use super::cluster::{AppliedIndex, Offered};
-use super::finding::{Earliest, Focus, Invariant, Outcome, Witness};
+use super::RECORDS_MAX;
+use super::cluster::{AppliedIndex, Emitted};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
 use super::place::Place;
 use super::rule::{AllTraces, Rule, Traced};
 
-/// What `result` says of a request that was left out.
+/// The `result` of a deduplicated request.
 const DUPLICATE: &str = "duplicate";
 
-/// How many of the latest applications are remembered with their index.
+/// The number of recent applies whose index is kept for the report.
 const RECENT_MAX: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(super) struct ExactlyOnce {
     clients: FxHashMap<NodeId, u32>,
-    /// By client and message id / 64: which of these took effect.
+    /// By client and message id / 64, a bit set of the requests that took effect.
     applied: FxHashMap<(u32, u64), u64>,
     recent: VecDeque<(u32, u64, u64, Place)>,
-    found: Earliest,
+    violations: Violations,
     is_full: bool,
 }
 
@@ -43,8 +44,8 @@ impl Rule for ExactlyOnce {
     const EVENTS: &'static [&'static str] = &["apply"];
     const NEEDS_LOGS: bool = false;
 
-    fn needs(offered: &Offered) -> Vec<(&'static str, bool)> {
-        vec![("`apply` with `req`", offered.request)]
+    fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
+        vec![("`apply` with `req`", emitted.request)]
     }
 
     fn before(&mut self, traced: Traced<'_>) {
@@ -54,18 +55,18 @@ impl Rule for ExactlyOnce {
         }
         let TraceKind::Apply(apply) = &event.kind else { return };
         let Some(req) = &apply.req else { return };
-        let is_odd = apply.ch == ChainHash::UNSAID
+        let is_faulty = apply.ch == ChainHash::UNSAID
             || cluster.which_applied(node, apply) != AppliedIndex::Named(apply.idx);
-        if is_odd {
+        if is_faulty {
             return;
         }
-        let is_known = cluster.grid.at(apply.idx).any(|(_, entry)| entry.applied.is_some());
-        if is_known || apply.idx < cluster.grid.floor() || apply.result == DUPLICATE {
+        let is_known = cluster.table.at(apply.idx).any(|(_, entry)| entry.applied.is_some());
+        if is_known || apply.idx < cluster.table.floor() || apply.result == DUPLICATE {
             return;
         }
         let client = match self.clients.get(&req.client) {
             Some(&client) => client,
-            None if self.clients.len() >= REMEMBERED_MAX => {
+            None if self.clients.len() >= RECORDS_MAX => {
                 self.is_full = true;
                 return;
             }
@@ -75,7 +76,7 @@ impl Rule for ExactlyOnce {
                 client
             }
         };
-        let is_full = self.applied.len() >= REMEMBERED_MAX;
+        let is_full = self.applied.len() >= RECORDS_MAX;
         let bits = match self.applied.get_mut(&(client, req.msg_id / 64)) {
             Some(bits) => bits,
             None if is_full => {
@@ -92,7 +93,7 @@ impl Rule for ExactlyOnce {
             if before.is_some_and(|before| before.2 == apply.idx) {
                 return;
             }
-            self.found.offer(apply.idx, place, || {
+            self.violations.offer(apply.idx, place, || {
                 let where_before =
                     before.map_or("an earlier index".to_string(), |it| format!("index {}", it.2));
                 let why = format!(
@@ -123,9 +124,9 @@ impl Rule for ExactlyOnce {
         }
         let mut gaps = gaps.clone();
         if self.is_full {
-            gaps.add("there are too many requests to remember".to_string());
+            gaps.add("too many requests to keep in memory".to_string());
         }
-        self.found.outcome(&gaps)
+        self.violations.outcome(&gaps)
     }
 }
 
@@ -139,7 +140,7 @@ mod tests {
     }
 
     /// Two nodes apply two requests.
-    fn silent() -> Nodes {
+    fn valid() -> Nodes {
         let mut nodes = Nodes::new(2);
         nodes.start_all();
         for node in [1, 2] {
@@ -149,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn one_index_a_request_is_valid() {
-        assert_eq!(judge(&silent()), Outcome::Valid);
+    fn one_index_per_request_is_valid() {
+        assert_eq!(judge(&valid()), Outcome::Valid);
     }
 
     #[test]
     fn two_indexes_are_a_violation() {
-        let mut nodes = silent();
+        let mut nodes = valid();
         nodes.apply_request(2, 3, 72, "c1", 4);
         let Outcome::Violation { why, events, .. } = judge(&nodes) else { panic!() };
         assert_eq!(why, "request 4 of c1 took effect at index 3 and at index 1");
@@ -163,20 +164,20 @@ mod tests {
     }
 
     #[test]
-    fn near_misses_are_silent() {
-        let mut nodes = silent();
-        // Left out by the session; another client's; again after a restart.
+    fn near_misses_are_valid() {
+        let mut nodes = valid();
+        // A deduplicated request, another client's request, and a replay after a restart.
         nodes.apply_duplicate(2, 3, 72, "c1", 4).apply_request(2, 4, 73, "c2", 4);
         nodes.restart(1).apply_request(1, 1, 70, "c1", 4);
         assert_eq!(judge(&nodes), Outcome::Valid);
     }
 
     #[test]
-    fn a_system_that_does_not_promise_it_is_not_judged() {
-        let mut nodes = silent();
+    fn the_check_is_skipped_without_the_promise_or_request_ids() {
+        let mut nodes = valid();
         nodes.apply_request(2, 3, 72, "c1", 4);
         assert!(matches!(outcome(&nodes, Invariant::ExactlyOnce), Outcome::Skipped { .. }));
-        // Nor one that does not tell whose requests it applies.
+        // `apply` events without `req`.
         let mut nodes = Nodes::new(1);
         nodes.start_all().apply(1, 1, 5);
         assert!(matches!(judge(&nodes), Outcome::Skipped { .. }));

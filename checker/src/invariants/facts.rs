@@ -1,46 +1,12 @@
-//! What the invariants share of [`Fact`]s: restarts, replaced members, and the commits of each term.
+//! State derived from [`Fact`]s that several invariants share: restarts, replaced members, and the
+//! commits of each term.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::NodeId;
 use protocol::trace::Fact;
 
-use super::cluster::Cluster;
-use super::configuration::{Configuration, Voters};
-use super::finding::{Focus, Outcome, Witness};
+use super::finding::Witness;
 use super::place::{Names, NodeIndex, Place};
-
-/// A fact, as the invariants receive it.
-#[derive(Clone, Copy)]
-pub(super) struct Stated<'a> {
-    pub place: Place,
-    pub term: u64,
-    pub fact: &'a Fact,
-    pub cluster: &'a Cluster,
-}
-
-impl Stated<'_> {
-    pub fn name(&self) -> &NodeId {
-        self.cluster.names.name(self.place.node())
-    }
-
-    /// The configuration in which to count the fact's quorum.
-    pub fn configuration(&self) -> Option<Configuration> {
-        let voters =
-            |nodes: &[NodeId]| (!nodes.is_empty()).then(|| Voters(self.cluster.set(nodes)));
-        Some(Configuration {
-            voters: voters(&self.fact.voters)?,
-            old: voters(&self.fact.voters_old),
-        })
-    }
-
-    /// A violation that this fact proves alone.
-    pub fn violation(&self, why: String) -> Outcome {
-        let (term, what) = (Some(self.term), self.fact.to_string());
-        let events = vec![Witness::new(&self.cluster.names, self.place, term, what)];
-        Outcome::Violation { why, events, focus: Focus { term, idx: self.fact.idx } }
-    }
-}
 
 /// Index `idx` was committed in `term` at the latest.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +24,7 @@ impl Commit {
     }
 }
 
-/// Of a set of commits, those with the highest index and with the highest entry term.
+/// The commit with the highest index, and the one with the highest entry term.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Frontier {
     pub highest: Commit,
@@ -82,7 +48,7 @@ pub(super) struct Facts {
     incarnations: BTreeMap<NodeIndex, u32>,
     /// Where nodes rejoined with an empty disk.
     fresh: BTreeSet<Place>,
-    /// By term, the nodes seen in it, as bits.
+    /// By term, the nodes with an event in it, as a bit set.
     present: BTreeMap<u64, u64>,
     /// The terms in which a node was the only voter.
     sole_voters: BTreeSet<(u64, NodeIndex)>,
@@ -129,7 +95,7 @@ impl Facts {
         !self.committed.is_empty()
     }
 
-    /// What was committed in the terms before this one.
+    /// The frontier of the commits of all earlier terms.
     pub fn committed_before(&self, term: u64) -> Option<Frontier> {
         self.committed.range(..term).next_back().map(|(_, frontier)| *frontier)
     }
@@ -138,15 +104,16 @@ impl Facts {
         self.incarnations.get(&place.node()).is_some_and(|latest| *latest > place.incarnation)
     }
 
-    /// Whether a crash may have undone an early election or commit. Only a sole voter can reach
-    /// either without another node's durable state.
+    /// Whether a crash may have undone an election or commit that was traced before its fsync.
+    /// That takes a sole voter: any larger quorum includes another node's durable state.
     pub fn may_be_undone(&self, place: Place, term: u64) -> bool {
         let is_alone = self.sole_voters.contains(&(term, place.node()))
             || self.present.get(&term) == Some(&(1 << place.node()));
         is_alone && self.has_restarted_since(place)
     }
 
-    /// Whether two events of one node are of the same member. `fresh` may come late in its incarnation.
+    /// Whether the node was not replaced between these two events. A `fresh` event may come late in
+    /// its incarnation.
     pub fn is_same_member(&self, a: Place, b: Place) -> bool {
         let (from, mut to) = (a.min(b), a.max(b));
         if from.incarnation < to.incarnation {

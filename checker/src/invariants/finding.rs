@@ -1,4 +1,4 @@
-//! What is found about an invariant, and its words.
+//! The invariants, their outcomes, and the evidence for a violation.
 
 use std::fmt;
 
@@ -7,17 +7,17 @@ use protocol::NodeId;
 use super::gaps::Gaps;
 use super::place::{Names, Place};
 
-/// Makes [`Invariant`] and what is said of each from one table.
+/// Generates [`Invariant`] with its names and statements.
 macro_rules! invariants {
     ($($(#[$doc:meta])* $Name:ident = $name:literal: $statement:literal;)*) => {
-        /// An invariant.
+        /// A safety property of Raft.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Invariant {
             $($(#[$doc])* $Name,)*
         }
 
         impl Invariant {
-            /// Every invariant that is judged.
+            /// All invariants.
             pub const ALL: [Invariant; [$(Invariant::$Name),*].len()] = [$(Invariant::$Name),*];
 
             /// The name of its check, in kebab case.
@@ -27,7 +27,7 @@ macro_rules! invariants {
                 }
             }
 
-            /// What it says, in a sentence.
+            /// Its definition, as a clause.
             pub const fn statement(self) -> &'static str {
                 match self {
                     $(Invariant::$Name => $statement,)*
@@ -39,67 +39,67 @@ macro_rules! invariants {
 
 invariants! {
     /// At most one node leads a term.
-    ElectionSafety = "election-safety": "at most one node leads a term, by the votes of a quorum, and no node votes for two candidates in one term";
+    ElectionSafety = "election-safety": "a term has at most one leader, elected by a quorum, and no node votes for two candidates in one term";
     /// A leader only appends.
     LeaderAppendOnly = "leader-append-only": "a leader never overwrites or removes entries of its log";
     /// Logs with an entry in common are equal up to it.
     LogMatching = "log-matching": "two logs that hold an entry of the same index and term are equal up to it";
     /// A leader holds every entry that was committed in an earlier term.
-    LeaderCompleteness = "leader-completeness": "an entry that was committed in a term is in the log of every leader of a later term, since nobody votes for a log that is behind its own";
+    LeaderCompleteness = "leader-completeness": "a committed entry is in the log of every leader of a later term, and no node votes for a candidate with a less up-to-date log";
     /// All nodes apply the same entries in the same order.
     StateMachineSafety = "state-machine-safety": "no two nodes apply different entries at one index, and each applies them in order and without holes";
-    /// A leader commits what a quorum holds, in its own term.
+    /// A leader commits only entries of its own term that a quorum holds.
     CommitSafety = "commit-safety": "a leader counts an entry as committed only if it is of its own term and a quorum holds it";
-    /// Term, vote, commit index and applied index do not go back.
-    Monotonicity = "monotonicity": "term, commit index and applied index never go back within an incarnation, nor the durable term and vote over incarnations";
-    /// What is vouched for is durable.
-    DurableBeforeSent = "durable-before-sent": "votes and acknowledgements are given only for what is durable, and what is committed is found again";
+    /// Term, vote, commit index and applied index never regress.
+    Monotonicity = "monotonicity": "term, commit index and applied index never decrease within an incarnation, and the durable term and vote survive restarts";
+    /// State is persisted before a message depends on it.
+    DurableBeforeSent = "durable-before-sent": "votes and entries are persisted before they are granted or acknowledged, and persisted committed entries survive restarts";
     /// A request takes effect once.
     ExactlyOnce = "exactly-once": "a client's request takes effect at one index at most";
     /// Configurations change so that quorums overlap.
-    MembershipSafety = "membership-safety": "one change of the configuration at a time, and all quorums of configurations that follow each other overlap";
+    MembershipSafety = "membership-safety": "the configuration changes one step at a time, and the quorums of consecutive configurations overlap";
     /// A snapshot is the state of the log it replaces.
     SnapshotMatching = "snapshot-matching": "a snapshot holds the state and configuration of the log that it replaces";
-    /// A read is released by a leader that a quorum confirmed, from a state that covers it.
+    /// A read has a confirmed leader, and a state that includes its read index.
     ReadSafety = "read-safety": "a read is released by a leader that a quorum confirmed, at an index that it has committed in its term and applied";
 }
 
-/// What was found about one invariant.
+/// The result of checking one invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The invariant.
     pub invariant: Invariant,
-    /// What was found.
+    /// Its outcome.
     pub outcome: Outcome,
 }
 
-/// What can be found about an invariant.
+/// The outcome of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It held, and the traces have no gap.
+    /// The invariant held, and the traces have no gap.
     Valid,
-    /// It was broken.
+    /// The invariant was violated.
     Violation {
-        /// How, in words.
+        /// A description of the violation.
         why: String,
-        /// The events that show it.
+        /// The events that prove it.
         events: Vec<Witness>,
         /// Where to look in the traces.
         focus: Focus,
     },
-    /// It is unknown.
+    /// No violation was found, but the traces have gaps.
     Unknown {
-        /// What is missing; the first few if there are many.
+        /// Descriptions of the first few gaps.
         gaps: Vec<String>,
     },
-    /// The system does not offer what it takes.
+    /// The check does not apply to this system.
     Skipped {
-        /// What it takes.
+        /// The reason, such as an event that no node traces.
         why: String,
     },
 }
 
-/// An event of a trace that a finding rests on.
+/// A trace event that is evidence for a finding.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Witness {
     /// The node.
@@ -108,13 +108,13 @@ pub struct Witness {
     pub incarnation: u32,
     /// The event's number within the incarnation.
     pub seq: u64,
-    /// The node's term, where it is remembered.
+    /// The node's term, if known.
     pub term: Option<u64>,
-    /// What the event says, in words.
+    /// A description of the event.
     pub what: String,
 }
 
-/// What a violation is about.
+/// The term and index at which a violation occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Focus {
     /// A term.
@@ -160,15 +160,15 @@ impl fmt::Display for Witness {
     }
 }
 
-/// Most violations of one kind that are kept, in case the traces take back what the first rest on.
+/// Violations kept per list. The spare ones are used if a witness of the first is later distrusted.
 const CANDIDATES_MAX: usize = 8;
 
-/// The violations that come first: by what they are about (an index or a term), then by where they
-/// stand. Others may follow from the first, and it is the same in whatever order traces are read.
+/// The earliest violations, ordered by index or term and then by place. This order is independent
+/// of the interleaving of traces, and later violations are often consequences of the first.
 #[derive(Debug, Default)]
-pub(super) struct Earliest(Vec<((u64, Place), Outcome)>);
+pub(super) struct Violations(Vec<((u64, Place), Outcome)>);
 
-impl Earliest {
+impl Violations {
     pub fn offer(&mut self, at: u64, place: Place, make: impl FnOnce() -> Outcome) {
         let key = (at, place);
         let Err(position) = self.0.binary_search_by_key(&key, |(known, _)| *known) else { return };
@@ -178,40 +178,39 @@ impl Earliest {
         }
     }
 
-    /// Takes in those of `other`.
-    pub fn extend(&mut self, other: &Earliest) {
+    pub fn extend(&mut self, other: &Violations) {
         for ((at, place), outcome) in &other.0 {
             self.offer(*at, *place, || outcome.clone());
         }
     }
 
-    /// The first violation that rests on no doubted event. Why others were left out is added to the
-    /// gaps.
-    pub fn found(&self, gaps: &mut Gaps) -> Option<Outcome> {
-        let mut is_sure = |outcome: &&Outcome| match outcome {
+    /// The first violation without a distrusted witness. The tracing faults behind skipped
+    /// violations are added to `gaps`.
+    pub fn first(&self, gaps: &mut Gaps) -> Option<Outcome> {
+        let mut is_trusted = |outcome: &&Outcome| match outcome {
             Outcome::Violation { events, .. } => {
-                !events.iter().any(|it| gaps.is_doubted(&it.node, it.incarnation, it.seq))
+                !events.iter().any(|it| gaps.is_distrusted(&it.node, it.incarnation, it.seq))
             }
             _ => true,
         };
-        self.0.iter().map(|(_, outcome)| outcome).find(&mut is_sure).cloned()
+        self.0.iter().map(|(_, outcome)| outcome).find(&mut is_trusted).cloned()
     }
 
-    /// The first violation, or else what the gaps say.
+    /// The first violation; otherwise unknown if there are gaps, and valid if not.
     pub fn outcome(&self, gaps: &Gaps) -> Outcome {
         let mut gaps = gaps.clone();
-        self.found(&mut gaps).unwrap_or_else(|| gaps.into_outcome())
+        self.first(&mut gaps).unwrap_or_else(|| gaps.into_outcome())
     }
 }
 
 impl Gaps {
     /// Valid if nothing is missing.
     pub fn into_outcome(self) -> Outcome {
-        self.in_words().map_or(Outcome::Valid, |gaps| Outcome::Unknown { gaps })
+        self.describe().map_or(Outcome::Valid, |gaps| Outcome::Unknown { gaps })
     }
 }
 
-/// Names of nodes in words: `n1, n2 and n3`; the first few of many.
+/// Formats the first few items as `n1, n2 and n3`.
 pub(crate) fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     const NAMED_MAX: usize = 12;
     let mut words: Vec<String> = items.into_iter().take(NAMED_MAX).map(|i| i.to_string()).collect();

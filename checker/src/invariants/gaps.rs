@@ -1,4 +1,4 @@
-//! What is missing from the traces, or contradicts itself.
+//! Gaps and contradictions in the traces, which rule out a valid outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,28 +6,27 @@ use protocol::NodeId;
 
 use super::place::{Names, Place};
 
-/// Most gaps that are named; the rest is counted.
+/// Maximum number of gaps that are described; the rest are counted.
 const GAPS_NAMED_MAX: usize = 10;
 
-/// Most events that are remembered as doubtful.
-const DOUBTED_MAX: usize = 1 << 12;
+/// Maximum number of distrusted events in memory.
+const DISTRUSTED_MAX: usize = 1 << 12;
 
-/// What is missing from the traces. Bounded, and the same in whatever order gaps are found.
+/// A bounded set of gaps that does not depend on the order of insertion.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gaps {
-    /// In the order in which they are named: tracing faults come first, because their author can
-    /// repair them.
+    /// In reporting order. Tracing faults come first, because the system's author can fix them.
     named: BTreeSet<(Kind, String)>,
-    found: u64,
-    /// Events that are not believed, by node, incarnation and number; with the tracing fault.
-    doubted: BTreeMap<(NodeId, u32, u64), String>,
+    count: u64,
+    /// The distrusted events by node, incarnation and sequence number, each with its tracing fault.
+    distrusted: BTreeMap<(NodeId, u32, u64), String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
-    /// Two statements of the traces cannot both be true.
+    /// The traces contradict themselves.
     Fault,
-    /// Something is missing, or cannot be remembered.
+    /// Events are missing, or exceed a memory limit.
     Missing,
 }
 
@@ -36,7 +35,7 @@ impl Gaps {
         self.insert(Kind::Missing, what);
     }
 
-    /// Adds a tracing fault: what the traces say cannot be true of any system, correct or not.
+    /// Adds a tracing fault: a contradiction that no system, correct or not, can produce.
     pub fn add_fault(&mut self, what: &str) {
         let fault = (Kind::Fault, format!("tracing fault: {what}"));
         if !self.named.contains(&fault) {
@@ -44,56 +43,55 @@ impl Gaps {
         }
     }
 
-    /// This event contradicts others: checks that need it report `unknown` instead of a violation.
-    pub fn doubt(&mut self, place: Place, names: &Names, fault: String) {
-        if self.doubted.len() < DOUBTED_MAX {
+    /// Marks an event that contradicts others. A violation with this witness becomes unknown.
+    pub fn distrust(&mut self, place: Place, names: &Names, fault: String) {
+        if self.distrusted.len() < DISTRUSTED_MAX {
             let node = names.name(place.node()).clone();
-            self.doubted.insert((node, place.incarnation, place.seq), fault);
+            self.distrusted.insert((node, place.incarnation, place.seq), fault);
         }
     }
 
-    /// Whether an event is not believed. The tracing fault then counts as a gap.
-    pub fn is_doubted(&mut self, node: &NodeId, incarnation: u32, seq: u64) -> bool {
-        if self.doubted.is_empty() {
+    /// Whether an event is distrusted. If so, its tracing fault is added as a gap.
+    pub fn is_distrusted(&mut self, node: &NodeId, incarnation: u32, seq: u64) -> bool {
+        if self.distrusted.is_empty() {
             return false;
         }
-        let fault = self.doubted.get(&(node.clone(), incarnation, seq)).cloned();
+        let fault = self.distrusted.get(&(node.clone(), incarnation, seq)).cloned();
         fault.inspect(|fault| self.add_fault(fault)).is_some()
     }
 
     fn insert(&mut self, kind: Kind, what: String) {
-        self.found += 1;
+        self.count += 1;
         self.named.insert((kind, what));
         if self.named.len() > GAPS_NAMED_MAX {
             self.named.pop_last();
         }
     }
 
-    /// Adds all of `other`.
     pub fn extend(&mut self, other: &Gaps) {
         for (kind, what) in &other.named {
             self.insert(*kind, what.clone());
         }
-        self.found += other.found - other.named.len() as u64;
+        self.count += other.count - other.named.len() as u64;
     }
 
-    /// How many were added.
-    pub fn found(&self) -> u64 {
-        self.found
+    /// The number of gaps, including those that are not described.
+    pub fn count(&self) -> u64 {
+        self.count
     }
 
-    /// Those that are named, and how many more there are; `None` if there are none.
-    pub fn in_words(self) -> Option<Vec<String>> {
-        let more = self.found.saturating_sub(self.named.len() as u64);
+    /// The descriptions, followed by the number of further gaps; `None` if there are no gaps.
+    pub fn describe(self) -> Option<Vec<String>> {
+        let more = self.count.saturating_sub(self.named.len() as u64);
         let mut gaps: Vec<String> = self.named.into_iter().map(|(_, what)| what).collect();
         if more > 0 {
             gaps.push(format!("and {more} more"));
         }
-        (self.found > 0).then_some(gaps)
+        (self.count > 0).then_some(gaps)
     }
 }
 
-/// An event in words, for tracing faults: `n1 (incarnation 0, event 7)`.
+/// Formats a place as `n1 (incarnation 0, event 7)`.
 pub(super) fn describe_place(place: Place, names: &Names) -> String {
     let Place { incarnation, seq, .. } = place;
     format!("{} (incarnation {incarnation}, event {seq})", names.name(place.node()))

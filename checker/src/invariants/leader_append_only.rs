@@ -1,18 +1,19 @@
-//! Leader Append-Only: a leader never overwrites or removes entries of its log; it only appends.
+//! Leader Append-Only: a leader never overwrites or removes entries of its log.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), Figure 3
-//! and section 5.3. Judged between a node's `leader` event and the next `step` to another role, the
-//! next event of another term, or the end of the incarnation.
+//! Source: Figure 3 and section 5.3 of the Raft paper.
 //!
-//! False alarms: what was already there and is appended again unchanged is not rewritten; a `trunc`
-//! behind the log's end removes nothing; moving entries into a snapshot keeps them. A node that
-//! steps down and then gives way to the new leader's log has left its term before. After a gap
-//! no leader is known.
+//! Checked: each `append` and `trunc` from a node's `leader` event until it steps down, changes its
+//! term or restarts. After a gap, the node's role is unknown.
+//!
+//! Allowed: appending existing entries again unchanged, a `trunc` beyond the end of the log, and
+//! compaction.
+//!
+//! Cost: O(1) per appended entry, and constant memory.
 
 use protocol::trace::{Append, Entry, TraceKind};
 
-use super::cluster::{Cluster, Offered};
-use super::finding::{Earliest, Focus, Invariant, Outcome, Witness};
+use super::cluster::{Cluster, Emitted};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
 use super::gaps::Gaps;
 use super::node_log::NodeLog;
 use super::place::Place;
@@ -20,7 +21,7 @@ use super::rule::{AllTraces, Rule, Traced};
 
 #[derive(Debug, Default)]
 pub(super) struct LeaderAppendOnly {
-    found: Earliest,
+    violations: Violations,
     gaps: Gaps,
 }
 
@@ -28,8 +29,8 @@ impl Rule for LeaderAppendOnly {
     const INVARIANT: Invariant = Invariant::LeaderAppendOnly;
     const EVENTS: &'static [&'static str] = &["leader"];
 
-    fn needs(offered: &Offered) -> Vec<(&'static str, bool)> {
-        vec![("`leader`", offered.leader), ("`append`", offered.append)]
+    fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
+        vec![("`leader`", emitted.leader), ("`append`", emitted.append)]
     }
 
     fn before(&mut self, traced: Traced<'_>) {
@@ -47,7 +48,7 @@ impl Rule for LeaderAppendOnly {
         let place = Place::new(node, &event.head);
         let Some(log) = cluster.log(node) else {
             self.gaps.add(format!(
-                "{}, incarnation {}, event {}: what its log held is not known",
+                "{}, incarnation {}, event {}: its log is unknown",
                 event.head.node, place.incarnation, place.seq
             ));
             return;
@@ -57,17 +58,17 @@ impl Rule for LeaderAppendOnly {
             _ => (from_idx <= log.last()).then_some(from_idx),
         };
         let Some(idx) = changed else { return };
-        self.found.offer(term, place, || {
+        self.violations.offer(term, place, || {
             let (leader, last) = (&event.head.node, log.last());
-            let how = match &event.kind {
-                TraceKind::Trunc(_) => "removes",
-                _ => "overwrites",
+            let (to_entry, to_log) = match &event.kind {
+                TraceKind::Trunc(_) => ("removes", "truncates"),
+                _ => ("overwrites", "overwrites"),
             };
             let why = format!(
-                "{leader} {how} index {idx} of its log while it leads term {term}; its log went \
-                 up to {last}"
+                "{leader} {to_entry} index {idx} of its log while it leads term {term}; its last \
+                 index was {last}"
             );
-            let what = format!("{how} its log from index {idx} on");
+            let what = format!("{to_log} its log from index {idx} on");
             let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
             Outcome::Violation { why, events, focus: Focus::idx(idx).and_term(term) }
         });
@@ -77,7 +78,7 @@ impl Rule for LeaderAppendOnly {
         let AllTraces { gaps, .. } = all;
         let mut gaps = gaps.clone();
         gaps.extend(&self.gaps);
-        self.found.outcome(&gaps)
+        self.violations.outcome(&gaps)
     }
 }
 
@@ -85,8 +86,8 @@ impl Rule for LeaderAppendOnly {
 fn first_changed(append: &Append, log: &NodeLog, cluster: &Cluster) -> Option<u64> {
     let last = log.last();
     for Entry(idx, term, _, ch) in append.ents.iter().take_while(|entry| entry.0 <= last) {
-        // Below what the log names it is unknown.
-        let held = cluster.grid.get(log.at(*idx)?)?;
+        // Compacted entries cannot be compared.
+        let held = cluster.table.get(log.at(*idx)?)?;
         if (held.term, held.ch) != (*term, *ch) {
             return Some(*idx);
         }
@@ -123,11 +124,11 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_removes_or_overwrites_is_not() {
+    fn a_leader_that_removes_or_overwrites_is_a_violation() {
         let mut nodes = leading();
         assert_eq!(
             why(nodes.trunc(1, 1, 3)),
-            "n1 removes index 3 of its log while it leads term 1; its log went up to 3"
+            "n1 removes index 3 of its log while it leads term 1; its last index was 3"
         );
         let mut nodes = leading();
         nodes.payload(7).overwrite(1, 1, 2, &[1, 1]);
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn near_misses_are_silent() {
+    fn near_misses_are_valid() {
         // The same entries again, all or some.
         let mut nodes = leading();
         assert_eq!(judge(nodes.overwrite(1, 1, 2, &[1, 1])), Outcome::Valid);
@@ -143,7 +144,7 @@ mod tests {
         // Nothing is removed.
         let mut nodes = leading();
         assert_eq!(judge(nodes.trunc(1, 1, 4)), Outcome::Valid);
-        // It has stepped down, has gone on to another term, or has been restarted.
+        // The node has stepped down, changed its term, or restarted.
         let mut nodes = leading();
         assert_eq!(judge(nodes.step(1, 1, "follower").trunc(1, 1, 2)), Outcome::Valid);
         let mut nodes = leading();
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_gap_nobody_leads() {
+    fn the_role_is_unknown_after_a_gap() {
         let mut nodes = leading();
         nodes.skip_seq(1).trunc(1, 1, 2);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));

@@ -1,19 +1,19 @@
-//! Leader Completeness: an entry that was committed is in the log of every later leader.
+//! Leader Completeness: a committed entry is in the log of every leader of a later term.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), Figure 3
-//! and section 5.4. An entry of term T is committed here once a quorum has it durable in `synced`
-//! events whose own term is T; those before it in the log go with it. No node's commit index is
-//! believed. That an old term's entry lies on a quorum does not commit it (Figure 8 of the paper),
-//! which is why the event's term must be the entry's.
+//! Source: Figure 3 and section 5.4 of the Raft paper.
 //!
-//! The order of events of different nodes is not needed: a node that had the entry durable in term
-//! T had it before it voted in any later term, so every quorum that elects a later leader has a
-//! member that refuses candidates without it.
+//! Checked: each leader's log at its election, against the entries committed in earlier terms.
+//! Commit indexes are not trusted. An entry of term T is committed once a quorum has persisted it
+//! while in term T (see `committed.rs`); replicating it in a later term is not enough (Figure 8).
+//! No order across nodes is needed: each of these nodes had the entry before it voted in a later
+//! term, so every later election quorum has a member that rejects candidates without the entry.
 //!
-//! False alarms: a leader is said to lack an entry only if its own `leader` event says so (its log
-//! ends too early, or in too early a term), or if its whole trace up to there has no gap and the
-//! reconstructed log agrees with what the event says. Where the part of a log that was compacted
-//! away matters and no other trace shows it, the outcome is unknown.
+//! A violation needs proof that the leader lacks the entry: either its `leader` event gives too low
+//! a last index or term, or its replayed log agrees with that event and lacks the entry. If the
+//! entry was compacted and no other trace links it to the leader's log, the outcome is unknown.
+//!
+//! Cost: at each eviction and at the end, one pass over the entry table, and usually one walk along
+//! the live log per election. Memory for all elections.
 
 mod log_ends;
 
@@ -22,36 +22,35 @@ use std::collections::{BTreeMap, VecDeque};
 use protocol::NodeId;
 use protocol::trace::{TraceEvent, TraceKind};
 
-use super::cluster::{Cluster, KnownLog, Offered, Update};
+use super::cluster::{Cluster, ElectedLog, Emitted, Update};
 use super::committed::Committed;
 use super::coverage::Coverage;
-use super::facts::Stated;
-use super::finding::{Earliest, Focus, Outcome, Witness, list};
+use super::entry_table::{EntryInfo, EntryRef, EntryTable};
+use super::finding::{Focus, Outcome, Violations, Witness, list};
 use super::gaps::Gaps;
-use super::grid::{EntryRef, Grid, Variant};
 use super::place::{NodeIndex, Place};
-use super::{NODES_MAX, REMEMBERED_MAX};
+use super::rule::ObservedFact;
+use super::{NODES_MAX, RECORDS_MAX};
 
-/// Names of the trace events that this invariant looks at.
+/// As `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["vote", "leader"];
 
-/// What some node must trace, and whether one does.
-pub(super) fn needs(offered: &Offered) -> Vec<(&'static str, bool)> {
-    vec![("`leader`", offered.leader)]
+/// As `Rule::needs`.
+pub(super) fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
+    vec![("`leader`", emitted.leader)]
 }
 
 #[derive(Debug, Default)]
 pub(super) struct LeaderCompleteness {
-    /// By node, what its events said of durable entries, in order.
+    /// By node, the ranges of its `synced` events, in order. They supply the witnesses.
     durable: BTreeMap<NodeIndex, VecDeque<DurableRange>>,
-    /// Durable entries that a restart did not find again.
     lost: Vec<Lost>,
     leaders: Vec<Elected>,
-    /// Leaders before this number were judged by what lies below the floor.
+    /// This many `leaders` were already checked against the evicted entries.
     settled_leaders: usize,
-    /// By term, the highest index committed in it, of those that lie below the floor.
+    /// By term, the highest committed index that was evicted.
     settled: BTreeMap<u64, u64>,
-    found: Earliest,
+    violations: Violations,
     log_ends: log_ends::LogEnds,
     gaps: Gaps,
 }
@@ -65,11 +64,11 @@ struct DurableRange {
     place: Place,
 }
 
-/// From here on, what a node had durable was gone at its next start.
+/// The first durable entry that a node lost in a restart.
 #[derive(Clone, Copy, Debug)]
 struct Lost {
     node: NodeIndex,
-    /// The incarnation that did not find it.
+    /// The incarnation that started without the entry.
     incarnation: u32,
     entry: EntryRef,
     term: u64,
@@ -83,7 +82,7 @@ struct Elected {
     last: u64,
     last_term: u64,
     granted_by: Vec<NodeId>,
-    log: KnownLog,
+    log: ElectedLog,
 }
 
 /// Whether a leader holds an entry.
@@ -95,7 +94,7 @@ enum Holds {
 }
 
 impl LeaderCompleteness {
-    /// `cluster` is as it is after the event.
+    /// Records an event, given the state of `cluster` after it.
     pub fn push(
         &mut self,
         node: NodeIndex,
@@ -110,18 +109,18 @@ impl LeaderCompleteness {
             ranges.push_back(DurableRange { term, from_idx, to_idx, place });
         }
         if update.is_contradiction {
-            // Then its `start` need not have been right either.
+            // The incarnation's `start` may have been wrong as well.
             self.lost.retain(|lost| (lost.node, lost.incarnation) != (node, event.head.inc));
         }
         if let Some(entry) = update.lost
-            && self.lost.len() < REMEMBERED_MAX
+            && self.lost.len() < RECORDS_MAX
         {
-            let term = cluster.grid.get(entry).map_or(0, |entry| entry.term);
+            let term = cluster.table.get(entry).map_or(0, |entry| entry.term);
             self.lost.push(Lost { node, incarnation: event.head.inc, entry, term });
         }
         if let (TraceKind::Leader(leader), Some(log)) = (&event.kind, update.elected) {
-            if self.leaders.len() >= REMEMBERED_MAX {
-                self.gaps.add("there are too many elections to remember".to_string());
+            if self.leaders.len() >= RECORDS_MAX {
+                self.gaps.add("too many elections to keep in memory".to_string());
                 return;
             }
             self.leaders.push(Elected {
@@ -135,15 +134,15 @@ impl LeaderCompleteness {
         }
     }
 
-    pub fn fact(&mut self, stated: Stated<'_>) {
-        self.log_ends.push(stated);
+    pub fn fact(&mut self, observed: ObservedFact<'_>) {
+        self.log_ends.push(observed);
     }
 
     pub fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps, coverage: &mut Coverage) -> Outcome {
         self.log_ends.judge(cluster, coverage).outcome(gaps)
     }
 
-    /// What lies below `floor` is about to be forgotten: judges by it what came so far.
+    /// Checks the leaders so far against the entries below `floor`, before these are evicted.
     pub fn settle(&mut self, floor: u64, cluster: &mut Cluster) {
         let committed = self.judge(cluster);
         for (term, heads) in committed.heads() {
@@ -160,24 +159,24 @@ impl LeaderCompleteness {
         }
     }
 
-    /// Compares every leader with what was committed in earlier terms.
+    /// Compares every leader with the entries committed in earlier terms.
     fn judge(&mut self, cluster: &mut Cluster) -> Committed {
-        let committed = Committed::new(&cluster.grid, &cluster.points);
-        committed.mark(&mut cluster.grid);
-        let mut found = std::mem::take(&mut self.found);
+        let committed = Committed::new(&cluster.table, &cluster.configs);
+        committed.mark(&mut cluster.table);
+        let mut violations = std::mem::take(&mut self.violations);
         for (number, leader) in self.leaders.iter().enumerate() {
             for head in committed.heads_before(leader.term) {
-                match holds(leader, head, &cluster.grid) {
+                match holds(leader, head, &cluster.table) {
                     Holds::Yes if committed.reaches_all_before(head) => break,
                     Holds::Yes => {}
                     Holds::No => {
-                        found.offer(leader.term, leader.place, || {
+                        violations.offer(leader.term, leader.place, || {
                             self.violation(leader, head, cluster)
                         });
                         break;
                     }
                     Holds::Unknown => self.gaps.add(format!(
-                        "{}: whether its log as leader of term {} held index {} cannot be told",
+                        "{}: it is unknown whether its log as leader of term {} held index {}",
                         cluster.names.name(leader.place.node()),
                         leader.term,
                         head.idx
@@ -185,21 +184,21 @@ impl LeaderCompleteness {
                 }
             }
             if number >= self.settled_leaders {
-                self.judge_settled(leader, cluster, &mut found);
+                self.judge_settled(leader, cluster, &mut violations);
             }
         }
-        self.found = found;
+        self.violations = violations;
         committed
     }
 
-    /// The same, for what lies below the floor, of a leader that came later.
-    fn judge_settled(&self, leader: &Elected, cluster: &Cluster, found: &mut Earliest) {
+    /// Compares a leader with the committed indexes that were evicted before its event was read.
+    fn judge_settled(&self, leader: &Elected, cluster: &Cluster, violations: &mut Violations) {
         let settled = self.settled.range(..leader.term);
         let Some((&term, &idx)) = settled.max_by_key(|(_, idx)| **idx) else { return };
-        if leader.last >= idx || matches!(leader.log, KnownLog::Contradicted) {
+        if leader.last >= idx || matches!(leader.log, ElectedLog::Contradicted) {
             return;
         }
-        found.offer(leader.term, leader.place, || {
+        violations.offer(leader.term, leader.place, || {
             let name = cluster.names.name(leader.place.node());
             let why = format!(
                 "the entry at index {idx} was committed in term {term}, but {name}, leader of \
@@ -211,20 +210,20 @@ impl LeaderCompleteness {
         });
     }
 
-    /// Marks in the grid what is committed, as well as judging it.
+    /// Also marks the committed entries in the table.
     pub fn finish(&mut self, cluster: &mut Cluster, gaps: &Gaps) -> Outcome {
         let _ = self.judge(cluster);
         let mut gaps = gaps.clone();
-        if let Some(found) = self.found.found(&mut gaps) {
-            return found;
+        if let Some(violation) = self.violations.first(&mut gaps) {
+            return violation;
         }
         gaps.extend(&cluster.contradictions);
         gaps.extend(&self.gaps);
-        if !cluster.offered.synced {
+        if !cluster.emitted.synced {
             gaps.add("no `synced` event was traced: nothing is known to be durable".to_string());
         }
         let mut voters = 0;
-        for configuration in cluster.points.all().flat_map(|point| &point.said) {
+        for configuration in cluster.configs.all().flat_map(|config| &config.reported) {
             voters |= configuration.voters.0 | configuration.old.map_or(0, |old| old.0);
         }
         if voters == 0 {
@@ -235,27 +234,27 @@ impl LeaderCompleteness {
                 gaps.add(format!("{}: a voter without a trace", cluster.names.name(node)));
             }
         }
-        for point in cluster.points.untold() {
+        for config in cluster.configs.unreported() {
             gaps.add(format!(
-                "the configuration of index {} (term {}) is told by no `cfg` event",
-                point.idx, point.term
+                "the configuration of index {} (term {}) has no `cfg` event",
+                config.idx, config.term
             ));
         }
-        if cluster.points.is_full() {
-            gaps.add("there are too many changes of the configuration to remember".to_string());
+        if cluster.configs.is_full() {
+            gaps.add("too many configuration changes to keep in memory".to_string());
         }
         gaps.into_outcome()
     }
 
-    /// Entries that a node had durable and lost, and that are committed: the node, the
-    /// incarnation that did not find them, the entry.
+    /// The committed entries that a node persisted and then lost, with the node and the incarnation
+    /// that started without them.
     pub fn lost_and_committed<'a>(
         &'a self,
-        grid: &'a Grid,
-    ) -> impl Iterator<Item = (NodeIndex, u32, EntryRef, Variant)> + 'a {
+        table: &'a EntryTable,
+    ) -> impl Iterator<Item = (NodeIndex, u32, EntryRef, EntryInfo)> + 'a {
         self.lost.iter().filter_map(|lost| {
-            let variant = grid.get(lost.entry)?;
-            variant.is_committed.then_some((lost.node, lost.incarnation, lost.entry, *variant))
+            let info = table.get(lost.entry)?;
+            info.is_committed.then_some((lost.node, lost.incarnation, lost.entry, *info))
         })
     }
 
@@ -274,7 +273,7 @@ impl LeaderCompleteness {
     fn violation(&self, leader: &Elected, head: EntryRef, cluster: &Cluster) -> Outcome {
         let names = &cluster.names;
         let name = names.name(leader.place.node());
-        let Some(entry) = cluster.grid.get(head).copied() else {
+        let Some(entry) = cluster.table.get(head).copied() else {
             return Outcome::Unknown { gaps: Vec::new() };
         };
         let (idx, term) = (head.idx, entry.term);
@@ -296,10 +295,10 @@ impl LeaderCompleteness {
                     && lost.term <= term
             });
             let lost = lost.map_or(String::new(), |lost| {
-                format!("; its incarnation {} did not find it again", lost.incarnation)
+                format!("; the entry is missing in incarnation {}", lost.incarnation)
             });
             let what = format!(
-                "has index {idx} of term {term} (chain hash {}) durable in that term{lost}",
+                "persists index {idx} of term {term} (chain hash {}) in that term{lost}",
                 entry.ch
             );
             events.push(Witness::new(names, range.place, Some(term), what));
@@ -316,13 +315,13 @@ impl LeaderCompleteness {
     }
 }
 
-fn holds(leader: &Elected, head: EntryRef, grid: &Grid) -> Holds {
-    let Some(entry) = grid.get(head) else { return Holds::Unknown };
+fn holds(leader: &Elected, head: EntryRef, table: &EntryTable) -> Holds {
+    let Some(entry) = table.get(head) else { return Holds::Unknown };
     let view = match &leader.log {
-        KnownLog::Is(view) => view,
-        KnownLog::Contradicted => return Holds::Unknown,
-        // Terms never decrease along a log, so its last one bounds those before.
-        KnownLog::Hidden => {
+        ElectedLog::Replayed(view) => view,
+        ElectedLog::Contradicted => return Holds::Unknown,
+        // Terms never decrease along a log, so the last term bounds all others.
+        ElectedLog::Unknown => {
             let ends_before = leader.last < head.idx || leader.last_term < entry.term;
             let is_other = leader.last == head.idx && leader.last_term != entry.term;
             return if ends_before || is_other { Holds::No } else { Holds::Unknown };
@@ -331,22 +330,22 @@ fn holds(leader: &Elected, head: EntryRef, grid: &Grid) -> Holds {
     if view.last < head.idx {
         return Holds::No;
     }
-    // What the log itself does not say of its base, another one that holds the next entry does.
+    // If this log's base is unknown, another log with the next entry may reveal it.
     let base = view.base.entry.at(view.base.idx);
-    let base = base.or_else(|| grid.before(view.behind_base?));
+    let base = base.or_else(|| table.before(view.after_base?));
     let from = if head.idx > view.base.idx { view.tip } else { view.tip.or(base) };
-    let held = from.and_then(|from| grid.ancestor(from, head.idx));
-    let held = held.or_else(|| base.and_then(|base| grid.ancestor(base, head.idx)));
+    let held = from.and_then(|from| table.ancestor(from, head.idx));
+    let held = held.or_else(|| base.and_then(|base| table.ancestor(base, head.idx)));
     if let Some(held) = held {
         return if held == head { Holds::Yes } else { Holds::No };
     }
     if head.idx > view.base.idx {
         return Holds::Unknown;
     }
-    // The entry lies where the leader's log was compacted away. Others may have traced the base
-    // since: entries of one index and term are one entry.
-    let told = view.base.term.and_then(|term| grid.only_of_term(view.base.idx, term));
-    if told.and_then(|told| grid.ancestor(told, head.idx)) == Some(head) {
+    // The leader has compacted the entry. Another trace may have shown the base since, and by Log
+    // Matching its index and term identify it.
+    let traced_base = view.base.term.and_then(|term| table.only_of_term(view.base.idx, term));
+    if traced_base.and_then(|traced_base| table.ancestor(traced_base, head.idx)) == Some(head) {
         return Holds::Yes;
     }
     match view.base.term {
@@ -385,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_holds_what_was_committed_is_valid() {
+    fn a_leader_with_all_committed_entries_is_valid() {
         let mut nodes = committed();
         nodes.append(3, 1, &[1, 1]).leader(3, 2).append(3, 2, &[2]).synced(3, 2);
         assert_eq!(judge(&nodes), Outcome::Valid);
@@ -409,7 +408,7 @@ mod tests {
         let mut nodes = committed();
         nodes.append(3, 2, &[2, 2]).leader(3, 3);
         assert!(why(&nodes).contains("n3, leader of term 3"));
-        // Also when its entry has the same term and only the hash tells them apart.
+        // The entries have the same term, and differ only in their hashes.
         let mut nodes = committed();
         nodes.payload(9).append(3, 1, &[1, 1]).leader(3, 2);
         assert!(why(&nodes).contains("n3, leader of term 2"));
@@ -454,12 +453,12 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_that_loses_durable_entries_says_so() {
+    fn the_evidence_shows_a_restart_that_lost_durable_entries() {
         let mut nodes = committed();
         nodes.lose(2, 2).restart(2).leader(2, 2);
         let Outcome::Violation { events, .. } = judge(&nodes) else { panic!() };
         assert!(
-            events.iter().any(|event| event.what.contains("incarnation 1 did not find it again")),
+            events.iter().any(|event| event.what.contains("is missing in incarnation 1")),
             "{events:?}"
         );
         let mut nodes = committed();
@@ -468,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_hides_a_log_but_not_what_the_leader_itself_says() {
+    fn after_a_gap_only_the_leader_event_can_prove_a_violation() {
         let mut nodes = committed();
         nodes.append(3, 1, &[1, 1]);
         nodes.skip_seq(3);
@@ -478,13 +477,13 @@ mod tests {
         nodes.skip_seq(3);
         nodes.leader(3, 2);
         assert!(matches!(judge(&nodes), Outcome::Violation { .. }));
-        // What the log was before the gap is no violation after it.
+        // The log from before the gap is not used after it.
         let mut nodes = committed();
         nodes.payload(9).append(3, 1, &[1, 1]).payload(0).overwrite(3, 1, 1, &[1, 1]);
         nodes.nodes[2].items.pop();
         nodes.leader(3, 2);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
-        // A restart shows the whole log again, but what happened in the gap stays unknown.
+        // A restart reveals the log again, but the gap still rules out valid.
         let mut nodes = committed();
         nodes.skip_seq(2);
         nodes.synced(2, 1).restart(2).leader(2, 2);
@@ -492,9 +491,9 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_that_contradicts_itself_accuses_nobody() {
+    fn a_contradictory_trace_is_unknown() {
         let mut nodes = committed();
-        nodes.append(3, 1, &[1, 1]).forget(3, 1).leader(3, 2);
+        nodes.append(3, 1, &[1, 1]).lose(3, 1).leader(3, 2);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
     }
 
@@ -510,9 +509,9 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_may_come_before_anybody_tells_what_it_covers() {
+    fn a_snapshot_may_be_read_before_the_entries_that_it_covers() {
         let mut nodes = committed();
-        // One entry more than what is known to be committed.
+        // The snapshot ends one entry after the last committed one.
         nodes.append(1, 1, &[1]);
         let (last_term, ch) = nodes.nodes[0].log[2];
         nodes.install_raw(3, 3, last_term, ch.0);
@@ -532,7 +531,7 @@ mod tests {
         nodes.start_all().leader(1, 1);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
     }
-    /// Three of five voters become all voters of an entry; then n4 and n5 join.
+
     #[test]
     fn a_quorum_is_one_of_the_configuration_in_force() {
         let base = || {
@@ -541,12 +540,12 @@ mod tests {
             nodes.leader(1, 1).append(1, 1, &[1]).synced(1, 1).append(2, 1, &[1]).synced(2, 1);
             nodes
         };
-        // Two of three are a quorum before n4 joins, though they are none of four.
+        // Two nodes are a quorum of three voters, though not of the later four.
         let mut nodes = base();
         nodes.append(3, 1, &[1]).leader(3, 2).configure(3, 2, &[1, 2, 3, 4], &[]).synced(3, 2);
         nodes.append(1, 2, &[]).leader(4, 3);
         assert!(why(&nodes).contains("index 1 was committed in term 1"));
-        // With the change in the same term, it may have been counted by four.
+        // If the change is in the same term, the leader may have needed a quorum of four.
         let mut nodes = base();
         nodes.configure(1, 1, &[1, 2, 3, 4], &[]).leader(4, 2);
         assert_eq!(judge(&nodes), Outcome::Valid);
@@ -568,14 +567,14 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_no_event_tells_leaves_what_follows_unknown() {
+    fn a_change_without_a_cfg_event_makes_later_entries_unknown() {
         let mut nodes = committed();
         nodes.append_kind(1, 1, "cfg").append(1, 1, &[1]).synced(1, 1);
         nodes.append_kind(2, 1, "cfg").append(2, 1, &[1]).synced(2, 1);
         nodes.append(3, 1, &[1, 1]).leader(3, 2);
         let mut uncommitted = nodes.clone();
         assert!(matches!(judge(nodes.commit(1, 1, 4, &[])), Outcome::Unknown { .. }));
-        // Systems that put a change in force when they apply it never tell of one that was lost.
+        // Systems that activate changes on apply never trace `cfg` for an uncommitted one.
         uncommitted.step(1, 3, "follower");
         assert_eq!(judge(&uncommitted), Outcome::Valid);
     }

@@ -1,25 +1,24 @@
-//! Terms with several leaders: some systems order leaders by term and node id, as openraft does by
-//! default.
+//! Systems with several leaders per term, which are ordered by node id. This is openraft's default.
 //!
-//! Source: openraft's documentation of leader ids and its `leader_id_adv`, `ref_vote` and vote handler
-//! (0.9 and 0.10). A node accepts every candidate whose (term, node id) is not below the greatest that
-//! it has accepted. So each pair has one leader, a node's votes within a term go to ever greater
-//! nodes, and what Raft says of terms holds of these pairs. A log entry belongs to a pair, too.
+//! Source: openraft's documentation of leader ids, and its `leader_id_adv`, `ref_vote` and vote
+//! handler (0.9 and 0.10). A node accepts a candidate whose (term, node id) is at least the highest
+//! that it has accepted. These pairs play the role of Raft's terms: each has one leader, and each
+//! entry belongs to one. A node's votes within a term go to ascending node ids.
 //!
-//! A trace can say that in full: it gives each pair a number of its own wherever a term stands (see
-//! PROTOCOL.md), and every invariant holds as it is. Where traces give the plain term, they do not tell
-//! entries of two leaders of one term apart, and what rests on that is not judged.
+//! A trace may encode each pair as a distinct term number (see PROTOCOL.md); then all invariants
+//! apply unchanged. With plain terms, entries of two leaders of one term are indistinguishable, and
+//! the invariants that compare entries by term are skipped.
 
 use protocol::NodeId;
 
-/// Where a node stands among the leaders of one term: by the number at the end of its name.
+/// A node's rank among the leaders of one term: the number at the end of its name.
 pub(super) fn rank(node: &NodeId) -> (u64, &str) {
     let name = node.as_str();
     let digits = name.bytes().rev().take_while(u8::is_ascii_digit).count();
     (name[name.len() - digits..].parse().unwrap_or_default(), name)
 }
 
-/// Why an invariant that compares the terms of entries is not judged.
+/// The reason for skipping an invariant that compares the terms of entries.
 pub(super) const ENTRIES_HAVE_NO_LEADER: &str =
     "a term may have several leaders, and the traces give entries the plain term";
 
@@ -29,7 +28,9 @@ mod tests {
     use protocol::trace::{Entry, TraceEvent, TraceKind};
 
     use super::super::generate::{LEADERS_PER_TERM, Raft};
-    use super::super::testing::{Nodes, cases, in_turn, is_violation, name, picks, woven};
+    use super::super::testing::{
+        Nodes, cases, concatenated, interleaved, is_violation, name, picks,
+    };
     use super::super::{Invariant, Invariants, Outcome, TraceItem};
     use super::*;
 
@@ -41,7 +42,7 @@ mod tests {
     }
 
     fn of(nodes: &Nodes, invariant: Invariant) -> Outcome {
-        judge(in_turn(nodes), nodes.nodes.len())[invariant as usize].clone()
+        judge(concatenated(nodes), nodes.nodes.len())[invariant as usize].clone()
     }
 
     /// n1 leads term 1, then n3 does.
@@ -65,7 +66,7 @@ mod tests {
     #[test]
     fn a_term_may_have_a_leader_after_a_lower_one() {
         let nodes = two_leaders();
-        for outcome in judge(in_turn(&nodes), 3) {
+        for outcome in judge(concatenated(&nodes), 3) {
             assert!(!is_violation(&outcome), "{outcome:?}");
         }
         assert_eq!(of(&nodes, Invariant::ElectionSafety), Outcome::Valid);
@@ -87,13 +88,13 @@ mod tests {
         };
         assert_eq!(
             why,
-            "n2 granted its vote of term 1 to n2 after it had granted it to n3, a greater leader"
+            "double vote: n2 voted in term 1 for n2 after voting for n3, which has a higher leader id"
         );
-        // Nor does what is durable.
+        // The same holds for the durable vote.
         let mut nodes = two_leaders();
         nodes.hard(2, 1, Some(1));
         let Outcome::Violation { why, .. } = of(&nodes, Invariant::Monotonicity) else { panic!() };
-        assert_eq!(why, "n2 takes its durable vote of term 1 back from n3 to n1");
+        assert_eq!(why, "n2 changes its durable vote of term 1 from n3 to n1");
     }
 
     #[test]
@@ -103,7 +104,7 @@ mod tests {
         assert!(is_violation(&of(&nodes, Invariant::ElectionSafety)));
     }
 
-    /// The same run as an adapter tells it that gives the plain term.
+    /// The event as an adapter with plain terms would trace it.
     fn with_plain_terms(mut event: TraceEvent) -> TraceEvent {
         let plain = |term: &mut u64| *term /= LEADERS_PER_TERM;
         let entries = |entries: &mut [Entry]| entries.iter_mut().for_each(|it| plain(&mut it.1));
@@ -128,14 +129,14 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(cases(150)))]
 
         #[test]
-        fn correct_leaders_are_not_accused_however_their_terms_are_told(
+        fn correct_runs_pass_with_plain_and_encoded_terms(
             steps in prop::collection::vec((0..16u8, 0..3usize, 0..64u64, 0..64u64), 0..150),
             picks in picks(),
         ) {
             let mut raft = Raft::new(3, 3);
             raft.order_leaders_by_node();
             steps.into_iter().for_each(|step| raft.step(step));
-            let numbered = woven(&raft.items(), &picks);
+            let numbered = interleaved(&raft.items(), &picks);
             let plain = numbered.iter().cloned().map(|item| match item {
                 TraceItem::Event(event) => TraceItem::Event(with_plain_terms(event)),
                 other => other,
@@ -143,14 +144,14 @@ mod tests {
             for outcome in judge(plain, 3) {
                 prop_assert!(!is_violation(&outcome), "plain: {outcome:?}");
             }
-            // With a number for each leader all is as in any Raft.
+            // With encoded terms, the ordinary invariants apply.
             for outcome in super::super::testing::judge(numbered, 3) {
-                let is_fine = match &outcome {
+                let is_ok = match &outcome {
                     Outcome::Valid | Outcome::Skipped { .. } => true,
                     Outcome::Unknown { gaps } => gaps.iter().all(|gap| gap.starts_with("no ")),
                     Outcome::Violation { .. } => false,
                 };
-                prop_assert!(is_fine, "numbered: {outcome:?}");
+                prop_assert!(is_ok, "numbered: {outcome:?}");
             }
         }
     }

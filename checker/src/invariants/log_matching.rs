@@ -1,29 +1,29 @@
-//! Log Matching: two logs that hold an entry of the same index and term are equal up to it.
+//! Log Matching: two logs with an entry of the same index and term are identical up to that entry.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), Figure 3
-//! and section 5.3. Judged over every log that any node ever showed, in `append` and in the tail of
-//! `start`: the same index and term must have the same chain hash, and the same entry before it.
+//! Source: Figure 3 and section 5.3 of the Raft paper.
 //!
-//! False alarms: entries are compared whenever they stood in a log, so order does not matter. What
-//! a node applied but never showed in its log is left to State Machine Safety. Behind a gap, or a
-//! trace that contradicts itself, a log is not known until the next `start` shows it.
+//! Checked: every entry in an `append` or in the tail of a `start`. Entries with the same index and
+//! term must have the same chain hash and the same parent, whenever they were in a log. Entries
+//! that were only applied are left to State Machine Safety. After a gap or a contradiction, a
+//! node's log is unknown until its next `start`.
+//!
+//! Cost: none beyond the entry table, which detects mismatches when it interns an entry.
 
 mod sightings;
 
 use protocol::trace::TraceEvent;
 
-use super::cluster::{Cluster, Offered, Update};
+use super::cluster::{Cluster, Emitted, Update};
 use super::coverage::Coverage;
-use super::facts::Stated;
-use super::finding::{Earliest, Focus, Invariant, Outcome, Witness, list};
-use super::grid::{EntryRef, Mismatch};
+use super::entry_table::{EntryRef, Mismatch};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
 use super::leader_order::ENTRIES_HAVE_NO_LEADER;
 use super::place::Place;
-use super::rule::{AllTraces, Rule, Traced};
+use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 
 #[derive(Debug, Default)]
 pub(super) struct LogMatching {
-    found: Earliest,
+    violations: Violations,
     sightings: sightings::Sightings,
 }
 
@@ -31,8 +31,8 @@ impl Rule for LogMatching {
     const INVARIANT: Invariant = Invariant::LogMatching;
     const EVENTS: &'static [&'static str] = &[];
 
-    fn needs(offered: &Offered) -> Vec<(&'static str, bool)> {
-        vec![("`append`", offered.append)]
+    fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
+        vec![("`append`", emitted.append)]
     }
 
     fn after(&mut self, traced: Traced<'_>, update: &Update) {
@@ -46,16 +46,16 @@ impl Rule for LogMatching {
                 Mismatch::Differs(_) => entry.idx,
                 Mismatch::After(_) => entry.idx.saturating_sub(1),
             };
-            self.found.offer(at, place, || violation(place, event, entry, mismatch, cluster));
+            self.violations.offer(at, place, || violation(place, event, entry, mismatch, cluster));
         }
     }
 
-    fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        self.sightings.push(stated, coverage);
+    fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        self.sightings.push(observed, coverage);
     }
 
     fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
-        self.sightings.judge(all.cluster, &mut self.found);
+        self.sightings.judge(all.cluster, &mut self.violations);
         self.finish(all)
     }
 
@@ -64,15 +64,15 @@ impl Rule for LogMatching {
         if cluster.has_several_leaders {
             return Outcome::Skipped { why: ENTRIES_HAVE_NO_LEADER.to_string() };
         }
-        self.found.outcome(gaps)
+        self.violations.outcome(gaps)
     }
 }
 
 /// A sole voter can lead a term before it is durable, crash, and lead it again with other entries.
 fn is_undone(place: Place, mismatch: Mismatch, cluster: &Cluster) -> bool {
     let Mismatch::Differs(other) = mismatch else { return false };
-    let Some(other) = cluster.grid.get(other).filter(|it| it.stored == 0) else { return false };
-    let voters = cluster.points.in_force(other.point).map(|it| it.all());
+    let Some(other) = cluster.table.get(other).filter(|it| it.stored == 0) else { return false };
+    let voters = cluster.configs.in_force(other.config).map(|it| it.all());
     ["leader", "append"].iter().any(|event| cluster.supply.is_early(event))
         && other.logged.is_some_and(|logged| {
             (cluster.names.len() == 1 || voters == Some(1 << logged.node()))
@@ -94,19 +94,19 @@ fn violation(
     let names = &cluster.names;
     let (idx, node) = (entry.idx, &event.head.node);
     let describe = |entry: EntryRef| {
-        cluster.grid.get(entry).map_or(format!("another entry at index {}", entry.idx), |known| {
+        cluster.table.get(entry).map_or(format!("another entry at index {}", entry.idx), |known| {
             format!("index {} of term {} with chain hash {}", entry.idx, known.term, known.ch)
         })
     };
     let own = format!("its log holds {}", describe(entry));
     let mut events = vec![Witness::new(names, place, Some(event.head.term), own)];
     let mut holder = |entry: EntryRef| {
-        let logged = cluster.grid.get(entry).and_then(|entry| entry.logged)?;
+        let logged = cluster.table.get(entry).and_then(|entry| entry.logged)?;
         let what = format!("its log holds {}", describe(entry));
         events.push(Witness::new(names, logged, None, what));
         Some(names.name(logged.node()))
     };
-    let term = cluster.grid.get(entry).map_or(0, |entry| entry.term);
+    let term = cluster.table.get(entry).map_or(0, |entry| entry.term);
     let why = match mismatch {
         Mismatch::Differs(other) => {
             let who: Vec<_> = holder(other).into_iter().chain([node]).collect();
@@ -114,14 +114,14 @@ fn violation(
         }
         Mismatch::After(slot) => {
             let before = EntryRef { idx: idx.saturating_sub(1), slot };
-            let others = cluster.grid.at(before.idx).map(|(slot, _)| slot);
+            let others = cluster.table.at(before.idx).map(|(slot, _)| slot);
             let others: Vec<u16> = others.filter(|other| *other != slot).take(4).collect();
             for slot in others {
                 holder(EntryRef { slot, ..before });
             }
             format!(
                 "the log of {node} and another agree on index {idx} of term {term}, but not on \
-                 the index before, where {node} holds {}",
+                 the previous index, where {node} holds {}",
                 describe(before)
             )
         }
@@ -145,7 +145,7 @@ mod tests {
         }
     }
 
-    fn silent() -> Nodes {
+    fn valid() -> Nodes {
         let mut nodes = Nodes::new(3);
         nodes.start_all().leader(1, 1).append(1, 1, &[1, 1]).append(2, 1, &[1, 1]);
         nodes.leader(3, 2).append(3, 2, &[2]);
@@ -154,12 +154,12 @@ mod tests {
 
     #[test]
     fn equal_logs_match_and_so_do_different_terms() {
-        assert_eq!(judge(&silent()), Outcome::Valid);
+        assert_eq!(judge(&valid()), Outcome::Valid);
     }
 
     #[test]
     fn one_index_and_term_with_two_hashes_is_a_violation() {
-        let mut nodes = silent();
+        let mut nodes = valid();
         nodes.payload(5).append(2, 2, &[2]).overwrite(3, 2, 2, &[2, 2]).append(1, 2, &[2]);
         assert_eq!(
             why(&nodes),
@@ -168,17 +168,17 @@ mod tests {
     }
 
     #[test]
-    fn an_equal_entry_behind_another_one_is_a_violation() {
-        let mut nodes = silent();
+    fn an_equal_entry_with_a_different_parent_is_a_violation() {
+        let mut nodes = valid();
         // n3 holds index 1 of term 2, and claims the hash of n1's index 2 of term 1.
         let ch = nodes.nodes[0].log[1].1;
         nodes.append_raw(3, 2, 2, 1, ch);
-        assert!(why(&nodes).contains("agree on index 2 of term 1, but not on the index before"));
+        assert!(why(&nodes).contains("agree on index 2 of term 1, but not on the previous index"));
     }
 
     #[test]
-    fn near_misses_are_silent() {
-        let mut nodes = silent();
+    fn near_misses_are_valid() {
+        let mut nodes = valid();
         // The end of a log is replaced by entries of another term; then it is restored.
         nodes.trunc(3, 3, 1).append(3, 3, &[1, 1]).restart(3);
         nodes.payload(4).append(2, 4, &[4]).restart(2);
@@ -188,8 +188,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_gap_hides_accuses_nobody() {
-        let mut nodes = silent();
+    fn appends_after_a_gap_are_not_compared() {
+        let mut nodes = valid();
         nodes.skip_seq(2).payload(3).append(2, 1, &[1]).append(1, 1, &[1]);
         nodes.payload(8).overwrite(2, 1, 2, &[1]);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));

@@ -1,46 +1,46 @@
-//! Membership safety: one change of the configuration at a time, and all quorums of configurations
-//! that follow each other overlap.
+//! Membership safety: the configuration changes one step at a time, and the quorums of consecutive
+//! configurations overlap.
 //!
-//! Source: section 6 of "In Search of an Understandable Consensus Algorithm" (extended version,
-//! 2014), joint consensus; Ongaro's dissertation (2014), 4.1 to 4.3, and its correction of single-server
-//! changes (raft-dev, 2015: a leader makes one only once it has committed an entry of its own term).
+//! Source: section 6 of the Raft paper (joint consensus); sections 4.1 to 4.3 of the dissertation,
+//! and its correction for single-server changes (raft-dev, 2015).
 //!
-//! 1. Two configurations that follow each other in a log have no quorums without a common node.
-//!    Small clusters are tried exhaustively.
-//! 2. A leader begins a change of the voters only when it has committed the one before.
-//! 3. A leader makes a single-server change only when it has committed an entry of its term. Joint
-//!    consensus does not need that: its quorums hold a majority of the old voters in any case.
-//! 4. A node does not go by an older configuration than the latest that its snapshot covers.
+//! Checked, at each `cfg` event:
 //!
-//! That elections, commits and reads are counted by the configuration in force is for Election
-//! Safety, Commit Safety and Read Safety.
+//! 1. Consecutive configurations in a log have no disjoint quorums.
+//! 2. A leader changes the voters only after it has committed the previous change.
+//! 3. A leader makes a single-server change only after it has committed an entry of its own term.
+//!    Joint consensus is exempt, because its quorums include a majority of the old voters.
+//! 4. A node does not use a configuration older than the latest one in its snapshot.
 //!
-//! False alarms: learners and the order of voters do not matter; the commit index is what the
-//! leader itself said, and where it says nothing of it rules 2 and 3 are not judged. Changes that a log
-//! begins with, from before there was a leader, repeat what the cluster was founded with, and some systems
-//! apply them again after a restart: they are never used for quorums. A change that
-//! the log before does not explain (its base is a snapshot whose configuration is not known) is
-//! compared with nothing.
+//! Election Safety, Commit Safety and Read Safety check that quorums use the right configuration.
+//!
+//! Allowed: learners and the order of voters are ignored. Rules 2 and 3 use the leader's own commit
+//! index, and need `commit` events. Bootstrap entries from before the first election are exempt:
+//! they restate the initial configuration, and are never used for quorums, even if a restart
+//! replays them. A change is not checked if the previous configuration is unknown, as after some
+//! snapshots.
+//!
+//! Cost: O(2^v) per change for v voters. Rule 1 is not checked for more than 16.
 
 use std::collections::BTreeMap;
 
 use protocol::trace::TraceKind;
 
 use super::cluster::{Cluster, Update};
-use super::configuration::{Configuration, PointId, describe_set};
-use super::finding::{Earliest, Focus, Invariant, Outcome, Witness};
+use super::configuration::{ConfigId, Configuration, describe_set};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
 use super::node_log::NodeLog;
 use super::place::Place;
 use super::rule::{AllTraces, Rule, Traced};
 
 #[derive(Debug, Default)]
 pub(super) struct MembershipSafety {
-    overlap: Earliest,
-    /// The same, by term, for changes that the log begins with. They count only if the term
-    /// had a leader: otherwise they repeat what the cluster was founded with.
-    at_founding: BTreeMap<u64, Earliest>,
-    /// Rules 2 and 3, which rest on `commit`.
-    order: Earliest,
+    overlap: Violations,
+    /// By term, violations of rule 1 among the changes at the start of a log. They count only if
+    /// the term had a leader; otherwise they are bootstrap entries.
+    at_log_start: BTreeMap<u64, Violations>,
+    /// Violations of rules 2 and 3, which need `commit` events.
+    order: Violations,
 }
 
 impl Rule for MembershipSafety {
@@ -56,9 +56,9 @@ impl Rule for MembershipSafety {
         let Some(new) = update.configured else { return };
         let state = &cluster.nodes[node];
         let Some(log) = cluster.log(node) else { return };
-        let before = log.point_at(cfg.idx.saturating_sub(1), &cluster.grid);
-        let before = before.unwrap_or(PointId::UNKNOWN);
-        let Some(old) = cluster.points.in_force(before) else { return };
+        let before = log.config_at(cfg.idx.saturating_sub(1), &cluster.table);
+        let before = before.unwrap_or(ConfigId::UNKNOWN);
+        let Some(old) = cluster.configs.in_force(before) else { return };
         if old == new {
             return;
         }
@@ -66,7 +66,7 @@ impl Rule for MembershipSafety {
         let (name, names) = (&event.head.node, &cluster.names);
         let violation = |why: String| {
             let what = format!(
-                "at index {} the configuration becomes {} (before it: {})",
+                "changes its configuration at index {} to {} (previously {})",
                 cfg.idx,
                 new.describe(names),
                 old.describe(names)
@@ -75,16 +75,16 @@ impl Rule for MembershipSafety {
             Outcome::Violation { why, events, focus: Focus::idx(cfg.idx) }
         };
         if let Some((first, second)) = old.disjoint_quorums(&new) {
-            let begins = log.begins_with_changes(cfg.idx, &cluster.grid, &cluster.points);
-            let term = log.at(cfg.idx).and_then(|entry| cluster.grid.get(entry)).map(|it| it.term);
+            let begins = log.begins_with_changes(cfg.idx, &cluster.table, &cluster.configs);
+            let term = log.at(cfg.idx).and_then(|entry| cluster.table.get(entry)).map(|it| it.term);
             let overlap = match term.filter(|_| begins) {
-                Some(term) => self.at_founding.entry(term).or_default(),
+                Some(term) => self.at_log_start.entry(term).or_default(),
                 None => &mut self.overlap,
             };
             overlap.offer(cfg.idx, place, || {
                 violation(format!(
-                    "at index {} the configuration changes from {} to {}, of which {} and {} are \
-                     quorums without a common node",
+                    "disjoint quorums: at index {} the configuration changes from {} to {}, which \
+                     allows the quorums [{}] and [{}]",
                     cfg.idx,
                     old.describe(names),
                     new.describe(names),
@@ -93,7 +93,7 @@ impl Rule for MembershipSafety {
                 ))
             });
         }
-        // What follows is asked of the leader that made the change.
+        // Rules 2 and 3 apply only to the leader that made the change.
         let Some(leading) = state.leading.filter(|it| it.term == event.head.term) else { return };
         let Some(first_idx) = leading.first_idx.filter(|first| cfg.idx >= *first) else { return };
         let previous = last_change_of_voters(log, before, &old, cluster);
@@ -111,8 +111,8 @@ impl Rule for MembershipSafety {
         if is_single(&old, &new) && commit < first_idx {
             self.order.offer(cfg.idx, place, || {
                 violation(format!(
-                    "{name} changes the configuration at index {} by single servers before it has \
-                     committed an entry of its term {} (its commit index is {commit})",
+                    "{name} makes a single-server change at index {} before it has committed an \
+                     entry of its term {} (its commit index is {commit})",
                     cfg.idx, leading.term
                 ))
             });
@@ -125,31 +125,28 @@ impl Rule for MembershipSafety {
             return Outcome::Skipped { why: "no observer supplies `cfg`".to_owned() };
         }
         let mut gaps = gaps.clone();
-        let at_founding = self.at_founding.iter().filter(|(term, _)| cluster.is_led(**term));
-        let found = at_founding.map(|(_, overlap)| overlap).chain([&self.overlap]);
-        let found = found.chain(cluster.offered.commit.then_some(&self.order));
-        if let Some(found) = found.filter_map(|found| found.found(&mut gaps)).next() {
-            return found;
+        let at_log_start = self.at_log_start.iter().filter(|(term, _)| cluster.is_led(**term));
+        let violations = at_log_start.map(|(_, overlap)| overlap).chain([&self.overlap]);
+        let violations = violations.chain(cluster.emitted.commit.then_some(&self.order));
+        if let Some(violation) = violations.filter_map(|list| list.first(&mut gaps)).next() {
+            return violation;
         }
-        if cluster.points.all().all(|point| point.said.is_empty()) {
+        if cluster.configs.all().all(|config| config.reported.is_empty()) {
             gaps.add("no event names the voters".to_string());
         }
-        for point in cluster.points.all().skip(1) {
-            if point.said.len() > 1 {
-                gaps.add(format!(
-                    "nodes contradict each other on the configuration of index {}",
-                    point.idx
-                ));
+        for config in cluster.configs.all().skip(1) {
+            if config.reported.len() > 1 {
+                gaps.add(format!("nodes disagree on the configuration of index {}", config.idx));
             }
         }
-        for point in cluster.points.untold() {
+        for config in cluster.configs.unreported() {
             gaps.add(format!(
-                "the configuration of index {} (term {}) is told by no `cfg` event",
-                point.idx, point.term
+                "the configuration of index {} (term {}) has no `cfg` event",
+                config.idx, config.term
             ));
         }
-        if cluster.points.is_full() {
-            gaps.add("there are too many changes of the configuration to remember".to_string());
+        if cluster.configs.is_full() {
+            gaps.add("too many configuration changes to keep in memory".to_string());
         }
         gaps.into_outcome()
     }
@@ -161,8 +158,8 @@ impl MembershipSafety {
         self.overlap.offer(known, place, || {
             let names = &cluster.names;
             let why = format!(
-                "{} goes by the configuration of index {idx}, though its snapshot covers the change \
-                 at index {known}",
+                "{} uses the stale configuration of index {idx}, though its snapshot covers the \
+                 change at index {known}",
                 names.name(place.node())
             );
             let what = format!("has the configuration of index {idx} in force");
@@ -172,21 +169,20 @@ impl MembershipSafety {
     }
 }
 
-/// The index from which these voters were in force; later changes may have been of learners, which
-/// touch no quorum.
+/// The index of the change that introduced these voters. Later changes affected only learners.
 fn last_change_of_voters(
     log: &NodeLog,
-    point: PointId,
+    config: ConfigId,
     voters: &Configuration,
     cluster: &Cluster,
 ) -> u64 {
-    let mut idx = cluster.points.get(point).idx;
+    let mut idx = cluster.configs.get(config).idx;
     while let Some(before) =
-        idx.checked_sub(1).and_then(|before| log.point_at(before, &cluster.grid))
-        && cluster.points.in_force(before) == Some(*voters)
-        && cluster.points.get(before).idx < idx
+        idx.checked_sub(1).and_then(|before| log.config_at(before, &cluster.table))
+        && cluster.configs.in_force(before) == Some(*voters)
+        && cluster.configs.get(before).idx < idx
     {
-        idx = cluster.points.get(before).idx;
+        idx = cluster.configs.get(before).idx;
     }
     idx
 }
@@ -237,12 +233,13 @@ mod tests {
     }
 
     #[test]
-    fn two_at_once_are_a_violation() {
+    fn adding_two_voters_at_once_is_a_violation() {
         let mut nodes = leading();
         nodes.configure(1, 1, &[1, 2, 3, 4, 5], &[]);
         assert!(
             why(&nodes).starts_with(
-                "at index 2 the configuration changes from n1, n2 and n3 to n1, n2, n3, n4 and n5"
+                "disjoint quorums: at index 2 the configuration changes from n1, n2 and n3 to n1, \
+                 n2, n3, n4 and n5"
             ),
             "{}",
             why(&nodes)
@@ -264,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_change_waits_for_an_entry_of_the_own_term() {
+    fn a_single_server_change_waits_for_a_commit_in_the_leaders_term() {
         let mut nodes = leading();
         nodes.step(1, 2, "follower").leader(1, 3).append(1, 3, &[3]);
         let mut joint = nodes.clone();
@@ -277,13 +274,13 @@ mod tests {
     }
 
     #[test]
-    fn near_misses_are_silent() {
-        // A follower learns of two changes at once; learners do not count; a cut takes back.
+    fn near_misses_are_valid() {
+        // A follower receives two changes at once, and then truncates the second.
         let mut nodes = leading();
         nodes.configure(1, 1, &[1, 2, 3, 4], &[]).commit(1, 1, 2, &[]);
         nodes.append(2, 1, &[1]).append_kind(2, 1, "cfg").append_kind(2, 1, "cfg");
-        nodes.told(2, 1, 2, &[1, 2, 3, 4], &[]).told(2, 1, 3, &[2, 3, 4], &[]);
-        nodes.trunc(2, 2, 3).told(2, 2, 2, &[1, 2, 3, 4], &[]);
+        nodes.cfg(2, 1, 2, &[1, 2, 3, 4], &[]).cfg(2, 1, 3, &[2, 3, 4], &[]);
+        nodes.trunc(2, 2, 3).cfg(2, 2, 2, &[1, 2, 3, 4], &[]);
         assert_eq!(judge(&nodes), Outcome::Valid);
     }
 
@@ -295,7 +292,7 @@ mod tests {
         nodes.event(2, 1, protocol::trace::TraceKind::Other("x".into()));
         nodes.install_raw(2, 2, 1, ch);
         nodes.nodes[1].log = nodes.nodes[0].log.clone();
-        nodes.told(2, 1, 2, &[2, 3, 4], &[1, 2, 3]).leader(2, 2).append(2, 2, &[2]);
+        nodes.cfg(2, 1, 2, &[2, 3, 4], &[1, 2, 3]).leader(2, 2).append(2, 2, &[2]);
         assert_eq!(judge(nodes.configure(2, 2, &[2, 3, 4], &[])), Outcome::Valid);
     }
 
@@ -307,24 +304,24 @@ mod tests {
         nodes.event(2, 1, protocol::trace::TraceKind::Other("x".into()));
         nodes.install_raw(2, 2, 1, ch);
         let mut near = nodes.clone();
-        assert_eq!(judge(near.told(2, 1, 2, &[1, 2, 3, 4], &[])), Outcome::Valid);
+        assert_eq!(judge(near.cfg(2, 1, 2, &[1, 2, 3, 4], &[])), Outcome::Valid);
         assert_eq!(
-            why(nodes.told(2, 1, 0, &[1, 2, 3], &[])),
-            "n2 goes by the configuration of index 0, though its snapshot covers the change at \
+            why(nodes.cfg(2, 1, 0, &[1, 2, 3], &[])),
+            "n2 uses the stale configuration of index 0, though its snapshot covers the change at \
              index 2"
         );
     }
 
     #[test]
-    fn what_no_event_tells_or_nodes_contradict_is_unknown() {
+    fn a_missing_or_contradictory_cfg_is_unknown() {
         let mut nodes = leading();
         nodes.append_kind(1, 1, "cfg");
-        assert_eq!(judge(&nodes), Outcome::Valid, "n1 ended before it could tell");
+        assert_eq!(judge(&nodes), Outcome::Valid, "n1 stopped before it could trace `cfg`");
         nodes.synced(1, 1).commit(1, 1, 2, &[]);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
         let mut nodes = leading();
         nodes.configure(1, 1, &[1, 2, 3, 4], &[]).append(2, 1, &[1]).append_kind(2, 1, "cfg");
-        nodes.told(2, 1, 2, &[1, 2], &[]);
+        nodes.cfg(2, 1, 2, &[1, 2], &[]);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
         let mut nodes = Nodes::new(1);
         nodes.without_voters().start_all();

@@ -1,30 +1,32 @@
-//! Raft's safety properties, judged from the traces of the nodes.
+//! Raft's safety properties, checked against the nodes' traces.
 //!
-//! Each lies in a file of its own, whose head gives its definition and source, and what keeps it from
-//! accusing a correct system. [`Rule`](rule::Rule) is what most of them implement.
+//! "The Raft paper" is D. Ongaro and J. Ousterhout, "In Search of an Understandable Consensus
+//! Algorithm" (extended version, 2014). "The dissertation" is D. Ongaro, "Consensus: Bridging
+//! Theory and Practice" (2014). Each invariant has a module, which gives its definition, source and
+//! cost, and explains how it avoids false alarms. Most implement the private trait `Rule`.
 //!
-//! [`Invariants`] takes the items of all nodes as they come: in order for each node, in any
-//! interleaving between nodes, since nothing orders events of different nodes (`t_ns` is never
-//! looked at). What is violated does not depend on the interleaving.
+//! [`Invariants`] streams the traces. Each node's items must be in order, but nodes may be
+//! interleaved arbitrarily: timestamps are ignored, and violations do not depend on the
+//! interleaving.
 //!
-//! **What holds.** A [`Outcome::Violation`] follows from events that were there, whatever is
-//! missing elsewhere. What a node says of its commit index can only count against that node. A [`Outcome::Valid`] means that the traces are gapless and show no
-//! breach. [`Outcome::Skipped`] says that no node traces what it takes. Everything between is
-//! [`Outcome::Unknown`] and names the gaps: a trace that stops in the middle, repeats or
-//! contradicts itself, or lacks the events that an invariant rests on, proves nothing.
+//! **Outcomes.** An [`Outcome::Violation`] follows from events that are present, whatever else is
+//! missing. A node's commit index is evidence only against that node. [`Outcome::Valid`] requires
+//! traces without gaps. [`Outcome::Skipped`] means that no node traces the required events.
+//! Otherwise the outcome is [`Outcome::Unknown`], and lists the gaps: missing, repeated or
+//! contradictory events.
 //!
-//! **Observed traces** come with a [`Supply`]. If they are partial, each event is a [`Fact`], no log
-//! is reconstructed, and the [`Coverage`] says which clauses were judged.
+//! **Observed traces** come with a [`Supply`]. If they are partial, each event is an independent
+//! [`Fact`], no log is reconstructed, and the [`Coverage`] lists the clauses that were checked.
 //!
-//! **Memory** is bounded by the live log: the entries between the node whose snapshot is furthest
-//! behind and the tip, at most [`ENTRIES_MAX`] of them. To keep to that, push the items of
-//! nodes side by side, and say with [`TraceItem::End`] when a node has no more. Where the cap gives
-//! up entries that an event turns out to need, what rests on them is unknown.
+//! **Memory** is proportional to the live log, from the oldest of the nodes' latest snapshots to
+//! the newest entry, and is capped at [`ENTRIES_MAX`] entries. To keep the live log short,
+//! interleave the nodes, and push [`TraceItem::End`] when a trace ends. If an event refers to an
+//! evicted entry, the invariants that need the entry are unknown.
 //!
-//! **What is not checked here**: that what is applied was committed (an entry that is applied too
-//! early shows once another one is applied in its place); whether a read began after the round that
-//! released it. Traces of a system that may lose what it has stored (an in-memory node that is
-//! killed) are judged all the same; whether that is the system's fault is the caller's question.
+//! **Not checked:** that an applied entry was committed (a premature apply is detected once another
+//! entry is applied at its index), and that a read began before the heartbeat round that released
+//! it. Systems that may lose stored state, such as in-memory nodes, are checked like any other; the
+//! caller decides whether the loss is a bug.
 
 pub mod commit_safety;
 pub mod durable_before_sent;
@@ -44,12 +46,11 @@ mod cluster;
 mod committed;
 mod configuration;
 mod coverage;
-mod damaged;
 mod durable_marks;
+mod entry_table;
 mod facts;
 mod finding;
 mod gaps;
-mod grid;
 mod leader_order;
 mod node_log;
 mod node_state;
@@ -62,6 +63,7 @@ mod supply;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod unreadable;
 
 pub use coverage::Coverage;
 pub(crate) use finding::list;
@@ -79,68 +81,65 @@ use protocol::trace::{Fact, TraceEvent, TraceKind};
 #[cfg(test)]
 use tests::{correct_runs, generate, testing, trace_dialects};
 
-use cluster::{Cluster, Offered, Update};
-use damaged::Damaged;
+use cluster::{Cluster, Emitted, Update};
 use durable_before_sent::DurableBeforeSent;
 use election_restriction::ElectionRestriction;
-use facts::Stated;
 use gaps::{Gaps, describe_place};
 use leader_completeness::LeaderCompleteness;
 use monotonicity::Monotonicity;
 use place::Place;
-use rule::{AllTraces, Rule, Traced};
+use rule::{AllTraces, ObservedFact, Rule, Traced};
 use state_machine_safety::StateMachineSafety;
 use stream::Streams;
+use unreadable::Unreadable;
 
-/// Most log entries that are remembered at a time; about 100 bytes each.
+/// Maximum number of log entries in memory, at about 100 bytes each.
 pub const ENTRIES_MAX: u64 = 4_000_000;
 
-/// Most events of other kinds that one invariant remembers. What lies beyond makes its outcome
-/// unknown unless a violation is found in the rest.
-const REMEMBERED_MAX: usize = 4_000_000;
+/// Maximum number of other records (votes, elections, requests) per invariant. Beyond it, the
+/// outcome is unknown unless a violation is found.
+const RECORDS_MAX: usize = 4_000_000;
 
-/// Facts of partial traces that are judged, per entry of [`ENTRIES_MAX`]. Most repeat another node's.
+/// The budget of facts per entry of [`ENTRIES_MAX`]. Most facts duplicate another node's.
 const FACTS_PER_ENTRY: u64 = 4;
 
-/// Most nodes of which the traces are judged.
+/// Maximum number of nodes whose traces are checked.
 pub const NODES_MAX: usize = 64;
 
-/// By how many entries the settled part of the log grows before it is forgotten.
+/// Settled entries are evicted in batches of at least this size.
 const SETTLE_EVERY: u64 = 1 << 14;
 
-/// One thing that a reader of traces has to say.
+/// An item from a trace reader.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TraceItem {
-    /// The node's next event. Sequence numbers and incarnations are checked here, not by the
-    /// reader.
+    /// The node's next event. The checker, not the reader, validates sequence numbers and
+    /// incarnations.
     Event(TraceEvent),
-    /// Something of the node's trace is missing or cannot be read, between the items before and
-    /// after.
+    /// Part of the node's trace is missing or unreadable at this position.
     Gap {
         /// The node.
         node: NodeId,
         /// The incarnation whose trace has the gap.
         incarnation: u32,
-        /// What is missing, in words.
+        /// A description of the gap.
         what: String,
     },
-    /// This incarnation left no trace and needs none: it is known to have sent no byte.
+    /// An incarnation without a trace that sent no message, and so leaves no gap.
     Silent {
         /// The node.
         node: NodeId,
         /// Its incarnation.
         incarnation: u32,
     },
-    /// No more items of this node will come. Optional; what is not needed any more can then be
-    /// forgotten.
+    /// The end of the node's trace. Optional; it allows earlier eviction.
     End {
         /// The node.
         node: NodeId,
     },
 }
 
-/// Makes the list of rules that are judged on their own, each in its module. A new invariant is one line
-/// here, and one in the table of [`Invariant`].
+/// Generates the dispatch to each [`Rule`]. A new invariant needs one line in the invocation below,
+/// and one in the table of [`Invariant`].
 macro_rules! rules {
     ($($module:ident: $Rule:ident,)*) => {
         #[derive(Debug, Default)]
@@ -157,16 +156,16 @@ macro_rules! rules {
                 $(self.$module.after(traced, update);)*
             }
 
-            fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-                $(self.$module.fact(stated, coverage);)*
+            fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+                $(self.$module.fact(observed, coverage);)*
             }
 
             fn forget_below(&mut self, floor: u64, cluster: &Cluster) {
                 $(self.$module.forget_below(floor, cluster);)*
             }
 
-            /// The outcome of an invariant, if it is one of these. `gaps` lie in the traces,
-            /// `log_gaps` also in what is known of logs.
+            /// The invariant's outcome, or `None` if it is not a [`Rule`]. `log_gaps` is `all.gaps`
+            /// plus the errors of log replay.
             fn finish(
                 &mut self,
                 invariant: Invariant,
@@ -185,20 +184,20 @@ macro_rules! rules {
             }
         }
 
-        /// What some node must trace for the invariant to find anything, and whether one does.
-        fn needs(invariant: Invariant, offered: &Offered) -> Vec<(&'static str, bool)> {
+        /// The events that the invariant requires, and whether any node emitted each.
+        fn needs(invariant: Invariant, emitted: &Emitted) -> Vec<(&'static str, bool)> {
             $(if invariant == $module::$Rule::INVARIANT {
-                return $module::$Rule::needs(offered);
+                return $module::$Rule::needs(emitted);
             })*
             match invariant {
-                Invariant::LeaderCompleteness => leader_completeness::needs(offered),
-                Invariant::DurableBeforeSent => durable_before_sent::needs(offered),
-                // These say themselves what they miss.
+                Invariant::LeaderCompleteness => leader_completeness::needs(emitted),
+                Invariant::DurableBeforeSent => durable_before_sent::needs(emitted),
+                // The others report missing events themselves.
                 _ => Vec::new(),
             }
         }
 
-        /// Names of the trace events that the invariant looks at.
+        /// The trace events that the invariant reads.
         fn events_of(invariant: Invariant) -> &'static [&'static str] {
             $(if invariant == $module::$Rule::INVARIANT {
                 return $module::$Rule::EVENTS;
@@ -225,23 +224,23 @@ rules! {
     membership_safety: MembershipSafety,
 }
 
-/// Judges the traces of a run while they come in.
+/// A streaming checker of all invariants, for the traces of one run.
 #[derive(Debug)]
 pub struct Invariants {
-    /// The incarnations on a replaced data directory that were not reached yet.
+    /// Upcoming incarnations that start on a replaced data directory.
     replaced_data: BTreeMap<NodeId, BTreeSet<u32>>,
     streams: Streams,
     gaps: Gaps,
     cluster: Cluster,
-    damaged: Damaged,
+    unreadable: Unreadable,
     entries_max: u64,
     settle_every: u64,
     events: u64,
-    /// How many facts of partial traces were remembered.
+    /// The number of stored facts of partial traces.
     facts: u64,
     coverage: Coverage,
     rules: Rules,
-    // These need more than a rule: they change the cluster, or each other's findings.
+    // These do not fit `Rule`: they mutate the cluster, or depend on each other's results.
     election_restriction: ElectionRestriction,
     leader_completeness: LeaderCompleteness,
     state_machine_safety: StateMachineSafety,
@@ -250,7 +249,7 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// Expects a trace of each of these nodes; one that never comes is a gap.
+    /// A checker that expects a trace from each of these nodes. A missing trace is a gap.
     pub fn expecting(nodes: impl IntoIterator<Item = NodeId>) -> Invariants {
         let mut cluster = Cluster::default();
         Invariants {
@@ -258,7 +257,7 @@ impl Invariants {
             gaps: Gaps::default(),
             replaced_data: BTreeMap::new(),
             cluster,
-            damaged: Damaged::default(),
+            unreadable: Unreadable::default(),
             entries_max: ENTRIES_MAX,
             settle_every: SETTLE_EVERY,
             events: 0,
@@ -280,8 +279,8 @@ impl Invariants {
         self
     }
 
-    /// Whether a term may have several leaders, ordered by the numbers in their names, as in openraft
-    /// by default, and the traces give the plain term. Then `log-matching` and
+    /// Whether a term may have several leaders, ordered by the numbers in their names, as in
+    /// openraft by default, and the traces give the plain term. Then `log-matching` and
     /// `leader-completeness` are skipped.
     pub fn with_several_leaders_a_term(mut self, several: bool) -> Invariants {
         self.cluster.has_several_leaders = several;
@@ -299,15 +298,15 @@ impl Invariants {
         self
     }
 
-    /// Remembers at most this many log entries instead of [`ENTRIES_MAX`].
+    /// Keeps at most this many log entries (but at least 1,024) instead of [`ENTRIES_MAX`].
     pub fn remembering(mut self, entries_max: u64) -> Invariants {
         self.entries_max = entries_max.max(1024);
         self.settle_every = SETTLE_EVERY.min(self.entries_max / 4);
         self
     }
 
-    /// The same, where these incarnations started on a replaced data directory: they are not bound
-    /// by the durable state of earlier ones.
+    /// Declares incarnations that started on a replaced data directory. The durable state of
+    /// earlier incarnations does not bind them.
     #[must_use]
     pub fn with_replaced_data(mut self, starts: impl IntoIterator<Item = (NodeId, u32)>) -> Self {
         for (node, incarnation) in starts {
@@ -316,18 +315,18 @@ impl Invariants {
         self
     }
 
-    /// How many log entries there is room for in what is remembered now.
+    /// The number of log entries for which memory is currently allocated.
     pub fn remembered_entries(&self) -> u64 {
-        self.cluster.grid.room()
+        self.cluster.table.capacity()
     }
 
-    /// Takes the next item: in order for each node, in any order between nodes.
+    /// Adds the next item. Each node's items must be in order.
     pub fn push(&mut self, item: TraceItem) {
         self.push_with(item, None);
     }
 
-    /// The same, with the event's fact: [`Fact::parse`] for partial traces, [`Fact::supplementing`] for
-    /// complete ones.
+    /// Like [`Invariants::push`], with the event's fact: from [`Fact::parse`] for partial traces,
+    /// from [`Fact::supplementing`] for complete ones.
     pub fn push_with(&mut self, item: TraceItem, fact: Option<&Fact>) {
         let accepted = self.streams.accept(item, &mut self.cluster.names, &mut self.gaps);
         let Some(node) = accepted.node else { return };
@@ -338,10 +337,10 @@ impl Invariants {
             let unseen = u32::from(self.streams.are_prefixes);
             self.cluster.facts.note_incarnation(node, incarnation.saturating_add(unseen));
         }
-        if accepted.is_break {
-            self.durable_before_sent.break_off(node, incarnation);
-            self.cluster.break_off(node);
-            self.state_machine_safety.break_off(node);
+        if accepted.invalidates {
+            self.durable_before_sent.invalidate(node, incarnation);
+            self.cluster.invalidate(node);
+            self.state_machine_safety.invalidate(node);
         }
         if accepted.is_end {
             self.cluster.node(node).has_ended = true;
@@ -368,18 +367,18 @@ impl Invariants {
             return self.push_fact(place, event, fact);
         }
         let (cluster, applied) = (&mut self.cluster, &mut self.state_machine_safety);
-        if self.damaged.push(node, event, cluster, applied) {
-            self.streams.note_damage(node);
+        if self.unreadable.push(node, event, cluster, applied) {
+            self.streams.note_unreadable(node);
         }
         self.cluster.note_kind(node, &event.kind);
-        // Some rules judge an event by the state before it,
+        // Checks against the state before the event.
         let cluster = &self.cluster;
         self.rules.before(Traced { node, event, cluster });
         self.election_restriction.push(node, event, cluster);
         self.monotonicity.push(node, event, cluster, &mut self.gaps);
         self.durable_before_sent.push(node, event, cluster);
         self.state_machine_safety.push(node, event, &mut self.cluster);
-        // others by what it changes.
+        // Checks of the event's effect.
         let update = self.cluster.observe(node, event);
         let cluster = &self.cluster;
         self.rules.after(Traced { node, event, cluster }, &update);
@@ -404,58 +403,58 @@ impl Invariants {
                     "{} {problem}",
                     describe_place(place, &self.cluster.names)
                 ));
-                return self.durable_before_sent.break_off(place.node(), place.incarnation);
+                return self.durable_before_sent.invalidate(place.node(), place.incarnation);
             }
         };
         let term = event.head.term;
-        self.cluster.offered.ack |= fact.ev == "ack";
-        let stated = Stated { place, term, fact, cluster: &self.cluster };
-        self.durable_before_sent.fact(stated, &mut self.coverage);
+        self.cluster.emitted.ack |= fact.ev == "ack";
+        let observed = ObservedFact { place, term, fact, cluster: &self.cluster };
+        self.durable_before_sent.fact(observed, &mut self.coverage);
         let facts_max = self.entries_max.saturating_mul(FACTS_PER_ENTRY);
         if !self.streams.are_partial || self.facts > facts_max {
             return;
         }
-        self.rules.fact(stated, &mut self.coverage);
-        self.election_restriction.fact(stated, &mut self.coverage);
-        self.leader_completeness.fact(stated);
-        self.state_machine_safety.fact(stated, &mut self.coverage);
-        self.monotonicity.fact(stated, &mut self.coverage);
+        self.rules.fact(observed, &mut self.coverage);
+        self.election_restriction.fact(observed, &mut self.coverage);
+        self.leader_completeness.fact(observed);
+        self.state_machine_safety.fact(observed, &mut self.coverage);
+        self.monotonicity.fact(observed, &mut self.coverage);
         self.cluster.facts.push(place, term, fact, &self.cluster.names);
         if !matches!(fact.ev.as_str(), "ack" | "synced") {
             self.facts += fact.ents.len().max(1) as u64;
         }
         if self.facts > facts_max {
-            self.gaps.add(format!("more than {facts_max} facts to remember"));
+            self.gaps.add(format!("more than {facts_max} facts to keep in memory"));
         }
     }
 
-    /// Refuses a fact that is unreadable, or whose quorum cannot be counted.
+    /// Rejects a fact that is unreadable, or whose quorum includes an unknown node.
     fn validate<'a>(&self, event: &TraceEvent, fact: Option<&'a Fact>) -> Result<&'a Fact, String> {
         let fact = fact.ok_or_else(|| match &event.kind {
             TraceKind::Other(problem) => format!("cannot be read: {problem}"),
-            _ => "came without its fact".to_owned(),
+            _ => "has no fact".to_owned(),
         })?;
         let named = [&fact.voters, &fact.voters_old, &fact.granted_by, &fact.acks];
         let is_counted = !fact.voters.is_empty() && fact.ev != "cfg";
         match self.cluster.unknown_name(named.into_iter().flatten().chain(fact.matched.keys())) {
-            Some(unknown) if is_counted => Err(format!("names {unknown:?}, which is no node")),
+            Some(unknown) if is_counted => Err(format!("lists the unknown node {unknown:?}")),
             _ => Ok(fact),
         }
     }
 
-    /// Keeps memory within its bounds.
+    /// Evicts settled entries, and then enforces the memory cap.
     fn forget(&mut self) {
         let settled = self.cluster.settled_to(self.streams.expected());
-        let is_worth_it = settled >= self.cluster.grid.floor().saturating_add(self.settle_every);
-        if !is_worth_it && self.cluster.grid.room() <= self.entries_max {
+        let is_due = settled >= self.cluster.table.floor().saturating_add(self.settle_every);
+        if !is_due && self.cluster.table.capacity() <= self.entries_max {
             return;
         }
-        if is_worth_it {
+        if is_due {
             self.forget_below(settled);
         }
-        // Not all of this is settled: an event that turns out to need it contradicts what is remembered.
-        while self.cluster.grid.room() > self.entries_max {
-            let middle = self.cluster.grid.middle();
+        // This evicts live entries. An event that refers to one later is reported as a gap.
+        while self.cluster.table.capacity() > self.entries_max {
+            let middle = self.cluster.table.median();
             self.forget_below(middle);
         }
     }
@@ -465,7 +464,7 @@ impl Invariants {
         self.rules.forget_below(floor, &self.cluster);
         self.state_machine_safety.settle(floor, &self.cluster);
         self.durable_before_sent.settle(&self.cluster, &self.streams);
-        self.cluster.grid.raise_floor(floor);
+        self.cluster.table.raise_floor(floor);
         self.cluster.forget_below(floor);
     }
 
@@ -484,8 +483,8 @@ impl Invariants {
         self.cluster.finish();
         let monotonicity = self.monotonicity.finish(&self.cluster, &mut self.gaps);
         let mut gaps = self.gaps.clone();
-        self.election_restriction.doubt_votes(&self.cluster, &mut gaps);
-        let restriction = self.election_restriction.found(&mut gaps);
+        self.election_restriction.distrust_votes(&self.cluster, &mut gaps);
+        let restriction = self.election_restriction.first(&mut gaps);
         let mut completeness = match is_partial {
             true => self.leader_completeness.finish_facts(&self.cluster, &gaps, &mut coverage),
             false => self.leader_completeness.finish(&mut self.cluster, &gaps),
@@ -493,7 +492,7 @@ impl Invariants {
         if !matches!(completeness, Outcome::Violation { .. }) {
             completeness = restriction.unwrap_or(completeness);
         }
-        // Where a log could not be followed, what rests on logs is unknown.
+        // A failed replay makes only the log-based invariants unknown.
         let mut log_gaps = self.gaps.clone();
         log_gaps.extend(&self.cluster.contradictions);
         let (cluster, streams) = (&self.cluster, &self.streams);
@@ -522,18 +521,17 @@ impl Invariants {
                 ),
                 _ => unreachable!("every other invariant is a rule"),
             });
-            let outcome = self.damaged.weaken(invariant, outcome);
+            let outcome = self.unreadable.downgrade(invariant, outcome);
             let outcome = match is_partial {
                 true => coverage.qualify(invariant, outcome, &cluster.supply),
-                false => or_not_offered(invariant, outcome, &cluster.offered),
+                false => or_not_emitted(invariant, outcome, &cluster.emitted),
             };
             Finding { invariant, outcome }
         };
         (Invariant::ALL.into_iter().map(outcome).collect(), coverage)
     }
 
-    /// The findings for a system that does not trace, or is not to: every invariant is
-    /// skipped, for this reason.
+    /// Findings that skip every invariant for this reason, such as disabled tracing.
     pub fn skipped(why: &str) -> Vec<Finding> {
         let skipped =
             |invariant| Finding { invariant, outcome: Outcome::Skipped { why: why.to_string() } };
@@ -541,9 +539,9 @@ impl Invariants {
     }
 }
 
-/// An invariant that found nothing is skipped if no node ever traces what it needs.
-fn or_not_offered(invariant: Invariant, outcome: Outcome, offered: &Offered) -> Outcome {
-    let missing: Vec<&str> = needs(invariant, offered)
+/// Skips an invariant without a violation if no node emitted an event that it requires.
+fn or_not_emitted(invariant: Invariant, outcome: Outcome, emitted: &Emitted) -> Outcome {
+    let missing: Vec<&str> = needs(invariant, emitted)
         .into_iter()
         .filter(|(_, is_there)| !is_there)
         .map(|(name, _)| name)
@@ -554,8 +552,8 @@ fn or_not_offered(invariant: Invariant, outcome: Outcome, offered: &Offered) -> 
     let says = format!("no node traced {}", finding::list(&missing));
     match outcome {
         Outcome::Valid => {
-            // Where nothing happened at all, nothing shows that it is not offered.
-            match offered.leader || offered.append || offered.apply {
+            // An idle cluster does not show whether the system supports the event.
+            match emitted.leader || emitted.append || emitted.apply {
                 true => Outcome::Skipped { why: says },
                 false => Outcome::Unknown { gaps: vec![says] },
             }

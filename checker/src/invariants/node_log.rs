@@ -1,116 +1,125 @@
-//! One node's log as its trace tells it: what it holds, and what of it is durable.
+//! One node's log and its durable prefix, replayed from the node's trace.
 
 use std::collections::VecDeque;
 
 use protocol::trace::{Append, ChainHash, Entry, Snap, Start};
 
-use super::configuration::{PointId, Points};
-use super::grid::{EntryRef, Grid, Interned, Mismatch, Parent, Refused};
+use super::configuration::{ConfigHistory, ConfigId};
+use super::entry_table::{EntryRef, EntryTable, InternError, Interned, Mismatch, Parent};
 use super::place::Place;
 
-/// What comes before the first entry that a log names.
+/// The position before a log's first entry, such as the end of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Base {
-    /// The index before the first entry; 0 if the log is whole.
+    /// 0 if nothing was compacted.
     pub idx: u64,
-    /// The term of the entry there, where it is known.
+    /// The term of the entry at `idx`, if known.
     pub term: Option<u64>,
-    /// That entry, where it is known; [`Parent::Root`] before the first entry of all.
+    /// The entry at `idx`; [`Parent::Root`] if `idx` is 0.
     pub entry: Parent,
-    /// The configuration in force there.
-    pub point: PointId,
+    /// The configuration in force at `idx`.
+    pub config: ConfigId,
 }
 
-/// A log at one moment.
+/// An immutable view of a log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LogView {
     pub base: Base,
-    /// The index at its end.
+    /// The last index.
     pub last: u64,
-    /// The entry at its end, if that is not the base.
+    /// The last entry, unless the view ends at the base.
     pub tip: Option<EntryRef>,
-    /// The entry behind the base, also if it came after this moment.
-    pub behind_base: Option<EntryRef>,
+    /// The entry after the base, even if it is beyond `last`.
+    pub after_base: Option<EntryRef>,
 }
 
-/// Why the trace of a log could not be followed any further, in words.
+/// Why an event could not be applied to the replayed log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Unfollowed {
-    /// The event contradicts what the node had said of its log.
+pub(super) enum ReplayError {
+    /// The event contradicts the node's earlier events.
     Contradiction(String),
-    /// The event gives this entry no chain hash.
-    WithoutHash { idx: u64, term: u64 },
-    /// It rests on what is not remembered any more.
-    NotRemembered(String),
+    /// The event has no chain hash for this entry.
+    MissingHash { idx: u64, term: u64 },
+    /// The table has evicted the entry, or has no slot for it.
+    OverCapacity(String),
 }
 
-/// A contradiction between an event and what the node had said before.
-fn contradiction<T>(what: impl Into<String>) -> Result<T, Unfollowed> {
-    Err(Unfollowed::Contradiction(what.into()))
+fn contradiction<T>(what: impl Into<String>) -> Result<T, ReplayError> {
+    Err(ReplayError::Contradiction(what.into()))
 }
 
-/// The entries from which a restarted node goes on. Some systems keep entries from before a snapshot
-/// that they installed, so that the log ends before the snapshot, or has a hole there. Such entries
-/// mean nothing any more.
+/// The entries from which a restarted node continues. Some systems keep obsolete entries after they
+/// install a snapshot, so that the log ends before the snapshot or has a hole. Those are dropped.
 pub(super) fn live_tail(start: &Start) -> &[Entry] {
     let Start { snap_idx, tail, .. } = start;
     let is_old_end =
         |pair: &[Entry]| pair[0].0 <= *snap_idx && pair[0].0.saturating_add(1) < pair[1].0;
-    let behind_hole = tail.windows(2).rposition(is_old_end).map_or(0, |at| at + 1);
+    let after_hole = tail.windows(2).rposition(is_old_end).map_or(0, |at| at + 1);
     let ends_before = tail.last().is_some_and(|last| last.0 < *snap_idx);
-    if ends_before { &[] } else { &tail[behind_hole..] }
+    if ends_before { &[] } else { &tail[after_hole..] }
 }
 
-/// Refuses entries without a chain hash: they cannot be compared with those of other logs.
-fn without_hash(entries: &[Entry]) -> Result<(), Unfollowed> {
+/// Rejects entries without a chain hash, which cannot be compared across logs.
+fn without_hash(entries: &[Entry]) -> Result<(), ReplayError> {
     match entries.iter().find(|entry| entry.3 == ChainHash::UNSAID) {
-        Some(entry) => Err(Unfollowed::WithoutHash { idx: entry.0, term: entry.1 }),
+        Some(entry) => Err(ReplayError::MissingHash { idx: entry.0, term: entry.1 }),
         None => Ok(()),
     }
 }
 
-/// Two logs that do not match: the entry, and how it differs.
-pub(super) type Mismatched = (EntryRef, Mismatch);
+/// An entry that violates Log Matching, and the kind of mismatch.
+pub(super) type MismatchedEntry = (EntryRef, Mismatch);
 
-/// From where a configuration that a node tells of is in force.
+/// The configuration change that a `cfg` event refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Configured {
-    From(PointId),
-    /// The snapshot that the log goes on from covers a later change, at this index.
+    From(ConfigId),
+    /// The log's snapshot covers a later change, at this index.
     Stale(u64),
     Unknown,
 }
 
-/// What a log takes entries into.
-pub(super) struct Ledger<'a> {
-    pub grid: &'a mut Grid,
-    pub points: &'a mut Points,
-    /// Mismatches that came to light.
-    pub mismatches: &'a mut Vec<Mismatched>,
+/// The shared state that log replay updates.
+pub(super) struct LogContext<'a> {
+    pub table: &'a mut EntryTable,
+    pub configs: &'a mut ConfigHistory,
+    /// Collects violations of Log Matching.
+    pub mismatches: &'a mut Vec<MismatchedEntry>,
 }
 
-/// A log while its trace is read.
+impl<'a> LogContext<'a> {
+    pub fn new(
+        table: &'a mut EntryTable,
+        configs: &'a mut ConfigHistory,
+        mismatches: &'a mut Vec<MismatchedEntry>,
+    ) -> Self {
+        LogContext { table, configs, mismatches }
+    }
+}
+
+/// A replayed log. Its entries are references into the [`EntryTable`].
 #[derive(Debug)]
 pub(super) struct NodeLog {
     base: Base,
-    /// For each index after the base, which of the entries there it is.
+    /// The table slot of each entry after the base.
     slots: VecDeque<u16>,
-    /// Up to where the node said that this log is durable.
+    /// The durable prefix ends here, according to the node.
     durable_to: u64,
-    /// The last append to the node had only what it had already, up to here. If it is wrong, that cut
-    /// off what lies behind; its `leader` event tells.
+    /// Set if the last `append` only repeated existing entries, up to this index. A correct node
+    /// keeps the entries after it, but a buggy one truncates them. A `leader` event shows which
+    /// happened.
     may_end: Option<u64>,
 }
 
 impl NodeLog {
-    /// The log that an incarnation finds. `before` is what the last one left, if that is known;
-    /// `founding` the configuration of a snapshot that the cluster began with.
+    /// The log at a `start` event. `before` is the previous incarnation's log, if known. `founding`
+    /// is the initial configuration, if the cluster was bootstrapped from a snapshot.
     pub fn from_start(
         start: &Start,
         place: Place,
-        (before, founding): (Option<&NodeLog>, Option<PointId>),
-        ledger: &mut Ledger<'_>,
-    ) -> Result<NodeLog, Unfollowed> {
+        (before, initial): (Option<&NodeLog>, Option<ConfigId>),
+        context: &mut LogContext<'_>,
+    ) -> Result<NodeLog, ReplayError> {
         let Start { first, last, last_term, snap_idx, snap_term, .. } = start;
         let tail = live_tail(start);
         without_hash(&start.tail)?;
@@ -122,17 +131,17 @@ impl NodeLog {
         let Some(base_idx) = first.checked_sub(1) else {
             return contradiction("`start` gives 0 as its first index; indexes begin at 1");
         };
-        let is_empty_right =
+        let is_valid_empty =
             tail.is_empty() && (*last == 0 || *last == base_idx || last <= snap_idx);
-        let is_filled_right = tail.last().is_some_and(|entry| {
+        let is_valid_tail = tail.last().is_some_and(|entry| {
             entry.0 == *last
                 && entry.1 == *last_term
                 && last.checked_sub(base_idx) == Some(tail.len() as u64)
         });
-        if !is_empty_right && !is_filled_right {
+        if !is_valid_empty && !is_valid_tail {
             return contradiction(format!(
-                "`start` says that its log goes from {first} to {last} (term {last_term}), but \
-                 its tail has {} entries{}",
+                "`start` gives the log range {first} to {last} (term {last_term}), but its tail \
+                 has {} entries{}",
                 tail.len(),
                 tail.last().map_or(String::new(), |entry| format!(
                     " up to {} (term {})",
@@ -140,26 +149,26 @@ impl NodeLog {
                 ))
             ));
         }
-        // A snapshot beyond an empty log is where that log goes on.
+        // An empty log continues after the snapshot.
         let base_idx = if tail.is_empty() { base_idx.max(*snap_idx) } else { base_idx };
         let term = (base_idx > 0 && base_idx == *snap_idx).then_some(*snap_term);
         let held = before.and_then(|log| log.at(base_idx));
-        let held = held.and_then(|entry| Some((entry, ledger.grid.get(entry)?)));
+        let held = held.and_then(|entry| Some((entry, context.table.get(entry)?)));
         let base = match (held, term) {
             _ if base_idx == 0 => {
-                Base { idx: 0, term: None, entry: Parent::Root, point: PointId::ROOT }
+                Base { idx: 0, term: None, entry: Parent::Root, config: ConfigId::ROOT }
             }
-            (Some((entry, variant)), Some(known)) if variant.term == known => {
-                Base { idx: base_idx, term, entry: Parent::Slot(entry.slot), point: variant.point }
+            (Some((entry, info)), Some(known)) if info.term == known => {
+                Base { idx: base_idx, term, entry: Parent::Slot(entry.slot), config: info.config }
             }
             _ => {
-                let point = founding.unwrap_or(PointId::UNKNOWN);
-                Base { idx: base_idx, term, entry: Parent::Unknown, point }
+                let config = initial.unwrap_or(ConfigId::UNKNOWN);
+                Base { idx: base_idx, term, entry: Parent::Unknown, config }
             }
         };
         let mut log = NodeLog { base, slots: VecDeque::new(), durable_to: base_idx, may_end: None };
-        // What everybody's snapshots cover was judged when it was new.
-        let settled = ledger.grid.floor().min(start.snap_idx);
+        // Entries below the table's floor were checked before their eviction.
+        let settled = context.table.floor().min(start.snap_idx);
         let skipped = usize::try_from(settled.saturating_sub(base_idx).saturating_sub(1));
         let skipped = skipped.unwrap_or(usize::MAX).min(tail.len());
         if let Some(last_skipped) = skipped.checked_sub(1).and_then(|at| tail.get(at)) {
@@ -173,10 +182,10 @@ impl NodeLog {
                 idx: last_skipped.0,
                 term: Some(last_skipped.1),
                 entry: Parent::Unknown,
-                point: PointId::UNKNOWN,
+                config: ConfigId::UNKNOWN,
             };
         }
-        log.extend(&tail[skipped..], place, ledger)?;
+        log.extend(&tail[skipped..], place, context)?;
         log.durable_to = log.last();
         Ok(log)
     }
@@ -189,13 +198,13 @@ impl NodeLog {
         self.base.idx.saturating_add(self.slots.len() as u64)
     }
 
-    /// Up to where the log was said to be durable and has not changed since.
+    /// The end of the durable prefix.
     pub fn durable_to(&self) -> u64 {
         self.durable_to
     }
 
-    /// Term and index of the last entry that is durable for sure; `None` if that is not known.
-    pub fn durable_end(&self, grid: &Grid) -> Option<(u64, u64)> {
+    /// Term and index of the last entry that is certainly durable; `None` if unknown.
+    pub fn durable_end(&self, table: &EntryTable) -> Option<(u64, u64)> {
         let last = self.durable_to.min(self.last()).min(self.may_end.unwrap_or(u64::MAX));
         if last <= self.base.idx {
             return match self.base.idx {
@@ -203,21 +212,21 @@ impl NodeLog {
                 idx => Some((self.base.term?, idx)),
             };
         }
-        Some((grid.get(self.at(last)?)?.term, last))
+        Some((table.get(self.at(last)?)?.term, last))
     }
 
     /// Term and index of the last entry; `None` if the term is not known.
-    pub fn end(&self, grid: &Grid) -> Option<(u64, u64)> {
+    pub fn end(&self, table: &EntryTable) -> Option<(u64, u64)> {
         let last = self.last();
         let term = match self.tip() {
-            Some(tip) => grid.get(tip)?.term,
+            Some(tip) => table.get(tip)?.term,
             None if last == 0 => 0,
             None => self.base.term.filter(|_| last == self.base.idx)?,
         };
         Some((term, last))
     }
 
-    /// The entry at an index, if the log names it.
+    /// The entry at an index, if the log has it.
     pub fn at(&self, idx: u64) -> Option<EntryRef> {
         if idx == self.base.idx && idx > 0 {
             return match self.base.entry {
@@ -230,61 +239,72 @@ impl NodeLog {
         Some(EntryRef { idx, slot })
     }
 
-    /// The entry at its end, if that is known.
+    /// The last entry, if known.
     pub fn tip(&self) -> Option<EntryRef> {
         self.at(self.last())
     }
 
-    /// The configuration in force: that of the log's end.
-    pub fn point(&self, grid: &Grid) -> PointId {
+    /// The latest configuration in the log.
+    pub fn config(&self, table: &EntryTable) -> ConfigId {
         if self.slots.is_empty() {
-            return self.base.point;
+            return self.base.config;
         }
-        self.tip().and_then(|tip| grid.get(tip)).map_or(PointId::UNKNOWN, |tip| tip.point)
+        self.tip().and_then(|tip| table.get(tip)).map_or(ConfigId::UNKNOWN, |tip| tip.config)
     }
 
-    /// The configuration in force at an index, if the log names it.
-    pub fn point_at(&self, idx: u64, grid: &Grid) -> Option<PointId> {
+    /// The configuration in force at an index, if the log has that index.
+    pub fn config_at(&self, idx: u64, table: &EntryTable) -> Option<ConfigId> {
         if idx == self.base.idx {
-            return Some(self.base.point);
+            return Some(self.base.config);
         }
-        Some(grid.get(self.at(idx)?)?.point)
+        Some(table.get(self.at(idx)?)?.config)
     }
 
-    /// The changes of the configuration behind `from` and up to `to`, as far as the log names them.
-    pub fn changes(&self, from: u64, to: u64, grid: &Grid, points: &Points) -> Vec<PointId> {
+    /// The known configuration changes in `from + 1..=to`, latest first.
+    pub fn changes(
+        &self,
+        from: u64,
+        to: u64,
+        table: &EntryTable,
+        configs: &ConfigHistory,
+    ) -> Vec<ConfigId> {
         let mut changes = Vec::new();
         let mut at = to.min(self.last());
         while at > from
-            && let Some(point) = self.point_at(at, grid)
-            && point != PointId::UNKNOWN
-            && points.get(point).idx > from
+            && let Some(config) = self.config_at(at, table)
+            && config != ConfigId::UNKNOWN
+            && configs.get(config).idx > from
         {
-            changes.push(point);
-            at = points.get(point).idx - 1;
+            changes.push(config);
+            at = configs.get(config).idx - 1;
         }
         changes
     }
 
-    /// The log up to its last entry that is not of this term.
-    pub fn before_term(&self, term: u64, grid: &Grid) -> LogView {
+    /// The log without its trailing entries of this term.
+    pub fn before_term(&self, term: u64, table: &EntryTable) -> LogView {
         let mut last = self.last();
         while last > self.base.idx
             && let Some(entry) = self.at(last)
-            && grid.get(entry).is_some_and(|entry| entry.term == term)
+            && table.get(entry).is_some_and(|entry| entry.term == term)
         {
             last -= 1;
         }
         let tip = (last > self.base.idx).then(|| self.at(last)).flatten();
-        let behind_base = self.base.idx.checked_add(1).and_then(|idx| self.at(idx));
-        LogView { base: self.base, last, tip, behind_base }
+        let after_base = self.base.idx.checked_add(1).and_then(|idx| self.at(idx));
+        LogView { base: self.base, last, tip, after_base }
     }
 
-    /// Whether the log begins with changes of the configuration alone, up to this index.
-    pub fn begins_with_changes(&self, to_idx: u64, grid: &Grid, points: &Points) -> bool {
+    /// Whether the entries `1..=to_idx` are all configuration changes.
+    pub fn begins_with_changes(
+        &self,
+        to_idx: u64,
+        table: &EntryTable,
+        configs: &ConfigHistory,
+    ) -> bool {
         self.base.idx == 0
             && (1..=to_idx).all(|idx| {
-                self.point_at(idx, grid).is_some_and(|point| points.get(point).idx == idx)
+                self.config_at(idx, table).is_some_and(|config| configs.get(config).idx == idx)
             })
     }
 
@@ -292,77 +312,77 @@ impl NodeLog {
         &mut self,
         append: &Append,
         place: Place,
-        ledger: &mut Ledger<'_>,
-    ) -> Result<(), Unfollowed> {
+        context: &mut LogContext<'_>,
+    ) -> Result<(), ReplayError> {
         without_hash(&append.ents)?;
-        // A snapshot covers what lies below the base. Some nodes go on taking it from the leader; it
-        // changes nothing unless another entry stands where the snapshot ends.
+        // Some nodes still accept entries that their snapshot covers. These are ignored, unless one
+        // conflicts with the snapshot's last entry.
         let base = self.base;
         let below =
             append.ents.iter().take_while(|entry| entry.0 <= base.idx && entry.0 > 0).count();
-        let (below, behind_base) = append.ents.split_at(below);
+        let (below, after_base) = append.ents.split_at(below);
         let is_other = |entry: &Entry| base.term.is_some_and(|term| term != entry.1);
         if below.iter().any(|entry| entry.0 == base.idx && is_other(entry)) {
             return contradiction(format!(
-                "the entry at index {} is appended with another term than its snapshot ends with",
+                "the entry appended at index {} differs in its term from the end of the snapshot",
                 base.idx
             ));
         }
-        if behind_base.is_empty() && !below.is_empty() {
+        if after_base.is_empty() && !below.is_empty() {
             return Ok(());
         }
-        let known = self.count_known(behind_base, ledger.grid);
-        let Some(&Entry(first, ..)) = behind_base.get(known) else {
-            // Nothing new. Some nodes tell of whatever a leader sends them.
+        let known = self.count_known(after_base, context.table);
+        let Some(&Entry(first, ..)) = after_base.get(known) else {
+            // Some nodes trace every entry that they receive, including duplicates.
             self.may_end = append.ents.last().map(|entry| entry.0).filter(|at| *at < self.last());
             return Ok(());
         };
         let last = self.last();
         if first <= self.base.idx || Some(first) > last.checked_add(1) {
             return contradiction(format!(
-                "entries are appended from index {first}, but its log goes from {} to {last}",
+                "entries are appended from index {first}, but its log spans {} to {last}",
                 self.base.idx.saturating_add(1)
             ));
         }
-        // After an append the log ends with what was appended: overwriting truncates.
-        self.cut_from(first);
-        self.extend(&behind_base[known..], place, ledger)
+        // An overwrite truncates the rest of the log.
+        self.remove_from(first);
+        self.extend(&after_base[known..], place, context)
     }
 
-    /// How many of the entries, from the first on, the log holds already.
-    fn count_known(&self, entries: &[Entry], grid: &Grid) -> usize {
+    /// The length of the prefix of `entries` that the log already has.
+    fn count_known(&self, entries: &[Entry], table: &EntryTable) -> usize {
         let first = entries.first().map_or(0, |entry| entry.0);
         let is_held = |(nth, Entry(idx, term, _, ch)): &(usize, &Entry)| {
-            let held = self.at(*idx).and_then(|entry| grid.get(entry));
+            let held = self.at(*idx).and_then(|entry| table.get(entry));
             first.checked_add(*nth as u64) == Some(*idx)
                 && held.is_some_and(|held| (held.term, held.ch) == (*term, *ch))
         };
         entries.iter().enumerate().take_while(is_held).count()
     }
 
-    /// The node says that its log ended at `last` when it was elected.
+    /// Resolves `may_end` with the last index of a `leader` event.
     pub fn elected_at(&mut self, last: u64) {
         if self.may_end.take() == Some(last) {
-            self.cut_from(last.saturating_add(1));
+            self.remove_from(last.saturating_add(1));
         }
     }
 
-    pub fn truncate(&mut self, from_idx: u64) -> Result<(), Unfollowed> {
+    pub fn truncate(&mut self, from_idx: u64) -> Result<(), ReplayError> {
         if from_idx <= self.base.idx {
             return contradiction(format!(
                 "its log is truncated from index {from_idx}, but it begins after {}",
                 self.base.idx
             ));
         }
-        self.cut_from(from_idx);
+        self.remove_from(from_idx);
         Ok(())
     }
 
-    pub fn synced(&mut self, idx: u64) -> Result<(), Unfollowed> {
+    pub fn synced(&mut self, idx: u64) -> Result<(), ReplayError> {
         let last = self.last();
         if idx > last {
             return contradiction(format!(
-                "index {idx} is said to be durable, but its log ends at {last}"
+                "`synced` reports index {idx} as durable, but its log ends at {last}"
             ));
         }
         self.durable_to = self.durable_to.max(idx);
@@ -370,11 +390,11 @@ impl NodeLog {
         Ok(())
     }
 
-    /// The log after a snapshot was installed: what lies behind the snapshot stays if the log
-    /// holds the snapshot's last entry (section 7 of the paper).
-    pub fn install(&mut self, snap: &Snap, entry: Option<EntryRef>, grid: &Grid) {
+    /// Installs a snapshot. The entries after it are retained if the log has the snapshot's last
+    /// entry (section 7 of the Raft paper).
+    pub fn install(&mut self, snap: &Snap, entry: Option<EntryRef>, table: &EntryTable) {
         self.durable_to = self.durable_to.max(snap.idx.min(self.last()));
-        let holds = |entry: EntryRef| grid.get(entry).is_some_and(|it| it.term == snap.snap_term);
+        let holds = |entry: EntryRef| table.get(entry).is_some_and(|it| it.term == snap.snap_term);
         if snap.idx <= self.base.idx || self.at(snap.idx).is_some_and(holds) {
             return;
         }
@@ -384,74 +404,74 @@ impl NodeLog {
             idx: snap.idx,
             term: Some(snap.snap_term),
             entry,
-            point: match entry {
-                Parent::Slot(slot) => grid
+            config: match entry {
+                Parent::Slot(slot) => table
                     .get(EntryRef { idx: snap.idx, slot })
-                    .map_or(PointId::UNKNOWN, |entry| entry.point),
-                _ => PointId::UNKNOWN,
+                    .map_or(ConfigId::UNKNOWN, |entry| entry.config),
+                _ => ConfigId::UNKNOWN,
             },
         };
         self.durable_to = snap.idx;
     }
 
-    /// A configuration is said to be in force from `idx`. Entries behind it that were thought to
-    /// be under another one are not.
+    /// Finds the configuration change at `idx` for a `cfg` event. If the change was unknown, it is
+    /// created, and the entries after it inherit it.
     pub fn configure(
         &mut self,
         idx: u64,
-        ledger: &mut Ledger<'_>,
-    ) -> Result<Configured, Unfollowed> {
+        context: &mut LogContext<'_>,
+    ) -> Result<Configured, ReplayError> {
         let base = self.base;
         if idx > self.last() {
             return Ok(Configured::Unknown);
         }
         if idx <= base.idx {
-            // It lies in what the log no longer names.
-            let known = ledger.points.get(base.point).idx;
-            if base.point != PointId::UNKNOWN && known >= idx {
+            // The change was compacted away.
+            let known = context.configs.get(base.config).idx;
+            if base.config != ConfigId::UNKNOWN && known >= idx {
                 return Ok(match known == idx {
-                    true => Configured::From(base.point),
+                    true => Configured::From(base.config),
                     false => Configured::Stale(known),
                 });
             }
-            let point = ledger.points.add(idx, base.term.unwrap_or_default());
-            self.base.point = point;
-            self.replace_point(base.idx.saturating_add(1), base.point, point, ledger.grid);
-            return Ok(Configured::From(point));
+            let config = context.configs.add(idx, base.term.unwrap_or_default());
+            self.base.config = config;
+            self.replace_config(base.idx.saturating_add(1), base.config, config, context.table);
+            return Ok(Configured::From(config));
         }
-        let Some((entry, variant)) =
-            self.at(idx).and_then(|entry| Some((entry, *ledger.grid.get(entry)?)))
+        let Some((entry, info)) =
+            self.at(idx).and_then(|entry| Some((entry, *context.table.get(entry)?)))
         else {
             return Ok(Configured::Unknown);
         };
-        if variant.point == PointId::UNKNOWN {
-            let point = ledger.points.add(idx, variant.term);
-            self.replace_point(entry.idx, variant.point, point, ledger.grid);
-            return Ok(Configured::From(point));
+        if info.config == ConfigId::UNKNOWN {
+            let config = context.configs.add(idx, info.term);
+            self.replace_config(entry.idx, info.config, config, context.table);
+            return Ok(Configured::From(config));
         }
-        if ledger.points.get(variant.point).idx != idx {
-            ledger.points.distrust();
+        if context.configs.get(info.config).idx != idx {
+            context.configs.mark_inconsistent();
             return contradiction(format!(
-                "a change of the configuration is said to be at index {idx}, but the kind of that \
-                 entry is not `cfg`"
+                "`cfg` reports a configuration change at index {idx}, but the kind of that entry \
+                 is not `cfg`"
             ));
         }
-        Ok(Configured::From(variant.point))
+        Ok(Configured::From(info.config))
     }
 
-    fn replace_point(&self, from: u64, old: PointId, new: PointId, grid: &mut Grid) {
+    fn replace_config(&self, from: u64, old: ConfigId, new: ConfigId, table: &mut EntryTable) {
         let mut idx = from;
         while let Some(entry) = self.at(idx)
-            && let Some(variant) = grid.get_mut(entry)
-            && variant.point == old
+            && let Some(info) = table.get_mut(entry)
+            && info.config == old
         {
-            variant.point = new;
+            info.config = new;
             idx = idx.saturating_add(1);
         }
     }
 
-    /// Nothing below `floor` is remembered any more; `false` if the log does not reach that far.
-    pub fn forget_below(&mut self, floor: u64, grid: &Grid) -> bool {
+    /// Moves the base up to `floor`. Returns false if the log ends below it.
+    pub fn forget_below(&mut self, floor: u64, table: &EntryTable) -> bool {
         if floor > self.last() {
             return false;
         }
@@ -462,14 +482,14 @@ impl NodeLog {
             self.base.entry = Parent::Slot(slot);
         }
         if let Parent::Slot(slot) = self.base.entry
-            && let Some(variant) = grid.get(EntryRef { idx: self.base.idx, slot })
+            && let Some(info) = table.get(EntryRef { idx: self.base.idx, slot })
         {
-            (self.base.term, self.base.point) = (Some(variant.term), variant.point);
+            (self.base.term, self.base.config) = (Some(info.term), info.config);
         }
         true
     }
 
-    fn cut_from(&mut self, from_idx: u64) {
+    fn remove_from(&mut self, from_idx: u64) {
         self.may_end = None;
         let kept = from_idx.saturating_sub(self.base.idx).saturating_sub(1);
         self.slots.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
@@ -480,49 +500,49 @@ impl NodeLog {
         &mut self,
         entries: &[Entry],
         place: Place,
-        ledger: &mut Ledger<'_>,
-    ) -> Result<(), Unfollowed> {
+        context: &mut LogContext<'_>,
+    ) -> Result<(), ReplayError> {
         let mut parent = match self.slots.back() {
             Some(&slot) => Parent::Slot(slot),
             None => self.base.entry,
         };
-        let mut point = self.point(ledger.grid);
+        let mut config = self.config(context.table);
         for Entry(idx, term, kind, ch) in entries {
             let last = self.last();
             if last.checked_add(1) != Some(*idx) {
-                return contradiction(format!("index {idx} is said to come after index {last}"));
+                return contradiction(format!("index {idx} directly follows index {last}"));
             }
-            let interned = ledger.grid.intern(*idx, (*term, *ch), parent, Some(place), point);
-            let Interned { entry, is_new, mismatch } = interned.map_err(|refused| {
-                Unfollowed::NotRemembered(match refused {
-                    Refused::Evicted => format!(
-                        "index {idx} lies below {}, where nothing is remembered any more",
-                        ledger.grid.floor()
+            let interned = context.table.intern(*idx, (*term, *ch), parent, Some(place), config);
+            let Interned { entry, is_new, mismatch } = interned.map_err(|error| {
+                ReplayError::OverCapacity(match error {
+                    InternError::Evicted => format!(
+                        "index {idx} was evicted from memory, which holds the entries from {}",
+                        context.table.floor()
                     ),
-                    Refused::TooMany => format!("too many different entries at index {idx}"),
+                    InternError::TooMany => format!("too many different entries at index {idx}"),
                 })
             })?;
-            if let Some(variant) = ledger.grid.get_mut(entry) {
-                // It is one if all logs say so.
-                variant.is_command = kind == "cmd" && (is_new || variant.is_command);
+            if let Some(info) = context.table.get_mut(entry) {
+                // An entry counts as a command only if all logs agree.
+                info.is_command = kind == "cmd" && (is_new || info.is_command);
             }
             if is_new
                 && kind == "cfg"
-                && let Some(variant) = ledger.grid.get_mut(entry)
+                && let Some(info) = context.table.get_mut(entry)
             {
-                variant.point = ledger.points.add(*idx, *term);
+                info.config = context.configs.add(*idx, *term);
             }
             if let Some(Mismatch::After(slot)) = mismatch
-                && ledger.grid.has_twin(EntryRef { idx: idx - 1, slot })
+                && context.table.has_duplicate_hash(EntryRef { idx: idx - 1, slot })
             {
                 return contradiction(format!(
-                    "the entry at index {} has the chain hash that another trace gives it, and \
-                     another term",
+                    "the entry at index {} has the same chain hash as in another trace, but a \
+                     different term",
                     idx - 1
                 ));
             }
-            ledger.mismatches.extend(mismatch.map(|mismatch| (entry, mismatch)));
-            point = ledger.grid.get(entry).map_or(PointId::UNKNOWN, |variant| variant.point);
+            context.mismatches.extend(mismatch.map(|mismatch| (entry, mismatch)));
+            config = context.table.get(entry).map_or(ConfigId::UNKNOWN, |info| info.config);
             parent = Parent::Slot(entry.slot);
             self.slots.push_back(entry.slot);
         }

@@ -1,92 +1,90 @@
-//! What the traces say of one node: its log, its term, its role, what is durable.
+//! The state of one node, reconstructed from its trace.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use protocol::NodeId;
 use protocol::trace::{Append, TraceEvent, TraceKind};
 
-use super::configuration::{Configuration, PointId};
-use super::grid::EntryRef;
-use super::node_log::{LogView, Mismatched, NodeLog};
+use super::configuration::{ConfigId, Configuration};
+use super::entry_table::EntryRef;
+use super::node_log::{LogView, MismatchedEntry, NodeLog};
 use super::place::Place;
 
-/// A node by its trace.
 #[derive(Debug, Default)]
 pub(super) struct NodeState {
-    /// It has begun.
     pub has_started: bool,
     pub incarnation: u32,
     /// The term of its last event.
     pub term: u64,
-    /// `None` while it is unknown.
+    /// `None` while the log is unknown.
     pub log: Option<NodeLog>,
-    /// The term that it leads, if it is known to lead.
+    /// Set if the node is known to lead.
     pub leading: Option<Leading>,
-    /// The term and vote that are durable, if they are known.
-    pub hard: Option<Hard>,
+    /// The durable term and vote, if known.
+    pub hard: Option<DurableVote>,
     /// The highest commit index that this incarnation claimed.
     pub commit: u64,
-    /// The last index of the log that this incarnation found.
-    pub found: u64,
-    /// The commit index that this incarnation found.
-    pub found_commit: u64,
-    /// The index of the last entry that this incarnation applied or found applied, if known.
+    /// The last log index at the start of this incarnation.
+    pub start_last: u64,
+    /// The commit index at the start of this incarnation.
+    pub start_commit: u64,
+    /// The applied index, if known.
     pub applied: Option<u64>,
     /// The highest index that a snapshot of this incarnation covers.
     pub snapshot: u64,
     /// The highest index that a snapshot of any incarnation covered.
     pub snapshot_ever: u64,
-    /// The points of the configuration that this incarnation has traced.
-    pub told: BTreeSet<PointId>,
+    /// The configuration changes that this incarnation has traced.
+    pub traced_configs: BTreeSet<ConfigId>,
     /// The configuration that it last traced.
-    pub goes_by: Option<Configuration>,
-    /// Those that it went by before, and its commit index when it left them; the latest few.
-    pub left: VecDeque<(u64, Configuration)>,
+    pub active_config: Option<Configuration>,
+    /// The last few earlier configurations, each with the commit index at which it was replaced.
+    pub past_configs: VecDeque<(u64, Configuration)>,
     /// The highest term of all incarnations.
     pub highest_term: u64,
-    /// The changes of the configuration that the node began its log with, before anybody led, end
-    /// here. They only repeat what the cluster was founded with.
+    /// The index of the last bootstrap entry; see [`NodeState::bootstrapped_by`].
     pub bootstrapped_to: u64,
     /// The last event that changed the log.
     pub log_changed_at: Option<Place>,
-    /// Changes of the configuration that its last event brought into its log. A node that ends
-    /// there, before it could tell of them, did nothing by them.
-    pub fresh: Vec<PointId>,
-    /// Nothing more will come.
+    /// The configuration changes that the last event added to the log. If the incarnation ends
+    /// here, it never used them.
+    pub new_changes: Vec<ConfigId>,
+    /// The trace has ended.
     pub has_ended: bool,
 }
 
-/// Which index an `apply` event is about.
+/// The index that an `apply` event refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AppliedIndex {
+    /// The index in the event.
     Named(u64),
-    /// This one: the hash is that of the node's next entry.
+    /// The event's index is wrong: its hash is that of the node's next entry, at this index.
     Misnamed(u64),
-    /// None that the node can have applied: its log ends here.
+    /// The event's index is beyond the node's log, which ends here.
     BeyondLog(u64),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leading {
     pub term: u64,
-    /// The first index of the term, where it is known.
+    /// The index of the term's first entry, if known.
     pub first_idx: Option<u64>,
 }
 
 /// A durable term and vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Hard {
+pub(super) struct DurableVote {
     pub term: u64,
     pub vote: Option<NodeId>,
 }
 
-/// Which events were traced at all, by a node or by anyone.
+/// The kinds of events that a node, or any node, has emitted.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Offered {
+pub(super) struct Emitted {
     pub hard: bool,
     /// A vote that was granted.
     pub vote: bool,
-    /// Any answer to a candidate.
+    /// Any vote, including refusals and pre-votes.
     pub ballot: bool,
     pub leader: bool,
     pub append: bool,
@@ -101,37 +99,37 @@ pub(super) struct Offered {
     pub ack: bool,
 }
 
-/// What an event changed.
+/// The effect of an event.
 #[derive(Debug, Default)]
 pub(super) struct Update {
-    /// Entries of the event's own term that became durable with it.
+    /// The index range of the current term's entries that became durable.
     pub durable: Option<(u64, u64)>,
-    /// The first entry that was durable and that this incarnation did not find again.
+    /// The first durable entry that is missing after a restart.
     pub lost: Option<EntryRef>,
     /// The log with which the node was elected.
-    pub elected: Option<KnownLog>,
+    pub elected: Option<ElectedLog>,
     /// The configuration that a `cfg` event names.
     pub configured: Option<Configuration>,
-    /// It names an older one than the log begins with, which comes from this index.
+    /// The `cfg` event is stale: the node's snapshot covers a later change, at this index.
     pub stale: Option<u64>,
-    /// Logs that do not match.
-    pub mismatches: Vec<Mismatched>,
-    /// The event contradicts what the node had said of its log.
+    /// Violations of Log Matching.
+    pub mismatches: Vec<MismatchedEntry>,
+    /// The event could not be replayed.
     pub is_contradiction: bool,
 }
 
 /// The log of a leader at its election.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum KnownLog {
-    /// The trace tells it, and the event agrees.
-    Is(LogView),
-    /// A gap hides it; only what the event itself says is known.
-    Hidden,
-    /// Trace and event contradict each other.
+pub(super) enum ElectedLog {
+    /// The replayed log, which agrees with the `leader` event.
+    Replayed(LogView),
+    /// The log is unknown; only the event's `last` and `last_term` are available.
+    Unknown,
+    /// The replayed log contradicts the event.
     Contradicted,
 }
 
-impl Offered {
+impl Emitted {
     pub fn note(&mut self, kind: &TraceKind) {
         match kind {
             TraceKind::HardState(_) => self.hard = true,
@@ -159,31 +157,71 @@ impl Offered {
     }
 }
 
+/// Whether a background thread may trace this kind of event, with a term that is no longer current.
+pub(super) fn may_be_delayed(kind: &TraceKind) -> bool {
+    matches!(
+        kind,
+        TraceKind::HardState(_)
+            | TraceKind::Vote(_)
+            | TraceKind::Synced(_)
+            | TraceKind::Apply(_)
+            | TraceKind::Cfg(_)
+            | TraceKind::Snap(_)
+            | TraceKind::Read(_)
+    )
+}
+
 impl NodeState {
+    /// Advances to the event's incarnation and term. Returns whether the event is a delayed one of
+    /// an earlier term.
+    pub fn advance(&mut self, event: &TraceEvent) -> bool {
+        let term = event.head.term;
+        if self.incarnation != event.head.inc && !matches!(event.kind, TraceKind::Start(_)) {
+            // The `start` is missing, so the volatile state is unknown.
+            *self = NodeState {
+                has_started: self.has_started,
+                snapshot: self.snapshot,
+                snapshot_ever: self.snapshot_ever,
+                highest_term: self.highest_term,
+                bootstrapped_to: self.bootstrapped_to,
+                ..NodeState::default()
+            };
+        }
+        self.highest_term = self.highest_term.max(term);
+        self.incarnation = event.head.inc;
+        let is_delayed = term < self.term && may_be_delayed(&event.kind);
+        if !is_delayed {
+            self.term = term;
+            self.leading = self.leading.filter(|leading| leading.term == term);
+        }
+        is_delayed
+    }
+
     /// The index up to which its log or a snapshot is durable, if known.
     pub fn durable_to(&self) -> Option<u64> {
         Some(self.log.as_ref()?.durable_to().max(self.snapshot))
     }
 
-    /// Whether a change that takes effect now was committed first; `None` if the node may only be
-    /// restoring it from its log or a snapshot.
+    /// Whether the node committed the change at `idx` before activating it; `None` if it may only
+    /// be restoring the change from its log or a snapshot.
     pub fn was_committed_first(&self, idx: u64) -> Option<bool> {
         let is_committed = idx <= self.commit;
-        let is_new = idx > self.found || is_committed && idx > self.found_commit;
+        let is_new = idx > self.start_last || is_committed && idx > self.start_commit;
         (is_new && idx > self.snapshot).then_some(is_committed)
     }
 
-    /// Up to where the log begins with changes of the configuration that the node appended of its own
-    /// accord, when it did not lead: the same ones on all nodes, before anybody led.
+    /// The index of the last bootstrap entry after this append. Bootstrap entries are configuration
+    /// changes at the start of the log that every node appends by itself, before the first
+    /// election. They only restate the initial configuration.
     pub fn bootstrapped_by(&self, append: &Append, event: &TraceEvent) -> u64 {
         let to_idx = self.bootstrapped_to;
         let own = &event.head.node;
         let may_lead = self.leading.is_some()
             || self.hard.as_ref().is_some_and(|hard| hard.vote.as_ref() == Some(own));
-        let goes_on =
+        let continues =
             (to_idx + 1..).zip(&append.ents).all(|(idx, entry)| entry.0 == idx && entry.2 == "cfg");
         match append.ents.last() {
-            Some(last) if goes_on && append.src == *own && !may_lead => last.0,
+            Some(last) if continues && append.src == *own && !may_lead => last.0,
             _ => to_idx,
         }
     }

@@ -6,10 +6,10 @@ use rustc_hash::FxHashMap;
 
 use super::NODES_MAX;
 
-/// Stands for a node in sets of nodes: a number below [`NODES_MAX`].
+/// A node's bit position in node sets; below [`NODES_MAX`].
 pub(super) type NodeIndex = usize;
 
-/// Where an event stands: its node's stream, and where in it.
+/// The position of an event in its node's trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Place {
     pub node: u8,
@@ -19,7 +19,7 @@ pub(super) struct Place {
 
 impl Place {
     pub fn new(node: NodeIndex, head: &Head) -> Place {
-        // NODES_MAX fits.
+        // NODES_MAX fits in a u8.
         Place { node: node as u8, incarnation: head.inc, seq: head.seq }
     }
 
@@ -28,7 +28,7 @@ impl Place {
     }
 }
 
-/// The nodes that traces name, whether they trace or only vote.
+/// Assigns an index to each node that traces or is listed as a voter.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     names: Vec<NodeId>,
@@ -36,7 +36,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// The node's number; `None` if there are too many.
+    /// The node's index, assigned on first use; `None` if there are too many nodes.
     pub fn index(&mut self, node: &NodeId) -> Option<NodeIndex> {
         if let Some(&index) = self.indexes.get(node) {
             return Some(index);
@@ -50,7 +50,7 @@ impl Names {
         Some(index)
     }
 
-    /// The number of a node that was named before.
+    /// The index of a known node.
     pub fn find(&self, node: &NodeId) -> Option<NodeIndex> {
         self.indexes.get(node).copied()
     }

@@ -1,42 +1,40 @@
-//! Read safety: a read is released by a leader that a quorum confirmed, at an index that it has
-//! committed in its term and applied.
+//! Read safety: a leader releases a read only after a quorum has confirmed its leadership, and at a
+//! read index that is up to date and applied.
 //!
-//! Source: Ongaro's dissertation, "Consensus: Bridging Theory and Practice" (2014), 6.4, steps 1 to 4 of
-//! reads without log entries; section 8 of the paper. Judged from what the releasing node says of
-//! itself:
+//! Source: ReadIndex, section 6.4 of the dissertation; section 8 of the Raft paper.
 //!
-//! 1. it has committed an entry of its own term, or at least all that it held when it was elected, so
-//!    its read index covers that (step 1);
-//! 2. in mode `index`, those in `acks` are a quorum of a configuration that was in force on it at some
-//!    time since it had committed the read index (step 2);
-//! 3. its state machine has applied the read index (step 3).
+//! Checked, at each `read`, against the node's own trace:
 //!
-//! **Not judged**: whether the round was over before the read was asked for, since only the node
-//! knows; what depends on clocks (leases). What clients saw decides those.
+//! 1. The read index covers the leader's whole log at its election. A no-op is therefore optional
+//!    if the leader has committed all of that log.
+//! 2. In mode `index`, `acks` is a quorum of some configuration that the leader has used since it
+//!    committed the read index. An empty `acks` is not checked.
+//! 3. The state machine has applied all commands up to the read index.
 //!
-//! False alarms: a node that is not known to lead may serve reads that a leader confirmed for it.
-//! A leader that has committed all that it held at its election misses nothing from before its
-//! term, no-op or not. An empty `acks` does not name the voters that confirmed. What is no command need not reach the
-//! state machine.
+//! Only rule 3 applies to a node that is not known to lead, since followers may serve reads that a
+//! leader confirmed. Lease timing is not checked, nor whether the heartbeat round began after the
+//! request arrived. The client history covers both.
+//!
+//! Cost: O(nodes) per read, plus a bounded scan of unapplied entries. Constant memory, or one
+//! record per term for partial traces.
 
 use std::collections::BTreeMap;
 
 use protocol::trace::{Read, TraceKind};
 
-use super::cluster::{Cluster, Offered};
+use super::cluster::{Cluster, Emitted};
 use super::coverage::{Clause, Coverage};
-use super::facts::Stated;
-use super::finding::{Earliest, Focus, Invariant, Outcome, Witness, list};
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
-use super::rule::{AllTraces, Rule, Traced};
+use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 
 #[derive(Debug, Default)]
 pub(super) struct ReadSafety {
-    found: Earliest,
+    violations: Violations,
     faults: Gaps,
-    /// Rule 3, which rests on `apply`.
-    beyond_state: Earliest,
+    /// Violations of rule 3, which needs `apply` events.
+    unapplied: Violations,
     /// In partial traces, the lowest read index of each term.
     lowest: BTreeMap<u64, (u64, Place)>,
 }
@@ -45,8 +43,8 @@ impl Rule for ReadSafety {
     const INVARIANT: Invariant = Invariant::ReadSafety;
     const EVENTS: &'static [&'static str] = &["leader", "apply", "read"];
 
-    fn needs(offered: &Offered) -> Vec<(&'static str, bool)> {
-        vec![("`read`", offered.read)]
+    fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
+        vec![("`read`", emitted.read)]
     }
 
     fn before(&mut self, traced: Traced<'_>) {
@@ -60,16 +58,16 @@ impl Rule for ReadSafety {
             return;
         }
         let behind = cluster.lags_behind(node, read.idx);
-        let (found, broken) = match (behind, broken(node, read, term, cluster)) {
-            (_, Some(broken)) => (&mut self.found, broken),
+        let (violations, broken) = match (behind, rule_violation(node, read, term, cluster)) {
+            (_, Some(broken)) => (&mut self.violations, broken),
             (Some(applied), None) => {
                 let idx = read.idx;
                 let how = format!("at index {idx}, though it has applied only up to {applied}");
-                (&mut self.beyond_state, how)
+                (&mut self.unapplied, how)
             }
             _ => return,
         };
-        found.offer(term, place, || {
+        violations.offer(term, place, || {
             let what = format!(
                 "releases a read (mode {}) at index {}, confirmed by {}",
                 read.mode,
@@ -85,8 +83,8 @@ impl Rule for ReadSafety {
         });
     }
 
-    fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        let Stated { place, term, fact, cluster } = stated;
+    fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        let ObservedFact { place, term, fact, cluster } = observed;
         if fact.ev != "read" {
             return;
         }
@@ -95,14 +93,15 @@ impl Rule for ReadSafety {
             let lowest = self.lowest.entry(term).or_insert((idx, place));
             *lowest = (*lowest).min((idx, place));
         }
-        let counted = stated.configuration().filter(|_| mode == "index" && !fact.acks.is_empty());
+        let counted = observed.configuration().filter(|_| mode == "index" && !fact.acks.is_empty());
         let Some(configuration) = counted else { return };
         coverage.add(Clause::ReadQuorum);
         if !configuration.is_quorum(cluster.set(&fact.acks) | 1 << place.node()) {
-            self.found.offer(term, place, || {
-                stated.violation(format!(
-                    "{} releases a read in term {term} that {} confirmed, which is no quorum of {}",
-                    stated.name(),
+            self.violations.offer(term, place, || {
+                observed.violation(format!(
+                    "{} releases a read in term {term} that {} confirmed, which is not a quorum of \
+                     {}",
+                    observed.name(),
                     list(&fact.acks),
                     configuration.describe(&cluster.names)
                 ))
@@ -118,7 +117,7 @@ impl Rule for ReadSafety {
         for (&term, &(idx, place)) in &self.lowest {
             let commit = facts.committed_before(term).map(|it| it.highest);
             let Some(commit) = commit.filter(|commit| commit.idx > idx) else { continue };
-            self.found.offer(term, place, || {
+            self.violations.offer(term, place, || {
                 let what = format!("releases a read at index {idx}");
                 let why = format!(
                     "{} {what} in term {term}, though index {} was committed by term {}",
@@ -138,20 +137,20 @@ impl Rule for ReadSafety {
         let AllTraces { cluster, gaps, .. } = all;
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
-        if let Some(found) = self.found.found(&mut gaps) {
-            return found;
+        if let Some(violation) = self.violations.first(&mut gaps) {
+            return violation;
         }
-        match cluster.offered.apply {
-            true => self.beyond_state.outcome(&gaps),
+        match cluster.emitted.apply {
+            true => self.unapplied.outcome(&gaps),
             false => gaps.into_outcome(),
         }
     }
 }
 
-/// How the event contradicts what is known of the cluster, whatever its nodes do.
+/// The event's tracing fault, if any.
 fn contradiction(node: NodeIndex, read: &Read, cluster: &Cluster) -> Option<String> {
     if let Some(unknown) = cluster.unknown_name(read.acks.iter()) {
-        return Some(format!("names {unknown:?} in `acks`, which is no node"));
+        return Some(format!("lists the unknown node {unknown:?} in `acks`"));
     }
     let leads = cluster.nodes.get(node)?.leading.is_some();
     let last = cluster.log(node)?.last();
@@ -160,8 +159,8 @@ fn contradiction(node: NodeIndex, read: &Read, cluster: &Cluster) -> Option<Stri
     })
 }
 
-/// How the read breaks the rules, if it does.
-fn broken(node: NodeIndex, read: &Read, term: u64, cluster: &Cluster) -> Option<String> {
+/// Describes the read's violation of rule 1 or 2, if any.
+fn rule_violation(node: NodeIndex, read: &Read, term: u64, cluster: &Cluster) -> Option<String> {
     let state = cluster.nodes.get(node)?;
     let leading = state.leading.filter(|leading| leading.term == term)?;
     if read.mode != "index" && read.mode != "lease" {
@@ -177,12 +176,12 @@ fn broken(node: NodeIndex, read: &Read, term: u64, cluster: &Cluster) -> Option<
         ));
     }
     let configuration = cluster.in_force(node, read.idx)?;
-    // That the leader itself is among them goes without saying.
+    // The leader implicitly confirms itself.
     let acks = cluster.set(&read.acks) | 1 << node;
     let is_confirmed = cluster.in_force_since(node, read.idx).any(|it| it.is_quorum(acks));
     (read.mode == "index" && !read.acks.is_empty() && !is_confirmed).then(|| {
         format!(
-            "that {} confirmed, which is no quorum of {}",
+            "that {} confirmed, which is not a quorum of {}",
             list(&read.acks),
             configuration.describe(&cluster.names)
         )
@@ -214,34 +213,35 @@ mod tests {
     }
 
     #[test]
-    fn a_confirmed_read_of_the_own_term_is_valid() {
+    fn a_confirmed_read_in_the_leaders_term_is_valid() {
         assert_eq!(judge(leading().read(1, "index", 2, &[1, 3])), Outcome::Valid);
     }
 
     #[test]
-    fn a_read_that_no_quorum_confirmed_is_not() {
+    fn a_read_without_a_quorum_is_a_violation() {
         assert_eq!(
             why(leading().read(1, "index", 2, &[1])),
-            "n1 releases a read that n1 confirmed, which is no quorum of n1, n2 and n3"
+            "n1 releases a read that n1 confirmed, which is not a quorum of n1, n2 and n3"
         );
     }
 
     #[test]
-    fn those_who_confirmed_may_have_left_before_the_read_is_released() {
-        // n1 and n2 confirmed while there were three; the change itself had to be applied first.
+    fn the_quorum_may_be_of_an_earlier_configuration() {
+        // n1 and n2 confirmed as two of three voters. The read then waited for the change to be
+        // applied.
         let read = |idx: u64| {
             let mut nodes = leading();
             nodes.append_kind(1, 2, "cfg").synced(1, 2).commit(1, 2, 3, &[]).apply(1, 3, 7);
-            nodes.told(1, 2, 3, &[1, 3, 4, 5], &[]);
+            nodes.cfg(1, 2, 3, &[1, 3, 4, 5], &[]);
             nodes.append(1, 2, &[2]).synced(1, 2).commit(1, 2, 4, &[]).apply(1, 4, 8);
             nodes.read(1, "index", idx, &[1, 2]).clone()
         };
         assert_eq!(judge(&read(3)), Outcome::Valid);
-        assert!(why(&read(4)).contains("no quorum of n1, n3, n4 and n5"));
+        assert!(why(&read(4)).contains("not a quorum of n1, n3, n4 and n5"));
     }
 
     #[test]
-    fn a_read_below_the_own_term_or_beyond_the_state_is_not() {
+    fn a_stale_or_unapplied_read_index_is_a_violation() {
         let elected = || {
             let mut nodes = Nodes::new(3);
             nodes.start_all().append(1, 1, &[1, 1]).leader(1, 2).apply_own(1, 1).apply_own(1, 2);
@@ -249,7 +249,7 @@ mod tests {
         };
         for (mode, acks) in [("index", &[1, 2][..]), ("lease", &[])] {
             assert!(why(elected().read(1, mode, 1, acks)).contains("before it has committed"));
-            // All that it was elected with is as good as an entry of its own.
+            // An index that covers the whole log at the election needs no no-op.
             assert_eq!(judge(elected().read(1, mode, 2, acks)), Outcome::Valid);
         }
         assert!(
@@ -259,8 +259,8 @@ mod tests {
     }
 
     #[test]
-    fn near_misses_are_silent() {
-        // By the log; by a lease; without saying who confirmed; on a follower.
+    fn near_misses_are_valid() {
+        // A read through the log, a lease read, an empty `acks`, and reads on followers.
         let mut nodes = leading();
         nodes.read(1, "log", 1, &[]).read(1, "lease", 2, &[1]).read(1, "index", 2, &[]);
         nodes.read(2, "index", 0, &[1, 2]).step(1, 2, "follower").read(1, "index", 1, &[1]);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn without_reads_there_is_nothing_to_judge() {
+    fn the_check_is_skipped_without_reads() {
         assert!(matches!(judge(&leading()), Outcome::Skipped { .. }));
         let mut nodes = leading();
         nodes.skip_seq(1).read(1, "index", 2, &[1]);

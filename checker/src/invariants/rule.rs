@@ -1,68 +1,99 @@
-//! What a new invariant implements: see [`Rule`]. `mod.rs` lists the rules once, in `rules!`.
+//! The [`Rule`] trait, which most invariants implement, and its inputs.
 
 use std::fmt::Debug;
 
-use protocol::trace::TraceEvent;
+use protocol::NodeId;
+use protocol::trace::{Fact, TraceEvent};
 
-use super::cluster::{Cluster, Offered, Update};
+use super::cluster::{Cluster, Emitted, Update};
+use super::configuration::{Configuration, Voters};
 use super::coverage::Coverage;
-use super::facts::Stated;
-use super::finding::{Invariant, Outcome};
+use super::finding::{Focus, Invariant, Outcome, Witness};
 use super::gaps::Gaps;
-use super::place::NodeIndex;
+use super::place::{NodeIndex, Place};
 use super::stream::Streams;
 
-/// An event, and what is known of the cluster when it comes.
+/// An event of a complete trace, with the cluster's state.
 #[derive(Clone, Copy)]
 pub(super) struct Traced<'a> {
     /// The node that traced it.
     pub node: NodeIndex,
     pub event: &'a TraceEvent,
-    /// In [`Rule::before`] as it was before the event, in [`Rule::after`] as it is with it.
+    /// The state before the event in [`Rule::before`], and after it in [`Rule::after`].
     pub cluster: &'a Cluster,
 }
 
-/// What is known once all traces were read.
+/// A fact of an observed trace, with the cluster's state.
+#[derive(Clone, Copy)]
+pub(super) struct ObservedFact<'a> {
+    pub place: Place,
+    pub term: u64,
+    pub fact: &'a Fact,
+    pub cluster: &'a Cluster,
+}
+
+impl ObservedFact<'_> {
+    pub fn name(&self) -> &NodeId {
+        self.cluster.names.name(self.place.node())
+    }
+
+    /// The configuration in which to count the fact's quorum.
+    pub fn configuration(&self) -> Option<Configuration> {
+        let voters =
+            |nodes: &[NodeId]| (!nodes.is_empty()).then(|| Voters(self.cluster.set(nodes)));
+        Some(Configuration {
+            voters: voters(&self.fact.voters)?,
+            old: voters(&self.fact.voters_old),
+        })
+    }
+
+    /// A violation whose only witness is this fact.
+    pub fn violation(&self, why: String) -> Outcome {
+        let (term, what) = (Some(self.term), self.fact.to_string());
+        let events = vec![Witness::new(&self.cluster.names, self.place, term, what)];
+        Outcome::Violation { why, events, focus: Focus { term, idx: self.fact.idx } }
+    }
+}
+
+/// The state at the end of all traces.
 #[derive(Clone, Copy)]
 pub(super) struct AllTraces<'a> {
     pub cluster: &'a Cluster,
     pub streams: &'a Streams,
-    /// What is missing, of all that [`Rule::NEEDS_LOGS`] makes matter. [`Outcome::Valid`] is only for
-    /// traces without any: end with `Earliest::outcome` or `Gaps::into_outcome`.
+    /// The gaps, including replay errors if [`Rule::NEEDS_LOGS`] is set. Any gap rules out
+    /// [`Outcome::Valid`], so finish with `Violations::outcome` or `Gaps::into_outcome`.
     pub gaps: &'a Gaps,
 }
 
-/// One of Raft's properties, judged event by event.
+/// A Raft invariant that is checked event by event. `rules!` in `mod.rs` registers it.
 pub(super) trait Rule: Default + Debug {
-    /// The invariant that it judges.
     const INVARIANT: Invariant;
 
-    /// Names of the trace events that it looks at. If one of them cannot be read, the outcome is unknown
-    /// instead of valid.
+    /// The trace events that the rule reads. An unreadable one turns valid into unknown.
     const EVENTS: &'static [&'static str];
 
-    /// Whether it needs to know what nodes have in their logs. If a log cannot be followed, the outcome is
-    /// unknown instead of valid.
+    /// Whether the rule reads replayed logs. If so, a replay error turns valid into unknown.
     const NEEDS_LOGS: bool = true;
 
-    /// What some node must trace for it to find anything, and whether one does. If not, it is skipped.
-    fn needs(_offered: &Offered) -> Vec<(&'static str, bool)> {
+    /// The required events, and whether any node emitted each. If one is absent, the rule is
+    /// skipped.
+    fn needs(_offered: &Emitted) -> Vec<(&'static str, bool)> {
         Vec::new()
     }
 
-    /// Looks at an event before it changes the cluster.
+    /// Checks an event before it is applied to the cluster.
     fn before(&mut self, _traced: Traced<'_>) {}
 
-    /// Looks at an event that has changed the cluster, and at what it changed.
+    /// Checks an event after it was applied to the cluster.
     fn after(&mut self, _traced: Traced<'_>, _update: &Update) {}
 
-    /// Forgets what lies below this log index, where the cluster no longer remembers entries.
+    /// Called before the cluster evicts the entries below this index.
     fn forget_below(&mut self, _floor: u64, _cluster: &Cluster) {}
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome;
 
-    /// Looks at an event of a partial trace, and records which clauses it could judge.
-    fn fact(&mut self, _stated: Stated<'_>, _coverage: &mut Coverage) {}
+    /// Checks an event of a partial trace, and records the clauses that it covers.
+    fn fact(&mut self, _stated: ObservedFact<'_>, _coverage: &mut Coverage) {}
 
     /// The outcome for partial traces.
     fn finish_facts(&mut self, _all: AllTraces<'_>, _coverage: &mut Coverage) -> Outcome {

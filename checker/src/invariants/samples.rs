@@ -1,13 +1,13 @@
-//! What can be judged of nodes that do not trace: what they say of themselves when they are asked.
+//! Election Safety and Monotonicity from `status` samples, for nodes without traces.
 //!
-//! A node that offers `status` is asked again and again for role, term, commit index and applied
-//! index. Between two samples anything may have happened, so samples never show that a property
-//! held; but some breaches show in them: two nodes that lead one term, and a term or an index that
-//! goes back within an incarnation.
+//! The harness polls each node's role, term, commit index and applied index. Anything may happen
+//! between samples, so they never prove an invariant. They can show two leaders of one term, and a
+//! term or index that decreases within an incarnation.
 //!
-//! False alarms: an answer may be out of date, and a node may put it together from parts of
-//! different moments. So one odd answer is no violation: leading a term counts once a node has said
-//! it twice, and going back counts once two samples in a row lie below an earlier one.
+//! A reply may be stale, or assembled from different moments, so one sample is never a violation. A
+//! leader must report its term twice, and a regression must last for two consecutive samples.
+//!
+//! Cost: O(log n) per sample, and memory for the leaders of all n terms.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,17 @@ use protocol::NodeId;
 
 use super::finding::{Finding, Focus, Invariant, Outcome, Witness, list};
 
-/// Most terms that are remembered.
+/// Maximum number of terms in memory.
 const TERMS_MAX: usize = 1 << 20;
 
-/// What a node said of itself.
+/// A node's reply to `status`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sample {
     /// The node.
     pub node: NodeId,
     /// Its incarnation.
     pub incarnation: u32,
-    /// Whether it says that it leads.
+    /// Whether it reports that it is the leader.
     pub leads: bool,
     /// Its term.
     pub term: u64,
@@ -35,79 +35,81 @@ pub struct Sample {
     pub applied: u64,
 }
 
-/// Judges samples while they come in, in order for each node.
+/// A streaming checker of samples. Each node's samples must be in order.
 #[derive(Debug, Default)]
 pub struct Samples {
     count: u64,
     has_several_leaders: bool,
-    /// By term and node: how often it said that it leads, and where first.
+    /// By term and leader: the number of samples, and the incarnation and number of the first.
     leaders: BTreeMap<u64, BTreeMap<NodeId, (u64, u32, u64)>>,
     nodes: BTreeMap<NodeId, Node>,
-    /// The first that went back, by what it went back to.
-    back: Option<(u64, Outcome)>,
+    /// The regression to the lowest value.
+    regression: Option<(u64, Outcome)>,
 }
 
 #[derive(Debug, Default)]
 struct Node {
     incarnation: u32,
-    /// How many samples came.
+    /// The number of samples so far.
     number: u64,
-    measures: [Measure; 3],
+    marks: [Watermark; 3],
 }
 
-/// The highest value said of one thing, and how many samples in a row lie below it.
+/// The highest reported value, and the number of consecutive samples below it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Measure {
+struct Watermark {
     highest: u64,
     below: u32,
 }
 
 impl Samples {
-    /// The invariants that samples can show to be broken.
+    /// The invariants whose violations samples can show.
     pub const JUDGED: [Invariant; 2] = [Invariant::ElectionSafety, Invariant::Monotonicity];
 
-    /// Takes the next sample.
+    /// Adds the next sample.
     pub fn push(&mut self, sample: &Sample) {
         self.count += 1;
         let node = self.nodes.entry(sample.node.clone()).or_default();
         if node.incarnation != sample.incarnation {
             node.incarnation = sample.incarnation;
-            node.measures = Default::default();
+            node.marks = Default::default();
         }
         let number = node.number;
         node.number += 1;
         if sample.leads
             && (self.leaders.len() < TERMS_MAX || self.leaders.contains_key(&sample.term))
         {
-            let said = self.leaders.entry(sample.term).or_default();
-            let said = said.entry(sample.node.clone()).or_insert((0, sample.incarnation, number));
-            said.0 += 1;
+            let reports = self.leaders.entry(sample.term).or_default();
+            let reports =
+                reports.entry(sample.node.clone()).or_insert((0, sample.incarnation, number));
+            reports.0 += 1;
         }
         let values = [sample.term, sample.commit, sample.applied];
         let names = ["term", "commit index", "applied index"];
-        for ((measure, value), what) in node.measures.iter_mut().zip(values).zip(names) {
-            if value >= measure.highest {
-                *measure = Measure { highest: value, below: 0 };
+        for ((mark, value), what) in node.marks.iter_mut().zip(values).zip(names) {
+            if value >= mark.highest {
+                *mark = Watermark { highest: value, below: 0 };
                 continue;
             }
-            measure.below += 1;
-            if measure.below == 2 && self.back.as_ref().is_none_or(|(known, _)| value < *known) {
+            mark.below += 1;
+            if mark.below == 2 && self.regression.as_ref().is_none_or(|(known, _)| value < *known) {
                 let why = format!(
                     "{} (incarnation {}) says that its {what} is {value}, after it had said {}",
-                    sample.node, sample.incarnation, measure.highest
+                    sample.node, sample.incarnation, mark.highest
                 );
                 let what = format!("says that its {what} is {value}");
                 let events = vec![witness(sample, number, what)];
                 let outcome = Outcome::Violation { why, events, focus: Focus::default() };
-                self.back = Some((value, outcome));
+                self.regression = Some((value, outcome));
             }
         }
     }
 
-    /// A process of the node restarted within an incarnation, so its indexes may go back.
+    /// Records that a process of the node restarted within an incarnation, which resets its
+    /// indexes.
     pub fn restart(&mut self, node: &NodeId) {
         if let Some(node) = self.nodes.get_mut(node) {
-            node.measures = Default::default();
+            node.marks = Default::default();
         }
     }
 
@@ -117,17 +119,17 @@ impl Samples {
         self
     }
 
-    /// How many samples came.
+    /// The number of samples.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// What the samples break, if anything. They never show that anything held.
+    /// The violations. Samples never yield a valid outcome.
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
-        let rivals = self.leaders.iter().find_map(|(term, said)| {
-            let sure: Vec<_> = said.iter().filter(|(_, (count, ..))| *count >= 2).collect();
-            (sure.len() > 1 && !self.has_several_leaders).then_some((*term, sure))
+        let rivals = self.leaders.iter().find_map(|(term, reports)| {
+            let confirmed: Vec<_> = reports.iter().filter(|(_, (count, ..))| *count >= 2).collect();
+            (confirmed.len() > 1 && !self.has_several_leaders).then_some((*term, confirmed))
         });
         if let Some((term, rivals)) = rivals {
             let events = rivals.iter().map(|(node, (count, incarnation, number))| Witness {
@@ -147,7 +149,7 @@ impl Samples {
                 },
             });
         }
-        if let Some((_, outcome)) = &self.back {
+        if let Some((_, outcome)) = &self.regression {
             let (invariant, outcome) = (Invariant::Monotonicity, outcome.clone());
             findings.push(Finding { invariant, outcome });
         }
@@ -183,14 +185,14 @@ mod tests {
     }
 
     #[test]
-    fn two_leaders_of_a_term_show_once_each_has_said_it_twice() {
+    fn two_leaders_of_a_term_need_two_samples_each() {
         let n1 = ("n1", 0, true, 3, 5, 5);
         let n2 = ("n2", 0, true, 3, 5, 5);
         assert_eq!(
             judge(&[n1, n2, n1, n2]),
             ["election-safety: n1 and n2 each say that they lead term 3"]
         );
-        // One odd answer, another term, the same node again.
+        // A single sample, different terms, and one node in two incarnations.
         assert!(judge(&[n1, n1, n2]).is_empty());
         assert!(judge(&[n1, n1, ("n2", 0, true, 4, 5, 5), ("n2", 0, true, 4, 5, 5)]).is_empty());
         assert!(judge(&[n1, n1, ("n1", 1, true, 3, 5, 5), ("n1", 1, true, 3, 5, 5)]).is_empty());
@@ -208,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn going_back_shows_once_it_lasts() {
+    fn a_regression_needs_two_consecutive_samples() {
         let at =
             |incarnation, term, commit, applied| ("n1", incarnation, false, term, commit, applied);
         assert_eq!(
@@ -220,7 +222,7 @@ mod tests {
         assert!(
             judge(&[at(0, 3, 9, 9), at(0, 2, 9, 9), at(0, 2, 9, 9)])[0].contains("its term is 2")
         );
-        // One odd answer; a new incarnation, whose indexes are volatile.
+        // Isolated low samples, and a restart, which resets the volatile indexes.
         assert!(
             judge(&[at(0, 3, 9, 9), at(0, 3, 7, 9), at(0, 3, 9, 9), at(0, 3, 8, 9)]).is_empty()
         );

@@ -1,55 +1,57 @@
-//! Snapshot matching: a snapshot holds the state and configuration of the log that it replaces.
+//! Snapshot matching: a snapshot has the state and configuration of the log prefix that it
+//! replaces.
 //!
-//! Source: section 7 of "In Search of an Understandable Consensus Algorithm" (extended version,
-//! 2014); Ongaro's dissertation (2014), chapter 5. A snapshot names the last entry that it covers
-//! and stands for the state that applying everything up to it gives. So
+//! Source: section 7 of the Raft paper, and chapter 5 of the dissertation.
 //!
-//! 1. its last entry is the one that the node holds there, and that anyone applied there;
-//! 2. its node has applied that far when it takes it;
-//! 3. all snapshots of one index have the same `sm_hash`;
-//! 4. its configuration is the one in force at its last entry;
-//! 5. the log that a restart finds goes on where its snapshot ends.
+//! Checked:
 //!
-//! False alarms: a snapshot without `sm_hash` or `cfg` says nothing of them; during joint
-//! consensus its configuration may be the old voters, the new ones, or all of them. What the log
-//! does not hold any more is compared only with what others applied. Old entries from before a
-//! snapshot may stay beside it, if nothing goes on from them.
+//! 1. A snapshot's last entry equals the node's own entry at that index, and every applied one.
+//! 2. A node has applied that index when it takes the snapshot.
+//! 3. All snapshots of one index have the same `sm_hash`.
+//! 4. A snapshot's configuration is the one in force at its last entry.
+//! 5. After a restart, the log continues from the end of the snapshot.
+//!
+//! Allowed: `sm_hash` and `cfg` are optional. During joint consensus, `cfg` may list the old
+//! voters, the new ones, or both. A compacted entry is compared only with applied entries. Obsolete
+//! entries may remain below a snapshot if the log does not continue from them.
+//!
+//! Cost: O(log n) per snapshot, and memory for the n distinct snapshots of the live log.
 
 use std::collections::BTreeMap;
 
 use protocol::trace::{ChainHash, Snap, Start, TraceKind};
 
 use super::cluster::Cluster;
-use super::finding::{Earliest, Focus, Invariant, Outcome, Witness};
+use super::entry_table::EntryRef;
+use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
 use super::gaps::{Gaps, describe_place};
-use super::grid::EntryRef;
 use super::node_log::live_tail;
 use super::place::{Names, NodeIndex, Place};
 use super::rule::{AllTraces, Rule, Traced};
 
-/// Most different snapshots that are remembered.
+/// Maximum number of snapshot indexes in memory.
 const SNAPSHOTS_MAX: usize = 1 << 16;
 
 /// A snapshot that a node took, sent or installed.
 #[derive(Clone, Debug)]
-struct Taken {
+struct Snapshot {
     term: u64,
     ch: ChainHash,
-    /// Its state's hash as text, where it was said.
+    /// Its `sm_hash` as text, if present.
     state: Option<String>,
-    /// The voters that it holds, as bits; 0: not said.
+    /// Its voters as a bit set; 0 if absent.
     voters: u64,
     place: Place,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct SnapshotMatching {
-    /// By index, snapshots that differ in anything.
-    taken: BTreeMap<u64, Vec<Taken>>,
-    has_started_from_one: bool,
-    found: Earliest,
-    /// Rule 2, which rests on `apply`.
-    beyond_state: Earliest,
+    /// The distinct snapshots of each index.
+    taken: BTreeMap<u64, Vec<Snapshot>>,
+    has_started_from_snapshot: bool,
+    violations: Violations,
+    /// Violations of rule 2, which needs `apply` events.
+    unapplied: Violations,
     gaps: Gaps,
 }
 
@@ -70,7 +72,8 @@ impl Rule for SnapshotMatching {
                 }
                 if let Some(why) = differs_from_own(node, snap, cluster) {
                     let why = format!("{}: {why}", event.head.node);
-                    self.found.offer(snap.idx, place, || violation(why, snap.idx, place, names));
+                    self.violations
+                        .offer(snap.idx, place, || violation(why, snap.idx, place, names));
                 }
                 if let Some(applied) = cluster.lags_behind(node, snap.idx)
                     && snap.op == "take"
@@ -81,17 +84,17 @@ impl Rule for SnapshotMatching {
                         event.head.node, snap.idx
                     );
                     let idx = snap.idx;
-                    self.beyond_state.offer(idx, place, || violation(why, idx, place, names));
+                    self.unapplied.offer(idx, place, || violation(why, idx, place, names));
                 }
                 self.remember(snap, place, cluster);
             }
             TraceKind::Start(start) => {
-                self.has_started_from_one |= start.snap_idx > 0;
-                if let Some(why) = does_not_go_on(start) {
+                self.has_started_from_snapshot |= start.snap_idx > 0;
+                if let Some(why) = discontinuity(start) {
                     let why =
                         format!("{} (incarnation {}): {why}", event.head.node, place.incarnation);
                     let idx = start.snap_idx;
-                    self.found.offer(idx, place, || violation(why, idx, place, names));
+                    self.violations.offer(idx, place, || violation(why, idx, place, names));
                 }
             }
             _ => {}
@@ -103,27 +106,27 @@ impl Rule for SnapshotMatching {
         let below = std::mem::replace(&mut self.taken, rest);
         for (idx, taken) in below {
             for taken in taken {
-                compare(&mut self.found, idx, &taken, cluster);
+                compare(&mut self.violations, idx, &taken, cluster);
             }
         }
     }
 
     fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
         let AllTraces { cluster, gaps, .. } = all;
-        let has_any = cluster.offered.snapshot || self.has_started_from_one;
+        let has_any = cluster.emitted.snapshot || self.has_started_from_snapshot;
         for (&idx, taken) in &self.taken {
             for taken in taken {
-                compare(&mut self.found, idx, taken, cluster);
+                compare(&mut self.violations, idx, taken, cluster);
             }
         }
         let mut gaps = gaps.clone();
         gaps.extend(&self.gaps);
-        let beyond_state = cluster.offered.apply.then_some(&self.beyond_state);
-        let found = [&self.found].into_iter().chain(beyond_state);
-        if let Some(found) = found.filter_map(|found| found.found(&mut gaps)).next() {
-            return found;
+        let unapplied = cluster.emitted.apply.then_some(&self.unapplied);
+        let violations = [&self.violations].into_iter().chain(unapplied);
+        if let Some(violation) = violations.filter_map(|list| list.first(&mut gaps)).next() {
+            return violation;
         }
-        if !has_any && gaps.found() == 0 {
+        if !has_any && gaps.count() == 0 {
             return Outcome::Skipped { why: "no snapshot was traced".to_string() };
         }
         gaps.into_outcome()
@@ -134,15 +137,15 @@ impl SnapshotMatching {
     fn remember(&mut self, snap: &Snap, place: Place, cluster: &Cluster) {
         let state = (!snap.sm_hash.is_null()).then(|| snap.sm_hash.to_string());
         let voters = cluster.set(&snap.cfg);
-        let taken = Taken { term: snap.snap_term, ch: snap.ch, state, voters, place };
+        let taken = Snapshot { term: snap.snap_term, ch: snap.ch, state, voters, place };
         let count = self.taken.len();
         let known = self.taken.entry(snap.idx).or_default();
         for other in known.iter() {
             let both = (&other.state, &taken.state);
             if other.ch == taken.ch && other.term != taken.term {
                 self.gaps.add_fault(&format!(
-                    "{} gives the snapshot of index {} the term {}, {} gives it the term {}, with \
-                     one chain hash",
+                    "{} gives the snapshot of index {} the term {}, but {} gives the term {} for \
+                     the same chain hash",
                     describe_place(place, &cluster.names),
                     snap.idx,
                     taken.term,
@@ -163,7 +166,7 @@ impl SnapshotMatching {
             let why =
                 format!("snapshots of index {} on {} and {} {what}", snap.idx, nodes[0], nodes[1]);
             let events = [other, &taken].map(|it| it.witness(snap.idx, names)).to_vec();
-            self.found.offer(snap.idx, place, || Outcome::Violation {
+            self.violations.offer(snap.idx, place, || Outcome::Violation {
                 why,
                 events,
                 focus: Focus::idx(snap.idx),
@@ -178,12 +181,12 @@ impl SnapshotMatching {
         }
         if count >= SNAPSHOTS_MAX {
             self.taken.pop_first();
-            self.gaps.add("there are too many snapshots to remember".to_string());
+            self.gaps.add("too many snapshots to keep in memory".to_string());
         }
     }
 }
 
-impl Taken {
+impl Snapshot {
     fn witness(&self, idx: u64, names: &Names) -> Witness {
         let state = self.state.as_ref().map_or(String::new(), |state| format!(", state {state}"));
         let what = format!(
@@ -194,11 +197,10 @@ impl Taken {
     }
 }
 
-/// Compares a snapshot with what anyone applied at its last index, and with the configuration
-/// there.
-fn compare(found: &mut Earliest, idx: u64, taken: &Taken, cluster: &Cluster) {
+/// Compares a snapshot with the applied entries and the configuration at its last index.
+fn compare(violations: &mut Violations, idx: u64, taken: &Snapshot, cluster: &Cluster) {
     let names = &cluster.names;
-    for (slot, entry) in cluster.grid.at(idx) {
+    for (slot, entry) in cluster.table.at(idx) {
         if entry.ch != taken.ch
             && let Some(applied) = entry.applied
         {
@@ -210,7 +212,7 @@ fn compare(found: &mut Earliest, idx: u64, taken: &Taken, cluster: &Cluster) {
                 "applies index {idx}: the entry of term {} with chain hash {}",
                 entry.term, entry.ch
             );
-            found.offer(idx, taken.place, || Outcome::Violation {
+            violations.offer(idx, taken.place, || Outcome::Violation {
                 why,
                 events: vec![taken.witness(idx, names), Witness::new(names, applied, None, what)],
                 focus: Focus::idx(idx),
@@ -220,8 +222,8 @@ fn compare(found: &mut Earliest, idx: u64, taken: &Taken, cluster: &Cluster) {
             continue;
         }
         let entry = EntryRef { idx, slot };
-        let point = cluster.grid.get(entry).map(|entry| entry.point);
-        let in_force = point.and_then(|point| cluster.points.in_force(point));
+        let config = cluster.table.get(entry).map(|entry| entry.config);
+        let in_force = config.and_then(|config| cluster.configs.in_force(config));
         let Some(configuration) = in_force else { continue };
         let old = configuration.old.map_or(0, |old| old.0);
         let allowed = [configuration.voters.0, old, configuration.all()];
@@ -234,7 +236,7 @@ fn compare(found: &mut Earliest, idx: u64, taken: &Taken, cluster: &Cluster) {
                 configuration.describe(names)
             );
             let events = vec![taken.witness(idx, names)];
-            found.offer(idx, taken.place, || Outcome::Violation {
+            violations.offer(idx, taken.place, || Outcome::Violation {
                 why,
                 events,
                 focus: Focus::idx(idx),
@@ -243,14 +245,14 @@ fn compare(found: &mut Earliest, idx: u64, taken: &Taken, cluster: &Cluster) {
     }
 }
 
-/// How the event contradicts what else is known, whatever the system does.
+/// The event's tracing fault, if any.
 fn contradiction(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<String> {
     let idx = snap.idx;
     if snap.ch == ChainHash::UNSAID {
         return Some(format!("gives no chain hash for index {idx}, the end of its snapshot"));
     }
     if let Some(unknown) = cluster.unknown_name(snap.cfg.iter()) {
-        return Some(format!("names {unknown:?} in `cfg`, which is no node"));
+        return Some(format!("lists the unknown node {unknown:?} in `cfg`"));
     }
     let log = cluster.log(node).filter(|_| snap.op == "take")?;
     if idx > log.last() {
@@ -259,7 +261,7 @@ fn contradiction(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<Stri
             log.last()
         ));
     }
-    let own = cluster.grid.get(log.at(idx)?)?;
+    let own = cluster.table.get(log.at(idx)?)?;
     (own.ch == snap.ch && own.term != snap.snap_term).then(|| {
         format!(
             "gives index {idx} the term {}, but its log holds that entry with the term {}",
@@ -268,13 +270,13 @@ fn contradiction(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<Stri
     })
 }
 
-/// How a snapshot differs from the node's own log, if it does.
+/// Describes the difference between a new snapshot and the node's own log, if any.
 fn differs_from_own(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<String> {
     if snap.op != "take" {
         return None;
     }
     let idx = snap.idx;
-    let own = cluster.grid.get(cluster.log(node)?.at(idx)?)?;
+    let own = cluster.table.get(cluster.log(node)?.at(idx)?)?;
     ((own.term, own.ch) != (snap.snap_term, snap.ch)).then(|| {
         format!(
             "its snapshot ends with index {idx} of term {} (chain hash {}), but its log holds term \
@@ -284,8 +286,8 @@ fn differs_from_own(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<S
     })
 }
 
-/// How the log that a restart finds does not go on from its snapshot, if it does not.
-fn does_not_go_on(start: &Start) -> Option<String> {
+/// Describes the violation of rule 5, if any.
+fn discontinuity(start: &Start) -> Option<String> {
     let Start { snap_idx, snap_term, .. } = start;
     let tail = live_tail(start);
     let first = tail.first()?.0;
@@ -346,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_with_another_entry_or_state_is_not() {
+    fn a_snapshot_with_a_different_entry_or_state_is_a_violation() {
         let mut nodes = applied();
         nodes.take(1, 2, "aa", &[]).take(2, 2, "bb", &[]);
         assert_eq!(why(&nodes), "snapshots of index 2 on n1 and n2 hold different states");
@@ -359,14 +361,14 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_beyond_the_state_is_not() {
+    fn a_snapshot_beyond_the_applied_index_is_a_violation() {
         let mut nodes = Nodes::new(1);
         nodes.start_all().append(1, 1, &[1, 1]).apply_own(1, 1).take(1, 2, "aa", &[]);
         assert!(why(&nodes).contains("it has applied only up to 1"));
     }
 
     #[test]
-    fn a_snapshot_with_another_configuration_is_not() {
+    fn a_snapshot_with_a_different_configuration_is_a_violation() {
         let mut nodes = applied();
         nodes.take(1, 2, "aa", &[1]);
         assert_eq!(
@@ -374,14 +376,14 @@ mod tests {
             "the snapshot of n1 at index 2 holds the configuration n1, but n1 and n2 was in force \
              there"
         );
-        // The change behind it is not in it.
+        // A change after the snapshot's last entry is not part of it.
         let mut nodes = applied();
         nodes.configure(1, 1, &[1], &[]).take(1, 2, "aa", &[1, 2]);
         assert_eq!(judge(&nodes), Outcome::Valid);
     }
 
     #[test]
-    fn a_log_that_does_not_go_on_from_its_snapshot_is_not() {
+    fn a_log_must_continue_from_its_snapshot() {
         let mut nodes = applied();
         nodes.restart_beside_snapshot(1, 2, 7);
         assert!(why(&nodes).contains("but its log holds one of term 1 there"));
@@ -391,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn without_snapshots_there_is_nothing_to_judge() {
+    fn the_check_is_skipped_without_snapshots() {
         assert!(matches!(judge(&applied()), Outcome::Skipped { .. }));
         let mut nodes = applied();
         nodes.skip_seq(1).take(1, 9, "aa", &[]);

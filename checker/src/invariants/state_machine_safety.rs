@@ -1,17 +1,18 @@
-//! State Machine Safety: an index is applied with one entry, everywhere.
+//! State Machine Safety: no two nodes apply different entries at one index.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014), Figure 3
-//! and section 5.4.3. Entries are identified by their chain hash, which stands for an entry and
-//! all before it. Within an incarnation, indexes are applied in order and without holes, beginning
-//! after `start.applied` (or after the snapshot that the incarnation began with or installed).
-//! A hole is one if the node's own log holds a command there, or if anybody applies what stands there:
-//! some systems keep no-ops and changes of the configuration from the state machine.
+//! Source: Figure 3 and section 5.4.3 of the Raft paper.
 //!
-//! False alarms: a restart may begin again anywhere that its `start` says; after a gap the next
-//! index is taken as it comes; an entry that is applied again after a restart, with the same hash,
-//! is the same entry; after an install the state goes on from the snapshot, or from where it was if
-//! that is further. What is applied below the snapshots of all nodes is compared with
-//! nothing, and the outcome says so. Snapshots themselves are for Snapshot Matching.
+//! Checked: all applies of an index have the same chain hash. An incarnation also applies indexes
+//! in order and without holes, from `start.applied` or from the snapshot that it restored. A
+//! skipped index is a hole only if the node's log has a command there, or if some node applies that
+//! entry: some systems do not pass no-ops and configuration changes to the state machine.
+//!
+//! Allowed: a restart may resume at any index that its `start` reports, and apply entries again.
+//! After a gap, any index may follow. After an install, the node continues from the snapshot or its
+//! applied index, whichever is higher. Applying an evicted index makes the outcome unknown.
+//! Snapshot Matching checks the snapshots themselves.
+//!
+//! Cost: O(1) per `apply`. Memory beyond the entry table only for skipped indexes and conflicts.
 
 mod commits;
 
@@ -20,115 +21,121 @@ use std::collections::BTreeMap;
 use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, Head, TraceEvent, TraceKind};
 
-use super::cluster::{AppliedIndex, Cluster, PASSED_OVER_MAX};
+use super::cluster::{AppliedIndex, Cluster, SKIPPED_MAX};
 use super::coverage::Coverage;
-use super::facts::Stated;
+use super::entry_table::{EntryInfo, EntryRef, InternError};
 use super::finding::{Focus, Outcome, Witness, list};
 use super::gaps::{Gaps, describe_place};
-use super::grid::{EntryRef, Refused, Variant};
 use super::place::{Names, NodeIndex, Place};
-use super::{NODES_MAX, REMEMBERED_MAX};
+use super::rule::ObservedFact;
+use super::{NODES_MAX, RECORDS_MAX};
 
-/// An application of an entry.
+/// An `apply` event.
 #[derive(Clone, Copy, Debug)]
 struct Applied {
     ch: ChainHash,
     entry_term: u64,
     place: Place,
-    /// The node's term, where it is remembered.
+    /// The node's term, if known.
     term: Option<u64>,
 }
 
-/// Names of the trace events that this invariant looks at.
+/// As `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["start", "append", "apply", "snap"];
 
 #[derive(Debug, Default)]
 pub(super) struct StateMachineSafety {
-    /// By index, applications of different entries.
+    /// By index, the applies that disagree on the entry.
     conflicts: BTreeMap<u64, Vec<Applied>>,
-    /// By node, its first application out of order: the index that was due, and what came.
+    /// By node, its first out-of-order apply.
     out_of_order: BTreeMap<NodeIndex, OutOfOrder>,
-    /// By index, the nodes that passed it over with something that may be no command.
-    passed_over: BTreeMap<u64, Vec<PassedOver>>,
-    passed_over_count: usize,
-    due: Vec<Due>,
+    /// By index, the nodes that skipped it. It is not known to be a command.
+    skipped: BTreeMap<u64, Vec<Skip>>,
+    skipped_count: usize,
+    next: Vec<NextIndex>,
     contradictions: Gaps,
-    /// Indexes that were applied when nothing was remembered of them any more.
-    forgotten: u64,
+    /// The highest index that was applied after its eviction.
+    evicted: u64,
     commits: commits::Commits,
 }
 
-type OutOfOrder = (Due, u64, Applied);
+/// The expected index, the actual index, and the event.
+type OutOfOrder = (NextIndex, u64, Applied);
 
-/// A node went on without applying an index.
+/// An index that a node did not apply.
 #[derive(Debug)]
-struct PassedOver {
+struct Skip {
     node: NodeIndex,
-    /// Which entry its log holds there, if that is known.
+    /// The entry at that index in the node's log, if known.
     entry: Option<EntryRef>,
-    how: OutOfOrder,
+    jump: OutOfOrder,
 }
 
-/// Which indexes a node may apply next.
+/// The indexes that a node may apply next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Due {
-    /// Any: what it applied last is not known.
+enum NextIndex {
+    /// The applied index is unknown.
     #[default]
     Any,
-    /// The one after this. Two where `start` names a snapshot beyond `applied`: a state machine
-    /// may or may not have been brought up to it.
+    /// The successor of either index. They differ if `start` has a snapshot beyond `applied`, which
+    /// the state machine may or may not have restored.
     After(u64, u64),
 }
 
-impl Due {
+impl NextIndex {
     fn allows(self, idx: u64) -> bool {
         match self {
-            Due::Any => true,
-            Due::After(a, b) => [a, b].iter().any(|last| last.checked_add(1) == Some(idx)),
+            NextIndex::Any => true,
+            NextIndex::After(a, b) => [a, b].iter().any(|last| last.checked_add(1) == Some(idx)),
         }
     }
 
-    /// The first index that is passed over by going on with `idx`; `None` if that goes back.
-    fn first_passed_over(self, idx: u64) -> Option<u64> {
-        let Due::After(a, b) = self else { return None };
+    /// The first index that applying `idx` skips; `None` if `idx` is not ahead.
+    fn first_skipped(self, idx: u64) -> Option<u64> {
+        let NextIndex::After(a, b) = self else { return None };
         [b, a].into_iter().find(|last| *last < idx).map(|last| last + 1)
     }
 }
 
 impl StateMachineSafety {
-    /// What `node` applied last is not known any more.
-    pub fn break_off(&mut self, node: NodeIndex) {
-        self.set_due(node, Due::Any);
+    /// Discards the node's applied index, as after a gap.
+    pub fn invalidate(&mut self, node: NodeIndex) {
+        self.set_next(node, NextIndex::Any);
     }
 
-    fn set_due(&mut self, node: NodeIndex, due: Due) {
-        if self.due.len() <= node {
-            self.due.resize(NODES_MAX, Due::Any);
+    fn set_next(&mut self, node: NodeIndex, next: NextIndex) {
+        if self.next.len() <= node {
+            self.next.resize(NODES_MAX, NextIndex::Any);
         }
-        self.due[node] = due;
+        self.next[node] = next;
     }
 
-    /// Enters into the grid what is applied.
+    /// Checks an event, and marks applied entries in the table.
     pub fn push(&mut self, node: NodeIndex, event: &TraceEvent, cluster: &mut Cluster) {
         match &event.kind {
             TraceKind::Start(start) if start.applied > start.last.max(start.snap_idx) => {
                 self.contradictions.add(format!(
-                    "{}, incarnation {}: `start` says that {} is applied, beyond its log and \
+                    "{}, incarnation {}: `start` has the applied index {}, beyond its log and \
                      snapshot",
                     event.head.node, event.head.inc, start.applied
                 ));
-                self.set_due(node, Due::Any);
+                self.set_next(node, NextIndex::Any);
             }
             TraceKind::Start(start) => {
-                self.set_due(node, Due::After(start.applied, start.snap_idx.max(start.applied)));
+                self.set_next(
+                    node,
+                    NextIndex::After(start.applied, start.snap_idx.max(start.applied)),
+                );
             }
             TraceKind::Snap(snap) if snap.op == "install" => {
                 // A snapshot that is older than the state need not change it.
-                let due = match self.due.get(node) {
-                    Some(&Due::After(a, b)) => Due::After(a.max(snap.idx), b.max(snap.idx)),
-                    _ => Due::Any,
+                let next = match self.next.get(node) {
+                    Some(&NextIndex::After(a, b)) => {
+                        NextIndex::After(a.max(snap.idx), b.max(snap.idx))
+                    }
+                    _ => NextIndex::Any,
                 };
-                self.set_due(node, due);
+                self.set_next(node, next);
             }
             TraceKind::Apply(apply) => self.apply(node, &event.head, apply, cluster),
             TraceKind::Commit(commit) if !cluster.supply.has("apply") => {
@@ -138,8 +145,8 @@ impl StateMachineSafety {
         }
     }
 
-    pub fn fact(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        self.commits.push(stated, coverage);
+    pub fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        self.commits.push(observed, coverage);
     }
 
     pub fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps) -> Outcome {
@@ -159,7 +166,7 @@ impl StateMachineSafety {
         };
         let (place, term) = (Place::new(node, head), Some(head.term));
         for idx in cluster.nodes[node].commit.max(log.base().idx).min(last)..=last {
-            if let Some(entry) = cluster.log(node).and_then(|log| cluster.grid.get(log.at(idx)?)) {
+            if let Some(entry) = cluster.log(node).and_then(|log| cluster.table.get(log.at(idx)?)) {
                 self.compare(
                     idx,
                     Applied { ch: entry.ch, entry_term: entry.term, place, term },
@@ -192,27 +199,27 @@ impl StateMachineSafety {
         };
         if let Some((idx, fault)) = fault {
             self.contradictions.add_fault(&fault);
-            self.set_due(node, idx.map_or(Due::Any, |idx| Due::After(idx, idx)));
+            self.set_next(node, idx.map_or(NextIndex::Any, |idx| NextIndex::After(idx, idx)));
             return;
         }
         let (ch, entry_term) = (apply.ch, apply.entry_term);
         let applied = Applied { ch, entry_term, place, term: Some(head.term) };
-        let due = self.due.get(node).copied().unwrap_or_default();
-        if !due.allows(apply.idx) && !self.may_pass_over(node, (due, apply.idx, applied), cluster) {
-            self.out_of_order.entry(node).or_insert((due, apply.idx, applied));
+        let next = self.next.get(node).copied().unwrap_or_default();
+        if !next.allows(apply.idx) && !self.may_skip(node, (next, apply.idx, applied), cluster) {
+            self.out_of_order.entry(node).or_insert((next, apply.idx, applied));
         }
-        self.set_due(node, Due::After(apply.idx, apply.idx));
+        self.set_next(node, NextIndex::After(apply.idx, apply.idx));
         self.compare(apply.idx, applied, cluster);
     }
 
     fn compare(&mut self, idx: u64, applied: Applied, cluster: &mut Cluster) {
         let Applied { ch, entry_term, place, .. } = applied;
-        let earlier = |variant: &Variant| {
-            let place = variant.applied.filter(|_| variant.ch != ch)?;
-            Some(Applied { ch: variant.ch, entry_term: variant.term, place, term: None })
+        let earlier = |info: &EntryInfo| {
+            let place = info.applied.filter(|_| info.ch != ch)?;
+            Some(Applied { ch: info.ch, entry_term: info.term, place, term: None })
         };
-        let others = cluster.grid.at(idx);
-        if let Some(earlier) = others.filter_map(|(_, variant)| earlier(variant)).next() {
+        let others = cluster.table.at(idx);
+        if let Some(earlier) = others.filter_map(|(_, info)| earlier(info)).next() {
             let conflicts = self.conflicts.entry(idx).or_default();
             if conflicts.is_empty() {
                 conflicts.push(earlier);
@@ -224,28 +231,28 @@ impl StateMachineSafety {
         }
         match cluster.apply((idx, entry_term, ch), place) {
             Ok(_) => {}
-            Err(Refused::Evicted) => self.forgotten = self.forgotten.max(idx),
-            Err(Refused::TooMany) => self
-                .contradictions
-                .add(format!("too many different entries at index {idx} to remember")),
+            Err(InternError::Evicted) => self.evicted = self.evicted.max(idx),
+            Err(InternError::TooMany) => {
+                self.contradictions.add(format!("too many different entries at index {idx}"))
+            }
         }
     }
 
-    /// Whether what a node did not apply may be no commands; that is then kept until it is known
-    /// whether anybody else applies it.
-    fn may_pass_over(&mut self, node: NodeIndex, how: OutOfOrder, cluster: &Cluster) -> bool {
-        let (due, idx, _) = how;
-        let Some(first) = due.first_passed_over(idx) else { return false };
+    /// Whether the skipped entries may all be non-commands. If so, they are recorded, and `settle`
+    /// checks that no other node applied them.
+    fn may_skip(&mut self, node: NodeIndex, jump: OutOfOrder, cluster: &Cluster) -> bool {
+        let (next, idx, _) = jump;
+        let Some(first) = next.first_skipped(idx) else { return false };
         let log = cluster.log(node);
-        let looked_at = idx.min(first.saturating_add(PASSED_OVER_MAX));
-        let entries = (first..looked_at).map(|idx| (idx, log.and_then(|log| log.at(idx))));
+        let scanned_to = idx.min(first.saturating_add(SKIPPED_MAX));
+        let entries = (first..scanned_to).map(|idx| (idx, log.and_then(|log| log.at(idx))));
         let entries: Vec<_> = entries.collect();
-        let held = entries.iter().filter_map(|(_, entry)| cluster.grid.get((*entry)?));
+        let held = entries.iter().filter_map(|(_, entry)| cluster.table.get((*entry)?));
         if held.into_iter().any(|entry| entry.is_command) {
             return false;
         }
-        self.passed_over_count += entries.len();
-        if looked_at < idx || self.passed_over_count > REMEMBERED_MAX {
+        self.skipped_count += entries.len();
+        if scanned_to < idx || self.skipped_count > RECORDS_MAX {
             self.contradictions.add(format!(
                 "{}: indexes {first} to {} were not traced as applied",
                 cluster.names.name(node),
@@ -254,25 +261,24 @@ impl StateMachineSafety {
             return true;
         }
         for (idx, entry) in entries {
-            self.passed_over.entry(idx).or_default().push(PassedOver { node, entry, how });
+            self.skipped.entry(idx).or_default().push(Skip { node, entry, jump });
         }
         true
     }
 
-    /// What lies below `floor` is about to be forgotten, or all: judges the nodes that passed it over.
+    /// Checks the skipped indexes below `floor`, before they are evicted.
     pub fn settle(&mut self, floor: u64, cluster: &Cluster) {
-        let rest = self.passed_over.split_off(&floor);
-        for (idx, passed_over) in std::mem::replace(&mut self.passed_over, rest) {
-            for PassedOver { node, entry, how } in passed_over {
-                self.passed_over_count -= 1;
-                let is_it = |slot: u16| entry.is_none_or(|entry| entry.slot == slot);
-                let mut there = cluster.grid.at(idx);
-                if there.any(|(slot, it)| is_it(slot) && it.applied.is_some()) {
-                    self.out_of_order.entry(node).or_insert(how);
+        let rest = self.skipped.split_off(&floor);
+        for (idx, skipped) in std::mem::replace(&mut self.skipped, rest) {
+            for Skip { node, entry, jump } in skipped {
+                self.skipped_count -= 1;
+                let matches = |slot: u16| entry.is_none_or(|entry| entry.slot == slot);
+                let mut there = cluster.table.at(idx);
+                if there.any(|(slot, it)| matches(slot) && it.applied.is_some()) {
+                    self.out_of_order.entry(node).or_insert(jump);
                 } else if entry.is_none() {
                     self.contradictions.add(format!(
-                        "{}: index {idx} was not traced as applied, and what its log held there is \
-                         not known",
+                        "{}: index {idx} was not traced as applied, and its entry is unknown",
                         cluster.names.name(node)
                     ));
                 }
@@ -283,28 +289,28 @@ impl StateMachineSafety {
     pub fn finish(&mut self, cluster: &Cluster, gaps: &Gaps) -> Outcome {
         self.settle(u64::MAX, cluster);
         let names = &cluster.names;
-        // The lowest index shows where the histories part; what follows is a consequence.
+        // The histories diverge at the lowest index; later conflicts are consequences.
         if let Some((&idx, conflicts)) = self.conflicts.first_key_value() {
             return two_entries(idx, conflicts, cluster);
         }
         let first = self.out_of_order.iter().min_by_key(|&(&node, _)| names.name(node));
-        if let Some((&node, &(due, idx, applied))) = first {
-            return out_of_order(names.name(node), due, idx, applied, names);
+        if let Some((&node, &(next, idx, applied))) = first {
+            return out_of_order(names.name(node), next, idx, applied, names);
         }
         let mut gaps = gaps.clone();
         gaps.extend(&self.contradictions);
         if !cluster.supply.has("apply") {
             gaps.extend(&cluster.contradictions);
-            if gaps.found() == 0 && !(cluster.offered.commit && cluster.offered.append) {
+            if gaps.count() == 0 && !(cluster.emitted.commit && cluster.emitted.append) {
                 return Outcome::Skipped { why: "no committed entry was observed".to_owned() };
             }
-        } else if !cluster.offered.apply {
+        } else if !cluster.emitted.apply {
             gaps.add("no `apply` event was traced".to_string());
         }
-        if self.forgotten > 0 {
+        if self.evicted > 0 {
             gaps.add(format!(
-                "indexes up to {} were applied when nothing was remembered of them any more",
-                self.forgotten
+                "indexes up to {} were applied after their eviction from memory",
+                self.evicted
             ));
         }
         gaps.into_outcome()
@@ -343,10 +349,16 @@ fn witness(verb: &str, idx: u64, applied: Applied, names: &Names) -> Witness {
     Witness::new(names, applied.place, applied.term, what)
 }
 
-fn out_of_order(node: &NodeId, due: Due, idx: u64, applied: Applied, names: &Names) -> Outcome {
-    let last = match due {
-        Due::After(_, last) => last,
-        Due::Any => 0,
+fn out_of_order(
+    node: &NodeId,
+    next: NextIndex,
+    idx: u64,
+    applied: Applied,
+    names: &Names,
+) -> Outcome {
+    let last = match next {
+        NextIndex::After(_, last) => last,
+        NextIndex::Any => 0,
     };
     let how = if idx <= last { "applied again or out of order" } else { "applied after a hole" };
     let why = format!(
@@ -366,7 +378,7 @@ mod tests {
         outcome(nodes, StateMachineSafety)
     }
 
-    fn silent() -> Nodes {
+    fn valid() -> Nodes {
         let mut nodes = Nodes::new(3);
         nodes.start_all();
         nodes.apply(1, 1, 7).apply(1, 2, 8).apply(2, 1, 7).apply(3, 1, 7).apply(3, 2, 8);
@@ -382,12 +394,12 @@ mod tests {
 
     #[test]
     fn equal_entries_in_order_are_valid() {
-        assert_eq!(judge(&silent()), Outcome::Valid);
+        assert_eq!(judge(&valid()), Outcome::Valid);
     }
 
     #[test]
     fn two_entries_at_an_index_are_named() {
-        let mut nodes = silent();
+        let mut nodes = valid();
         nodes.apply(2, 2, 9);
         assert_eq!(
             why(&nodes),
@@ -397,36 +409,36 @@ mod tests {
     }
 
     #[test]
-    fn a_node_may_contradict_itself_after_a_restart() {
-        let mut nodes = silent();
+    fn incarnations_of_one_node_must_agree() {
+        let mut nodes = valid();
         nodes.restart(1).apply(1, 1, 6);
         assert!(why(&nodes).contains("n1 (incarnation 0) and n1 (incarnation 1)"));
     }
 
     #[test]
     fn holes_and_repetitions_are_violations() {
-        let mut nodes = silent();
+        let mut nodes = valid();
         nodes.apply(1, 4, 1);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }), "nobody knows what lies there");
+        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }), "the skipped entry is unknown");
         assert!(
             why(nodes.apply(3, 3, 5)).contains("up to index 2; index 4 is applied after a hole")
         );
         let mut nodes = Nodes::new(1);
         nodes.start_all().append(1, 1, &[1, 1]).apply_own(1, 2);
         assert!(why(&nodes).contains("up to index 0; index 2 is applied after a hole"));
-        let mut nodes = silent();
+        let mut nodes = valid();
         nodes.apply(1, 2, 8);
         assert!(why(&nodes).contains("index 2 is applied again"));
     }
 
     #[test]
-    fn near_misses_are_silent() {
-        let mut nodes = silent();
-        // A no-op is kept from the state machine.
+    fn near_misses_are_valid() {
+        let mut nodes = valid();
+        // A no-op does not reach the state machine.
         let mut quiet = Nodes::new(1);
         quiet.start_all().append_kind(1, 1, "noop").append(1, 1, &[1]).apply_own(1, 2);
         assert_eq!(judge(&quiet), Outcome::Valid);
-        // Again from the beginning after a restart; from where `start` says; after a snapshot.
+        // Applying resumes at index 1, after `start.applied`, and after a snapshot.
         nodes.restart(1).apply(1, 1, 7).apply(1, 2, 8);
         nodes.restart_applied(2, 1).apply(2, 2, 8);
         nodes.install(3, 10).apply(3, 11, 4);
@@ -434,8 +446,8 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_hides_what_was_applied_last_but_not_a_proven_violation() {
-        let mut nodes = silent();
+    fn a_gap_hides_a_hole_but_not_a_conflict() {
+        let mut nodes = valid();
         nodes.skip_seq(1);
         nodes.apply(1, 9, 3);
         assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));

@@ -1,15 +1,16 @@
-//! The events around a violation, of all nodes, in an order in which they can have happened.
+//! Selects the events around a violation, and puts them in a causal order.
 //!
-//! A second reading of the traces: [`Story::push`] takes every event again and keeps those that
-//! have to do with what the violation is about: its term (votes, roles, durable terms), its index
-//! (the entry's way through each log: appended, durable, committed, applied, cut, in a snapshot),
-//! and the events that the finding itself names, each with the `start` of its incarnation. A few
-//! of each node are kept: its first ones and the last ones before the finding's events.
+//! This is a second pass over the traces. [`Story::push`] keeps the violation's witnesses, the
+//! events of its term (votes, roles, hard states), and the events that affect its index (append,
+//! sync, commit, apply, truncation, snapshot), each with the `start` of its incarnation. Per node,
+//! it keeps the first few of these and the last few before each witness.
 //!
-//! [`Story::finish`] puts them in order. Only what traces prove orders events of different nodes:
-//! a follower's entries come after the leader's, a vote after its candidate's own, a leadership
-//! after its votes, a commit index after the commit of the leader that it came from. What nothing
-//! orders is interleaved by term, node and number, always the same way; clocks are not looked at.
+//! [`Story::finish`] sorts them topologically by happens-before. Across nodes, a leader's append
+//! precedes its followers', a candidate's own vote precedes the others, votes precede the election,
+//! and a leader's commit precedes its followers'. Ties are broken by term, node and sequence
+//! number; timestamps are ignored.
+//!
+//! Cost: linear in the traces, and quadratic in the few events that are kept.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,11 +19,10 @@ use protocol::trace::{Append, Entry, Fact, Start, TraceEvent, TraceKind};
 
 use super::finding::{Focus, Outcome, Witness, list};
 
-/// Most events of one node that are kept from its beginning, and as many from before an event that
-/// the finding names (or from its end, if it names none).
+/// Events kept per node from the beginning, and again before each witness and before the end.
 const KEPT_MAX: usize = 12;
 
-/// How many events are shown after the last one that the finding names.
+/// Events shown after the last witness.
 const AFTER_MAX: usize = 4;
 
 /// Collects the events around one violation.
@@ -30,30 +30,30 @@ const AFTER_MAX: usize = 4;
 pub struct Story {
     focus: Focus,
     witnesses: BTreeSet<(NodeId, u32, u64)>,
-    nodes: BTreeMap<NodeId, Kept>,
+    nodes: BTreeMap<NodeId, Selection>,
     /// The descriptions of the facts that were kept.
     facts: BTreeMap<(NodeId, u32, u64), String>,
 }
 
-/// What is kept of a node.
+/// The selected events of one node.
 #[derive(Debug, Default)]
-struct Kept {
-    /// The `start` of its incarnation, until something else of it is kept.
+struct Selection {
+    /// The `start` of the current incarnation, held back until another of its events is kept.
     start: Option<TraceEvent>,
-    /// In this incarnation, the entry at the index is in its log.
+    /// The node's log has an entry at the focus index.
     has_entry: bool,
     is_durable: bool,
     is_committed: bool,
-    /// The relevant facts so far, by incarnation and gist: facts may repeat.
-    stated: BTreeSet<(u32, String)>,
+    /// The keys of the facts seen so far, by incarnation, to drop duplicates.
+    fact_keys: BTreeSet<(u32, String)>,
     first: Vec<TraceEvent>,
     last: VecDeque<TraceEvent>,
-    /// An event that the finding names, and the last ones before it.
-    named: Vec<TraceEvent>,
+    /// The witnesses, and the events just before each.
+    witnessed: Vec<TraceEvent>,
 }
 
 impl Story {
-    /// A story of this violation; `None` if it is none.
+    /// An empty story for a violation; `None` for any other outcome.
     pub fn of(outcome: &Outcome) -> Option<Story> {
         let Outcome::Violation { events, focus, .. } = outcome else { return None };
         let place = |witness: &Witness| (witness.node.clone(), witness.incarnation, witness.seq);
@@ -61,35 +61,36 @@ impl Story {
         Some(Story { focus: *focus, witnesses, nodes: BTreeMap::new(), facts: BTreeMap::new() })
     }
 
-    /// Takes the next event of a node.
+    /// Adds a node's next event.
     pub fn push(&mut self, event: &TraceEvent) {
         let head = &event.head;
         let kept = match self.nodes.get_mut(&head.node) {
             Some(kept) => kept,
             None => self.nodes.entry(head.node.clone()).or_default(),
         };
-        let is_named = || self.witnesses.contains(&(head.node.clone(), head.inc, head.seq));
-        let is_relevant = kept.follow(event, self.focus);
+        let is_witness = || self.witnesses.contains(&(head.node.clone(), head.inc, head.seq));
+        let is_relevant = kept.track(event, self.focus);
         if matches!(event.kind, TraceKind::Start(_)) && !is_relevant {
-            kept.start = Some(without_tail(event, self.focus));
-            if !is_named() {
+            kept.start = Some(trimmed(event, self.focus));
+            if !is_witness() {
                 return;
             }
         }
-        if is_relevant || is_named() {
+        if is_relevant || is_witness() {
             let start = kept.start.take();
             start.into_iter().for_each(|start| kept.keep(start));
             if !matches!(event.kind, TraceKind::Start(_)) || is_relevant {
-                kept.keep(without_tail(event, self.focus));
+                kept.keep(trimmed(event, self.focus));
             }
-            if is_named() {
+            if is_witness() {
                 let before = std::mem::take(&mut kept.last);
-                kept.named.extend(before);
+                kept.witnessed.extend(before);
             }
         }
     }
 
-    /// The same, with the event's fact, as for [`Invariants::push_with`](super::Invariants::push_with).
+    /// Like [`Story::push`], with the event's fact; see
+    /// [`Invariants::push_with`](super::Invariants::push_with).
     pub fn push_with(&mut self, event: &TraceEvent, fact: Option<&Fact>) {
         let (TraceKind::Other(_), Some(fact)) = (&event.kind, fact) else {
             return self.push(event);
@@ -97,36 +98,36 @@ impl Story {
         let head = &event.head;
         let place = (head.node.clone(), head.inc, head.seq);
         let kept = self.nodes.entry(head.node.clone()).or_default();
-        let is_named = self.witnesses.contains(&place);
-        let is_new =
-            gist(fact, head.term, self.focus).is_some_and(|it| kept.stated.insert((head.inc, it)));
+        let is_witness = self.witnesses.contains(&place);
+        let is_new = fact_key(fact, head.term, self.focus)
+            .is_some_and(|it| kept.fact_keys.insert((head.inc, it)));
         if fact.ev == "start" {
             kept.start = Some(event.clone());
-        } else if is_new || is_named {
+        } else if is_new || is_witness {
             kept.start.take().into_iter().chain([event.clone()]).for_each(|it| kept.keep(it));
         } else {
             return;
         }
-        if is_named {
-            kept.named.extend(std::mem::take(&mut kept.last));
+        if is_witness {
+            kept.witnessed.extend(std::mem::take(&mut kept.last));
         }
         self.facts.insert(place, fact.to_string());
     }
 
-    /// The events in order, in words.
+    /// Descriptions of the selected events, in causal order.
     pub fn finish(self) -> Vec<Witness> {
         let mut events: Vec<TraceEvent> = Vec::new();
         for kept in self.nodes.into_values() {
             events.extend(kept.first);
-            events.extend(kept.named);
+            events.extend(kept.witnessed);
             events.extend(kept.last);
         }
-        let is_named = |event: &TraceEvent| {
+        let is_witness = |event: &TraceEvent| {
             self.witnesses.contains(&(event.head.node.clone(), event.head.inc, event.head.seq))
         };
         let mut ordered = order(&events);
-        // What comes later follows from it.
-        if let Some(last) = ordered.iter().rposition(|at| is_named(&events[*at])) {
+        // Later events are only consequences.
+        if let Some(last) = ordered.iter().rposition(|at| is_witness(&events[*at])) {
             ordered.truncate(last + 1 + AFTER_MAX);
         }
         let witness = |at: usize| {
@@ -140,7 +141,7 @@ impl Story {
     }
 }
 
-impl Kept {
+impl Selection {
     fn keep(&mut self, event: TraceEvent) {
         if self.first.len() < KEPT_MAX {
             self.first.push(event);
@@ -152,8 +153,8 @@ impl Kept {
         self.last.push_back(event);
     }
 
-    /// Whether the event has to do with what the story is about.
-    fn follow(&mut self, event: &TraceEvent, focus: Focus) -> bool {
+    /// Tracks the entry at the focus index, and returns whether the event is relevant.
+    fn track(&mut self, event: &TraceEvent, focus: Focus) -> bool {
         let is_term = focus.term == Some(event.head.term);
         let covers =
             |ents: &[Entry]| focus.idx.is_some_and(|idx| ents.iter().any(|entry| entry.0 == idx));
@@ -168,20 +169,21 @@ impl Kept {
             TraceKind::Leader(_) => is_term || focus.idx.is_some() && self.has_entry,
             TraceKind::Append(append) => {
                 let first = append.ents.first().map_or(u64::MAX, |entry| entry.0);
-                let is_cut = self.has_entry && focus.idx.is_some_and(|idx| first <= idx);
-                if is_cut {
+                let is_truncated = self.has_entry && focus.idx.is_some_and(|idx| first <= idx);
+                if is_truncated {
                     (self.has_entry, self.is_durable) = (false, false);
                 }
                 let covers = covers(&append.ents);
                 self.has_entry |= covers;
-                covers || is_cut
+                covers || is_truncated
             }
             TraceKind::Trunc(trunc) => {
-                let is_cut = self.has_entry && focus.idx.is_some_and(|idx| trunc.from_idx <= idx);
-                if is_cut {
+                let is_truncated =
+                    self.has_entry && focus.idx.is_some_and(|idx| trunc.from_idx <= idx);
+                if is_truncated {
                     (self.has_entry, self.is_durable) = (false, false);
                 }
-                is_cut
+                is_truncated
             }
             TraceKind::Synced(synced) => {
                 let is_first = self.has_entry && !self.is_durable && reaches(synced.idx);
@@ -201,8 +203,8 @@ impl Kept {
     }
 }
 
-/// What a fact says about the focus, as a key for deduplication; `None` if it is irrelevant.
-fn gist(fact: &Fact, term: u64, focus: Focus) -> Option<String> {
+/// A key to deduplicate the facts about the focus; `None` if the fact is irrelevant.
+fn fact_key(fact: &Fact, term: u64, focus: Focus) -> Option<String> {
     match fact.ev.as_str() {
         "fresh" => Some(fact.to_string()),
         "hard" | "vote" | "step" | "leader" => (focus.term == Some(term)).then(|| fact.to_string()),
@@ -213,18 +215,18 @@ fn gist(fact: &Fact, term: u64, focus: Focus) -> Option<String> {
     }
 }
 
-/// A `start` without the entries that the story is not about.
-fn without_tail(event: &TraceEvent, focus: Focus) -> TraceEvent {
+/// A copy of the event without the entries that are irrelevant to the focus.
+fn trimmed(event: &TraceEvent, focus: Focus) -> TraceEvent {
     let head = event.head.clone();
     let kind = match &event.kind {
         TraceKind::Start(start) => {
-            let is_near = |entry: &&Entry| focus.idx == Some(entry.0);
-            let tail = start.tail.iter().filter(is_near).cloned().collect();
+            let is_relevant = |entry: &&Entry| focus.idx == Some(entry.0);
+            let tail = start.tail.iter().filter(is_relevant).cloned().collect();
             TraceKind::Start(Start { tail, ..start.clone() })
         }
         TraceKind::Append(append) => {
-            let is_near = |entry: &&Entry| focus.idx.is_none_or(|idx| idx == entry.0);
-            let ents = append.ents.iter().filter(is_near).take(4).cloned().collect();
+            let is_relevant = |entry: &&Entry| focus.idx.is_none_or(|idx| idx == entry.0);
+            let ents = append.ents.iter().filter(is_relevant).take(4).cloned().collect();
             TraceKind::Append(Append { src: append.src.clone(), ents })
         }
         other => other.clone(),
@@ -232,15 +234,15 @@ fn without_tail(event: &TraceEvent, focus: Focus) -> TraceEvent {
     TraceEvent { head, kind }
 }
 
-/// The events by number, each after those that traces prove to come before it.
+/// Indexes into `events` in a topological order of [`is_before`] (Kahn's algorithm).
 fn order(events: &[TraceEvent]) -> Vec<usize> {
-    let mut waits: Vec<usize> = vec![0; events.len()];
-    let mut frees: Vec<Vec<usize>> = vec![Vec::new(); events.len()];
+    let mut in_degree: Vec<usize> = vec![0; events.len()];
+    let mut successors: Vec<Vec<usize>> = vec![Vec::new(); events.len()];
     for (at, event) in events.iter().enumerate() {
         for (earlier, other) in events.iter().enumerate() {
             if earlier != at && is_before(other, event) {
-                waits[at] += 1;
-                frees[earlier].push(at);
+                in_degree[at] += 1;
+                successors[earlier].push(at);
             }
         }
     }
@@ -251,13 +253,13 @@ fn order(events: &[TraceEvent]) -> Vec<usize> {
     let mut rest: BTreeSet<usize> = (0..events.len()).collect();
     let mut ordered = Vec::new();
     while !rest.is_empty() {
-        let ready = rest.iter().copied().filter(|at| waits[*at] == 0).min_by_key(|at| key(*at));
-        // Traces that contradict each other may go round in a circle.
+        let ready = rest.iter().copied().filter(|at| in_degree[*at] == 0).min_by_key(|at| key(*at));
+        // Contradictory traces may form a cycle.
         let next = ready.or_else(|| rest.iter().copied().min_by_key(|at| key(*at)));
         let Some(next) = next else { break };
         rest.remove(&next);
-        for &freed in &frees[next] {
-            waits[freed] = waits[freed].saturating_sub(1);
+        for &successor in &successors[next] {
+            in_degree[successor] = in_degree[successor].saturating_sub(1);
         }
         ordered.push(next);
     }
@@ -321,8 +323,8 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
             )
         }
         TraceKind::HardState(hard) => match &hard.vote {
-            Some(vote) => format!("has its term and its vote for {vote} durable"),
-            None => "has its term durable, without a vote".to_string(),
+            Some(vote) => format!("persists its vote for {vote} and its term"),
+            None => "persists its term, without a vote".to_string(),
         },
         TraceKind::Vote(vote) => {
             let pre = if vote.pre { "pre-vote" } else { "vote" };
@@ -344,11 +346,11 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
             false => format!("appends {}, from {}", entries(&append.ents), append.src),
         },
         TraceKind::Trunc(trunc) => {
-            format!("removes its log from index {} on: {}", trunc.from_idx, trunc.reason)
+            format!("truncates its log from index {} on: {}", trunc.from_idx, trunc.reason)
         }
-        TraceKind::Synced(synced) => format!("has its log durable up to index {}", synced.idx),
+        TraceKind::Synced(synced) => format!("persists its log up to index {}", synced.idx),
         TraceKind::Commit(commit) if commit.matched.is_empty() => {
-            format!("commits up to index {}, told by {}", commit.idx, commit.src)
+            format!("commits up to index {}, learned from {}", commit.idx, commit.src)
         }
         TraceKind::Commit(commit) => {
             let matched = commit.matched.iter().map(|(node, idx)| format!("{node} {idx}"));
@@ -377,7 +379,7 @@ fn describe(event: &TraceEvent, focus: Focus) -> Witness {
             snap.ch
         ),
         TraceKind::Cfg(cfg) => {
-            format!("has the configuration {} in force from index {}", list(&cfg.voters), cfg.idx)
+            format!("uses the configuration {} from index {}", list(&cfg.voters), cfg.idx)
         }
         TraceKind::Read(read) => {
             format!("releases a read at index {}, confirmed by {}", read.idx, list(&read.acks))
@@ -415,30 +417,31 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_entry_is_told_from_its_birth_to_the_leader_that_lacks_it() {
+    fn a_lost_entry_is_followed_from_its_append_to_the_leader_that_lacks_it() {
         let mut nodes = Nodes::new(3);
         nodes.start_all();
         nodes.vote(1, 1, 1, true).vote(2, 1, 1, true).elected(1, 1, &[1, 2]);
         nodes.append(1, 1, &[1]).synced(1, 1).append(2, 1, &[1]).synced(2, 1);
         nodes.vote(3, 2, 3, true).vote(2, 2, 3, true).elected(3, 2, &[2, 3]).append(3, 2, &[2]);
         nodes.trunc(2, 2, 1).append(2, 2, &[2]);
-        let told = story(&nodes, Invariant::LeaderCompleteness, false);
-        assert_eq!(told, story(&nodes, Invariant::LeaderCompleteness, true));
+        let lines = story(&nodes, Invariant::LeaderCompleteness, false);
+        assert_eq!(lines, story(&nodes, Invariant::LeaderCompleteness, true));
         let at = |what: &str| {
-            told.iter()
+            lines
+                .iter()
                 .position(|line| line.contains(what))
-                .unwrap_or_else(|| panic!("{what}: {told:#?}"))
+                .unwrap_or_else(|| panic!("{what}: {lines:#?}"))
         };
-        // The leader's entry before the follower's; the votes before the leadership; then the cut.
+        // The leader's append precedes the follower's, votes the election, and that the truncation.
         assert!(at("n1: appends index 1 of term 1") < at("n2: appends index 1 of term 1"));
-        assert!(at("n2: appends index 1 of term 1") < at("n2: has its log durable"));
+        assert!(at("n2: appends index 1 of term 1") < at("n2: persists its log"));
         assert!(at("n2: grants its vote to n3") < at("n3: leads the term, granted by n2 and n3"));
         assert!(at("n3: grants its vote to n3") < at("n2: grants its vote to n3"));
-        assert!(at("n3: leads the term") < at("n2: removes its log from index 1 on"));
+        assert!(at("n3: leads the term") < at("n2: truncates its log from index 1 on"));
     }
 
     #[test]
-    fn much_of_a_node_is_cut_in_the_middle() {
+    fn only_the_first_and_last_events_of_a_node_are_kept() {
         let mut nodes = Nodes::new(3);
         nodes.start_all().leader(1, 1).leader(2, 1);
         nodes.vote(3, 1, 1, true);
@@ -446,17 +449,17 @@ mod tests {
             nodes.step(3, 1, "candidate");
         }
         nodes.vote(3, 1, 2, true);
-        let told = story(&nodes, Invariant::ElectionSafety, false);
-        assert_eq!(told.iter().filter(|line| line.starts_with("n3")).count(), 2 * KEPT_MAX);
-        assert!(told.iter().any(|line| line.starts_with("n3: grants its vote to n2")));
-        assert!(told.iter().any(|line| line.starts_with("n2: leads the term")));
+        let lines = story(&nodes, Invariant::ElectionSafety, false);
+        assert_eq!(lines.iter().filter(|line| line.starts_with("n3")).count(), 2 * KEPT_MAX);
+        assert!(lines.iter().any(|line| line.starts_with("n3: grants its vote to n2")));
+        assert!(lines.iter().any(|line| line.starts_with("n2: leads the term")));
     }
 
     #[test]
-    fn traces_that_go_round_in_a_circle_still_end() {
+    fn a_causal_cycle_terminates() {
         let mut nodes = Nodes::new(2);
         nodes.start_all().payload(4);
-        // Each has its entry from the other.
+        // Each node claims to have received its entry from the other.
         nodes.append(1, 1, &[1]).append(2, 1, &[1]).apply(1, 1, 4).apply(2, 1, 5);
         for node in 0..2 {
             for item in &mut nodes.nodes[node].items {

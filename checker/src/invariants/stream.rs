@@ -1,4 +1,4 @@
-//! The streams of the nodes: which item may follow which, and what is missing between them.
+//! Validates the sequence numbers and incarnations of each node's trace, and reports gaps.
 
 use protocol::NodeId;
 use protocol::trace::{Head, TRACE_FORMAT, TraceEvent, TraceKind};
@@ -7,16 +7,16 @@ use super::gaps::Gaps;
 use super::place::{Names, NodeIndex};
 use super::{NODES_MAX, TraceItem};
 
-/// What became of an item.
+/// The result of validating an item.
 #[derive(Default)]
 pub(super) struct Accepted {
-    /// The node it is about, unless there are too many.
+    /// The item's node; `None` if there are too many nodes.
     pub node: Option<NodeIndex>,
-    /// What was known of this node's state up to here no longer holds.
-    pub is_break: bool,
-    /// The event, if it stands where it can be trusted.
+    /// The item is or follows a gap, which invalidates the node's reconstructed state.
+    pub invalidates: bool,
+    /// The event, unless it is out of sequence or has an unknown format.
     pub event: Option<TraceEvent>,
-    /// Nothing more will come of this node.
+    /// The node's trace has ended.
     pub is_end: bool,
 }
 
@@ -32,16 +32,14 @@ pub(super) struct Streams {
 
 #[derive(Debug, Default)]
 struct NodeStream {
-    /// A trace of it is expected, or came.
+    /// The node was declared, or has produced an item.
     is_expected: bool,
-    /// The incarnation that the last item was about.
+    /// The incarnation of the last item.
     incarnation: Option<u32>,
     next_seq: u64,
-    /// What comes next follows a gap that was named.
-    is_broken: bool,
-    /// Something came.
+    /// A gap was just reported, so a jump in `seq` is not reported again.
+    follows_gap: bool,
     has_items: bool,
-    /// Something of it is missing.
     has_gap: bool,
     is_partial: bool,
 }
@@ -65,8 +63,8 @@ impl Streams {
         &mut self.nodes[index]
     }
 
-    /// Whether everything that the node did is in its trace.
-    pub fn is_whole(&self, node: NodeIndex) -> bool {
+    /// Whether the node has a trace without gaps.
+    pub fn is_complete(&self, node: NodeIndex) -> bool {
         !self.are_prefixes
             && self.nodes.get(node).is_some_and(|stream| stream.has_items && !stream.has_gap)
     }
@@ -77,11 +75,11 @@ impl Streams {
     }
 
     /// An event of the node could not be read.
-    pub fn note_damage(&mut self, node: NodeIndex) {
+    pub fn note_unreadable(&mut self, node: NodeIndex) {
         self.stream(node).has_gap = true;
     }
 
-    /// The nodes of which a trace is expected, or came.
+    /// The nodes that were declared, or have produced an item.
     pub fn expected(&self) -> impl Iterator<Item = NodeIndex> {
         (0..).zip(&self.nodes).filter(|(_, stream)| stream.is_expected).map(|(index, _)| index)
     }
@@ -94,11 +92,11 @@ impl Streams {
             | TraceItem::End { node } => node,
         };
         let Some(index) = names.index(node) else {
-            gaps.add(format!("{node}: more than {NODES_MAX} nodes trace, this one is not judged"));
+            gaps.add(format!("{node}: not checked, because more than {NODES_MAX} nodes trace"));
             return Accepted::default();
         };
         let stream = self.stream(index);
-        let found_before = gaps.found();
+        let gaps_before = gaps.count();
         let mut accepted = Accepted { node: Some(index), ..Accepted::default() };
         if let TraceItem::End { .. } = item {
             accepted.is_end = true;
@@ -112,30 +110,30 @@ impl Streams {
                     stream.enter(&node, incarnation, gaps);
                 }
                 gaps.add(format!("{node}, incarnation {incarnation}: {what}"));
-                stream.is_broken = true;
-                accepted.is_break = true;
+                stream.follows_gap = true;
+                accepted.invalidates = true;
             }
             TraceItem::Silent { node, incarnation } => {
                 if stream.incarnation.is_none_or(|current| incarnation > current) {
                     stream.enter(&node, incarnation, gaps);
                 } else {
                     gaps.add(format!(
-                        "{node}, incarnation {incarnation}: said to be silent, but it traced"
+                        "{node}, incarnation {incarnation}: declared silent, but it has a trace"
                     ));
                 }
             }
             TraceItem::Event(event) => {
-                let is_trusted = stream.follow(&event, gaps);
-                accepted.is_break = gaps.found() > found_before;
+                let is_trusted = stream.validate(&event, gaps);
+                accepted.invalidates = gaps.count() > gaps_before;
                 accepted.event = is_trusted.then_some(event);
             }
             TraceItem::End { .. } => {}
         }
-        stream.has_gap |= gaps.found() > found_before;
+        stream.has_gap |= gaps.count() > gaps_before;
         accepted
     }
 
-    /// Names the nodes that said nothing.
+    /// Reports the expected nodes that have no trace.
     pub fn finish(&self, names: &Names, gaps: &mut Gaps) {
         for index in self.expected() {
             if !self.nodes[index].has_items && !self.are_partial {
@@ -149,7 +147,7 @@ impl Streams {
 }
 
 impl NodeStream {
-    /// Goes on to a later incarnation.
+    /// Advances to a later incarnation.
     fn enter(&mut self, node: &NodeId, incarnation: u32, gaps: &mut Gaps) {
         let expected = self.incarnation.map_or(0, |current| current.saturating_add(1));
         if incarnation > expected && !self.is_partial {
@@ -162,12 +160,12 @@ impl NodeStream {
         self.next_seq = 0;
     }
 
-    /// Whether the event can be trusted to stand where it does; adds what is missing before it.
-    fn follow(&mut self, event: &TraceEvent, gaps: &mut Gaps) -> bool {
+    /// Reports any gap before the event. Returns false if the event must be discarded.
+    fn validate(&mut self, event: &TraceEvent, gaps: &mut Gaps) -> bool {
         let Head { v, node, inc, seq, .. } = &event.head;
         let mut gap = |what: String| gaps.add(format!("{node}, incarnation {inc}: {what}"));
         if *v != TRACE_FORMAT {
-            gap(format!("event {seq} has trace format {v}, but {TRACE_FORMAT} is the one known"));
+            gap(format!("event {seq} has trace format {v}, but only {TRACE_FORMAT} is supported"));
             return false;
         }
         match self.incarnation {
@@ -182,16 +180,16 @@ impl NodeStream {
         }
         let mut gap = |what: String| gaps.add(format!("{node}, incarnation {inc}: {what}"));
         if *seq < self.next_seq {
-            gap(format!("event {seq} comes again, {} is the next", self.next_seq));
+            gap(format!("event {seq} is repeated; {} was expected", self.next_seq));
             return false;
         }
         let is_start = matches!(event.kind, TraceKind::Start(_));
-        if *seq > self.next_seq && !self.is_broken {
+        if *seq > self.next_seq && !self.follows_gap {
             gap(format!("events {} to {} are missing", self.next_seq, seq - 1));
         } else if *seq == 0 && !is_start && !self.is_partial {
             gap("its first event is not `start`".to_string());
         }
-        self.is_broken = false;
+        self.follows_gap = false;
         self.next_seq = seq.saturating_add(1);
         if is_start && *seq > 0 {
             gap(format!("event {seq} is a `start` in the middle"));

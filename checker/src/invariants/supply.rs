@@ -1,4 +1,4 @@
-//! Which events the source of the traces supplies, and what they prove.
+//! The events that a trace source supplies, and its guarantees about them.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,8 @@ impl Supply {
         !self.has("start")
     }
 
-    /// Whether this event is judged. An early `hard` or `synced` states nothing.
+    /// Whether this event is judged. A `hard` or `synced` that may precede its fsync proves
+    /// nothing.
     pub fn has(&self, event: &str) -> bool {
         self.events.as_ref().is_none_or(|events| events.contains(event))
             && !(self.is_early(event) && matches!(event, "hard" | "synced"))

@@ -1,11 +1,12 @@
-//! Timing: broadcast time far below election timeout, far below the time between failures.
+//! Raft's timing requirement: broadcastTime ≪ electionTimeout ≪ MTBF.
 //!
-//! Source: "In Search of an Understandable Consensus Algorithm" (extended version, 2014),
-//! section 5.6. It is no safety property: a cluster that misses it makes no progress, which is for
-//! `liveness`. So it is measured and reported, and never a violation.
+//! Source: section 5.6 of the Raft paper. This is not a safety property, so it is only measured. A
+//! cluster that misses it makes no progress, which `liveness` detects.
 //!
-//! Each duration is a difference of two times of one incarnation of one node, so clocks of
-//! different nodes are not compared; one that runs backwards gives no measurement.
+//! Each duration is measured within one incarnation, so clocks of different nodes are never
+//! compared. Negative durations are discarded.
+//!
+//! Cost: amortised O(1) per event, and a bounded queue per node.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,10 +14,10 @@ use std::time::Duration;
 use protocol::NodeId;
 use protocol::trace::{TraceEvent, TraceKind};
 
-/// Most appended entries whose commit is waited for.
+/// Maximum number of uncommitted batches that are timed per node.
 const WAITING_MAX: usize = 1 << 16;
 
-/// Measures while events come in, in order for each node.
+/// Measures [`Timing`] from a stream of events. Each node's events must be in order.
 #[derive(Debug, Default)]
 pub struct TimingMeter {
     nodes: BTreeMap<NodeId, Node>,
@@ -31,23 +32,23 @@ struct Node {
     /// The term that it leads, and since when.
     leads: Option<(u64, i64)>,
     last_ns: i64,
-    /// The last index of what it appended as a leader, and when.
+    /// The last index and the time of each uncommitted batch that it appended as leader.
     appended: VecDeque<(u64, i64)>,
 }
 
-/// What was measured.
+/// Broadcast times and leadership durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// How many batches of entries were followed from `append` to `commit` on their leader: the
-    /// time to bring them to stable storage on a quorum and to hear of it.
+    /// The number of measured broadcasts. Each lasts from a leader's `append` to its `commit`, and
+    /// so includes a quorum's fsyncs.
     pub broadcasts: u64,
     /// Their median, rounded up to a power of two of microseconds.
     pub broadcast_p50: Duration,
-    /// The time that 99 of 100 stayed below, rounded likewise.
+    /// Their 99th percentile, rounded likewise.
     pub broadcast_p99: Duration,
-    /// How many leaderships there were.
+    /// The number of leaderships.
     pub leaderships: u64,
-    /// How long one lasted on average.
+    /// Their mean duration.
     pub leadership_mean: Duration,
 }
 
@@ -71,7 +72,7 @@ impl Histogram {
         self.0.iter().sum()
     }
 
-    fn below(&self, percent: u64) -> Duration {
+    fn percentile(&self, percent: u64) -> Duration {
         let wanted = self.count().saturating_mul(percent).div_ceil(100).max(1);
         let mut seen = 0;
         let at = self.0.iter().position(|count| {
@@ -83,7 +84,7 @@ impl Histogram {
 }
 
 impl TimingMeter {
-    /// Takes the next event of a node.
+    /// Adds a node's next event.
     pub fn push(&mut self, event: &TraceEvent) {
         let head = &event.head;
         let node = match self.nodes.get_mut(&head.node) {
@@ -126,7 +127,7 @@ impl TimingMeter {
         }
     }
 
-    /// What was measured; `None` without a leader.
+    /// The measurements; `None` if there was no leader.
     pub fn finish(mut self) -> Option<Timing> {
         for node in self.nodes.values() {
             if let Some((_, since)) = node.leads {
@@ -137,8 +138,8 @@ impl TimingMeter {
         let leadership_mean = self.led.checked_div(u32::try_from(self.leaderships).ok()?)?;
         Some(Timing {
             broadcasts: self.broadcasts.count(),
-            broadcast_p50: self.broadcasts.below(50),
-            broadcast_p99: self.broadcasts.below(99),
+            broadcast_p50: self.broadcasts.percentile(50),
+            broadcast_p99: self.broadcasts.percentile(99),
             leaderships: self.leaderships,
             leadership_mean,
         })
@@ -153,7 +154,7 @@ fn between(since: i64, until: i64) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::super::TraceItem;
-    use super::super::testing::{Nodes, in_turn};
+    use super::super::testing::{Nodes, concatenated};
     use super::*;
 
     /// n1 leads term 1 for 40 ms and restarts; n2 leads term 2 and has committed nothing.
@@ -166,7 +167,7 @@ mod tests {
 
     fn measure(t_ns: impl Fn(usize) -> i64) -> Option<Timing> {
         let mut meter = TimingMeter::default();
-        for (at, item) in in_turn(&nodes()).into_iter().enumerate() {
+        for (at, item) in concatenated(&nodes()).into_iter().enumerate() {
             let TraceItem::Event(mut event) = item else { continue };
             event.head.t_ns = t_ns(at);
             meter.push(&event);
@@ -178,7 +179,7 @@ mod tests {
     fn a_batch_is_followed_from_its_append_to_its_commit() {
         let timing = measure(|at| at as i64 * 10_000_000).unwrap();
         assert_eq!((timing.broadcasts, timing.leaderships), (2, 2));
-        // 20 ms each, up to a power of two.
+        // 20 ms each, rounded up to a power of two.
         assert_eq!(timing.broadcast_p50, Duration::from_micros(32_768));
         assert_eq!(timing.broadcast_p99, Duration::from_micros(32_768));
         // 40 ms and 10 ms.
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_that_err_measure_nothing_and_break_nothing() {
+    fn backward_and_extreme_clocks_are_tolerated() {
         let timing = measure(|at| i64::MAX - (at as i64 * 5)).unwrap();
         assert_eq!((timing.broadcasts, timing.leadership_mean), (0, Duration::ZERO));
         assert!(measure(|at| if at % 2 == 0 { i64::MIN } else { i64::MAX }).is_some());

@@ -1,7 +1,7 @@
-//! Events that could not be read, though it is known which kind of event they are.
+//! Events of a known kind whose fields could not be parsed.
 //!
-//! A reader hands them on as [`TraceKind::Other`] with the kind's name and the problem (see
-//! [`TraceEvent::parse_head`]). Only the checks that look at events of the kind are unknown then.
+//! Readers pass them on as [`TraceKind::Other`], with the kind and the error (see
+//! [`TraceEvent::parse_head`]). Only the invariants that read this kind become unknown.
 
 use protocol::trace::{TraceEvent, TraceKind};
 
@@ -11,21 +11,20 @@ use super::place::{NodeIndex, Place};
 use super::state_machine_safety::StateMachineSafety;
 use super::{Invariant, Outcome, events_of};
 
-/// Most damaged events that are named.
+/// Maximum number of reported events, except that each kind is reported at least once.
 const NAMED_MAX: usize = 8;
 
-/// The kinds of events that are known. A node's log is not known after a damaged event that changes it;
-/// the invariants that read logs learn of that separately.
+/// The standard event kinds.
 const KINDS: [&str; 13] = [
     "start", "hard", "vote", "leader", "step", "append", "trunc", "synced", "commit", "apply",
     "snap", "cfg", "read",
 ];
 
 #[derive(Debug, Default)]
-pub(super) struct Damaged(Vec<(&'static str, String)>);
+pub(super) struct Unreadable(Vec<(&'static str, String)>);
 
-impl Damaged {
-    /// Whether the event is a damaged one; what it would have changed is not known any more.
+impl Unreadable {
+    /// Returns whether the event is unreadable, and if so invalidates the state that it may affect.
     pub fn push(
         &mut self,
         node: NodeIndex,
@@ -41,16 +40,16 @@ impl Damaged {
         match *kind {
             "start" | "append" | "trunc" | "synced" | "snap" | "cfg" => {
                 cluster.contradictions.add_fault(&fault);
-                cluster.break_off(node);
-                state_machine_safety.break_off(node);
+                cluster.invalidate(node);
+                state_machine_safety.invalidate(node);
             }
             "hard" => cluster.node(node).hard = None,
             "leader" | "step" => cluster.node(node).leading = None,
-            // Nothing that is measured against the commit index is judged until the next start.
+            // Suspends the checks against the commit index until the next `start`.
             "commit" => cluster.node(node).commit = u64::MAX,
             "apply" => {
                 cluster.node(node).applied = None;
-                state_machine_safety.break_off(node);
+                state_machine_safety.invalidate(node);
             }
             _ => {}
         }
@@ -60,8 +59,8 @@ impl Damaged {
         true
     }
 
-    /// What becomes of an outcome if the invariant looks at events that could not be read.
-    pub fn weaken(&self, invariant: Invariant, outcome: Outcome) -> Outcome {
+    /// Turns valid into unknown if the invariant reads a kind of event that was unreadable.
+    pub fn downgrade(&self, invariant: Invariant, outcome: Outcome) -> Outcome {
         let used = events_of(invariant);
         let faults = self.0.iter().filter(|(kind, _)| used.contains(kind)).map(|(_, fault)| fault);
         let mut faults: Vec<String> = faults.cloned().collect();
@@ -82,24 +81,24 @@ mod tests {
 
     use super::super::TraceItem;
     use super::super::correct_runs::{correct_run, judge_streams};
-    use super::super::testing::{Nodes, cases, in_turn, is_violation, judge, picks};
-    use super::super::trace_dialects::word_of;
+    use super::super::testing::{Nodes, cases, concatenated, is_violation, judge, picks};
+    use super::super::trace_dialects::kind_name;
     use super::*;
 
     fn damage(event: &mut TraceEvent) {
-        event.kind = TraceKind::Other(format!("{}: a text, not a number", word_of(&event.kind)));
+        event.kind = TraceKind::Other(format!("{}: a text, not a number", kind_name(&event.kind)));
     }
 
     #[test]
-    fn only_those_who_need_the_event_do_not_know() {
+    fn only_invariants_that_read_the_event_become_unknown() {
         let mut nodes = Nodes::new(1);
         nodes.start_all().hard(1, 1, Some(1)).vote(1, 1, 1, true).leader(1, 1).append(1, 1, &[1]);
         nodes.synced(1, 1).commit(1, 1, 1, &[(1, 1)]).apply_own(1, 1).read(1, "index", 1, &[1]);
         let with_damage = |ev: &str| {
-            let mut items = in_turn(&nodes);
+            let mut items = concatenated(&nodes);
             for item in &mut items {
                 let TraceItem::Event(event) = item else { panic!() };
-                if word_of(&event.kind) == ev {
+                if kind_name(&event.kind) == ev {
                     damage(event);
                 }
             }
@@ -126,7 +125,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(cases(200)))]
 
         #[test]
-        fn an_event_that_cannot_be_read_accuses_nobody(
+        fn an_unreadable_event_causes_no_violation(
             raft in correct_run(),
             picks in picks(),
             node in any::<prop::sample::Index>(),

@@ -1,4 +1,5 @@
-//! Messages against their sender's preceding fsyncs: `ack` in all traces, `vote` in partial ones.
+//! Checks messages against their sender's preceding fsyncs: `ack` in all traces, `vote` in partial
+//! ones.
 //!
 //! A message can wait in a queue while a later leader truncates the log. An `ack` is therefore
 //! compared with the highest durable index of the incarnation, unless a complete trace shows that
@@ -9,17 +10,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::NodeId;
 
 use crate::invariants::coverage::{Clause, Coverage};
-use crate::invariants::facts::Stated;
-use crate::invariants::finding::Earliest;
+use crate::invariants::finding::Violations;
 use crate::invariants::place::{NodeIndex, Place};
+use crate::invariants::rule::ObservedFact;
 
 #[derive(Debug, Default)]
 pub(super) struct Messages {
     nodes: BTreeMap<NodeIndex, Durable>,
-    pub found: Earliest,
+    pub violations: Violations,
 }
 
-/// What an incarnation has made durable.
+/// The durable state of an incarnation.
 #[derive(Debug, Default)]
 struct Durable {
     incarnation: u32,
@@ -38,7 +39,7 @@ impl Messages {
     }
 
     /// Events are missing, so anything may be durable.
-    pub fn break_off(&mut self, node: NodeIndex, incarnation: u32) {
+    pub fn invalidate(&mut self, node: NodeIndex, incarnation: u32) {
         let durable = self.durable(node, incarnation);
         (durable.idx, durable.term) = (u64::MAX, u64::MAX);
     }
@@ -48,8 +49,8 @@ impl Messages {
         durable.idx = durable.idx.max(idx);
     }
 
-    pub fn push(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        let Stated { place, term, fact, cluster } = stated;
+    pub fn push(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        let ObservedFact { place, term, fact, cluster } = observed;
         let in_order = |events: [&str; 2]| events.iter().all(|it| cluster.supply.has_in_order(it));
         match (fact.ev.as_str(), fact.op.as_deref()) {
             ("synced", _) | ("snap", Some("install")) => {
@@ -63,16 +64,16 @@ impl Messages {
                 }
                 durable.votes.extend(fact.vote.clone());
             }
-            ("ack", _) if in_order(["ack", "synced"]) => self.ack(stated, coverage),
+            ("ack", _) if in_order(["ack", "synced"]) => self.ack(observed, coverage),
             ("vote", _) if in_order(["vote", "hard"]) && !cluster.supply.is_early("vote") => {
-                self.vote(stated, coverage);
+                self.vote(observed, coverage);
             }
             _ => {}
         }
     }
 
-    fn ack(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        let Stated { place, term, fact, cluster } = stated;
+    fn ack(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        let ObservedFact { place, term, fact, cluster } = observed;
         let Some(idx) = fact.idx else { return };
         let mut durable = self.durable(place.node(), place.incarnation).idx;
         if !cluster.supply.is_partial() {
@@ -82,25 +83,25 @@ impl Messages {
         }
         coverage.add(Clause::AckDurable);
         if idx > durable {
-            self.found.offer(term, place, || {
-                stated.violation(format!(
+            self.violations.offer(term, place, || {
+                observed.violation(format!(
                     "{} acknowledges index {idx} in term {term}, though its log is durable only up \
                      to {durable}",
-                    stated.name()
+                    observed.name()
                 ))
             });
         }
     }
 
-    fn vote(&mut self, stated: Stated<'_>, coverage: &mut Coverage) {
-        let Stated { place, term, fact, .. } = stated;
+    fn vote(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
+        let ObservedFact { place, term, fact, .. } = observed;
         let Some(candidate) = fact.binding_vote() else { return };
         coverage.add(Clause::VoteDurable);
         let durable = self.durable(place.node(), place.incarnation);
         if durable.term < term || durable.term == term && !durable.votes.contains(candidate) {
             let hard = (durable.term, durable.votes.first());
-            let why = super::volatile_vote(stated.name(), term, candidate, hard);
-            self.found.offer(term, place, || stated.violation(why));
+            let why = super::volatile_vote(observed.name(), term, candidate, hard);
+            self.violations.offer(term, place, || observed.violation(why));
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Leader Completeness in partial traces: the end of a winner's log against earlier terms' commits.
+//! Leader Completeness in partial traces: compares the end of each new leader's log with the
+//! commits of earlier terms.
 //!
-//! A `leader` event states that end. An entry bounds it too: the leader that created index i had
-//! fewer than i entries when it won.
+//! A `leader` event reports that end. An entry also bounds it: the leader that created index i had
+//! fewer than i entries at its election.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +10,12 @@ use protocol::trace::Entry;
 
 use crate::invariants::cluster::Cluster;
 use crate::invariants::coverage::{Clause, Coverage};
-use crate::invariants::facts::{Commit, Stated};
-use crate::invariants::finding::{Earliest, Focus, Outcome, Witness};
+use crate::invariants::facts::Commit;
+use crate::invariants::finding::{Focus, Outcome, Violations, Witness};
 use crate::invariants::place::{NodeIndex, Place};
+use crate::invariants::rule::ObservedFact;
 
-/// The last index and the last term of a log, where known.
+/// The last index and the last term of a log, if known.
 type End = (Option<u64>, Option<u64>);
 
 #[derive(Debug, Default)]
@@ -25,7 +27,7 @@ pub(super) struct LogEnds {
 }
 
 impl LogEnds {
-    pub fn push(&mut self, Stated { place, term, fact, .. }: Stated<'_>) {
+    pub fn push(&mut self, ObservedFact { place, term, fact, .. }: ObservedFact<'_>) {
         if fact.ev == "leader" {
             let key = (place.node(), (fact.last, fact.last_term));
             self.leaders.entry(term).or_default().entry(key).or_insert(place);
@@ -36,7 +38,7 @@ impl LogEnds {
         }
     }
 
-    pub fn judge(&self, cluster: &Cluster, coverage: &mut Coverage) -> Earliest {
+    pub fn judge(&self, cluster: &Cluster, coverage: &mut Coverage) -> Violations {
         let Cluster { facts, names, .. } = cluster;
         let mut ends = self.leaders.values().flat_map(BTreeMap::keys);
         if facts.has_commits()
@@ -44,8 +46,8 @@ impl LogEnds {
         {
             coverage.add(Clause::LeaderHolds);
         }
-        let mut found = Earliest::default();
-        let mut accuse = |leader: Option<NodeIndex>, term, place, what: String, commit: Commit| {
+        let mut violations = Violations::default();
+        let mut report = |leader: Option<NodeIndex>, term, place, what: String, commit: Commit| {
             let leader = leader.map_or("the".to_owned(), |it| format!("{},", names.name(it)));
             let why = format!(
                 "the entry at index {} was committed by term {}, but {leader} leader of term {term}, \
@@ -54,7 +56,7 @@ impl LogEnds {
             );
             let events = vec![Witness::new(names, place, None, what), commit.witness(names)];
             let focus = Focus::idx(commit.idx).and_term(term);
-            found.offer(term, place, || Outcome::Violation { why, events, focus });
+            violations.offer(term, place, || Outcome::Violation { why, events, focus });
         };
         for (&term, leaders) in &self.leaders {
             let Some(committed) = facts.committed_before(term) else { continue };
@@ -64,7 +66,7 @@ impl LogEnds {
                 }
                 for commit in [committed.highest, committed.newest] {
                     if let Some(what) = lacks(end, commit) {
-                        accuse(Some(node), term, place, what, commit);
+                        report(Some(node), term, place, what, commit);
                     }
                 }
             }
@@ -77,10 +79,10 @@ impl LogEnds {
                 let leader = self.leaders.get(&term).and_then(|it| it.keys().next()).map(|it| it.0);
                 let holder = names.name(place.node());
                 let what = format!("{holder} holds an entry of term {term} at index {idx}");
-                accuse(leader, term, place, what, commit);
+                report(leader, term, place, what, commit);
             }
         }
-        found
+        violations
     }
 }
 

@@ -6,9 +6,9 @@ use protocol::trace::{ChainHash, Entry};
 
 use crate::invariants::cluster::Cluster;
 use crate::invariants::coverage::{Clause, Coverage};
-use crate::invariants::facts::Stated;
-use crate::invariants::finding::{Earliest, Focus, Outcome, Witness, list};
+use crate::invariants::finding::{Focus, Outcome, Violations, Witness, list};
 use crate::invariants::place::Place;
+use crate::invariants::rule::ObservedFact;
 
 /// Entries by index, term and hash.
 #[derive(Debug, Default)]
@@ -26,7 +26,11 @@ fn is_same_process(a: Place, b: Place) -> bool {
 }
 
 impl Sightings {
-    pub fn push(&mut self, Stated { place, fact, .. }: Stated<'_>, coverage: &mut Coverage) {
+    pub fn push(
+        &mut self,
+        ObservedFact { place, fact, .. }: ObservedFact<'_>,
+        coverage: &mut Coverage,
+    ) {
         for &Entry(idx, term, _, ch) in fact.ents.iter().filter(|it| it.3 != ChainHash::UNSAID) {
             coverage.add(Clause::SameEntry);
             let seen =
@@ -36,7 +40,7 @@ impl Sightings {
         }
     }
 
-    pub fn judge(&self, cluster: &Cluster, found: &mut Earliest) {
+    pub fn judge(&self, cluster: &Cluster, violations: &mut Violations) {
         // A sole voter that loses its term in a crash leads it again, with other entries.
         let is_early = cluster.supply.is_early("append");
         let is_lasting = |it: &Sighting| {
@@ -50,7 +54,8 @@ impl Sightings {
                         || is_same_process(other.place, seen.place) =>
                 {
                     let holders = [(other.place, other_ch), (seen.place, ch)];
-                    return found.offer(idx, seen.place, || violation(idx, term, holders, cluster));
+                    return violations
+                        .offer(idx, seen.place, || violation(idx, term, holders, cluster));
                 }
                 Some((.., other)) if is_lasting(other) => {}
                 _ => previous = Some(((idx, term), ch, seen)),

@@ -1,5 +1,5 @@
-//! State Machine Safety in partial traces: the committed entries form one log. Each index has one term
-//! and one hash, and terms do not decrease along the indexes.
+//! State Machine Safety in partial traces: the committed entries form one log. Each index has one
+//! term and one hash, and terms do not decrease along the indexes.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,20 @@ use protocol::trace::ChainHash;
 
 use crate::invariants::cluster::Cluster;
 use crate::invariants::coverage::{Clause, Coverage};
-use crate::invariants::facts::{Commit, Stated};
+use crate::invariants::facts::Commit;
 use crate::invariants::finding::{Focus, Outcome};
+use crate::invariants::rule::ObservedFact;
 
 /// By index, entry term and hash.
 #[derive(Debug, Default)]
 pub(super) struct Commits(BTreeMap<(u64, Option<u64>, Option<ChainHash>), Commit>);
 
 impl Commits {
-    pub fn push(&mut self, Stated { place, term, fact, .. }: Stated<'_>, coverage: &mut Coverage) {
+    pub fn push(
+        &mut self,
+        ObservedFact { place, term, fact, .. }: ObservedFact<'_>,
+        coverage: &mut Coverage,
+    ) {
         let ("commit" | "apply", Some(idx @ 1..)) = (fact.ev.as_str(), fact.idx) else { return };
         let (entry_term, ch) = (fact.entry_term, fact.ch.filter(|ch| *ch != ChainHash::UNSAID));
         if entry_term.is_some() || ch.is_some() {

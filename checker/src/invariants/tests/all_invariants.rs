@@ -1,5 +1,5 @@
-//! What holds of all invariants: no order between nodes matters, false traces are no violation by accident,
-//! and small clusters are judged as a plain reading of the definitions judges them.
+//! Properties of all invariants: the interleaving of nodes is irrelevant, damaged traces cause no
+//! violation, and results on small clusters agree with naive implementations of the definitions.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -8,11 +8,11 @@ use proptest::prelude::*;
 use protocol::trace::{Append, Cfg, ChainHash, Entry, Leader, Start, Synced, TraceKind, Trunc};
 
 use super::testing::{
-    Nodes, broken, cases, in_turn, is_violation, judge, name, number, picks, woven,
+    Nodes, cases, concatenated, count_not_ok, interleaved, is_violation, judge, name, number, picks,
 };
 use super::{Invariant, Invariants, Outcome, TraceItem};
 
-/// A step of a random cluster: which node, what, and two numbers for it.
+/// A step of a random cluster: the node, the action, and two parameters.
 type Step = (usize, u8, u64, u64);
 
 const COUNT: usize = 3;
@@ -29,11 +29,11 @@ fn cluster(steps: &[Step]) -> Nodes {
     let mut nodes = Nodes::new(COUNT);
     nodes.start_all();
     let mut applied = [0; COUNT];
-    for &(node, what, a, b) in steps {
+    for &(node, action, a, b) in steps {
         let state = &nodes.nodes[node - 1];
         let (term, last, log_term) =
             (state.term, state.last(), state.log.last().map_or(0, |entry| entry.0));
-        match what {
+        match action {
             0..=3 => {
                 let term = term.max(log_term).max(1);
                 nodes.append(node, term, &vec![term; usize::try_from(a).unwrap()]);
@@ -66,7 +66,7 @@ fn cluster(steps: &[Step]) -> Nodes {
     nodes
 }
 
-/// Leader Completeness by the letter: every log as a list, every leader's log kept.
+/// A naive Leader Completeness check, which copies every leader's whole log.
 fn lacks_a_committed_entry(nodes: &Nodes) -> bool {
     type Log = Vec<(u64, ChainHash)>;
     let mut durable: BTreeMap<(u64, u64, ChainHash), u32> = BTreeMap::new();
@@ -107,7 +107,7 @@ fn lacks_a_committed_entry(nodes: &Nodes) -> bool {
     })
 }
 
-/// State Machine Safety by the letter; order is always kept here.
+/// A naive State Machine Safety check. The generated clusters always apply in order.
 fn applies_two_entries(nodes: &Nodes) -> bool {
     let mut applied = BTreeMap::new();
     nodes.nodes.iter().flat_map(|node| &node.items).any(|item| {
@@ -119,7 +119,7 @@ fn applies_two_entries(nodes: &Nodes) -> bool {
     })
 }
 
-/// Unknown, or not promised.
+/// Whether the outcome is unknown, or skipped for lack of a promise.
 fn is_open(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Unknown { .. } => true,
@@ -132,9 +132,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(200)))]
 
     #[test]
-    fn small_clusters_are_judged_by_the_letter(steps in steps()) {
+    fn small_clusters_agree_with_the_naive_checks(steps in steps()) {
         let nodes = cluster(&steps);
-        let outcomes = judge(in_turn(&nodes), COUNT);
+        let outcomes = judge(concatenated(&nodes), COUNT);
         prop_assert_eq!(is_violation(&outcomes[LEADER_COMPLETENESS]), lacks_a_committed_entry(&nodes));
         prop_assert_eq!(is_violation(&outcomes[STATE_MACHINE_SAFETY]), applies_two_entries(&nodes));
     }
@@ -154,27 +154,27 @@ proptest! {
             judge(items, COUNT).iter().map(discriminant).collect::<Vec<_>>()
         };
         let streams: Vec<_> = nodes.nodes.iter().map(|node| node.items.clone()).collect();
-        prop_assert_eq!(kinds(in_turn(&nodes)), kinds(woven(&streams, &picks)));
+        prop_assert_eq!(kinds(concatenated(&nodes)), kinds(interleaved(&streams, &picks)));
     }
 
     #[test]
-    fn a_missing_event_never_makes_a_violation_nor_a_valid(
+    fn a_missing_event_rules_out_valid_and_adds_no_violation(
         steps in steps(),
         node in 1..=COUNT,
         at in any::<prop::sample::Index>(),
     ) {
         let mut nodes = cluster(&steps);
-        let whole = judge(in_turn(&nodes), COUNT);
+        let whole = judge(concatenated(&nodes), COUNT);
         let items = &mut nodes.nodes[node - 1].items;
         let at = at.index(items.len());
         let incarnation = |item: Option<&TraceItem>| match item {
             Some(TraceItem::Event(event)) => Some(event.head.inc),
             _ => None,
         };
-        // Without the last event of an incarnation its trace is whole: that event did not happen.
+        // Removing an incarnation's last event leaves no detectable gap.
         prop_assume!(incarnation(items.get(at)) == incarnation(items.get(at + 1)));
         items.remove(at);
-        let cut = judge(in_turn(&nodes), COUNT);
+        let cut = judge(concatenated(&nodes), COUNT);
         for (whole, cut) in whole.iter().zip(&cut) {
             prop_assert!(*cut != Outcome::Valid);
             prop_assert!(!is_violation(cut) || is_violation(whole), "{:?} {:?}", whole, cut);
@@ -182,16 +182,16 @@ proptest! {
     }
 
     #[test]
-    fn absurd_numbers_neither_panic_nor_fill_the_memory(
+    fn extreme_numbers_neither_panic_nor_exhaust_memory(
         events in prop::collection::vec(
             (1..=2usize, 0..9u8, prop::array::uniform4(number())), 0..40),
     ) {
         let mut nodes = Nodes::new(2);
         nodes.start_all();
-        for (node, what, [a, b, c, d]) in events {
+        for (node, action, [a, b, c, d]) in events {
             let ents = vec![Entry(a, b, "cmd".into(), ChainHash(c)),
                 Entry(a.wrapping_add(1), d, "cmd".into(), ChainHash(d))];
-            let kind: TraceKind = match what {
+            let kind: TraceKind = match action {
                 0 => Start { vote: None, first: a, last: b, last_term: c, commit: d, applied: d,
                     snap_idx: c, snap_term: b, tail: if d % 2 == 0 { ents } else { Vec::new() },
                     cfg: vec![name(1)] }.into(),
@@ -212,7 +212,7 @@ proptest! {
                 nodes.restart(node);
             }
         }
-        judge(in_turn(&nodes), 2);
+        judge(concatenated(&nodes), 2);
     }
 }
 
@@ -221,9 +221,9 @@ fn streams_that_repeat_or_go_back_are_gaps() {
     let gapless = || {
         let mut nodes = Nodes::new(1);
         nodes.start_all().append(1, 1, &[1]).synced(1, 1).leader(1, 1).apply(1, 1, 4).restart(1);
-        in_turn(&nodes)
+        concatenated(&nodes)
     };
-    assert_eq!(broken(judge(gapless(), 1)), 0);
+    assert_eq!(count_not_ok(judge(gapless(), 1)), 0);
     let damages: [fn(&mut Vec<TraceItem>); 6] = [
         |items| items.insert(2, items[1].clone()),
         |items| items.swap(1, 2),
@@ -245,15 +245,15 @@ fn streams_that_repeat_or_go_back_are_gaps() {
 }
 
 #[test]
-fn a_silent_incarnation_is_no_gap_and_a_missing_one_is() {
+fn a_missing_incarnation_is_a_gap_unless_it_is_silent() {
     let mut nodes = Nodes::new(1);
     nodes.start_all().append(1, 1, &[1]).synced(1, 1).leader(1, 1).apply(1, 1, 4).restart(1);
-    let mut items = in_turn(&nodes);
+    let mut items = concatenated(&nodes);
     let TraceItem::Event(last) = items.last_mut().unwrap() else { panic!() };
     last.head.inc = 2;
     assert!(judge(items.clone(), 1).iter().all(is_open));
     items.insert(items.len() - 1, TraceItem::Silent { node: name(1), incarnation: 1 });
-    assert_eq!(broken(judge(items, 1)), 0);
+    assert_eq!(count_not_ok(judge(items, 1)), 0);
 }
 
 #[test]

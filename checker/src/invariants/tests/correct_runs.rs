@@ -1,15 +1,15 @@
-//! What the invariants say of correct runs: nothing, whatever of their traces is missing or damaged.
+//! Correct runs cause no violation, even if their traces are damaged.
 
 use proptest::prelude::*;
 use protocol::trace::{ChainHash, TraceKind};
 
 use super::generate::{Raft, Step};
-use super::testing::{broken, cases, is_violation, name, number, picks, woven};
+use super::testing::{cases, count_not_ok, interleaved, is_violation, name, number, picks};
 use super::{Invariant, Invariants, Outcome, TraceItem};
 
 const LEADER_COMPLETENESS: usize = Invariant::LeaderCompleteness as usize;
 
-/// A correct run of a small cluster: how many nodes, how many of them vote, what happens.
+/// A correct run with a random number of nodes and voters, and random steps.
 pub(in crate::invariants) fn correct_run() -> impl Strategy<Value = Raft> {
     let step = (0..16u8, 0..5usize, 0..64u64, 0..64u64);
     (1..=5usize, 0..5usize, prop::collection::vec(step, 0..250)).prop_map(|(count, less, steps)| {
@@ -22,7 +22,7 @@ pub(in crate::invariants) fn correct_run() -> impl Strategy<Value = Raft> {
     })
 }
 
-/// All invariants, with little memory.
+/// Checks all invariants with the given interleaving and memory cap.
 pub(in crate::invariants) fn judge_streams(
     streams: &[Vec<TraceItem>],
     picks: &[prop::sample::Index],
@@ -31,7 +31,7 @@ pub(in crate::invariants) fn judge_streams(
     let mut invariants = Invariants::expecting((1..=streams.len()).map(name))
         .promising_exactly_once(true)
         .remembering(entries_max);
-    for item in woven(streams, picks) {
+    for item in interleaved(streams, picks) {
         invariants.push(item);
     }
     invariants.finish().into_iter().map(|finding| finding.outcome).collect()
@@ -41,20 +41,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(150)))]
 
     #[test]
-    fn a_correct_cluster_is_never_accused_nor_left_open(raft in correct_run(), picks in picks()) {
+    fn a_correct_cluster_is_valid(raft in correct_run(), picks in picks()) {
         for (invariant, outcome) in
             Invariant::ALL.into_iter().zip(judge_streams(&raft.items(), &picks, u64::MAX))
         {
-            let is_fine = matches!(outcome, Outcome::Valid | Outcome::Skipped { .. });
-            // A single voter needs no other vote, and nothing may have been committed.
+            let is_ok = matches!(outcome, Outcome::Valid | Outcome::Skipped { .. });
+            // A short run may lack some kinds of events, such as votes or applies.
             let is_quiet = matches!(&outcome, Outcome::Unknown { gaps }
                 if gaps.iter().all(|gap| gap.starts_with("no ")));
-            prop_assert!(is_fine || is_quiet, "{invariant:?}: {outcome:?}");
+            prop_assert!(is_ok || is_quiet, "{invariant:?}: {outcome:?}");
         }
     }
 
     #[test]
-    fn a_correct_cluster_with_a_damaged_trace_is_not_accused(
+    fn a_damaged_trace_causes_no_violation(
         raft in correct_run(),
         picks in picks(),
         damage in (any::<prop::sample::Index>(), any::<prop::sample::Index>(), 0..3u8),
@@ -63,8 +63,8 @@ proptest! {
         let (node, at, how) = damage;
         let node = node.index(streams.len());
         let at = at.index(streams[node].len());
-        // Without the last event of an incarnation its trace is whole: what is cut off at the end
-        // did happen here, and others show it, so that the node lies.
+        // Removing the end of an incarnation leaves no detectable gap. Other traces then show
+        // effects of the removed events, which may look like a violation.
         let incarnation = |item: Option<&TraceItem>| match item {
             Some(TraceItem::Event(event)) => Some(event.head.inc),
             _ => None,
@@ -85,12 +85,12 @@ proptest! {
     }
 
     #[test]
-    fn a_correct_cluster_whose_traces_end_anywhere_is_not_accused(
+    fn traces_that_end_with_a_gap_cause_no_violation(
         raft in correct_run(),
         picks in picks(),
         ends in prop::collection::vec(any::<prop::sample::Index>(), 5),
     ) {
-        // What a full disk leaves: each trace ends at another moment, and a gap says so.
+        // As on a full disk, each trace ends at a different moment, followed by a gap.
         let mut streams = raft.items();
         for (node, (items, end)) in (1..).zip(streams.iter_mut().zip(ends)) {
             items.truncate(end.index(items.len() + 1));
@@ -109,23 +109,23 @@ proptest! {
     }
 
     #[test]
-    fn numbers_that_lie_do_not_panic(
+    fn corrupt_numbers_do_not_panic(
         raft in correct_run(),
         picks in picks(),
-        lies in prop::collection::vec((any::<prop::sample::Index>(), 0..6u8, number()), 1..20),
+        corruptions in prop::collection::vec((any::<prop::sample::Index>(), 0..6u8, number()), 1..20),
     ) {
         let mut streams = raft.items();
-        for (at, what, number) in lies {
+        for (at, what, number) in corruptions {
             let node = at.index(streams.len());
             let at = at.index(streams[node].len());
             let TraceItem::Event(event) = &mut streams[node][at] else { continue };
-            lie(event, what, number);
+            corrupt(event, what, number);
         }
         judge_streams(&streams, &picks, 2048);
     }
 }
 
-fn lie(event: &mut protocol::trace::TraceEvent, what: u8, number: u64) {
+fn corrupt(event: &mut protocol::trace::TraceEvent, what: u8, number: u64) {
     if what == 0 {
         event.head.term = number;
         return;
@@ -178,8 +178,8 @@ fn lie(event: &mut protocol::trace::TraceEvent, what: u8, number: u64) {
     }
 }
 
-/// Pushes what a healthy cluster traces, as it comes. Every `snapshot_every` rounds all nodes take
-/// a snapshot. Gives the most entries that were remembered.
+/// Streams the traces of a healthy cluster whose nodes take a snapshot every `snapshot_every`
+/// rounds. Also returns the peak capacity of the entry table.
 fn long_run(rounds: u64, snapshot_every: u64, invariants: &mut Invariants) -> (Raft, u64) {
     let mut raft = Raft::new(3, 3);
     raft.step((0, 0, 7, 0));
@@ -188,7 +188,7 @@ fn long_run(rounds: u64, snapshot_every: u64, invariants: &mut Invariants) -> (R
     for round in 1..=rounds {
         raft.step((15, 0, 0, 0));
         for node in 1..3 {
-            // They learn what is committed, and apply it.
+            // The followers learn the commit index, and apply the entries.
             raft.step((1, 0, node as u64, 0));
             raft.step((10, node, 9, 0));
         }
@@ -211,11 +211,11 @@ fn memory_is_bounded_by_the_live_log() {
     let (_, remembered) = long_run(3000, 100, &mut invariants);
     assert!(remembered < 2048, "{remembered}");
     let outcomes = invariants.finish().into_iter().map(|finding| finding.outcome).collect();
-    assert_eq!(broken(outcomes), 0);
+    assert_eq!(count_not_ok(outcomes), 0);
 }
 
 #[test]
-fn what_the_cap_gives_up_makes_unknown_only_who_needs_it() {
+fn eviction_makes_unknown_only_the_checks_that_need_the_entries() {
     let judge_long = |restarts: bool| {
         let mut invariants = Invariants::expecting((1..=3).map(name)).remembering(1024);
         let (mut raft, remembered) = long_run(2000, u64::MAX, &mut invariants);
@@ -227,7 +227,7 @@ fn what_the_cap_gives_up_makes_unknown_only_who_needs_it() {
         }
         invariants.finish().into_iter().map(|finding| finding.outcome).collect::<Vec<_>>()
     };
-    assert_eq!(broken(judge_long(false)), 0);
+    assert_eq!(count_not_ok(judge_long(false)), 0);
     let outcomes = judge_long(true);
     assert!(!outcomes.iter().any(is_violation), "{outcomes:?}");
     assert!(matches!(outcomes[LEADER_COMPLETENESS], Outcome::Unknown { .. }), "{outcomes:?}");

@@ -1,9 +1,8 @@
-//! A small abstract Raft that obeys every rule, and traces what it does, for tests.
+//! A small abstract Raft that generates correct traces.
 //!
-//! Steps stand for whole exchanges of messages: an election, a leader bringing a follower up to
-//! date, a crash. Any list of steps gives a correct run, with elections, conflicts, snapshots,
-//! changes of the configuration (by single servers and joint), restarts, and writes that a crash
-//! loses.
+//! Each step is a whole exchange of messages, such as an election or a follower's catch-up. Any
+//! sequence of steps is a correct run. Runs include log conflicts, snapshots, single-server and
+//! joint configuration changes, restarts, and unsynced writes that a crash loses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +15,7 @@ use protocol::trace::{
 use super::TraceItem;
 use super::testing::{chain, name};
 
-/// A step: what, which node, and two numbers for it.
+/// A step: the action, the node, and two parameters.
 pub(in crate::invariants) type Step = (u8, usize, u64, u64);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -55,7 +54,7 @@ struct Node {
     vote: Option<usize>,
     base: Base,
     log: Vec<LogEntry>,
-    /// Up to which index the log is durable.
+    /// The end of the durable prefix.
     durable: u64,
     commit: u64,
     applied: u64,
@@ -72,12 +71,12 @@ pub(in crate::invariants) struct Raft {
     states: BTreeMap<u64, ChainHash>,
     /// A seeded bug: voters do not compare logs.
     votes_for_any_log: bool,
-    /// A term has a leader for each node; they are ordered by node. Each has a number of its own,
-    /// which stands where a term does.
+    /// Allows several leaders per term, ordered by node. Each (term, node) pair is encoded as a
+    /// distinct term number.
     orders_leaders_by_node: bool,
 }
 
-/// How many numbers a term has, if it may have several leaders.
+/// The range of encoded term numbers per plain term.
 pub(in crate::invariants) const LEADERS_PER_TERM: u64 = 1000;
 
 fn voters_of(count: usize) -> Voters {
@@ -148,7 +147,7 @@ impl Node {
         Entry(idx, entry.term, kind.into(), entry.ch)
     }
 
-    fn tell_voters(&mut self, node: usize) {
+    fn trace_cfg(&mut self, node: usize) {
         let (idx, (voters, old)) = self.voters();
         let names = |set: Voters| set.into_iter().map(|node| name(node + 1)).collect();
         let (voters, voters_old) = (names(voters), names(old));
@@ -162,7 +161,7 @@ impl Node {
         let ents = (from..=self.last()).map(|idx| self.entry(idx)).collect();
         self.trace(node, Append { src: name(src + 1), ents });
         if has_change {
-            self.tell_voters(node);
+            self.trace_cfg(node);
         }
     }
 
@@ -231,7 +230,7 @@ impl Raft {
         self.votes_for_any_log = true;
     }
 
-    /// A candidate begins the next term as the leader that its own number stands for.
+    /// Makes candidates encode their node number in their next term.
     pub fn order_leaders_by_node(&mut self) {
         self.orders_leaders_by_node = true;
     }
@@ -245,9 +244,9 @@ impl Raft {
         &self.nodes[node].items
     }
 
-    pub fn step(&mut self, (what, node, a, b): Step) {
+    pub fn step(&mut self, (action, node, a, b): Step) {
         let node = node % self.nodes.len();
-        match what % 16 {
+        match action % 16 {
             0 => self.elect(node, a),
             1..=4 => self.replicate(node, a, b),
             5 | 6 => self.propose(node),
@@ -259,7 +258,7 @@ impl Raft {
             13 => self.restart(node, a, b),
             14 => self.read(node, a),
             _ => {
-                // A whole round: what a healthy cluster does most of the time.
+                // A full round of a healthy cluster.
                 self.propose(node);
                 for to in 0..self.nodes.len() {
                     self.replicate(node, to as u64, 0);
@@ -290,7 +289,7 @@ impl Raft {
         };
         node.trace(at, start);
         if changed_at > 0 {
-            node.tell_voters(at);
+            node.trace_cfg(at);
         }
     }
 
@@ -372,7 +371,7 @@ impl Raft {
 
     fn replicate(&mut self, at: usize, to: u64, how: u64) {
         let to = usize::try_from(to).unwrap() % self.nodes.len();
-        // Its trace is long, and not asked for.
+        // Avoids cloning the leader's long trace.
         let items = std::mem::take(&mut self.nodes[at].items);
         let leader = self.nodes[at].clone();
         self.nodes[at].items = items;
@@ -381,7 +380,7 @@ impl Raft {
             return;
         }
         follower.enter(to, leader.term);
-        // Where the logs agree last.
+        // Find the last index at which the logs agree.
         let mut shared = follower.last().min(leader.last());
         while shared > follower.base.idx
             && shared > leader.base.idx
@@ -389,7 +388,7 @@ impl Raft {
         {
             shared -= 1;
         }
-        // What the leader has compacted away may be what they do not agree on.
+        // The logs may diverge within the leader's snapshot.
         if shared < leader.base.idx || follower.term_at(shared) != leader.term_at(shared) {
             self.install(&leader, to);
             return;
@@ -405,7 +404,7 @@ impl Raft {
             follower.durable = follower.durable.min(shared);
             follower.trace(to, Trunc { from_idx: next, reason: String::new() });
             if follower.base.changed_at > 0 || follower.voters().0 > 0 {
-                follower.tell_voters(to);
+                follower.trace_cfg(to);
             }
         }
         let count = if how % 4 == 1 { 1 } else { u64::MAX };
@@ -448,7 +447,7 @@ impl Raft {
         follower.trace(to, snap("install", &base, sm_hash, voters));
         follower.base = base;
         if follower.voters().0 > 0 {
-            follower.tell_voters(to);
+            follower.trace_cfg(to);
         }
     }
 
@@ -488,7 +487,7 @@ impl Raft {
 
     fn snapshot(&mut self, at: usize, keep: u64) {
         let node = &mut self.nodes[at];
-        // Some of the log before the snapshot's end may stay; here it is all or nothing.
+        // Compaction removes every entry that the snapshot covers.
         if node.applied <= node.base.idx || keep % 4 == 3 {
             return;
         }
@@ -536,13 +535,14 @@ impl Raft {
 
     fn restart(&mut self, at: usize, a: u64, b: u64) {
         let node = &mut self.nodes[at];
-        // What was not synced may or may not be there.
+        // A crash loses any suffix of the unsynced entries.
         let unsynced = node.last() - node.durable;
         let lost = if unsynced == 0 { 0 } else { a % (unsynced + 1) };
         let keep = usize::try_from(node.last() - lost - node.base.idx).unwrap();
         node.log.truncate(keep);
         node.durable = node.last();
-        // Nothing depends on what a follower traced last of all, if that is one of these.
+        // A crash may also lose a follower's last `apply` or `commit` event, on which nothing
+        // depends.
         let is_idle = |item: &TraceItem| {
             matches!(
                 item,

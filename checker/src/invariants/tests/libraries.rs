@@ -1,10 +1,10 @@
-//! Traces as the Raft libraries of etcd, TiKV, HashiCorp and openraft write them: correct runs are
-//! valid, and a real violation in the same run is still found.
+//! Traces in the style of the Raft libraries of etcd, TiKV, HashiCorp and openraft. Correct runs
+//! are valid, and a violation injected into the same run is still found.
 //!
-//! The files in `libraries/` hold a trace each: a line `n1:` begins a node, the others are its
-//! events: the term, the event's name, its fields.
+//! Each file in `libraries/` holds one run. A line `n1:` begins a node's trace, and each other line
+//! is an event: its term, kind and fields.
 
-use super::foreign::{judge, nobody_is_accused};
+use super::third_party::{assert_no_violation, judge};
 use super::{Finding, Invariant, Outcome};
 
 const ETCD_RESTART: &str = include_str!("libraries/etcd-restart.trace");
@@ -19,7 +19,7 @@ const OPENRAFT_RESTART: &str = include_str!("libraries/openraft-leader-restarts.
 const HASHICORP_BELOW: &str = include_str!("libraries/hashicorp-appends-below-snapshot.trace");
 const HASHICORP_OLD_LOG: &str = include_str!("libraries/hashicorp-old-log.trace");
 
-/// The nodes' traces in the form of the tests of other people's nodes.
+/// Converts a file to the format of `third_party.rs`.
 fn traces(file: &str) -> Vec<String> {
     let mut traces: Vec<String> = Vec::new();
     for line in file.lines().filter(|line| !line.starts_with('#')) {
@@ -39,16 +39,16 @@ fn traces(file: &str) -> Vec<String> {
 #[track_caller]
 fn is_valid(file: &str) {
     let traces = traces(file);
-    nobody_is_accused(&traces.iter().map(String::as_str).collect::<Vec<_>>(), &[]);
+    assert_no_violation(&traces.iter().map(String::as_str).collect::<Vec<_>>(), &[]);
 }
 
 fn judge_with(traces: &[String], several_leaders: bool) -> Vec<Finding> {
     judge(&traces.iter().map(String::as_str).collect::<Vec<_>>(), several_leaders)
 }
 
-/// How the invariant is broken.
+/// The reason of the invariant's violation.
 #[track_caller]
-fn breach(file: &str, invariant: Invariant) -> String {
+fn reason(file: &str, invariant: Invariant) -> String {
     let findings = judge_with(&traces(file), false);
     match &findings[invariant as usize].outcome {
         Outcome::Violation { why, .. } => why.clone(),
@@ -56,7 +56,7 @@ fn breach(file: &str, invariant: Invariant) -> String {
     }
 }
 
-/// The file with one text replaced, which must be there.
+/// Replaces the first occurrence of `old`, which must exist.
 #[track_caller]
 fn with(file: &str, old: &str, new: &str) -> String {
     assert!(file.contains(old), "{old}");
@@ -64,14 +64,14 @@ fn with(file: &str, old: &str, new: &str) -> String {
 }
 
 #[test]
-fn etcd_goes_through_its_founding_changes_again() {
+fn etcd_replays_its_bootstrap_entries() {
     is_valid(ETCD_RESTART);
     is_valid(ETCD_BOOTSTRAP);
 }
 
 #[test]
-fn a_real_violation_after_etcds_founding_changes_is_found() {
-    // The founding changes make n1 a quorum of its own for a moment, which must not be used for quorums.
+fn a_violation_after_etcds_bootstrap_entries_is_found() {
+    // The first bootstrap entry makes n1 the sole voter, which must not count for quorums.
     let led = with(
         ETCD_RESTART,
         "n2:\n",
@@ -86,12 +86,12 @@ n2:
 "#,
     );
     let alone = |old: &str, new: &str, invariant: Invariant| {
-        assert!(breach(&with(&led, old, new), invariant).contains("no quorum of n1, n2 and n3"));
+        assert!(reason(&with(&led, old, new), invariant).contains("not a quorum of n1, n2 and n3"));
     };
     alone(r#""acks":["n1","n2"]"#, r#""acks":["n1"]"#, Invariant::ReadSafety);
     alone(r#""granted_by":["n1","n2"]"#, r#""granted_by":["n1"]"#, Invariant::ElectionSafety);
     alone(r#"{"n1":4,"n2":4}"#, r#"{"n1":4,"n2":3}"#, Invariant::CommitSafety);
-    // A change that a leader makes is no founding one.
+    // A leader's change is not a bootstrap entry.
     let changed = with(
         &led,
         "2 read ",
@@ -100,7 +100,7 @@ n2:
 2 read "#,
     );
     assert!(
-        breach(&changed, Invariant::MembershipSafety).contains("changes from n1, n2 and n3 to n1")
+        reason(&changed, Invariant::MembershipSafety).contains("changes from n1, n2 and n3 to n1")
     );
 }
 
@@ -114,7 +114,7 @@ fn a_leaders_change_at_the_beginning_of_the_log_is_judged() {
 1 leader "last":0,"last_term":0,"granted_by":["n1","n2"]
 "#,
     );
-    assert!(breach(&led, Invariant::MembershipSafety).contains("changes from n1, n2 and n3 to n1"));
+    assert!(reason(&led, Invariant::MembershipSafety).contains("changes from n1, n2 and n3 to n1"));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn etcd_begins_with_a_snapshot() {
     is_valid(ETCD_FOUNDED_BY_SNAPSHOT);
     let alone =
         with(ETCD_FOUNDED_BY_SNAPSHOT, r#"{"n1":2,"n2":0,"n3":2}"#, r#"{"n1":0,"n2":0,"n3":2}"#);
-    assert!(breach(&alone, Invariant::CommitSafety).contains("no quorum of n1, n2 and n3"));
+    assert!(reason(&alone, Invariant::CommitSafety).contains("not a quorum of n1, n2 and n3"));
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn an_uncommitted_change_gives_etcd_no_quorum() {
         "1 synced \"idx\":3\n",
         "1 synced \"idx\":3\n1 commit \"idx\":3,\"src\":\"n2\"\n",
     );
-    assert!(breach(&committed, Invariant::LeaderCompleteness).contains("index 3 was committed"));
+    assert!(reason(&committed, Invariant::LeaderCompleteness).contains("index 3 was committed"));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn a_change_that_is_known_from_a_snapshot_is_committed() {
         r#"3 trunc "from_idx":3
 3 leader "last":2,"last_term":1"#,
     );
-    assert!(breach(&lost, Invariant::LeaderCompleteness).contains("index 3 was committed"));
+    assert!(reason(&lost, Invariant::LeaderCompleteness).contains("index 3 was committed"));
 }
 
 #[test]
@@ -158,20 +158,20 @@ fn raft_rs_counts_by_the_last_change_that_it_applied_after_a_restart() {
     is_valid(RAFT_RS_UNAPPLIED);
     let change = r#"1 cfg "idx":3,"voters":["n1","n2"]"#;
     let applied = with(RAFT_RS_UNAPPLIED, "2 hard ", &format!("{change}\n2 hard "));
-    assert!(breach(&applied, Invariant::ElectionSafety).contains("no quorum of n1 and n2"));
+    assert!(reason(&applied, Invariant::ElectionSafety).contains("not a quorum of n1 and n2"));
 }
 
 #[test]
 fn openraft_has_two_leaders_in_a_term() {
     let findings = judge_with(&traces(OPENRAFT_TWO_LEADERS), true);
     assert_eq!(findings[Invariant::ElectionSafety as usize].outcome, Outcome::Valid);
-    assert!(breach(OPENRAFT_TWO_LEADERS, Invariant::ElectionSafety).contains("at most one leader"));
+    assert!(reason(OPENRAFT_TWO_LEADERS, Invariant::ElectionSafety).contains("at most one leader"));
 }
 
 #[test]
-fn openrafts_leader_goes_on_leading_after_a_restart() {
+fn openrafts_leader_resumes_after_a_restart() {
     is_valid(OPENRAFT_RESTART);
-    // Its log ends before what was committed.
+    // The `leader` event contradicts the replayed log.
     let short = with(
         OPENRAFT_RESTART,
         r#""last":1,"last_term":0,"granted_by":["n1","n3"]"#,
@@ -187,13 +187,13 @@ fn openrafts_leader_goes_on_leading_after_a_restart() {
 #[test]
 fn hashicorp_takes_entries_below_its_snapshot() {
     is_valid(HASHICORP_BELOW);
-    // What comes behind the snapshot is another entry than the leader has.
+    // The entry after the snapshot differs from the leader's.
     let other = with(
         HASHICORP_BELOW,
         "2 synced \"idx\":3\n2 append \"src\":\"n2\",\"ents\":[[9,2,\"cmd\",\"29\"]]",
         "2 synced \"idx\":3\n2 append \"src\":\"n2\",\"ents\":[[9,2,\"cmd\",\"39\"]]",
     );
-    assert!(breach(&other, Invariant::LogMatching).contains("two different entries"));
+    assert!(reason(&other, Invariant::LogMatching).contains("two different entries"));
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn hashicorp_keeps_old_entries_beside_a_snapshot() {
 #[test]
 fn a_real_violation_beside_hashicorps_old_entries_is_found() {
     let start = |old: &str, new: &str| with(HASHICORP_OLD_LOG, old, new);
-    // The old entries go on over the end of the snapshot, which belongs to another log.
+    // The old entries extend past the snapshot, which belongs to a different log.
     let old_entries: Vec<String> =
         (1..=9).map(|idx| format!("[{idx},1,\"cmd\",\"1{idx}\"]")).collect();
     let kept = start(
@@ -222,11 +222,11 @@ fn a_real_violation_beside_hashicorps_old_entries_is_found() {
             old_entries.join(",")
         ),
     );
-    assert!(breach(&kept, Invariant::SnapshotMatching).contains("holds one of term 1 there"));
-    // The log goes on only after entries that no snapshot covers.
+    assert!(reason(&kept, Invariant::SnapshotMatching).contains("holds one of term 1 there"));
+    // Entries between the snapshot and the rest of the log are missing.
     let lost = start(
         r#""last":1,"last_term":1,"applied":8,"snap_idx":8,"snap_term":2,"tail":[[1,1,"noop","11"]]"#,
         r#""last":12,"last_term":2,"applied":8,"snap_idx":8,"snap_term":2,"tail":[[1,1,"noop","11"],[12,2,"cmd","2c"]]"#,
     );
-    assert!(breach(&lost, Invariant::SnapshotMatching).contains("its log begins only at 12"));
+    assert!(reason(&lost, Invariant::SnapshotMatching).contains("its log begins only at 12"));
 }

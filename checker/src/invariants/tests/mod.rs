@@ -1,24 +1,24 @@
-//! Tests of several invariants together, and what makes their traces.
+//! Tests that span several invariants, and their trace generators.
 //!
-//! | file | what it has |
+//! | file | contents |
 //! |---|---|
-//! | [`testing`] | traces written by hand, and how they are judged |
-//! | [`generate`], [`correct_runs`] | random correct clusters and their traces |
-//! | [`mutations`], [`odd_events`] | correct traces with one thing made wrong |
-//! | [`trace_dialects`], [`foreign`], [`libraries`] | correct traces as other systems write them |
+//! | [`testing`] | a builder for scripted traces, and helpers |
+//! | [`generate`], [`correct_runs`] | random correct runs |
+//! | [`mutations`], [`tracing_faults`] | correct runs with one injected violation or tracing fault |
+//! | [`trace_dialects`], [`third_party`], [`libraries`] | correct traces as other systems write them |
 //! | [`observed`] | traces that observers write, partial and complete |
-//! | [`needed_events`], [`all_invariants`] | what holds of every invariant |
+//! | [`needed_events`], [`all_invariants`] | properties of every invariant |
 
 mod all_invariants;
 pub(super) mod correct_runs;
-mod foreign;
 pub(super) mod generate;
 mod libraries;
 mod mutations;
 mod needed_events;
 mod observed;
-mod odd_events;
 pub(super) mod testing;
+mod third_party;
 pub(super) mod trace_dialects;
+mod tracing_faults;
 
 use super::*;

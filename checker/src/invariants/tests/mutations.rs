@@ -1,5 +1,5 @@
-//! Correct runs with one mutation each. The invariant that the mutation breaks must be the one that is
-//! reported.
+//! Correct runs with one mutation each. The invariant that the mutation breaks must be the one that
+//! is reported.
 
 use std::collections::BTreeSet;
 
@@ -13,18 +13,18 @@ use super::generate::{Raft, Step};
 use super::testing::{cases, is_violation, judge, picks};
 use super::{Invariant, Outcome, TraceItem};
 
-/// Makes one thing wrong in the traces of all nodes; false if there is no place for it.
-type Deed = fn(&mut [Vec<TraceItem>]) -> bool;
+/// Injects one violation into the traces. Returns false if they offer no site for it.
+type Mutation = fn(&mut [Vec<TraceItem>]) -> bool;
 
-const DEEDS: [(&str, Invariant, Deed); 13] = [
+const MUTATIONS: [(&str, Invariant, Mutation); 13] = [
     ("a second leader of a term", Invariant::ElectionSafety, second_leader),
     ("a leader by its own vote alone", Invariant::ElectionSafety, elected_alone),
-    ("a leader that cuts its log", Invariant::LeaderAppendOnly, leader_cuts),
+    ("a leader that cuts its log", Invariant::LeaderAppendOnly, leader_truncates),
     ("another entry of the same term", Invariant::LogMatching, other_entry),
     ("another entry applied", Invariant::StateMachineSafety, other_applied),
-    ("a command left out", Invariant::StateMachineSafety, command_left_out),
+    ("a command left out", Invariant::StateMachineSafety, command_skipped),
     ("a commit that nobody matches", Invariant::CommitSafety, unmatched_commit),
-    ("a commit index taken back", Invariant::Monotonicity, commit_taken_back),
+    ("a decreasing commit index", Invariant::Monotonicity, commit_decreases),
     ("a vote that was not durable", Invariant::DurableBeforeSent, vote_not_durable),
     ("a request applied twice", Invariant::ExactlyOnce, request_applied_twice),
     ("all voters replaced at once", Invariant::MembershipSafety, voters_replaced),
@@ -36,13 +36,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(400)))]
 
     #[test]
-    fn what_is_made_wrong_is_named(
+    fn each_mutation_violates_its_invariant(
         raft in correct_run(),
         picks in picks(),
-        (what, invariant, deed) in select(DEEDS.to_vec()),
+        (what, invariant, mutate) in select(MUTATIONS.to_vec()),
     ) {
         let mut streams = raft.items();
-        if !deed(&mut streams) {
+        if !mutate(&mut streams) {
             return Ok(());
         }
         let outcomes = judge_streams(&streams, &picks, u64::MAX);
@@ -51,13 +51,12 @@ proptest! {
     }
 }
 
-/// Voters that do not compare logs, once an entry is durable on one of them that the next candidate
-/// lacks.
+/// Voters skip the log comparison, and one has persisted an entry that the candidate lacks.
 #[test]
-fn a_vote_for_an_older_log_is_named() {
+fn a_vote_for_a_stale_log_is_a_violation() {
     for voter in 1..3 {
         let mut raft = Raft::new(3, 3);
-        // n1 leads and brings both others up to date, then only one, and the other one is elected.
+        // n1 replicates to both followers, then to only one. The other is then elected.
         let steps: [Step; 5] =
             [(0, 0, 7, 0), (1, 0, 1, 0), (1, 0, 2, 0), (5, 0, 0, 0), (1, 0, voter, 0)];
         steps.into_iter().for_each(|step| raft.step(step));
@@ -80,7 +79,7 @@ fn events(streams: &mut [Vec<TraceItem>]) -> impl Iterator<Item = &mut TraceEven
     })
 }
 
-/// Changes the first event for which `change` finds something to change.
+/// Applies `change` to each event until it returns true.
 fn change_first(
     streams: &mut [Vec<TraceItem>],
     change: impl FnMut(&mut TraceEvent) -> bool,
@@ -115,7 +114,7 @@ fn second_leader(streams: &mut [Vec<TraceItem>]) -> bool {
 
 fn elected_alone(streams: &mut [Vec<TraceItem>]) -> bool {
     change_first(streams, |event| match &mut event.kind {
-        // In a term's first election of all, the voters are known: with two of them one is too few.
+        // The first election uses the initial voters. If it needed two votes, one is too few.
         TraceKind::Leader(leader) if leader.last == 0 && leader.granted_by.len() > 1 => {
             leader.granted_by = vec![event.head.node.clone()];
             true
@@ -124,7 +123,7 @@ fn elected_alone(streams: &mut [Vec<TraceItem>]) -> bool {
     })
 }
 
-fn leader_cuts(streams: &mut [Vec<TraceItem>]) -> bool {
+fn leader_truncates(streams: &mut [Vec<TraceItem>]) -> bool {
     let mut leads: Option<(NodeId, u32, u64)> = None;
     let mut last = 0;
     change_first(streams, |event| {
@@ -171,15 +170,15 @@ fn other_applied(streams: &mut [Vec<TraceItem>]) -> bool {
     })
 }
 
-/// In the place of a command the next one is applied, by a node that holds both.
-fn command_left_out(streams: &mut [Vec<TraceItem>]) -> bool {
+/// A node skips a command in its log, and applies the next entry.
+fn command_skipped(streams: &mut [Vec<TraceItem>]) -> bool {
     for items in streams {
         for at in 1..items.len() {
             let [TraceItem::Event(event), TraceItem::Event(next)] = &items[at - 1..=at] else {
                 continue;
             };
-            if let (TraceKind::Apply(left_out), TraceKind::Apply(_)) = (&event.kind, &next.kind)
-                && left_out.req.is_some()
+            if let (TraceKind::Apply(skipped), TraceKind::Apply(_)) = (&event.kind, &next.kind)
+                && skipped.req.is_some()
             {
                 let (kind, head) = (next.kind.clone(), next.head.clone());
                 items[at] =
@@ -203,7 +202,7 @@ fn unmatched_commit(streams: &mut [Vec<TraceItem>]) -> bool {
     })
 }
 
-fn commit_taken_back(streams: &mut [Vec<TraceItem>]) -> bool {
+fn commit_decreases(streams: &mut [Vec<TraceItem>]) -> bool {
     let mut highest = 0;
     change_first(streams, |event| match &mut event.kind {
         TraceKind::Start(_) => {
@@ -264,7 +263,7 @@ fn other_snapshot(streams: &mut [Vec<TraceItem>]) -> bool {
 }
 
 fn unconfirmed_read(streams: &mut [Vec<TraceItem>]) -> bool {
-    // Where there was one voter it was a quorum, also of a read that is released later.
+    // A sole voter of an earlier configuration may be a valid quorum for a later read.
     let mut was_alone = false;
     change_first(streams, |event| match &mut event.kind {
         TraceKind::Start(start) => {

@@ -1,5 +1,5 @@
-//! PROTOCOL.md says which events each check needs. Its table is held against what the invariants say
-//! of a run with and without each event.
+//! Tests PROTOCOL.md's table of the events that each check needs, by removing each kind of event
+//! from a run.
 
 use super::generate::{Raft, Step};
 use super::testing::name;
@@ -13,8 +13,7 @@ const EVENTS: [&str; 12] = [
     "read", "snap",
 ];
 
-/// A run in which everything happens: two elections, a conflict, a change of the voters, snapshots,
-/// reads.
+/// A run with two elections, a log conflict, a configuration change, snapshots and reads.
 fn eventful_run() -> Raft {
     let mut raft = Raft::new(4, 3);
     let steps: [Step; 17] = [
@@ -22,7 +21,7 @@ fn eventful_run() -> Raft {
         (15, 0, 0, 0),
         (5, 0, 0, 0),
         (9, 0, 0, 0),
-        // n2 is elected by n3, and n1 has an entry too many.
+        // n3 elects n2, and n1 is left with an uncommitted entry.
         (0, 1, 6, 0),
         (15, 1, 0, 0),
         (15, 1, 0, 0),
@@ -48,7 +47,7 @@ fn judge_all(streams: Vec<Vec<TraceItem>>) -> Vec<Outcome> {
     invariants.finish().into_iter().map(|finding| finding.outcome).collect()
 }
 
-/// The events without which the invariant is not found to hold.
+/// The events without which the invariant's outcome is not valid.
 fn needed_by(invariant: Invariant) -> Vec<&'static str> {
     let raft = eventful_run();
     let holds_without = |event: &'static str| {

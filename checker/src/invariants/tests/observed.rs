@@ -42,7 +42,7 @@ fn complete() -> Supply {
     supply
 }
 
-/// Numbers the events, and judges them as the reader of trace files would.
+/// Numbers the events, and checks them as the trace file reader would.
 fn judge(events: &[Json], nodes: usize, supply: &Supply) -> Vec<Finding> {
     let mut invariants = Invariants::expecting((1..=nodes).map(name)).supplied(supply.clone());
     let mut seqs = BTreeMap::new();
@@ -67,7 +67,7 @@ fn violated(events: &[Json], supply: &Supply) -> Vec<&'static str> {
     findings.iter().filter(|it| is_violation(&it.outcome)).map(|it| it.invariant.name()).collect()
 }
 
-/// A node's trace, with everything that a decoder could add.
+/// A node's trace, with all fields and events that a decoder could add.
 fn decoded(items: &[TraceItem]) -> Vec<Json> {
     let (mut events, mut log) = (Vec::new(), BTreeMap::new());
     let mut voters = (Json::Null, Json::Null);
@@ -116,7 +116,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(40)))]
 
     #[test]
-    fn no_projection_of_a_correct_run_is_accused(
+    fn no_projection_of_a_correct_run_is_a_violation(
         raft in correct_run(),
         (supplied, early, dropped) in any::<(Option<u16>, Option<u16>, Option<u16>)>(),
         lengths in prop::option::of([0..150_usize, 0..150, 0..150, 0..150, 0..150]),
@@ -238,7 +238,7 @@ fn each_clause_of_unordered_facts_has_its_boundary() {
 }
 
 #[test]
-fn ordered_facts_show_what_was_durable() {
+fn ordered_facts_prove_durability_violations() {
     let table = "
         durable-before-sent | n1 0 2 synced idx=?; n1 0 2 ack idx=5; n1 0 2 synced idx=5 | 4 | 5
 

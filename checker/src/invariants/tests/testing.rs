@@ -1,4 +1,4 @@
-//! Traces written by hand, for tests: a small cluster whose nodes trace what a test says.
+//! A builder for scripted traces, and helpers to check them.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub(in crate::invariants) struct Node {
     base: (u64, u64),
     /// The durable vote and its term.
     vote: (u64, Option<usize>),
-    /// What the log's entries are, where they are no commands.
+    /// The kinds of the entries that are not commands, by index.
     kinds: BTreeMap<u64, String>,
     pub log: Vec<(u64, ChainHash)>,
 }
@@ -40,7 +40,7 @@ impl Node {
     }
 }
 
-/// A chain hash that depends on everything that it should.
+/// A chain hash over the previous hash, the term and the payload.
 pub(in crate::invariants) fn chain(previous: ChainHash, term: u64, payload: u64) -> ChainHash {
     ChainHash(
         (previous.0 ^ term.wrapping_mul(31) ^ payload.wrapping_mul(0x1000_0000_01b3))
@@ -69,7 +69,7 @@ impl Nodes {
         self
     }
 
-    /// What later entries carry.
+    /// Sets the payload of later entries.
     pub fn payload(&mut self, payload: u64) -> &mut Nodes {
         self.payload = payload;
         self
@@ -134,7 +134,7 @@ impl Nodes {
         state.incarnation += 1;
         state.seq = 0;
         state.applied = applied.max(state.base.0);
-        // The state machine is only ever as far as the log.
+        // Extend the log to the applied index.
         while state.last() < state.applied {
             let before = state.log.last().map_or(ChainHash(0), |&(_, ch)| ch);
             state.log.push((0, chain(before, 0, 0)));
@@ -142,14 +142,14 @@ impl Nodes {
         self.start(node)
     }
 
-    /// A restart that finds this term and vote.
+    /// A restart that recovers this term and vote.
     pub fn restart_hard(&mut self, node: usize, term: u64, vote: Option<usize>) -> &mut Nodes {
         let state = &mut self.nodes[node - 1];
         (state.term, state.vote) = (term, (term, vote));
         self.restart(node)
     }
 
-    /// A restart that finds its log beside a snapshot of its last entry.
+    /// A restart that recovers the whole log, and a snapshot with this last index and term.
     pub fn restart_beside_snapshot(&mut self, node: usize, idx: u64, snap_term: u64) -> &mut Nodes {
         self.restart(node);
         let Some(TraceItem::Event(event)) = self.nodes[node - 1].items.last_mut() else { panic!() };
@@ -191,7 +191,7 @@ impl Nodes {
         self.event(node, term, leader)
     }
 
-    /// The same, with those who voted for it.
+    /// A `leader` event with `granted_by`.
     pub fn elected(&mut self, node: usize, term: u64, voters: &[usize]) -> &mut Nodes {
         self.leader(node, term);
         let Some(TraceItem::Event(event)) = self.nodes[node - 1].items.last_mut() else { panic!() };
@@ -220,7 +220,7 @@ impl Nodes {
         self.event(node, term, Commit { idx, src: name(node), matched })
     }
 
-    /// A follower learns from a leader what is committed.
+    /// A follower learns a commit index from a leader.
     pub fn commit_from(&mut self, node: usize, term: u64, leader: usize, idx: u64) -> &mut Nodes {
         self.event(node, term, Commit { idx, src: name(leader), matched: BTreeMap::new() })
     }
@@ -237,7 +237,7 @@ impl Nodes {
         self
     }
 
-    /// Appends an entry with this hash, whatever its log holds.
+    /// Appends an entry with this hash, regardless of the log's contents.
     pub fn append_raw(
         &mut self,
         node: usize,
@@ -251,7 +251,7 @@ impl Nodes {
         self.event(node, term, Append { src: name(node), ents })
     }
 
-    /// Appends a change of the configuration and tells of it.
+    /// Appends a configuration change, and traces its `cfg` event.
     pub fn configure(
         &mut self,
         node: usize,
@@ -261,10 +261,10 @@ impl Nodes {
     ) -> &mut Nodes {
         self.append_kind(node, term, "cfg");
         let idx = self.nodes[node - 1].last();
-        self.told(node, term, idx, voters, old)
+        self.cfg(node, term, idx, voters, old)
     }
 
-    pub fn told(
+    pub fn cfg(
         &mut self,
         node: usize,
         term: u64,
@@ -289,7 +289,7 @@ impl Nodes {
         self.overwrite(node, term, from, terms)
     }
 
-    /// Appends entries of these terms from an index on, which removes what was there.
+    /// Truncates the log at `from`, and appends entries of these terms.
     pub fn overwrite(&mut self, node: usize, term: u64, from: u64, terms: &[u64]) -> &mut Nodes {
         let payload = self.payload;
         let state = &mut self.nodes[node - 1];
@@ -310,19 +310,14 @@ impl Nodes {
         self.event(node, term, Trunc { from_idx, reason: String::new() })
     }
 
-    /// Removes entries without a word: the next `start` or `leader` will not have them.
+    /// Removes entries without an event. The next `start` or `leader` reveals the loss.
     pub fn lose(&mut self, node: usize, from_idx: u64) -> &mut Nodes {
         let state = &mut self.nodes[node - 1];
         state.log.truncate(usize::try_from(from_idx - state.base.0 - 1).unwrap());
         self
     }
 
-    /// The same, for tests in which that is a lie.
-    pub fn forget(&mut self, node: usize, from_idx: u64) -> &mut Nodes {
-        self.lose(node, from_idx)
-    }
-
-    /// Moves entries up to `idx` into a snapshot, without a word until the next `start`.
+    /// Compacts the entries up to `idx` without an event. The next `start` reveals the snapshot.
     pub fn compact(&mut self, node: usize, idx: u64) -> &mut Nodes {
         let state = &mut self.nodes[node - 1];
         let count = usize::try_from(idx - state.base.0).unwrap();
@@ -331,7 +326,7 @@ impl Nodes {
         self
     }
 
-    /// All of the log is durable.
+    /// Syncs the whole log.
     pub fn synced(&mut self, node: usize, term: u64) -> &mut Nodes {
         let idx = self.nodes[node - 1].last();
         self.event(node, term, Synced { idx })
@@ -344,7 +339,7 @@ impl Nodes {
         self.event(node, term, apply)
     }
 
-    /// Applies what its own log holds.
+    /// Applies the entry at `idx` of the node's log.
     pub fn apply_own(&mut self, node: usize, idx: u64) -> &mut Nodes {
         let state = &self.nodes[node - 1];
         let (entry_term, ch) = state.log[usize::try_from(idx - state.base.0 - 1).unwrap()];
@@ -382,7 +377,7 @@ impl Nodes {
         self
     }
 
-    /// Takes a snapshot of what its log holds.
+    /// Takes a snapshot of the node's log up to `idx`.
     pub fn take(&mut self, node: usize, idx: u64, state: &str, voters: &[usize]) -> &mut Nodes {
         let log = self.nodes[node - 1].log.get(usize::try_from(idx - 1).unwrap());
         let (snap_term, ch) = log.copied().unwrap_or((0, ChainHash(0)));
@@ -411,7 +406,7 @@ impl Nodes {
     }
 }
 
-/// What the items say, pushed in the given order.
+/// The outcomes of all invariants, with the items pushed in the given order.
 pub(in crate::invariants) fn judge(
     items: impl IntoIterator<Item = TraceItem>,
     count: usize,
@@ -423,30 +418,30 @@ pub(in crate::invariants) fn judge(
     invariants.finish().into_iter().map(|finding| finding.outcome).collect()
 }
 
-/// What all invariants say, of a system that promises exactly-once or does not.
+/// The outcomes of all invariants, with or without the promise of exactly-once.
 pub(in crate::invariants) fn judge_promising(nodes: &Nodes, promises: bool) -> Vec<Outcome> {
     let names = (1..=nodes.nodes.len()).map(name);
     let mut invariants = Invariants::expecting(names).promising_exactly_once(promises);
-    for item in in_turn(nodes) {
+    for item in concatenated(nodes) {
         invariants.push(item);
     }
     invariants.finish().into_iter().map(|finding| finding.outcome).collect()
 }
 
-/// Node after node.
-pub(in crate::invariants) fn in_turn(nodes: &Nodes) -> Vec<TraceItem> {
+/// The traces, concatenated node by node.
+pub(in crate::invariants) fn concatenated(nodes: &Nodes) -> Vec<TraceItem> {
     nodes.nodes.iter().flat_map(|node| node.items.iter().cloned()).collect()
 }
 
-/// What one invariant says.
+/// The outcome of one invariant.
 pub(in crate::invariants) fn outcome(nodes: &Nodes, invariant: Invariant) -> Outcome {
-    let outcomes = judge(in_turn(nodes), nodes.nodes.len());
+    let outcomes = judge(concatenated(nodes), nodes.nodes.len());
     let at = Invariant::ALL.iter().position(|&known| known == invariant).unwrap();
     outcomes[at].clone()
 }
 
-/// Items of all nodes, the order between nodes as `picks` says.
-pub(in crate::invariants) fn woven(
+/// The traces, interleaved as `picks` selects.
+pub(in crate::invariants) fn interleaved(
     streams: &[Vec<TraceItem>],
     picks: &[prop::sample::Index],
 ) -> Vec<TraceItem> {
@@ -467,18 +462,18 @@ pub(in crate::invariants) fn picks() -> impl Strategy<Value = Vec<prop::sample::
     prop::collection::vec(any::<prop::sample::Index>(), 1..50)
 }
 
-/// How many outcomes are neither valid nor about what was not traced.
-pub(in crate::invariants) fn broken(outcomes: Vec<Outcome>) -> usize {
-    let is_fine = |outcome: &Outcome| matches!(outcome, Outcome::Valid | Outcome::Skipped { .. });
-    outcomes.iter().filter(|outcome| !is_fine(outcome)).count()
+/// The number of outcomes that are neither valid nor skipped.
+pub(in crate::invariants) fn count_not_ok(outcomes: Vec<Outcome>) -> usize {
+    let is_ok = |outcome: &Outcome| matches!(outcome, Outcome::Valid | Outcome::Skipped { .. });
+    outcomes.iter().filter(|outcome| !is_ok(outcome)).count()
 }
 
 pub(in crate::invariants) fn is_violation(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Violation { .. })
 }
 
-/// How many cases each property is tried with. `PROPTEST_CASES=20000 cargo test --release -p
-/// whitewater-checker invariants` tries more.
+/// The number of cases per property. For more, run
+/// `PROPTEST_CASES=20000 cargo test --release -p whitewater-checker invariants`.
 pub(in crate::invariants) fn cases(usual: u32) -> u32 {
     std::env::var("PROPTEST_CASES").ok().and_then(|count| count.parse().ok()).unwrap_or(usual)
 }

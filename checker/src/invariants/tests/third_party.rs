@@ -1,5 +1,5 @@
-//! Traces of other people's nodes: correct ones that do or tell things in their own way are not
-//! accused of it.
+//! Correct third-party nodes, which behave or trace differently from the reference node, cause no
+//! violation.
 
 use protocol::NodeId;
 use protocol::trace::{TRACE_FORMAT, TraceEvent};
@@ -7,8 +7,8 @@ use serde_json::{Map, Value as Json, json};
 
 use super::{Finding, Invariant, Invariants, Outcome, TraceItem};
 
-/// What a trace says, a line each: the term, then the event's fields. Everything else that a line
-/// must have is filled in; each `start` begins an incarnation.
+/// Parses a trace with one event per line: the term, then the event's fields. The header is filled
+/// in, and each `start` begins an incarnation.
 fn items(node: &str, lines: &str) -> Vec<TraceItem> {
     let (mut inc, mut seq) = (0, 0);
     let mut items = Vec::new();
@@ -30,7 +30,7 @@ fn items(node: &str, lines: &str) -> Vec<TraceItem> {
     items
 }
 
-/// What is found about the traces of n1, n2, …
+/// Checks the traces of n1, n2, …
 pub(in crate::invariants) fn judge(traces: &[&str], several_leaders: bool) -> Vec<Finding> {
     let names: Vec<String> = (1..=traces.len()).map(|node| format!("n{node}")).collect();
     let mut invariants = Invariants::expecting(names.iter().map(|name| NodeId::new(name.as_str())))
@@ -42,9 +42,10 @@ pub(in crate::invariants) fn judge(traces: &[&str], several_leaders: bool) -> Ve
     invariants.finish()
 }
 
-/// There is no violation; every unknown invariant is among `open`.
+/// Asserts that there is no violation. Only the invariants in `open` may be unknown, except for
+/// lack of events.
 #[track_caller]
-pub(in crate::invariants) fn nobody_is_accused(traces: &[&str], open: &[Invariant]) {
+pub(in crate::invariants) fn assert_no_violation(traces: &[&str], open: &[Invariant]) {
     let mut wrong = Vec::new();
     for Finding { invariant, outcome } in judge(traces, false) {
         match outcome {
@@ -87,8 +88,8 @@ fn first_voter() -> String {
 }
 
 #[test]
-fn plain() {
-    nobody_is_accused(&[&first_leader(), &first_voter(), FRESH], &[]);
+fn the_baseline_is_valid() {
+    assert_no_violation(&[&first_leader(), &first_voter(), FRESH], &[]);
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn no_ops_do_not_reach_the_state_machine() {
         1 "ev":"commit","idx":5,"src":"n1"
         1 "ev":"apply","idx":5,"entry_term":1,"ch":"a5"
     "#;
-    nobody_is_accused(&[&(first_leader() + apply), &(first_voter() + apply), FRESH], &[]);
+    assert_no_violation(&[&(first_leader() + apply), &(first_voter() + apply), FRESH], &[]);
 }
 
 #[test]
@@ -116,30 +117,30 @@ fn a_snapshot_and_a_read_end_with_a_no_op() {
         1 "ev":"read","mode":"index","idx":4
         1 "ev":"snap","op":"take","idx":4,"snap_term":1,"ch":"a4"
     "#;
-    nobody_is_accused(&[&(first_leader() + apply), &first_voter(), FRESH], &[]);
+    assert_no_violation(&[&(first_leader() + apply), &first_voter(), FRESH], &[]);
 }
 
 #[test]
-fn a_vote_for_oneself_goes_without_saying() {
+fn a_vote_for_oneself_is_implicit() {
     let own = r#"1 "ev":"vote","cand":"n1","granted":true,"cand_last_term":0,"cand_last_idx":0"#;
-    nobody_is_accused(&[&first_leader().replace(own, ""), &first_voter(), FRESH], &[]);
+    assert_no_violation(&[&first_leader().replace(own, ""), &first_voter(), FRESH], &[]);
 }
 
 #[test]
 fn a_leader_lists_its_last_index_as_its_own_match() {
-    // With n2 and n3 it needs not count itself.
+    // n2 and n3 are a quorum without the leader.
     let leader =
         first_leader().replace(r#"1 "ev":"synced","idx":3"#, "").replace(r#""n3":0"#, r#""n3":3"#);
-    nobody_is_accused(&[&leader, &first_voter(), &first_voter()], &[]);
-    // Committed is what is durable; more was appended since.
+    assert_no_violation(&[&leader, &first_voter(), &first_voter()], &[]);
+    // The committed prefix is durable, and later entries are not.
     let leader = first_leader()
         .replace(r#""synced","idx":3"#, r#""synced","idx":2"#)
         .replace(r#""commit","idx":3"#, r#""commit","idx":2"#);
-    nobody_is_accused(&[&leader, &first_voter(), FRESH], &[]);
+    assert_no_violation(&[&leader, &first_voter(), FRESH], &[]);
 }
 
 #[test]
-fn entries_that_come_again_are_traced_again() {
+fn duplicate_entries_are_traced_again() {
     let again = r#"
         1 "ev":"append","src":"n1","ents":[[1,1,"noop","a1"],[2,1,"cmd","a2"]]
         1 "ev":"commit","idx":3,"src":"n1"
@@ -155,11 +156,11 @@ fn entries_that_come_again_are_traced_again() {
         2 "ev":"hard","vote":"n2"
         2 "ev":"vote","cand":"n2","granted":true,"cand_last_term":1,"cand_last_idx":4"#
     );
-    nobody_is_accused(&[&first_leader(), &(first_voter() + again), &third], &[]);
+    assert_no_violation(&[&first_leader(), &(first_voter() + again), &third], &[]);
 }
 
 #[test]
-fn a_commit_index_is_told_again_with_later_matches() {
+fn a_commit_index_is_traced_again_with_later_matches() {
     let leader = first_leader().replace(
         r#"1 "ev":"commit","idx":3,"src":"n1","match":{"n1":3,"n2":3,"n3":0}"#,
         r#"1 "ev":"commit","idx":1,"src":"n1","match":{"n1":3,"n2":1,"n3":0}
@@ -172,11 +173,11 @@ fn a_commit_index_is_told_again_with_later_matches() {
            1 "ev":"commit","idx":1,"src":"n1"
            1 "ev":"synced","idx":3"#,
     );
-    nobody_is_accused(&[&leader, &voter, &voter], &[]);
+    assert_no_violation(&[&leader, &voter, &voter], &[]);
 }
 
 #[test]
-fn what_another_thread_tells_has_the_term_in_which_it_began() {
+fn a_background_thread_traces_an_earlier_term() {
     let late = r#"
         2 "ev":"hard","vote":null
         1 "ev":"synced","idx":3
@@ -184,12 +185,13 @@ fn what_another_thread_tells_has_the_term_in_which_it_began() {
         2 "ev":"hard","vote":"n3"
     "#;
     let voter = first_voter().replace(r#"1 "ev":"synced","idx":3"#, late);
-    nobody_is_accused(&[&first_leader(), &voter, FRESH], &Invariant::ALL);
+    assert_no_violation(&[&first_leader(), &voter, FRESH], &Invariant::ALL);
 }
 
 #[test]
-fn a_vote_becomes_durable_when_the_term_is_another() {
-    // etcd with asynchronous writes: n2 votes in term 2, and has heard of term 3 before that is on disk.
+fn a_vote_becomes_durable_in_a_later_term() {
+    // etcd with asynchronous writes: n2 votes in term 2, and has heard of term 3 before that is on
+    // disk.
     let late = r#"
         3 "ev":"step","role":"follower"
         2 "ev":"hard","vote":"n3"
@@ -197,7 +199,7 @@ fn a_vote_becomes_durable_when_the_term_is_another() {
         2 "ev":"vote","cand":"n3","granted":true,"cand_last_term":1,"cand_last_idx":3
         3 "ev":"vote","cand":"n1","granted":true,"cand_last_term":1,"cand_last_idx":3
     "#;
-    nobody_is_accused(&[&first_leader(), &(first_voter() + late), FRESH], &[]);
+    assert_no_violation(&[&first_leader(), &(first_voter() + late), FRESH], &[]);
 }
 
 #[test]
@@ -219,12 +221,12 @@ fn a_single_node_without_a_no_op_reads() {
         2 "ev":"apply","idx":1,"entry_term":1,"ch":"a1"
         2 "ev":"read","mode":"index","idx":1,"acks":["n1"]
     "#;
-    nobody_is_accused(&[node], &[]);
+    assert_no_violation(&[node], &[]);
 }
 
 #[test]
 fn configurations_are_put_in_force_when_they_are_applied() {
-    // etcd: two of n1, n2, n3 commit the change and the entry behind it; n4 counts from then on.
+    // etcd: two of n1, n2 and n3 commit the change and the next entry; n4 counts only afterwards.
     let leader = first_leader()
         + r#"
         1 "ev":"append","src":"n1","ents":[[4,1,"cfg","a4"]]
@@ -260,12 +262,12 @@ fn configurations_are_put_in_force_when_they_are_applied() {
         2 "ev":"cfg","idx":4,"voters":["n1","n2","n3","n4"]"#
     );
     let fourth = r#"0 "ev":"start","vote":null,"first":1,"last":0,"last_term":0,"cfg":[]"#;
-    nobody_is_accused(&[&leader, &voter, &third, fourth], &[]);
+    assert_no_violation(&[&leader, &voter, &third, fourth], &[]);
 }
 
 #[test]
 fn a_log_begins_with_changes_of_the_configuration() {
-    // etcd bootstraps so: the same three entries on all nodes.
+    // etcd bootstraps with the same three entries on all nodes.
     let start = r#"1 "ev":"start","vote":null,"first":1,"last":3,"last_term":1,"commit":3,"tail":[[1,1,"cfg","c1"],[2,1,"cfg","c2"],[3,1,"cfg","c3"]],"cfg":["n1","n2","n3"]
         1 "ev":"cfg","idx":1,"voters":["n1"]
         1 "ev":"cfg","idx":2,"voters":["n1","n2"]
@@ -286,7 +288,7 @@ fn a_log_begins_with_changes_of_the_configuration() {
         2 "ev":"append","src":"n1","ents":[[4,2,"noop","a4"]]
         2 "ev":"synced","idx":4"#
     );
-    nobody_is_accused(&[&leader, &voter, start], &[]);
+    assert_no_violation(&[&leader, &voter, start], &[]);
 }
 
 #[test]
@@ -307,15 +309,15 @@ fn a_restart_does_not_list_its_log() {
         2 "ev":"append","src":"n2","ents":[[1,1,"noop","a1"],[2,1,"cmd","a2"],[3,1,"cmd","a3"],[4,2,"noop","b4"]]
         2 "ev":"synced","idx":4"#
     );
-    nobody_is_accused(&[&first_leader(), &(first_voter() + restart), &third], &Invariant::ALL);
-    // Nor does one that says that its log is empty.
+    assert_no_violation(&[&first_leader(), &(first_voter() + restart), &third], &Invariant::ALL);
+    // A `start` that wrongly reports an empty log.
     let restart = restart.replacen(r#""last":3,"last_term":1"#, r#""last":0,"last_term":0"#, 1);
-    nobody_is_accused(&[&first_leader(), &(first_voter() + &restart), &third], &Invariant::ALL);
+    assert_no_violation(&[&first_leader(), &(first_voter() + &restart), &third], &Invariant::ALL);
 }
 
 #[test]
 fn learners_join_one_after_the_other() {
-    // They touch no quorum, so nothing has to wait.
+    // Learners affect no quorum, so these changes need not wait for a commit.
     let leader = first_leader()
         + r#"
         1 "ev":"append","src":"n1","ents":[[4,1,"cfg","a4"]]
@@ -325,7 +327,7 @@ fn learners_join_one_after_the_other() {
         1 "ev":"append","src":"n1","ents":[[6,1,"cfg","a6"]]
         1 "ev":"cfg","idx":6,"voters":["n1","n2","n3","n4"],"learners":["n5"]
     "#;
-    nobody_is_accused(&[&leader, &first_voter(), FRESH, FRESH], &[]);
+    assert_no_violation(&[&leader, &first_voter(), FRESH, FRESH], &[]);
 }
 
 #[test]
@@ -343,11 +345,11 @@ fn a_leader_that_leaves_does_not_count_itself() {
         1 "ev":"cfg","idx":4,"voters":["n2","n3"]
         1 "ev":"synced","idx":4
     "#;
-    nobody_is_accused(&[&leader, &voter, &voter], &[]);
+    assert_no_violation(&[&leader, &voter, &voter], &[]);
 }
 
 #[test]
-fn a_follower_tells_the_leaders_commit_index_as_it_is() {
+fn a_follower_traces_the_leaders_commit_index_unclamped() {
     let append = r#"1 "ev":"append","src":"n1","ents":[[1,1,"noop","a1"],[2,1,"cmd","a2"],[3,1,"cmd","a3"]]"#;
     let commit = r#"1 "ev":"commit","idx":3,"src":"n1""#;
     let voter = first_voter().replace(append, &format!("{commit}\n{append}"));
@@ -357,7 +359,7 @@ fn a_follower_tells_the_leaders_commit_index_as_it_is() {
         1 "ev":"commit","idx":4,"src":"n1","match":{"n1":4,"n2":4,"n3":4}
     "#;
     let learns = more.replace(r#","match":{"n1":4,"n2":4,"n3":4}"#, "");
-    nobody_is_accused(
+    assert_no_violation(
         &[&(first_leader() + more), &(first_voter() + &learns), &(voter + &learns)],
         &[],
     );
@@ -365,7 +367,7 @@ fn a_follower_tells_the_leaders_commit_index_as_it_is() {
 
 #[test]
 fn a_node_that_only_ever_installed_a_snapshot_leads() {
-    // Its log is as well known as one that it was sent entry by entry.
+    // A log that consists of a snapshot is replayed like any other.
     let taken = r#"
         1 "ev":"apply","idx":1,"entry_term":1,"ch":"a1"
         1 "ev":"apply","idx":2,"entry_term":1,"ch":"a2"
@@ -386,21 +388,21 @@ fn a_node_that_only_ever_installed_a_snapshot_leads() {
         2 "ev":"vote","cand":"n3","granted":true,"cand_last_term":1,"cand_last_idx":3
         2 "ev":"leader","last":3,"last_term":1,"granted_by":["n2","n3"]"#
     );
-    nobody_is_accused(&[&(first_leader() + taken), &voter, &third], &[]);
+    assert_no_violation(&[&(first_leader() + taken), &voter, &third], &[]);
 }
 
 #[test]
-fn roles_have_names_of_their_own() {
+fn roles_have_custom_names() {
     let leader = first_leader().replace(r#"1 "ev":"step","role":"leader""#, "").replace(
         r#"1 "ev":"append","src":"n1","ents":[[1"#,
         r#"1 "ev":"step","role":"StateLeader"
         1 "ev":"append","src":"n1","ents":[[1"#,
     );
-    nobody_is_accused(&[&leader, &first_voter(), FRESH], &[]);
+    assert_no_violation(&[&leader, &first_voter(), FRESH], &[]);
 }
 
 #[test]
-fn one_node_tells_less_than_the_others() {
+fn one_node_traces_fewer_kinds_of_events() {
     let quiet = format!(
         r#"{FRESH}
         1 "ev":"apply","idx":1,"entry_term":1,"ch":"a1"
@@ -409,7 +411,7 @@ fn one_node_tells_less_than_the_others() {
     let leader = first_leader()
         .replace(r#"{"n1":3,"n2":3,"n3":0}"#, r#"{"n1":3,"n2":3,"n3":3}"#)
         .replace(r#"["n1","n2"]"#, r#"["n1","n3"]"#);
-    nobody_is_accused(&[&leader, &first_voter(), &quiet], &Invariant::ALL);
+    assert_no_violation(&[&leader, &first_voter(), &quiet], &Invariant::ALL);
 }
 
 #[test]
@@ -441,6 +443,6 @@ fn few_kinds_of_events_are_traced() {
             1 "ev":"apply","idx":1,"entry_term":1,"ch":"a1"
             1 "ev":"read","mode":"index","idx":1"#;
         let traces = [keep(first_leader() + more), keep(first_voter() + more), FRESH.to_string()];
-        nobody_is_accused(&traces.each_ref().map(String::as_str), &Invariant::ALL);
+        assert_no_violation(&traces.each_ref().map(String::as_str), &Invariant::ALL);
     }
 }

@@ -1,5 +1,5 @@
-//! Correct runs as the nodes of other people may trace them: in other words, in another order, or without
-//! events that they take for granted. None of this may be called a violation.
+//! Correct runs as third-party nodes may trace them: with other names, in another order, or without
+//! some events. None of these differences may cause a violation.
 
 use proptest::prelude::*;
 use proptest::sample::subsequence;
@@ -9,37 +9,37 @@ use super::correct_runs::{correct_run, judge_streams};
 use super::testing::{cases, is_violation, picks};
 use super::{Invariant, TraceItem};
 
-/// One way in which such traces differ from ours.
+/// A difference from the reference node's traces.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(in crate::invariants) enum Dialect {
     /// Only commands reach the state machine.
     NoOpsAreNotApplied,
-    /// No event says that a candidate votes for itself,
+    /// A candidate's vote for itself is not traced.
     OwnVoteIsNotTraced,
-    /// or that a leader is among those who voted for it and confirmed it,
+    /// A leader omits itself from `granted_by` and `acks`.
     LeaderIsNotListed,
-    /// or what it has itself when it commits.
+    /// A leader omits itself from `match`.
     OwnMatchIsNotListed,
     /// A leader's own matched index is the end of its log, durable or not.
     OwnMatchIsTheLogsEnd,
-    /// Followers trace all that a leader sends them, also what comes again.
-    AppendsComeAgain,
-    CommitsComeAgain,
+    /// Followers also trace duplicate entries.
+    DuplicateAppends,
+    DuplicateCommits,
     CommitHasNoMatch,
-    RolesAreCapitals,
-    CommandsHaveTheirOwnWord,
+    UppercaseRoles,
+    CustomCommandKind,
     StartListsNoEntries,
-    SnapshotsSayLittle,
-    /// What is applied bears the term in which it was appended.
+    MinimalSnapshots,
+    /// An `apply` carries the entry's term instead of the node's.
     AppliedInAnOlderTerm,
-    /// Of a candidate's log a node knows nothing, but of its own it does.
+    /// Votes report (0, 0) as the end of other candidates' logs.
     CandidatesLogsAreUnknown,
-    /// Another thread tells of votes, when more has come from the leader that they made.
-    VotesAreToldLate,
-    /// A candidate asks again, and gets the vote that it has.
-    VotesAreGivenAgain,
+    /// A background thread traces votes late, after the new leader's entries.
+    DelayedVotes,
+    /// A repeated RequestVote is granted again.
+    RepeatedVotes,
     /// A configuration is traced when its entry is applied.
-    ConfigurationsAreToldLate,
+    ConfigurationsOnApply,
     /// Events of one kind are not traced at all.
     Without(&'static str),
 }
@@ -50,18 +50,18 @@ const DIALECTS: [Dialect; 28] = [
     Dialect::LeaderIsNotListed,
     Dialect::OwnMatchIsNotListed,
     Dialect::OwnMatchIsTheLogsEnd,
-    Dialect::AppendsComeAgain,
-    Dialect::CommitsComeAgain,
+    Dialect::DuplicateAppends,
+    Dialect::DuplicateCommits,
     Dialect::CommitHasNoMatch,
-    Dialect::RolesAreCapitals,
-    Dialect::CommandsHaveTheirOwnWord,
+    Dialect::UppercaseRoles,
+    Dialect::CustomCommandKind,
     Dialect::StartListsNoEntries,
-    Dialect::SnapshotsSayLittle,
+    Dialect::MinimalSnapshots,
     Dialect::AppliedInAnOlderTerm,
     Dialect::CandidatesLogsAreUnknown,
-    Dialect::VotesAreToldLate,
-    Dialect::VotesAreGivenAgain,
-    Dialect::ConfigurationsAreToldLate,
+    Dialect::DelayedVotes,
+    Dialect::RepeatedVotes,
+    Dialect::ConfigurationsOnApply,
     Dialect::Without("hard"),
     Dialect::Without("vote"),
     Dialect::Without("leader"),
@@ -75,9 +75,9 @@ const DIALECTS: [Dialect; 28] = [
     Dialect::Without("read"),
 ];
 
-/// One node's events as it tells them with this dialect. Numbers are given anew afterwards.
+/// Rewrites one node's events in a dialect. The caller renumbers them.
 fn in_dialect(events: Vec<TraceEvent>, dialect: Dialect) -> Vec<TraceEvent> {
-    let mut told = Vec::new();
+    let mut rewritten = Vec::new();
     let mut last = 0;
     let mut held: Vec<TraceEvent> = Vec::new();
     for mut event in events {
@@ -109,13 +109,13 @@ fn in_dialect(events: Vec<TraceEvent>, dialect: Dialect) -> Vec<TraceEvent> {
                 commit.matched.entry(node).and_modify(|matched| *matched = last);
                 false
             }
-            (Dialect::AppendsComeAgain, TraceKind::Append(append)) if append.src != node => {
+            (Dialect::DuplicateAppends, TraceKind::Append(append)) if append.src != node => {
                 let mut shorter = append.clone();
                 shorter.ents.truncate(1);
                 again = Some(TraceKind::from(shorter));
                 false
             }
-            (Dialect::CommitsComeAgain, TraceKind::Commit(_)) => {
+            (Dialect::DuplicateCommits, TraceKind::Commit(_)) => {
                 again = Some(event.kind.clone());
                 false
             }
@@ -123,15 +123,15 @@ fn in_dialect(events: Vec<TraceEvent>, dialect: Dialect) -> Vec<TraceEvent> {
                 commit.matched.clear();
                 false
             }
-            (Dialect::RolesAreCapitals, TraceKind::Step(step)) => {
+            (Dialect::UppercaseRoles, TraceKind::Step(step)) => {
                 step.role = step.role.to_uppercase();
                 false
             }
-            (Dialect::CommandsHaveTheirOwnWord, TraceKind::Append(append)) => {
+            (Dialect::CustomCommandKind, TraceKind::Append(append)) => {
                 rename_commands(&mut append.ents);
                 false
             }
-            (Dialect::CommandsHaveTheirOwnWord, TraceKind::Start(start)) => {
+            (Dialect::CustomCommandKind, TraceKind::Start(start)) => {
                 rename_commands(&mut start.tail);
                 false
             }
@@ -139,7 +139,7 @@ fn in_dialect(events: Vec<TraceEvent>, dialect: Dialect) -> Vec<TraceEvent> {
                 start.tail.clear();
                 false
             }
-            (Dialect::SnapshotsSayLittle, TraceKind::Snap(snap)) => {
+            (Dialect::MinimalSnapshots, TraceKind::Snap(snap)) => {
                 (snap.sm_hash, snap.cfg) = (serde_json::Value::Null, Vec::new());
                 false
             }
@@ -151,62 +151,62 @@ fn in_dialect(events: Vec<TraceEvent>, dialect: Dialect) -> Vec<TraceEvent> {
                 (vote.cand_last_term, vote.cand_last_idx) = (0, 0);
                 false
             }
-            (Dialect::VotesAreToldLate, TraceKind::HardState(_) | TraceKind::Vote(_)) => {
+            (Dialect::DelayedVotes, TraceKind::HardState(_) | TraceKind::Vote(_)) => {
                 held.push(event.clone());
                 true
             }
-            (Dialect::VotesAreToldLate, TraceKind::Start(_) | TraceKind::Synced(_)) => {
-                told.append(&mut held);
+            (Dialect::DelayedVotes, TraceKind::Start(_) | TraceKind::Synced(_)) => {
+                rewritten.append(&mut held);
                 false
             }
-            (Dialect::VotesAreGivenAgain, TraceKind::Vote(vote)) if vote.granted && !vote.pre => {
+            (Dialect::RepeatedVotes, TraceKind::Vote(vote)) if vote.granted && !vote.pre => {
                 held = vec![event.clone()];
                 false
             }
-            (Dialect::VotesAreGivenAgain, TraceKind::Append(_) | TraceKind::Synced(_)) => {
+            (Dialect::RepeatedVotes, TraceKind::Append(_) | TraceKind::Synced(_)) => {
                 let last = held.last().filter(|vote| vote.head.term == event.head.term);
                 again = last.map(|vote| vote.kind.clone());
                 false
             }
-            (Dialect::ConfigurationsAreToldLate, TraceKind::Start(_)) => {
+            (Dialect::ConfigurationsOnApply, TraceKind::Start(_)) => {
                 held.clear();
                 false
             }
-            (Dialect::ConfigurationsAreToldLate, TraceKind::Trunc(trunc)) => {
+            (Dialect::ConfigurationsOnApply, TraceKind::Trunc(trunc)) => {
                 held.retain(|event| {
                     !matches!(&event.kind, TraceKind::Cfg(cfg) if cfg.idx >= trunc.from_idx)
                 });
                 false
             }
-            (Dialect::ConfigurationsAreToldLate, TraceKind::Cfg(_)) => {
+            (Dialect::ConfigurationsOnApply, TraceKind::Cfg(_)) => {
                 held.push(event.clone());
                 true
             }
-            (Dialect::ConfigurationsAreToldLate, TraceKind::Apply(apply)) => {
+            (Dialect::ConfigurationsOnApply, TraceKind::Apply(apply)) => {
                 let due = held.iter().rfind(
                     |event| matches!(&event.kind, TraceKind::Cfg(cfg) if cfg.idx == apply.idx),
                 );
                 again = due.map(|event| event.kind.clone());
                 false
             }
-            (Dialect::Without(word), kind) => word_of(kind) == word,
+            (Dialect::Without(word), kind) => kind_name(kind) == word,
             _ => false,
         };
         let head = event.head.clone();
-        told.extend((!is_left_out).then_some(event));
-        told.extend(again.map(|kind| TraceEvent { head, kind }));
+        rewritten.extend((!is_left_out).then_some(event));
+        rewritten.extend(again.map(|kind| TraceEvent { head, kind }));
     }
-    if dialect == Dialect::VotesAreToldLate {
-        told.append(&mut held);
+    if dialect == Dialect::DelayedVotes {
+        rewritten.append(&mut held);
     }
-    told
+    rewritten
 }
 
 fn rename_commands(entries: &mut [Entry]) {
     entries.iter_mut().filter(|entry| entry.2 == "cmd").for_each(|entry| entry.2 = "put".into());
 }
 
-pub(in crate::invariants) fn word_of(kind: &TraceKind) -> &'static str {
+pub(in crate::invariants) fn kind_name(kind: &TraceKind) -> &'static str {
     match kind {
         TraceKind::HardState(_) => "hard",
         TraceKind::Vote(_) => "vote",
@@ -233,7 +233,7 @@ pub(in crate::invariants) fn in_dialects(
         TraceItem::Event(event) => event,
         other => panic!("{other:?}"),
     });
-    let told =
+    let rewritten =
         dialects.iter().fold(events.collect(), |events, dialect| in_dialect(events, *dialect));
     let mut next = (0, 0);
     let number = |event: TraceEvent| {
@@ -241,14 +241,14 @@ pub(in crate::invariants) fn in_dialects(
         next = if next.0 == inc { (inc, next.1 + 1) } else { (inc, 1) };
         TraceItem::Event(TraceEvent { head: Head { seq: next.1 - 1, ..event.head }, ..event })
     };
-    told.into_iter().map(number).collect()
+    rewritten.into_iter().map(number).collect()
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(300)))]
 
     #[test]
-    fn a_correct_cluster_is_not_accused_for_its_manners(
+    fn no_dialect_causes_a_violation(
         raft in correct_run(),
         picks in picks(),
         dialects in subsequence(DIALECTS.to_vec(), 1..4),

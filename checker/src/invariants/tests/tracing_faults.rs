@@ -1,5 +1,5 @@
-//! Correct runs in which one event says something that cannot be true, whatever the system does:
-//! there is no violation, and the contradiction is reported.
+//! Correct runs with one tracing fault: an event that no system, correct or not, can produce. It
+//! must not cause a violation, nor make every invariant unknown.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -10,13 +10,13 @@ use super::correct_runs::{correct_run, judge_streams};
 use super::testing::{cases, is_violation, picks};
 use super::{Invariant, Outcome, TraceItem};
 
-/// Far beyond what the runs come to.
+/// An offset beyond any index or term of the generated runs.
 const FAR: u64 = 1000;
 
-/// Makes an event odd; false if it has no place for that.
-type Oddity = fn(&mut TraceEvent) -> bool;
+/// Corrupts an event. Returns false if the fault does not apply to it.
+type TracingFault = fn(&mut TraceEvent) -> bool;
 
-const ODDITIES: [(&str, Oddity); 28] = [
+const TRACING_FAULTS: [(&str, TracingFault); 28] = [
     ("an entry without a chain hash", |event| match &mut event.kind {
         TraceKind::Append(append) => change(append.ents.last_mut(), |it| it.3 = ChainHash::UNSAID),
         TraceKind::Start(start) => change(start.tail.last_mut(), |it| it.3 = ChainHash::UNSAID),
@@ -32,7 +32,7 @@ const ODDITIES: [(&str, Oddity); 28] = [
     }),
     ("a term in the future", |event| change(Some(&mut event.head), |head| head.term += FAR)),
     ("a term in the past", |event| {
-        // A node may truly make an old term durable, or find it.
+        // A real bug could persist or recover an old term.
         let is_durable = matches!(event.kind, TraceKind::Start(_) | TraceKind::HardState(_));
         !is_durable && event.head.term > 0 && {
             event.head.term = 0;
@@ -69,7 +69,7 @@ const ODDITIES: [(&str, Oddity); 28] = [
         }),
         _ => false,
     }),
-    ("a durable vote for nobody's name", |event| match &mut event.kind {
+    ("a durable vote for an empty name", |event| match &mut event.kind {
         TraceKind::HardState(hard) => change(hard.vote.as_mut(), |it| *it = NodeId::new("")),
         _ => false,
     }),
@@ -101,7 +101,7 @@ const ODDITIES: [(&str, Oddity); 28] = [
         }
         _ => false,
     }),
-    ("an entry with a term of its own", |event| match &mut event.kind {
+    ("an entry with a future term", |event| match &mut event.kind {
         TraceKind::Append(append) => change(append.ents.first_mut(), |it| it.1 += FAR),
         _ => false,
     }),
@@ -158,7 +158,7 @@ fn change<T>(place: Option<&mut T>, change: impl FnOnce(&mut T)) -> bool {
     place.map(change).is_some()
 }
 
-/// `1` in place of `n1`, as a library calls its nodes.
+/// Renames `n1` to `1`, like a library's internal ids.
 fn rename(nodes: &mut [NodeId]) -> bool {
     for node in nodes.iter_mut() {
         *node = NodeId::new(node.as_str().trim_start_matches('n'));
@@ -166,9 +166,9 @@ fn rename(nodes: &mut [NodeId]) -> bool {
     !nodes.is_empty()
 }
 
-/// Makes one event odd, the first one that has a place for it from `at` on. The last event of an
-/// incarnation is not made odd: nothing comes after it that could contradict it.
-fn make_odd(streams: &mut [Vec<TraceItem>], at: Index, oddity: Oddity) -> bool {
+/// Corrupts the first applicable event from `at` on. The last event of an incarnation is exempt,
+/// because no later event could contradict it.
+fn inject(streams: &mut [Vec<TraceItem>], at: Index, fault: TracingFault) -> bool {
     let mut places: Vec<(usize, usize)> = Vec::new();
     for (node, items) in streams.iter().enumerate() {
         let is_start = |item: &TraceItem| matches!(item, TraceItem::Event(event) if matches!(event.kind, TraceKind::Start(_)));
@@ -181,7 +181,7 @@ fn make_odd(streams: &mut [Vec<TraceItem>], at: Index, oddity: Oddity) -> bool {
     let at = at.index(places.len());
     places.rotate_left(at);
     places.into_iter().any(|(node, at)| match &mut streams[node][at] {
-        TraceItem::Event(event) => oddity(event),
+        TraceItem::Event(event) => fault(event),
         _ => false,
     })
 }
@@ -190,14 +190,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(600)))]
 
     #[test]
-    fn one_odd_event_accuses_nobody(
+    fn one_tracing_fault_causes_no_violation(
         raft in correct_run(),
         picks in picks(),
         at in any::<Index>(),
-        (what, oddity) in select(ODDITIES.to_vec()),
+        (what, fault) in select(TRACING_FAULTS.to_vec()),
     ) {
         let mut streams = raft.items();
-        if !make_odd(&mut streams, at, oddity) {
+        if !inject(&mut streams, at, fault) {
             return Ok(());
         }
         let outcomes = judge_streams(&streams, &picks, u64::MAX);
@@ -205,10 +205,10 @@ proptest! {
             prop_assert!(!is_violation(outcome), "{what}, {invariant:?}: {outcome:?}");
         }
         // Most invariants do not need the event.
-        let count_open = outcomes.iter().filter(|outcome| {
+        let unknown = outcomes.iter().filter(|outcome| {
             matches!(outcome, Outcome::Unknown { gaps }
                 if gaps.iter().any(|gap| gap.starts_with("tracing fault")))
         });
-        prop_assert!(count_open.count() < Invariant::ALL.len(), "{what}");
+        prop_assert!(unknown.count() < Invariant::ALL.len(), "{what}");
     }
 }

@@ -26,16 +26,18 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
         &[
             ("at most one leader", "two-leaders"),
             ("they lead term", "two-leaders"),
-            ("one vote a term", "double-vote"),
-            ("a greater leader", "double-vote"),
-            ("no quorum", "no-quorum"),
+            ("double vote", "double-vote"),
+            ("not a quorum", "no-quorum"),
             ("never gave", "vote-not-granted"),
         ],
     ),
     ("leader-append-only", &[(" removes index", "truncation"), (" overwrites index", "overwrite")]),
     (
         "log-matching",
-        &[("two different entries", "different-entries"), ("the index before", "different-prefix")],
+        &[
+            ("two different entries", "different-entries"),
+            ("the previous index", "different-prefix"),
+        ],
     ),
     (
         "leader-completeness",
@@ -49,7 +51,7 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
             ("after a hole", "skipped-entry"),
         ],
     ),
-    ("commit-safety", &[("no quorum", "no-quorum"), ("an entry of term", "older-term")]),
+    ("commit-safety", &[("not a quorum", "no-quorum"), ("an entry of term", "older-term")]),
     (
         "monotonicity",
         &[
@@ -57,7 +59,7 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
             ("commit index", "commit-index"),
             ("applies index", "applied-index"),
             ("applied index", "applied-index"),
-            ("removes its log", "truncated-commit"),
+            ("truncates its log", "truncated-commit"),
             ("term", "term"),
         ],
     ),
@@ -67,15 +69,15 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
             ("grants its vote", "vote"),
             ("counts itself", "leader-entry"),
             (", counted ", "follower-entry"),
-            ("did not find it again", "lost-entry"),
+            ("lost durable entry", "lost-entry"),
         ],
     ),
     (
         "membership-safety",
         &[
-            ("without a common node", "disjoint-quorums"),
+            ("disjoint quorums", "disjoint-quorums"),
             ("before the change at", "overlapping-changes"),
-            ("by single servers", "change-before-commit"),
+            ("single-server change", "change-before-commit"),
             ("its snapshot covers", "stale-configuration"),
         ],
     ),
@@ -92,7 +94,7 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
     (
         "read-safety",
         &[
-            ("no quorum", "no-quorum"),
+            ("not a quorum", "no-quorum"),
             ("has applied only", "beyond-applied"),
             ("before it has committed", "stale-index"),
             ("was committed by term", "stale-index"),
