@@ -365,7 +365,7 @@ function showWhole(place, data, cells, operations) {
       };
       const hit = (/** @type {number} */ time) => {
         const was = [...node.away, ...node.leads].find((span) => span.from <= time && span.to >= time);
-        const what = was ? (was.what.startsWith("term") ? `leads ${was.what}` : `is ${was.what}`) : "does not lead";
+        const what = was ? (node.leads.includes(was) ? `leads ${was.what}` : `is ${was.what}`) : "does not lead";
         about.textContent = `At ${clock(time)} ${node.name} ${what}.`;
       };
       add(18, node.name, draw, hit, at === 0 ? 6 : 0);

@@ -124,7 +124,7 @@ fn bar(
 
 /// What stands in the bar, such as `read → 94`.
 fn label(one: &Picked) -> String {
-    let name = one.called.split(' ').next().unwrap_or_default();
+    let name = one.f.as_str();
     let sign = if matches!(name, "read" | "r" | "get" | "dequeue") { " → " } else { " " };
     let value = match one.ended {
         Ended::Unknown if sign == " → " => "?",

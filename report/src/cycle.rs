@@ -14,7 +14,7 @@ const LABEL_CHARS: usize = 16;
 const MARGIN: f64 = 130.0;
 
 /// The graph of a cycle, whose step number n leads from transaction n to the one behind it.
-pub fn picture(steps: &[&str], edges: &[&str]) -> Markup {
+pub fn picture(steps: &[String], edges: &[String]) -> Markup {
     let count = steps.len();
     let radius = (count as f64 * 16.0).max(70.0);
     let middle = radius + RADIUS_NODE + 16.0;

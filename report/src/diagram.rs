@@ -1,6 +1,7 @@
 //! The counterexample as a few lines of text, for terminals.
 
-use results::{Check, evidence};
+use results::Check;
+use results::evidence::{Call, Evidence};
 
 use crate::layout::places;
 use crate::shown::first;
@@ -15,31 +16,31 @@ const CHARS: [usize; 4] = [24, 16, 12, 9];
 /// The picture, if the check's finding rests on a few operations and fits into 80 columns. Clients stand below each
 /// other, and time goes to the right.
 pub fn lines(check: &Check) -> Option<Vec<String>> {
-    let marked = check.evidence.get("marked")?.as_u64();
-    let sentences = check.evidence.get("operations")?.as_array()?;
-    let lines = evidence::order(&check.evidence)?;
-    if sentences.len() != lines.len() || !OPERATIONS.contains(&lines.len()) {
+    let Evidence { method: Some(_), order: Some(lines), calls, marked, .. } = Evidence::of(check)
+    else {
+        return None;
+    };
+    if calls.len() != lines.len() || !OPERATIONS.contains(&lines.len()) {
         return None;
     }
     let mut events: Vec<u64> = lines.iter().flatten().copied().collect();
     events.sort_unstable();
     events.dedup();
     let rank = |line: u64| events.binary_search(&line).unwrap_or_default();
-    let operations = (0..).zip(sentences.iter().zip(&lines)).map(|(at, (sentence, lines))| {
-        let (process, label) = parts(sentence.as_str()?)?;
+    let operations = (0..).zip(calls.iter().zip(&lines)).map(|(at, (call, lines))| {
         let begin = rank(*lines.first()?);
         let end = lines.get(1).map_or(events.len(), |line| rank(*line)).max(begin + 1);
         let is_marked = Some(at) == marked;
-        Some((process, label, begin, end, is_marked))
+        Some((call.process?, label(call), begin, end, is_marked))
     });
     let operations: Vec<_> = operations.collect::<Option<_>>()?;
-    let mut clients: Vec<&str> = Vec::new();
+    let mut clients: Vec<i64> = Vec::new();
     for (process, ..) in &operations {
         if !clients.contains(process) {
-            clients.push(process);
+            clients.push(*process);
         }
     }
-    let left = clients.iter().map(|process| process.len()).max()? + "process ".len() + 2;
+    let left = clients.iter().map(|client| format!("process {client}").len()).max()? + 2;
     CHARS.into_iter().find_map(|chars| {
         let labels: Vec<_> = operations.iter().map(|(_, label, ..)| first(label, chars)).collect();
         let bar = |(operation, label): (&(_, _, usize, usize, _), &_)| {
@@ -51,7 +52,7 @@ pub fn lines(check: &Check) -> Option<Vec<String>> {
         if left + at.last()? > COLUMNS {
             return None;
         }
-        let row = |client: &&str| {
+        let row = |client: &i64| {
             let mut row = format!("{:left$}", format!("process {client}"));
             for ((process, _, begin, end, is_marked), label) in operations.iter().zip(&labels) {
                 if process == client {
@@ -67,23 +68,12 @@ pub fn lines(check: &Check) -> Option<Vec<String>> {
     })
 }
 
-/// The process of an operation, and what it did in short: `line 9-10: process 0 write key "k" 5 -> ok [at n1]`.
-fn parts(sentence: &str) -> Option<(&str, String)> {
-    let (_, rest) = sentence.split_once(": process ")?;
-    let (process, mut did) = rest.split_once(' ')?;
-    if let Some((before, _)) =
-        did.rsplit_once(" [").filter(|_| did.ends_with(']') && did.contains(" s at "))
-    {
-        did = before;
-    }
-    let did = did.strip_suffix(" -> ok").unwrap_or(did);
-    let (name, rest) = did.split_once(' ').unwrap_or((did, ""));
-    // All of them are about one key.
-    let rest = match rest.strip_prefix("key ") {
-        Some(keyed) => keyed.split_once(' ').map_or("", |(_, value)| value),
-        None => rest,
-    };
-    Some((process, format!("{name} {rest}").trim_end().to_owned()))
+/// The text of a bar. It omits the key, which all operations share.
+fn label(call: &Call) -> String {
+    let mut call = call.clone();
+    (call.key, call.note) = (None, None);
+    call.outcome.take_if(|outcome| outcome == "ok");
+    call.to_string()
 }
 
 #[cfg(test)]
@@ -94,10 +84,7 @@ mod tests {
     use super::*;
 
     fn check(operations: &[&str], lines: &[Vec<u64>], marked: u64) -> Check {
-        let sentences = operations.iter().map(|&text| text.to_owned()).collect();
-        let mut evidence = evidence::of_operations(sentences, lines);
-        evidence["order"] = json!(lines);
-        evidence["marked"] = json!(marked);
+        let evidence = json!({ "operations": operations, "lines": lines, "order": lines, "marked": marked, "method": "search" });
         Check::new("linearizable", CheckVerdict::Violation, "").with_evidence(evidence)
     }
 

@@ -52,12 +52,12 @@ fn overwritten_by(read: &Picked, picked: &[&Picked]) -> Option<String> {
 }
 
 fn is_read(one: &Picked) -> bool {
-    matches!(one.called.split(' ').next(), Some("read" | "get" | "r"))
+    matches!(one.f.as_str(), "read" | "get" | "r")
 }
 
 /// What an operation left behind, if it writes a value.
 fn written(one: &Picked) -> Option<&str> {
-    match one.called.split(' ').next()? {
+    match one.f.as_str() {
         "write" | "put" | "set" | "w" => Some(&one.value),
         // `[old,new]`
         "cas" => {
@@ -73,14 +73,15 @@ mod tests {
 
     use super::*;
 
-    fn operation(called: &str, value: &str, places: [u64; 2]) -> Picked {
+    fn operation(f: &str, value: &str, places: [u64; 2]) -> Picked {
         Picked {
             lines: Vec::new(),
             at: None,
             times: [None, None],
             places: places.map(Some),
             client: "c0".to_owned(),
-            called: called.to_owned(),
+            f: f.to_owned(),
+            called: format!("{f} \"k1\""),
             value: value.to_owned(),
             ended: Ended::Ok,
         }
@@ -94,9 +95,9 @@ mod tests {
 
     #[test]
     fn a_stale_read_names_what_had_replaced_its_value() {
-        let read = |value| operation("read \"k1\"", value, [9, 10]);
-        let first = operation("write \"k1\"", "5", [1, 2]);
-        let second = operation("cas \"k1\"", "[5,7]", [3, 4]);
+        let read = |value| operation("read", value, [9, 10]);
+        let first = operation("write", "5", [1, 2]);
+        let second = operation("cas", "[5,7]", [3, 4]);
         let stale = of(&[first.clone(), second.clone(), read("5")]);
         assert!(stale.contains("Expected 7 or a newer value, was 5."), "{stale}");
         let never = of(&[first.clone(), read("null")]);
@@ -105,12 +106,12 @@ mod tests {
 
     #[test]
     fn nothing_is_expected_that_the_operations_do_not_prove() {
-        let read = operation("read \"k1\"", "5", [9, 10]);
-        let newest = operation("write \"k1\"", "7", [3, 4]);
+        let read = operation("read", "5", [9, 10]);
+        let newest = operation("write", "7", [3, 4]);
         // It ran beside the newest one, so either may be the last.
-        let beside = operation("write \"k1\"", "5", [1, 5]);
+        let beside = operation("write", "5", [1, 5]);
         let unknown = Picked { places: [Some(1), None], ended: Ended::Unknown, ..beside.clone() };
-        let other = operation("add \"k1\"", "5", [1, 2]);
+        let other = operation("add", "5", [1, 2]);
         for one in [beside, unknown, other] {
             let text = of(&[one, newest.clone(), read.clone()]);
             assert!(

@@ -43,6 +43,8 @@ pub struct Picked {
     /// Places of its events among all events.
     pub places: [Option<u64>; 2],
     pub client: String,
+    /// Its type, such as `write`.
+    pub f: String,
     /// Such as `write "k1"`.
     pub called: String,
     /// What it wrote or saw.
@@ -235,6 +237,7 @@ impl Reading {
                     Some(1..) => self.rows.label(row),
                     _ => format!("process {}", event.process),
                 },
+                f: event.f.to_string(),
                 called,
                 value: value_text(&event.value, None),
                 ended: Ended::Unknown,

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use checker::invariants::Invariant;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use results::coverage::Coverage;
+use results::evidence::Evidence;
 use results::history::HistorySource;
 use results::manifest::{Manifest, RunOutcome};
-use results::{Check, CheckVerdict, Error, Overall, RunDir, RunVerdict, ShouldStop, evidence};
+use results::{Check, CheckVerdict, Error, Overall, RunDir, RunVerdict, ShouldStop};
 use serde_json::{Value as Json, json};
 
 use crate::activity::{self, Activity};
@@ -104,8 +105,7 @@ pub fn of_run(
         by_place: false,
     };
     if !is_partial {
-        let times = parts.findings.first().map(|check| evidence::times(run, &check.evidence));
-        parts.found = times.into_iter().flatten().max();
+        parts.found = parts.findings.first().and_then(|check| Evidence::of(check).last_time(run));
         parts.sequence = parts.sequence(run, manifest);
     }
     parts.page().into_string()
@@ -117,7 +117,7 @@ pub fn of_history(
     should_stop: &ShouldStop,
 ) -> Result<String, Error> {
     // Lines do not name an operation where all of them stand on one.
-    let by_place = violations(verdict).all(|check| evidence::order(&check.evidence).is_some());
+    let by_place = violations(verdict).all(|check| Evidence::of(check).order.is_some());
     let events =
         violations(verdict).flat_map(|check| events_of(check, by_place)).collect::<Vec<_>>();
     let operations = operations(verdict);
@@ -169,23 +169,21 @@ fn is_running(verdict: &RunVerdict) -> bool {
 /// The violated checks, by the time at which the last of their evidence happened; without times last.
 fn in_time<'a>(run: &RunDir, verdict: &'a RunVerdict) -> Vec<&'a Check> {
     let mut findings: Vec<&Check> = violations(verdict).collect();
-    findings.sort_by_cached_key(|check| {
-        evidence::times(run, &check.evidence).into_iter().max().unwrap_or(u64::MAX)
-    });
+    findings.sort_by_cached_key(|check| Evidence::of(check).last_time(run).unwrap_or(u64::MAX));
     findings
 }
 
 /// For each operation of a finding its events, by their places or lines.
 fn events_of(check: &Check, by_place: bool) -> Vec<Vec<u64>> {
     match by_place {
-        true => evidence::order(&check.evidence).unwrap_or_default(),
-        false => evidence::lines(&check.evidence),
+        true => Evidence::of(check).order.unwrap_or_default(),
+        false => Evidence::of(check).lines,
     }
 }
 
 /// The lines of the operations that findings rest on.
 fn lines_of(verdict: &RunVerdict) -> Vec<Vec<u64>> {
-    violations(verdict).flat_map(|check| evidence::lines(&check.evidence)).collect()
+    violations(verdict).flat_map(|check| Evidence::of(check).lines).collect()
 }
 
 impl Parts<'_> {
@@ -328,26 +326,24 @@ impl Parts<'_> {
         let first = self.findings.first()?;
         let picked = self.picked(first);
         let clients: BTreeSet<&str> = picked.iter().map(|one| one.client.as_str()).collect();
-        let mut nodes: BTreeSet<String> = evidence::places(&first.evidence)
-            .into_iter()
-            .map(|place| place.node.as_str().to_owned())
-            .collect();
-        let exits = first.evidence.as_array().into_iter().flatten();
-        nodes.extend(exits.filter_map(|exit| Some(exit.get("node")?.as_str()?.to_owned())));
+        let evidence = Evidence::of(first);
+        let traced = evidence.places.iter().map(|place| &place.node);
+        let exited = evidence.records().iter().filter_map(|record| record.node.as_ref());
+        let nodes: BTreeSet<&str> = traced.chain(exited).map(|node| node.as_str()).collect();
         let listed = |what: &str, names: Vec<&str>| match names.len() {
             0 => None,
             1 => Some(format!("{what} {}", names[0])),
             count if count > 8 => Some(format!("{count} {what}s")),
             _ => Some(format!("{what}s {}", names.join(", "))),
         };
-        let is_named = |name: &&str| name.starts_with("process");
-        let clients = match clients.iter().any(is_named) {
+        // Without a run, clients are labelled `process 3`, and need no noun.
+        let clients = match self.run.is_none() {
             true => {
                 (!clients.is_empty()).then(|| clients.into_iter().collect::<Vec<_>>().join(", "))
             }
             false => listed("client", clients.into_iter().collect()),
         };
-        let parts = [clients, listed("node", nodes.iter().map(String::as_str).collect())];
+        let parts = [clients, listed("node", nodes.into_iter().collect())];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         (!parts.is_empty()).then(|| parts.join(" and "))
     }
@@ -399,21 +395,17 @@ impl Parts<'_> {
 
     fn finding(&self, check: &Check) -> Markup {
         let picked = self.picked(check);
-        let texts = |name: &str| -> Vec<&str> {
-            let items = check.evidence.get(name).and_then(Json::as_array);
-            items.into_iter().flatten().filter_map(Json::as_str).collect()
-        };
-        let marked = check.evidence.get("marked").and_then(Json::as_u64).and_then(|at| {
+        let evidence = Evidence::of(check);
+        let marked = evidence.marked.and_then(|at| {
             let events = events_of(check, self.by_place);
-            self.overview.as_ref()?.picked.get(events.get(at as usize)?.first()?)
+            self.overview.as_ref()?.picked.get(events.get(at)?.first()?)
         });
-        let (cycle, around) = (texts("cycle"), texts("around"));
-        let run = self.run.map(|(run, _)| evidence::in_group(run, &check.evidence));
+        let run = self.run.map(|(run, _)| evidence.traces_in(run));
         // The leaders of another group do not belong in this story.
         let none = Activity::default();
         let activity = if run.as_ref() == self.run.map(|it| it.0) { &self.activity } else { &none };
-        let story = run.as_ref().and_then(|run| story::list(run, check, &picked, activity));
-        let around = run.map(|run| story::around(&run, &around));
+        let story = run.as_ref().and_then(|run| story::list(run, &evidence, &picked, activity));
+        let around = run.map(|run| story::around(&run, &evidence));
         let words = headline(check);
         // The first one stands at the top of the page.
         let words = words.filter(|words| *words != self.headline());
@@ -422,7 +414,7 @@ impl Parts<'_> {
                 h2 { "Violation: " code { (Shown(&check.name)) } }
                 @if let Some(words) = words { p { (Shown(words)) } }
                 p .reason { (expected::sentence(check, &picked, marked)) }
-                @if picked.is_empty() && !evidence::lines(&check.evidence).is_empty() && cycle.is_empty() {
+                @if picked.is_empty() && !evidence.lines.is_empty() && evidence.cycle.is_empty() {
                     p .warning { "No timeline: these operations are no longer in the history." }
                 }
                 @if COMPARE_HASHES.iter().any(|it| it.name() == check.name) {
@@ -431,9 +423,9 @@ impl Parts<'_> {
                 @if check.outside_model {
                     p .warning { "The run included explicitly requested faults outside the system's fault model, so this may not be a bug." }
                 }
-                @if !cycle.is_empty() {
+                @if !evidence.cycle.is_empty() {
                     h3 { "Dependency cycle: each transaction must precede the next" }
-                    (cycle::picture(&cycle, &texts("edges")))
+                    (cycle::picture(&evidence.cycle, &evidence.edges))
                 } @else if !picked.is_empty() {
                     (counterexample::picture(&picked, marked, !self.records.is_empty()))
                 }
@@ -441,7 +433,7 @@ impl Parts<'_> {
                     h3 { "Sequence of events" }
                     (story)
                 } @else {
-                    ul { @for sentence in texts("operations").iter().chain(&texts("events")) { li { (Shown(sentence)) } } }
+                    ul { @for sentence in evidence.operations.iter().chain(&evidence.events) { li { (Shown(sentence)) } } }
                 }
                 @if let Some(around) = around { (around) }
                 details {

@@ -17,7 +17,8 @@ const LOG_BYTES: u64 = 32 << 10;
 
 /// The lines of a run's history on which its findings rest, and some around them.
 pub fn records(run: &RunDir, lines: &[Vec<u64>]) -> Vec<(u64, String)> {
-    let around = |line: u64| line.saturating_sub(RECORDS_AROUND)..=line + RECORDS_AROUND;
+    let around =
+        |line: u64| line.saturating_sub(RECORDS_AROUND)..=line.saturating_add(RECORDS_AROUND);
     let named: BTreeSet<u64> = lines.iter().flatten().copied().flat_map(around).collect();
     let (Some(last), Ok(file)) = (named.last(), File::open(run.history())) else {
         return Vec::new();

@@ -3,7 +3,7 @@
 //!
 //! The script steps through the lines and shows what each node was at that moment.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use results::manifest::Manifest;
@@ -168,7 +168,7 @@ fn states(
     from: u64,
     until: u64,
 ) -> Vec<(u64, usize, String)> {
-    let mut known: HashMap<usize, BTreeMap<&str, String>> = HashMap::new();
+    let mut known: BTreeMap<usize, NodeState> = BTreeMap::new();
     let mut states = Vec::new();
     let column = |name: &str| nodes.iter().position(|node| *node == name);
     let before = from.saturating_sub(WITHOUT_MESSAGES_NS)..=from;
@@ -178,12 +178,11 @@ fn states(
     {
         let Some(at) = column(sample.node.as_str()) else { continue };
         let state = known.entry(at).or_default();
-        state.insert("1", sample.role);
-        state.insert("2", format!("term {}", sample.term));
-        state.insert("4", format!("commit {}", sample.commit));
+        (state.role, state.term, state.commit) =
+            (Some(sample.role), Some(sample.term), Some(sample.commit));
     }
     for (at, state) in &known {
-        states.push((from, *at, words(state)));
+        states.push((from, *at, state.text()));
     }
     let mut events = timeline::traces_between(run, &(from..=until));
     let time = |event: &Json| event["t_ns"].as_u64().unwrap_or(0);
@@ -191,40 +190,30 @@ fn states(
     for event in &events {
         let Some(at) = column(event["node"].as_str().unwrap_or_default()) else { continue };
         let state = known.entry(at).or_default();
-        let old = words(state);
-        let before = state.insert("2", format!("term {}", event["term"]));
-        let before = before.and_then(|it| it.strip_prefix("term ")?.parse::<u64>().ok());
+        let old = state.text();
+        let before = std::mem::replace(&mut state.term, event["term"].as_u64());
         // A partial trace may not show that a leader steps down.
-        if event["term"].as_u64() > before && state.get("1").is_some_and(|role| role == "leader") {
-            state.remove("1");
-        }
+        state.role.take_if(|role| role == "leader" && state.term > before);
         match event["ev"].as_str() {
             Some("start") => {
-                state.insert("1", "follower".to_owned());
-                state.remove("3");
-                state.extend(event["last"].as_u64().map(|last| ("3", format!("log to {last}"))));
+                (state.role, state.last_index) =
+                    (Some("follower".to_owned()), event["last"].as_u64())
             }
-            Some("leader") => {
-                state.insert("1", "leader".to_owned());
-            }
+            Some("leader") => state.role = Some("leader".to_owned()),
             Some("step") => {
-                state.insert("1", event["role"].as_str().unwrap_or_default().to_owned());
+                state.role = Some(event["role"].as_str().unwrap_or_default().to_owned())
             }
             Some("append") if event["ents"][0].is_array() => {
                 let last = event["ents"].as_array().and_then(|entries| entries.last());
-                let last = last.map_or(Json::Null, |entry| entry[0].clone());
-                state.insert("3", format!("log to {last}"));
+                state.last_index = last.and_then(|entry| entry[0].as_u64());
             }
             Some("trunc") if event["from_idx"].is_u64() => {
-                let last = event["from_idx"].as_u64().unwrap_or(1).saturating_sub(1);
-                state.insert("3", format!("log to {last}"));
+                state.last_index = event["from_idx"].as_u64().map(|from| from.saturating_sub(1));
             }
-            Some("commit") if event["idx"].is_u64() => {
-                state.insert("4", format!("commit {}", event["idx"]));
-            }
+            Some("commit") => state.commit = event["idx"].as_u64().or(state.commit),
             _ => {}
         }
-        let new = words(state);
+        let new = state.text();
         if new != old {
             states.push((time(event), at, new));
         }
@@ -247,7 +236,20 @@ fn states(
     states
 }
 
-fn words(state: &BTreeMap<&str, String>) -> String {
-    let words: Vec<&str> = state.values().map(String::as_str).collect();
-    words.join("\n")
+/// The known part of a node's Raft state.
+#[derive(Default)]
+struct NodeState {
+    role: Option<String>,
+    term: Option<u64>,
+    last_index: Option<u64>,
+    commit: Option<u64>,
+}
+
+impl NodeState {
+    fn text(&self) -> String {
+        let numbers = [("term", self.term), ("log to", self.last_index), ("commit", self.commit)];
+        let numbers = numbers.map(|(label, number)| Some(format!("{label} {}", number?)));
+        Vec::from_iter(self.role.clone().into_iter().chain(numbers.into_iter().flatten()))
+            .join("\n")
+    }
 }

@@ -5,9 +5,8 @@ use std::ops::RangeInclusive;
 
 use maud::{Markup, html};
 use results::carried::Carried;
-use results::evidence::{self, EventPlace};
-use results::{Check, RunDir, timeline};
-use serde_json::Value as Json;
+use results::evidence::{Call, Evidence, event_times};
+use results::{RunDir, timeline};
 
 use crate::activity::Activity;
 use crate::overview::Picked;
@@ -32,12 +31,12 @@ struct Step {
 /// The list; `None` if no times are known.
 pub fn list(
     run: &RunDir,
-    check: &Check,
+    evidence: &Evidence,
     operations: &[&Picked],
     activity: &Activity,
 ) -> Option<Markup> {
-    let mut steps = of_operations(check, operations);
-    steps.extend(of_events(run, check));
+    let mut steps = of_operations(evidence, operations);
+    steps.extend(of_events(run, evidence));
     let begin = steps.iter().map(|step| step.time).min()?;
     let last = steps.iter().map(|step| step.time).max()?;
     let times = begin.saturating_sub(BEFORE_NS)..=last;
@@ -49,10 +48,8 @@ pub fn list(
             false => carried.named_again(&step.text),
         };
     }
-    let mut nodes: Vec<_> =
-        evidence::places(&check.evidence).into_iter().map(|it| it.node).collect();
-    let named = check.evidence.get("nodes").and_then(Json::as_array).into_iter().flatten();
-    nodes.extend(named.filter_map(Json::as_str).map(Into::into));
+    let nodes = evidence.places.iter().map(|place| &place.node).chain(&evidence.nodes);
+    let nodes: Vec<_> = nodes.cloned().collect();
     let causes = timeline::faults_before(run, last, &nodes);
     let mut outline = timeline::faults_before(run, *times.start(), &nodes);
     outline.extend(timeline::outline_between(run, &times));
@@ -100,73 +97,47 @@ pub fn list(
 }
 
 /// The operations, each when it ended.
-fn of_operations(check: &Check, operations: &[&Picked]) -> Vec<Step> {
-    let sentences = check.evidence.get("operations").and_then(Json::as_array);
-    let sentences = sentences.into_iter().flatten().filter_map(Json::as_str);
-    let lines = evidence::lines(&check.evidence);
-    let step = |(sentence, lines): (&str, Vec<u64>)| {
+fn of_operations(evidence: &Evidence, operations: &[&Picked]) -> Vec<Step> {
+    let step = |(call, lines): (&Call, &Vec<u64>)| {
         let picked = operations.iter().find(|one| one.lines.first() == lines.first())?;
         let time = picked.times[1].or(picked.times[0])?;
-        // `line 9-10: process 0 write 5 -> ok [1.1505 to 1.1532 s at n2; …]`
-        let text = sentence.split_once(": process ").map_or(sentence, |(_, text)| text);
-        let text = text.split_once(' ').map_or(text, |(_, text)| text);
-        let text = format!("client {}: {}", picked.client, first(text, OPERATION_CHARS));
+        let text =
+            format!("client {}: {}", picked.client, first(&call.to_string(), OPERATION_CHARS));
         Some(Step { time, text, is_evidence: true, is_event: false })
     };
-    sentences.zip(lines).filter_map(step).collect()
+    evidence.calls.iter().zip(&evidence.lines).filter_map(step).collect()
 }
 
 /// The trace events.
-fn of_events(run: &RunDir, check: &Check) -> Vec<Step> {
-    let sentences = check.evidence.get("events").and_then(Json::as_array);
-    let sentences = sentences.into_iter().flatten().filter_map(Json::as_str);
-    let places = evidence::places(&check.evidence);
-    let times = evidence::event_times(run, &places);
-    let around = check.evidence.get("around").and_then(Json::as_array);
-    let around: Vec<&str> = around.into_iter().flatten().filter_map(Json::as_str).collect();
-    let step = |(sentence, place): (&str, EventPlace)| {
-        // `n2 (incarnation 1, event 642, term 3): leads term 3`, and around it what the node did there.
-        let name =
-            format!("{} (incarnation {}, event {}", place.node, place.incarnation, place.seq);
-        let did = |sentence: &&str| {
-            let rest = sentence.strip_prefix(name.as_str())?;
-            (!rest.starts_with(|char: char| char.is_ascii_digit())).then_some(())?;
-            rest.split_once("): ").map(|(_, did)| did.to_owned())
-        };
-        let text = match (did(&sentence), around.iter().find_map(did)) {
-            // A few words need what the node did; more say it themselves.
-            (Some(says), Some(did)) if says.len() < 40 && says != did => {
-                format!("{} {did} ({says})", place.node)
-            }
-            (Some(says), _) if says.starts_with("its ") => format!("{}: {says}", place.node),
-            (Some(says), _) => format!("{} {says}", place.node),
-            (None, _) => sentence.to_owned(),
-        };
-        let time = *times.get(&place)?;
-        Some(Step { time, text, is_evidence: true, is_event: true })
+fn of_events(run: &RunDir, evidence: &Evidence) -> Vec<Step> {
+    let times = event_times(run, &evidence.places);
+    let step = |(text, place)| {
+        Some(Step { time: *times.get(place)?, text, is_evidence: true, is_event: true })
     };
-    sentences.zip(places).filter_map(step).collect()
+    evidence.summaries.iter().cloned().zip(&evidence.places).filter_map(step).collect()
 }
 
 /// What the nodes did around a finding, with times; nothing if no event is known.
-pub fn around(run: &RunDir, sentences: &[&str]) -> Markup {
-    let places: Vec<_> = sentences.iter().filter_map(|it| evidence::place_in(it)).collect();
-    let times = evidence::event_times(run, &places);
-    let time = |sentence: &str| times.get(&evidence::place_in(sentence)?).copied();
-    let mut sentences = sentences.to_vec();
-    sentences.sort_by_cached_key(|it| (time(it).unwrap_or(u64::MAX), evidence::place_in(it)));
+pub fn around(run: &RunDir, evidence: &Evidence) -> Markup {
+    let times = event_times(run, &Vec::from_iter(evidence.around_places.iter().flatten().cloned()));
+    let event = |(at, sentence)| {
+        let place = evidence.around_places.get(at).and_then(Option::as_ref);
+        (place.and_then(|place| times.get(place).copied()), place, sentence)
+    };
+    let mut events: Vec<(_, _, &String)> = evidence.around.iter().enumerate().map(event).collect();
+    events.sort_by_key(|&(time, place, _)| (time.unwrap_or(u64::MAX), place));
     let carried = match (times.values().min(), times.values().max()) {
         (Some(first), Some(last)) => Carried::of_run(run, &(*first..=*last)),
         _ => Carried::default(),
     };
     html! {
-        @if !sentences.is_empty() {
+        @if !events.is_empty() {
             details {
-                summary { "Surrounding trace events (" (sentences.len()) " events)" }
+                summary { "Surrounding trace events (" (events.len()) " events)" }
                 ol .story {
-                    @for sentence in sentences {
+                    @for (time, _, sentence) in events {
                         li {
-                            time { @match time(sentence) { Some(time) => (seconds(time)), None => "–" } } " "
+                            time { @match time { Some(time) => (seconds(time)), None => "–" } } " "
                             span { (Shown(&carried.named(sentence))) }
                         }
                     }

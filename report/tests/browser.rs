@@ -5,7 +5,7 @@ mod support;
 use std::path::{Path, PathBuf};
 
 use results::history::HistorySource;
-use results::{Check, CheckVerdict, RunDir, RunVerdict, evidence};
+use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
 use support::Browser;
 
@@ -253,9 +253,8 @@ fn hostile_text_stays_text() {
     let dir = tempfile::tempdir().unwrap();
     let history = dir.path().join("<b>&history.jsonl");
     std::fs::write(&history, text).unwrap();
-    let sentences: Vec<String> = hostile.iter().map(|text| (*text).to_owned()).collect();
     let check = Check::new("linearizable", CheckVerdict::Violation, hostile.join(" "))
-        .with_evidence(evidence::of_operations(sentences, &lines));
+        .with_evidence(json!({ "operations": hostile, "lines": lines }));
     let verdict = RunVerdict::new(hostile[0], vec![check], Vec::new());
     let page = report::of_history(&HistorySource::path(&history), &verdict).unwrap();
     assert!(page.len() < 1 << 20, "{} bytes", page.len());

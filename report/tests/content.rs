@@ -3,8 +3,9 @@
 
 use std::path::Path;
 
+use results::evidence::{Call, Evidence};
 use results::history::HistorySource;
-use results::{Check, CheckVerdict, RunDir, RunVerdict, evidence};
+use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
 
 fn page() -> String {
@@ -133,9 +134,11 @@ fn a_cycle_has_an_arrow_from_each_transaction_to_the_next() {
     let history = dir.path().join("history.jsonl");
     std::fs::write(&history, "{\"process\":0,\"type\":\"invoke\",\"f\":\"txn\",\"value\":[]}\n")
         .unwrap();
-    let mut proof = evidence::of_operations(vec!["T1".to_owned()], &[vec![1]]);
-    proof["cycle"] = json!(["T1 before T2", "T2 before T3", "T3 before T4", "T4 before T1"]);
-    let check = Check::new("serializable", CheckVerdict::Violation, "a cycle").with_evidence(proof);
+    let mut proof = Evidence::of_calls([("T1".to_owned(), vec![1], Call::default())]);
+    proof.cycle =
+        ["T1 before T2", "T2 before T3", "T3 before T4", "T4 before T1"].map(Into::into).into();
+    let check =
+        Check::new("serializable", CheckVerdict::Violation, "a cycle").with_evidence(proof.into());
     let verdict = RunVerdict::new("history", vec![check], Vec::new());
     let page = report::of_history(&HistorySource::path(&history), &verdict).unwrap();
     let picture = between(&page, "<svg class=\"cycle\"", "</svg>");
@@ -176,4 +179,23 @@ fn lost_writes_are_listed_with_their_disk_model() {
     let section = between(&page, "Writes lost to power loss", "</section>");
     assert!(section.contains("n1 &lt;wal&gt;: bytes 481..510"), "{section}");
     assert!(section.contains("Disk model: posix."), "{section}");
+}
+
+#[test]
+fn evidence_of_any_shape_gets_a_page() {
+    let run = RunDir::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run")).unwrap();
+    let max = u64::MAX;
+    let place = json!({ "node": "n1", "incarnation": 0, "seq": max });
+    for evidence in [
+        json!("text"),
+        json!([7, { "node": 1, "time": max }]),
+        json!({ "operations": 3, "lines": "many", "events": [null], "marked": -1, "cycle": {} }),
+        json!({ "operations": ["a", "b"], "lines": [[max], []], "order": [[5, 1], []], "method": "", "marked": max }),
+        json!({ "events": ["a"], "places": [place], "around": ["b", "c"], "around_places": [null], "group_index": max }),
+    ] {
+        let check = Check::new("own", CheckVerdict::Violation, "why").with_evidence(evidence);
+        assert_eq!(report::diagram::lines(&check), None);
+        let verdict = RunVerdict::new("run", vec![check], Vec::new());
+        assert!(report::of_run(&run, &verdict, &[]).unwrap().contains("The evidence as JSON"));
+    }
 }

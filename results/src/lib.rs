@@ -17,6 +17,7 @@
 
 pub mod assertions;
 pub mod checkpoints;
+pub mod compat;
 pub mod compressed;
 pub mod coverage;
 pub mod coverage_events;

@@ -101,7 +101,7 @@ pub fn check(activity: &Activity, min_ok: u64) -> Check {
     } else {
         return check;
     };
-    check.with_evidence(serde_json::json!({ "to_do": to_do }))
+    check.with_advice(to_do)
 }
 
 /// Counts what each kind of fault did, in order of name.

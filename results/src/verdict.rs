@@ -9,6 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
+use crate::evidence::fields::Evidence;
 use crate::json_file::{self, HasFormat};
 use crate::{Error, write_atomically};
 
@@ -187,9 +188,7 @@ impl Check {
     #[must_use]
     pub fn with_headline(mut self, headline: &str) -> Check {
         self.reason = format!("{headline} {}", self.reason);
-        if self.evidence.is_object() || self.evidence.is_null() {
-            self.evidence["headline"] = headline.into();
-        }
+        self.add_evidence(|it| it.headline = Some(headline.to_owned()));
         self
     }
 
@@ -197,7 +196,7 @@ impl Check {
     #[must_use]
     pub fn implied(mut self) -> Self {
         if self.verdict == CheckVerdict::Violation {
-            self.evidence["implied"] = true.into();
+            self.add_evidence(|it| it.implied = true);
         }
         self
     }
@@ -225,6 +224,25 @@ impl Check {
     pub fn with_evidence(mut self, evidence: Json) -> Check {
         self.evidence = evidence;
         self
+    }
+
+    /// Adds advice on how to decide the check.
+    #[must_use]
+    pub fn with_advice(mut self, to_do: &str) -> Check {
+        self.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
+        self
+    }
+
+    /// Sets the fields that `fill` sets in empty evidence, and keeps all others. Evidence that is
+    /// neither null nor an object has no fields, and stays as it is.
+    pub fn add_evidence(&mut self, fill: impl FnOnce(&mut Evidence)) {
+        let mut added = Evidence::default();
+        fill(&mut added);
+        if self.evidence.is_object() || self.evidence.is_null() {
+            for (name, value) in added.to_fields() {
+                self.evidence[name] = value;
+            }
+        }
     }
 }
 

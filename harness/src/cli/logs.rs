@@ -8,10 +8,11 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use protocol::NodeId;
 use regex_lite::Regex;
 use results::checkpoints::Lengths;
+use results::evidence::Evidence;
 use results::marks::RunTimes;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::trace_file::shown_group;
-use results::{CheckVerdict, Manifest, RunDir, RunVerdict, Span, evidence, exit_code};
+use results::{CheckVerdict, Manifest, RunDir, RunVerdict, Span, exit_code};
 
 use super::{Format, output, text, usage_error};
 use crate::browse::page::verdict_of;
@@ -147,9 +148,8 @@ fn first_finding(run: &RunDir) -> Result<u64, String> {
     let mut checks = verdict_of(run).checks;
     checks.retain(|check| check.verdict == CheckVerdict::Violation);
     let first = checks.first().ok_or("this run has no finding: give --around a time")?;
-    let timed = checks.iter().filter_map(|check| {
-        Some((evidence::times(run, &check.evidence).into_iter().max()?, &check.name))
-    });
+    let timed =
+        checks.iter().filter_map(|check| Some((Evidence::of(check).last_time(run)?, &check.name)));
     let untimed = || format!("the finding of {} has no time: give --around one", first.name);
     let (time, name) = timed.min_by_key(|(time, _)| *time).ok_or_else(untimed)?;
     output::print_note(&format!("the first finding ({name}) is at {}", seconds(time)));

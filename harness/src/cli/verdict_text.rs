@@ -8,6 +8,7 @@ use std::path::Path;
 use clap::builder::styling::Style;
 use report::meaning::{self, Remedy};
 use results::coverage::{Coverage, Report};
+use results::evidence::Evidence;
 use results::{Check, CheckVerdict, Overall, RunVerdict};
 use serde_json::Value as Json;
 
@@ -265,11 +266,8 @@ fn brief(line: &str) -> Cow<'_, str> {
 }
 
 fn evidence(page: &mut Page, check: &Check, verbose: bool) {
-    let list = |name: &str| -> Vec<&str> {
-        let items = check.evidence.get(name).and_then(Json::as_array);
-        items.into_iter().flatten().filter_map(Json::as_str).collect()
-    };
-    let (operations, events, around) = (list("operations"), list("events"), list("around"));
+    let Evidence { operations, events, around, implies, events_in_around: marked, .. } =
+        Evidence::of(check);
     if operations.is_empty() && events.is_empty() {
         outline(page, &check.evidence, &check.reason, 2);
         if !check.evidence.is_null() {
@@ -279,23 +277,19 @@ fn evidence(page: &mut Page, check: &Check, verbose: bool) {
     }
     page.line(format!("{BOLD}Counterexample{BOLD:#}"));
     for line in operations.iter().chain(&events) {
-        let line = if verbose { Cow::Borrowed(*line) } else { brief(line) };
+        let line = if verbose { Cow::Borrowed(line.as_str()) } else { brief(line) };
         page.hanging(2, 4, &line);
     }
     // How it follows from a part of the history that the whole cannot be ordered.
-    let implies = check.evidence.get("implies").and_then(Json::as_str);
     if let Some(implies) = implies.filter(|_| verbose) {
-        page.paragraph(2, implies);
+        page.paragraph(2, &implies);
     }
     page.gap();
     if around.is_empty() {
         return;
     }
-    let marked = check.evidence.get("events_in_around").and_then(Json::as_array);
-    let marked = marked.into_iter().flatten().filter_map(Json::as_u64);
-    let marked: Vec<usize> = marked.map(|at| at as usize).collect();
     let end = match marked.last().copied() {
-        Some(last) if !verbose => (last + 1 + AFTER_LINES).min(around.len()),
+        Some(last) if !verbose => last.saturating_add(1 + AFTER_LINES).min(around.len()),
         _ => around.len(),
     };
     let begin = if verbose { 0 } else { end.saturating_sub(AROUND_LINES) };
@@ -362,7 +356,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
     groups.sort_by_key(|group| !is_about_contract(group));
     let is_breach = groups.first().is_some_and(is_about_contract);
     let mut label = "unknown";
-    let mut remedies: Vec<(Option<Remedy>, &str)> = Vec::new();
+    let mut remedies: Vec<(Option<Remedy>, String)> = Vec::new();
     for (reason, checks) in groups {
         let meaning = meaning::meaning(&checks[0].name);
         let names: Vec<&str> = checks.iter().map(|check| check.name.as_str()).collect();
@@ -377,9 +371,10 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
             true => Some(Remedy::Budget),
             false => remedy.filter(|it| *it != Remedy::Budget),
         };
-        let own = checks.iter().find_map(|check| check.evidence.get("to_do")?.as_str());
+        let own = checks.iter().find_map(|check| Evidence::of(check).to_do);
         if remedy.is_none() || remedies.iter().all(|(known, _)| *known != remedy) {
-            remedies.extend(own.or(remedy.map(Remedy::words)).map(|words| (remedy, words)));
+            let words = own.or_else(|| Some(remedy?.words().to_owned()));
+            remedies.extend(words.map(|words| (remedy, words)));
         }
     }
     if is_breach {
@@ -387,7 +382,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
     }
     let mut label = "to do";
     for (remedy, words) in remedies {
-        page.item(0, (BOLD, label), TEXT_AT, words);
+        page.item(0, (BOLD, label), TEXT_AT, &words);
         if let (Some(Remedy::Budget), Some(run)) = (remedy, run) {
             let run = quoted(run);
             page.line(format!("{:TEXT_AT$}  whitewater check {run} --budget 10m,8GiB", ""));

@@ -1,7 +1,8 @@
 //! Finds the first finding of a recorded run, and compares a partial replay with it.
 
 use protocol::NodeId;
-use results::{CheckVerdict, RunDir, RunVerdict, evidence, window};
+use results::evidence::{Evidence, event_times};
+use results::{CheckVerdict, RunDir, RunVerdict, window};
 
 use crate::search::replay::{Difference, Replay, first_difference};
 
@@ -18,19 +19,20 @@ pub struct Finding {
 pub fn first_finding(run: &RunDir) -> Option<Finding> {
     let checks = RunVerdict::read(&run.verdict()).ok()?.checks;
     let violations = checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-    let timed = violations.filter_map(|it| {
-        let first_exit = it.evidence[0]["time"].as_u64();
-        Some((first_exit.or_else(|| evidence::times(run, &it.evidence).into_iter().max())?, it))
+    let timed = violations.filter_map(|check| {
+        let evidence = Evidence::of(check);
+        let first_exit = evidence.records().first().and_then(|exit| exit.time);
+        Some((first_exit.or_else(|| evidence.last_time(run))?, check, evidence))
     });
-    let (time, check) = timed.min_by_key(|it| it.0)?;
-    let places = evidence::places(&check.evidence);
-    let events = evidence::event_times(&evidence::in_group(run, &check.evidence), &places);
+    let (time, check, evidence) = timed.min_by_key(|it| it.0)?;
+    let events = event_times(&evidence.traces_in(run), &evidence.places);
     let node = events.into_iter().max_by_key(|it| it.1).map(|it| it.0.node).or_else(|| {
-        let exits = check.evidence.as_array().into_iter().flatten().filter(|it| it["time"] == time);
+        let mut exits = evidence.records().iter().filter(|it| it.time == Some(time));
         let operations = window::lines(&run.history(), "time", &(time..=time));
-        exits.chain(&operations).find_map(|it| it["node"].as_str().map(NodeId::new))
+        let server = || operations.iter().find_map(|it| it["node"].as_str().map(NodeId::new));
+        exits.find_map(|it| it.node.clone()).or_else(server)
     });
-    let status = check.evidence[0]["status"].as_str().and_then(|it| it.split(' ').next());
+    let status = evidence.records().first().and_then(|exit| exit.status.split_whitespace().next());
     let exit = status.and_then(|word| match word {
         "exit" => Some("exit_group(".to_owned()),
         "SIGKILL" | "signal" => None,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use results::evidence::{Budget, Evidence};
 use results::{BudgetLimits, Check, ShouldStop};
 
 /// Set by Ctrl-C while judging.
@@ -30,23 +31,22 @@ pub enum Ended {
     Interrupt,
 }
 
-/// The evidence field that names the exhausted budget.
-const EXHAUSTED: &str = "exhausted";
-
 /// Whether a larger budget may decide an undecided check.
 pub fn is_out_of_budget(check: &Check) -> bool {
-    check.evidence.get(EXHAUSTED).is_some()
+    Evidence::of(check).exhausted.is_some()
 }
 
 impl Ended {
     /// Gives this as the cause of an undecided check: in its evidence, and before its reason.
     pub fn explain(self, mut check: Check) -> Check {
         check.reason = format!("{} {}", self.words(), check.reason);
-        match self {
-            Ended::Time => check.evidence[EXHAUSTED] = "time".into(),
-            Ended::Memory => check.evidence[EXHAUSTED] = "memory".into(),
-            Ended::Interrupt => {}
-        }
+        check.add_evidence(|it| {
+            it.exhausted = match self {
+                Ended::Time => Some(Budget::Time),
+                Ended::Memory => Some(Budget::Memory),
+                Ended::Interrupt => None,
+            }
+        });
         check
     }
 

@@ -5,7 +5,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use checker::history::Operation;
-use results::{Check, CheckVerdict, evidence};
+use results::evidence::Evidence;
+use results::{Check, CheckVerdict};
 use serde::{Deserialize, Serialize};
 
 use crate::host::command::{end_with_us, finish_alone_within};
@@ -44,9 +45,7 @@ impl Answer {
         if named.is_empty() {
             return check;
         }
-        let sentences = named.iter().map(ToString::to_string).collect();
-        let lines: Vec<Vec<u64>> = named.into_iter().map(lines).collect();
-        check.with_evidence(evidence::of_operations(sentences, &lines))
+        check.with_evidence(Evidence::of_operations(named).into())
     }
 }
 
@@ -108,9 +107,9 @@ mod tests {
             completed: point(first + 1),
         };
         let check = answer.check("own", &[operation(4, 1), operation(5, 3)]);
-        let operations = check.evidence["operations"].as_array().unwrap();
+        let operations = Evidence::of(&check).operations;
         assert_eq!(operations.len(), 1, "{operations:?}");
-        assert!(operations[0].as_str().unwrap().contains("process 4 draw"), "{operations:?}");
+        assert!(operations[0].contains("process 4 draw"), "{operations:?}");
         for (script, expected) in [
             ("echo no; exit 3", "the checker failed"),
             ("echo fine", "printed no verdict"),

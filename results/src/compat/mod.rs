@@ -2,6 +2,7 @@
 
 #![expect(deprecated, reason = "the deprecated items are defined here")]
 
+pub(crate) mod evidence;
 pub(crate) mod names;
 pub(crate) mod scenario;
 

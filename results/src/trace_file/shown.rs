@@ -1,9 +1,10 @@
 //! Selects the Raft group that timelines, reports and exports show.
 
+use crate::evidence::Evidence;
 use crate::manifest::Manifest;
 use crate::observers::Observed;
 use crate::window::traced;
-use crate::{Check, RunDir, compressed, evidence};
+use crate::{Check, RunDir, compressed};
 
 /// Restricts the run to one group, and returns its name: the first group with a finding in
 /// `checks`, or else the one with the largest traces. A run without groups is returned unchanged.
@@ -18,7 +19,7 @@ pub fn shown_group<'a>(
         let paths = traced(&run).into_iter().map(|(node, number)| run.node_trace(&node, number));
         paths.filter_map(|path| compressed::length(&path).ok()).sum()
     };
-    let accused = checks.into_iter().find_map(|check| evidence::group(&check.evidence));
+    let accused = checks.into_iter().find_map(|check| Evidence::of(check).group_index);
     match accused.or_else(|| (0..groups.len()).max_by_key(bytes)) {
         Some(group) => (run.of_group(group), groups.get(group).cloned()),
         None => (run.clone(), None),

@@ -8,6 +8,7 @@ use protocol::NodeId;
 use protocol::lockstep::quoted;
 use protocol::trace::{Head, TraceEvent};
 use results::CheckVerdict::{Skipped, Valid, Violation};
+use results::evidence::Evidence;
 use results::manifest::{RunOutcome, TRACE_EVENTS, TWINS};
 use results::trace_file::family_of;
 use serde_json::Value as Json;
@@ -89,7 +90,7 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
             "durable-before-sent" => Rule::TraceOrder,
             _ => Rule::Consistent,
         };
-        let mut gaps = items(&check.evidence["gaps"]).iter().filter_map(Json::as_str);
+        let mut gaps = Evidence::of(check).gaps.into_iter().flatten();
         if let Some(fault) = gaps.find(|gap| gap.contains("tracing fault")) {
             found.fail(
                 if fault.contains("cannot be read") { Rule::TraceFields } else { Rule::Consistent },

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use checker::history::{Event, EventKind};
 use checker::value::Value;
+use results::evidence::{Call, Evidence};
 use results::history::{HistoryReader, HistorySource};
-use results::{Check, CheckVerdict, Span, evidence};
+use results::{Check, CheckVerdict, Span};
 
 use crate::judge::JudgeError;
 use crate::judge::watch::{Ended, Watch};
@@ -126,20 +127,33 @@ impl Lists {
                 "Final reads still lack {lost} of {count} acknowledged appends {within} after the \
                  last heal and the last append."
             );
-            let sentences = vec![
-                format!("line {}-{}: append {value} to {key} -> ok", lines[0], lines[1]),
-                format!("line {}-{}: read of {key} lacks {value}", read.lines[0], read.lines[1]),
-            ];
-            let mut evidence =
-                evidence::of_operations(sentences, &[lines.into(), read.lines.into()]);
-            evidence["anomaly"] = "lost-append".into();
+            let (mut appended, mut observed) =
+                (Call::new("append", Some(key), value), Call::new("read", Some(key), &Value::Null));
+            (appended.outcome, observed.note) =
+                (Some("ok".to_owned()), Some(format!("lacks {value}")));
+            let mut evidence = Evidence::of_calls([
+                (
+                    format!("line {}-{}: append {value} to {key} -> ok", lines[0], lines[1]),
+                    lines.into(),
+                    appended,
+                ),
+                (
+                    format!(
+                        "line {}-{}: read of {key} lacks {value}",
+                        read.lines[0], read.lines[1]
+                    ),
+                    read.lines.into(),
+                    observed,
+                ),
+            ]);
+            evidence.anomaly = Some("lost-append".to_owned());
             let on = key
                 .as_text()
                 .map_or_else(|| format!("key {key}"), |it| it.escape_debug().to_string());
             let headline =
                 format!("Lost append on {on}: {value} was acknowledged, but is missing.");
             let check = Check::new(DURABILITY, CheckVerdict::Violation, reason);
-            return check.with_evidence(evidence).with_headline(&headline);
+            return check.with_evidence(evidence.into()).with_headline(&headline);
         }
         let (verdict, reason) = match unconfirmed {
             None => (CheckVerdict::Valid, format!("reads show all {count} acknowledged appends")),

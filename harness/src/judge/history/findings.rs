@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use checker::budget::Exhausted;
 use checker::history::Operation;
 use checker::verdict::{Stats, Undecided, Unknown, Verdict, Violation};
-use results::{Check, CheckVerdict, evidence};
-use serde_json::{Map, Value as Json, json};
+use results::evidence::Evidence;
+use results::{Check, CheckVerdict};
+use serde_json::{Map, Value as Json};
 
 use crate::judge::watch::Ended;
 
@@ -62,7 +63,7 @@ pub fn of_other_processes(invocations: u64) -> Check {
          which marks a client"
     );
     let to_do = "Give each client an integer `process`. Names are for the nemesis.";
-    Check::new(CHECK, CheckVerdict::Unknown, reason).with_evidence(json!({ "to_do": to_do }))
+    Check::new(CHECK, CheckVerdict::Unknown, reason).with_advice(to_do)
 }
 
 /// An `unknown` check with this reason.
@@ -120,22 +121,17 @@ fn places(operation: &Operation) -> Vec<u64> {
 fn of_violation(violation: &Violation, entries: &Entries) -> Check {
     let key = violation.key.as_ref().map(|key| format!("key {key}: ")).unwrap_or_default();
     let reason = format!("{key}{}", violation.why);
-    let operation = |operation: &Operation| match entries.get(&operation.invoked.line) {
-        Some(entry) => format!("{operation} [{entry}]"),
-        None => operation.to_string(),
-    };
-    let lines: Vec<Vec<u64>> = violation.operations.iter().map(lines).collect();
-    let sentences = violation.operations.iter().map(operation).collect();
-    let mut evidence = evidence::of_operations(sentences, &lines);
-    evidence["key"] = violation.key.as_ref().map(ToString::to_string).into();
-    evidence["why"] = violation.why.clone().into();
-    evidence["implies"] = json!(violation.implies);
-    evidence["method"] = violation.method.name().into();
-    evidence["order"] = json!(violation.operations.iter().map(places).collect::<Vec<_>>());
+    let mut evidence = Evidence::of_operations(&violation.operations);
+    evidence.add_notes(violation.operations.iter().map(|it| entries.get(&it.invoked.line)));
+    evidence.key = violation.key.as_ref().map(ToString::to_string);
+    evidence.why = Some(violation.why.clone());
+    evidence.implies = Some(violation.implies.clone());
+    evidence.method = Some(violation.method.name().to_owned());
+    evidence.order = Some(violation.operations.iter().map(places).collect());
     // The operation that ended at the cut is the last that must be explained.
     let ends_there = |operation: &Operation| operation.completed == Some(violation.cut);
-    evidence["marked"] = violation.operations.iter().position(ends_there).into();
-    Check::new(CHECK, CheckVerdict::Violation, reason).with_evidence(evidence)
+    evidence.marked = violation.operations.iter().position(ends_there);
+    Check::new(CHECK, CheckVerdict::Violation, reason).with_evidence(evidence.into())
 }
 
 fn of_unknown(unknown: &Unknown, extent: Extent, ended: Option<Ended>) -> Check {
@@ -161,8 +157,9 @@ fn of_unknown(unknown: &Unknown, extent: Extent, ended: Option<Ended>) -> Check 
     );
     let undecided: Vec<String> = unknown.undecided.iter().map(name).collect();
     let check = |cause: &str| {
-        of_open_question(&format!("{cause}{reason}"))
-            .with_evidence(json!({ "undecided_keys": undecided }))
+        let mut check = of_open_question(&format!("{cause}{reason}"));
+        check.add_evidence(|it| it.undecided_keys = Some(undecided));
+        check
     };
     match unknown.exhausted {
         Exhausted::Stopped => ended.unwrap_or(Ended::Time).explain(check("")),

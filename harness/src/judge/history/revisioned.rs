@@ -10,8 +10,9 @@ use checker::model::ModelKind;
 use checker::revisioned::{self, Judgement, NAME, OPERATIONS, Violation};
 use checker::value::Value;
 use protocol::NodeId;
+use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource, read_messages};
-use results::{Check, CheckVerdict, evidence, shown};
+use results::{Check, CheckVerdict, shown};
 
 use super::events::{self, EventSink};
 use super::findings::{self, Extent};
@@ -186,19 +187,14 @@ fn finding(
     };
     let reason =
         format!("{} violated{on_nodes} at revision {revision}{on_key}: {why}", guarantee.name());
-    let placed = |operation| match node_of(operation) {
-        Some(node) => format!("{} [at {node}]", sentence(operation, source)),
-        None => sentence(operation, source),
-    };
-    let sentences = operations.map(placed).collect();
-    let mut evidence = evidence::of_operations(sentences, &lines);
-    evidence["guarantee"] = guarantee.name().into();
-    evidence["revision"] = (*revision).into();
-    evidence["key"] = key.clone().into();
-    if !observers.is_empty() {
-        evidence["nodes"] = observers.into();
-    }
-    Check::new(NAME, CheckVerdict::Violation, abridged(&reason)).with_evidence(evidence)
+    let mut evidence = Evidence::of_operations(operations.clone());
+    evidence.operations = operations.clone().map(|it| sentence(it, source)).collect();
+    evidence.add_notes(operations.map(|it| node_of(it).map(|node| format!("at {node}"))));
+    evidence.guarantee = Some(guarantee.name().to_owned());
+    evidence.revision = Some(*revision);
+    evidence.key.clone_from(key);
+    evidence.nodes = observers.into_iter().map(NodeId::new).collect();
+    Check::new(NAME, CheckVerdict::Violation, abridged(&reason)).with_evidence(evidence.into())
 }
 
 /// The nodes that these lines of a run's history name. They only annotate a finding, so errors are

@@ -9,9 +9,9 @@ use checker::transactions::{
     TransactionError, Transactions, verify,
 };
 use checker::value::Value;
+use results::evidence::{Call, Evidence};
 use results::history::{HistoryReader, HistorySource, is_transaction};
-use results::{Check, CheckVerdict, HarnessFailure, evidence};
-use serde_json::{Value as Json, json};
+use results::{Check, CheckVerdict, HarnessFailure};
 
 use super::events::{self, EventSink};
 use super::findings::Extent;
@@ -193,7 +193,7 @@ fn with_waived(mut check: Check, waived: &[Finding]) -> Check {
     if !waived.is_empty() {
         let names: Vec<&str> = waived.iter().map(|finding| &*finding.name).collect();
         check.reason += &format!("; found and waived: {}", names.join(", "));
-        check.evidence["waived"] = waived.iter().map(evidence_of).collect();
+        check.add_evidence(|it| it.waived = waived.iter().map(evidence_of).collect());
     }
     check
 }
@@ -220,9 +220,8 @@ fn check(judgement: &Judgement<Isolation>, extent: Extent, ended: Option<Ended>)
         let reason = format!("{}{others}: {}; {holds}", first.name, first.words.join("; "));
         let mut evidence = shown(judgement);
         // The reason already starts with the anomaly.
-        evidence["headline"] =
-            format!("Anomaly {}: the history violates {name}.", first.name).into();
-        return Check::new(name, CheckVerdict::Violation, reason).with_evidence(evidence);
+        evidence.headline = Some(format!("Anomaly {}: the history violates {name}.", first.name));
+        return Check::new(name, CheckVerdict::Violation, reason).with_evidence(evidence.into());
     }
     if let Some(ended) = ended {
         let place = match extent {
@@ -240,33 +239,42 @@ fn check(judgement: &Judgement<Isolation>, extent: Extent, ended: Option<Ended>)
     Check::new(name, CheckVerdict::Valid, reason)
 }
 
-fn evidence_of(finding: &Finding) -> Json {
-    let name = |(at, one): (usize, &_)| format!("T{}: {one}", at + 1);
-    let sentences = finding.transactions.iter().enumerate().map(name).collect();
-    let lines = |of: [u64; 2]| of.into_iter().filter(|line| *line > 0).collect();
-    let lines: Vec<Vec<u64>> = finding.transactions.iter().map(|one| lines(one.lines)).collect();
-    let mut evidence = evidence::of_operations(sentences, &lines);
+fn evidence_of(finding: &Finding) -> Evidence {
+    let mut evidence = Evidence::of_calls((1..).zip(&finding.transactions).map(|(number, one)| {
+        let mut call = Call::new("txn", None, &one.steps);
+        call.process = Some(one.process);
+        call.outcome = match one.is_committed {
+            Some(true) => None,
+            Some(false) => Some("failed".to_owned()),
+            None => Some("unknown".to_owned()),
+        };
+        (
+            format!("T{number}: {one}"),
+            one.lines.into_iter().filter(|line| *line > 0).collect(),
+            call,
+        )
+    }));
     let places = |one: &checker::transactions::Shown| match one.lines {
-        [_, 0] => vec![one.span[0]],
-        _ => one.span.to_vec(),
+        [_, 0] => vec![one.span[0].into()],
+        _ => one.span.map(u64::from).into(),
     };
-    evidence["order"] = json!(finding.transactions.iter().map(places).collect::<Vec<_>>());
-    evidence["anomaly"] = finding.name.clone().into();
-    evidence["why"] = finding.words.join("; ").into();
+    evidence.order = Some(finding.transactions.iter().map(places).collect());
+    evidence.anomaly = Some(finding.name.clone());
+    evidence.why = Some(finding.words.join("; "));
     if !finding.reasons.is_empty() {
         // Why each transaction comes before the next one, and the last before the first.
-        evidence["cycle"] = json!(finding.words);
-        evidence["edges"] = finding.reasons.iter().map(|reason| reason.label()).collect();
+        evidence.cycle.clone_from(&finding.words);
+        evidence.edges = finding.reasons.iter().map(|reason| reason.label()).collect();
     }
     evidence
 }
 
 /// All that was found, the first finding where those of other checks stand.
-fn shown(judgement: &Judgement<Isolation>) -> Json {
+fn shown(judgement: &Judgement<Isolation>) -> Evidence {
     let mut findings = judgement.findings.iter().map(evidence_of);
     let mut first = findings.next().unwrap_or_default();
-    first["others"] = findings.collect();
-    first["holds"] = json!(names(judgement));
+    first.others = Some(findings.collect());
+    first.holds = Some(names(judgement).into_iter().map(str::to_owned).collect());
     first
 }
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use checker::history::{Event, HistoryError, Operation};
 use checker::questions::{Answer, Asking, Opening, Question};
+use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
-use results::{Check, CheckVerdict, evidence};
+use results::{Check, CheckVerdict};
 
 use super::events::{self, EventSink};
 use super::findings::{self, Extent};
@@ -58,10 +59,8 @@ pub fn judge(
             check(CheckVerdict::Unknown, why.to_owned())
         }
         (Answer::Violated { why, operations }, _) if !is_cut || !question.turns_on_the_end() => {
-            let lines: Vec<Vec<u64>> = operations.iter().map(findings::lines).collect();
-            let sentences = operations.iter().map(ToString::to_string).collect();
-            let evidence = evidence::of_operations(sentences, &lines);
-            check(CheckVerdict::Violation, why).with_evidence(evidence)
+            check(CheckVerdict::Violation, why)
+                .with_evidence(Evidence::of_operations(&operations).into())
         }
         _ if tally.invoked == 0 && tally.skipped > 0 => findings::of_other_processes(tally.skipped),
         // The unread rest could change the result.

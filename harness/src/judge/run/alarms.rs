@@ -164,7 +164,13 @@ fn look(
 
 #[cfg(test)]
 mod tests {
+    use results::evidence::Evidence;
+
     use super::*;
+
+    fn signatures(check: &Check) -> Vec<String> {
+        Evidence::of(check).records().iter().map(|alarm| alarm.signature.clone().unwrap()).collect()
+    }
 
     /// The verdict on a run of one node without recorded lengths.
     fn verdict(log: Option<&str>) -> CheckVerdict {
@@ -197,8 +203,7 @@ mod tests {
     #[test]
     fn an_alarm_within_a_stack_trace_is_no_crash_of_its_own() {
         let check = check_of(Some("panic: ALARM gap [recovered]\n\tpanic: ALARM again\n"), None);
-        assert_eq!(check.evidence.as_array().unwrap().len(), 1);
-        assert_eq!(check.evidence[0]["signature"], "crash: ALARM gap");
+        assert_eq!(signatures(&check), ["crash: ALARM gap"]);
     }
 
     #[test]
@@ -207,7 +212,7 @@ mod tests {
             (0..500).map(|at| format!("ALARM slow {at}\n")).collect::<String>() + "ALARM gap\n";
         let check = check_of(Some(&log), None);
         assert!(check.reason.contains("(and 500 other lines)"), "{}", check.reason);
-        assert_eq!(check.evidence[SHOWN_MAX]["signature"], "log-alarms: ALARM gap");
+        assert_eq!(signatures(&check)[SHOWN_MAX], "log-alarms: ALARM gap");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use results::assertions::{Failure, Kind};
 use results::coverage::Scanned;
 use results::{Check, CheckVerdict};
+use serde::Serialize;
 use serde_json::json;
 
 use super::whole_files::Losses;
@@ -10,6 +11,12 @@ use crate::host::words::plural;
 
 /// The check's name.
 pub const ASSERTIONS: &str = "assertions";
+
+/// The evidence of a violation.
+#[derive(Serialize)]
+struct Details<'a> {
+    failures: &'a [Failure],
+}
 
 /// `None` if the run has no source of assertions.
 pub fn check(scanned: &Scanned, losses: &Losses) -> Option<Check> {
@@ -22,7 +29,7 @@ pub fn check(scanned: &Scanned, losses: &Losses) -> Option<Check> {
     Some(match (scanned.gap.as_deref().or_else(lost), scanned.assertions.known.len()) {
         _ if !failures.is_empty() => {
             let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
-            let evidence = json!({ "failures": failures });
+            let evidence = json!(Details { failures });
             let check = check(CheckVerdict::Violation, &reason).with_evidence(evidence);
             let Failure { node, observer: Some(observer), .. } = &failures[0] else {
                 return Some(check);

@@ -4,6 +4,7 @@
 //! cannot be a false alarm.
 
 use results::{Check, CheckVerdict, FaultEvent, RunDir};
+use serde::Serialize;
 use serde_json::json;
 
 use super::whole_files::Losses;
@@ -11,6 +12,13 @@ use crate::host::words::plural;
 use crate::nemesis::mitm;
 
 const NAME: &str = "confidentiality";
+
+/// The evidence of a violation.
+#[derive(Serialize)]
+struct Details<'a> {
+    fault: u64,
+    plaintext: &'a str,
+}
 
 /// The check, if the run had the fault.
 pub fn check(run: &RunDir, faults: &[FaultEvent], losses: &Losses) -> Option<Check> {
@@ -30,7 +38,7 @@ fn judge(faults: &[FaultEvent]) -> Option<Check> {
             let read = plural(sum("messages_decrypted"), "message");
             let reason = format!("mitm substituted {substituted}, and decrypted {read}");
             Check::new(NAME, CheckVerdict::Violation, reason)
-                .with_evidence(json!({ "fault": fault, "plaintext": plaintext }))
+                .with_evidence(json!(Details { fault, plaintext }))
         }
         None if refused > 0 => {
             let reason = format!("mitm substituted {substituted}, and nodes refused {refused}");

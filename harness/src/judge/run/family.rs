@@ -54,7 +54,7 @@ fn judge(property: &Property, traces: &Traces) -> Check {
     let outcome = property.judge(traces);
     let mut check = of_outcome(property.name, &outcome, &traces.story(&outcome));
     if check.verdict == CheckVerdict::Violation {
-        check.evidence["family"] = traces.family().name.into();
+        check.add_evidence(|it| it.family = Some(traces.family().name.to_owned()));
     }
     check
 }

@@ -27,6 +27,7 @@ use checker::history::History;
 use checker::model::ModelKind;
 use checker::transactions::Requirement;
 use checker::verdict::Verdict;
+use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
 use results::manifest::{Manifest, RunOutcome};
 use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunDir, RunVerdict, coverage};
@@ -338,12 +339,11 @@ fn mark_outside_model(manifest: &Manifest, checks: &mut [Check]) {
     if let Some(liveness) = checks.iter_mut().find(|check| check.name == "liveness")
         && liveness.verdict == CheckVerdict::Unknown
         && manifest.outcome == RunOutcome::Completed
-        && (liveness.evidence.is_object() || liveness.evidence.is_null())
-        && liveness.evidence["to_do"].is_null()
+        && Evidence::of(liveness).to_do.is_none()
     {
         let to_do = "Faults outside the system's fault model were requested, so it may never \
                      recover. Remove them, or give it more time (--recovery-limit 2m).";
-        liveness.evidence["to_do"] = to_do.into();
+        liveness.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
     }
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Violation) {
         check.outside_model = true;
@@ -355,8 +355,6 @@ fn mark_outside_model(manifest: &Manifest, checks: &mut [Check]) {
 #[cfg(test)]
 mod tests {
     use std::fmt::Write as _;
-
-    use serde_json::Value as Json;
 
     use super::*;
     use crate::testing::{applied, manifest};
@@ -420,8 +418,7 @@ mod tests {
             let methods = &verdict.stats["methods"];
             assert_eq!(methods["witness"] == 1, by_witness, "{log:?} {answer}: {methods}");
             if !valid {
-                let operations = check.evidence["operations"].as_array().expect("a list");
-                let texts: Vec<&str> = operations.iter().filter_map(Json::as_str).collect();
+                let texts = Evidence::of(check).operations;
                 let entry = "append key \"k\" \"c\" -> ok [entry 1 of term 2, applied by n1]";
                 assert!(texts.iter().any(|text| text.ends_with(entry)), "{texts:?}");
             }
@@ -434,6 +431,6 @@ mod tests {
         let manifest = Manifest { outside_model, outcome: RunOutcome::Completed, ..manifest() };
         let mut checks = [Check::new("liveness", CheckVerdict::Unknown, "")];
         mark_outside_model(&manifest, &mut checks);
-        assert!(checks[0].evidence["to_do"].as_str().unwrap().contains("fault model"));
+        assert!(Evidence::of(&checks[0]).to_do.unwrap().contains("fault model"));
     }
 }

@@ -41,6 +41,12 @@ pub enum Access {
     Write,
 }
 
+/// The evidence of the check.
+#[derive(Serialize)]
+struct Details {
+    reads: Vec<OutsideFile>,
+}
+
 /// Adds the check if a node read such state, and returns caveats that name the files.
 ///
 /// Data from an earlier run is an initial state that no check knows of, so violations become
@@ -62,8 +68,8 @@ pub fn judge(manifest: &Manifest, checks: &mut Vec<Check>) -> Vec<String> {
     caveats.extend(checks.iter().any(is_violated).then(|| reason.clone()));
     let to_do = "Keep each node's state in {data_dir}. If a file is no part of that state, or is \
                  shared on purpose, list it in `outside_paths` of the system file.";
-    let evidence = json!({ "reads": reads, "to_do": to_do });
-    checks.push(Check::new(NAME, CheckVerdict::Unknown, reason).with_evidence(evidence));
+    let check = Check::new(NAME, CheckVerdict::Unknown, reason);
+    checks.push(check.with_evidence(json!(Details { reads })).with_advice(to_do));
     caveats
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use results::evidence::Evidence;
 use results::fault_log::FaultEvent;
 use results::power_loss::{self, PowerLoss};
-use results::{Check, CheckVerdict, RunDir, RunVerdict, evidence};
+use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
 
 /// The most files or kills that a verdict names.
@@ -24,8 +25,7 @@ pub fn explain(run: &RunDir, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     if !faults.iter().any(|event| PowerLoss::of(event).is_some()) {
         return;
     }
-    let time =
-        |it: &Check| evidence::times(run, &it.evidence).into_iter().max().unwrap_or(u64::MAX);
+    let time = |it: &Check| Evidence::of(it).last_time(run).unwrap_or(u64::MAX);
     let violations = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
     if let Some(summary) = violations.map(time).min().and_then(|until| summary(faults, until)) {
         verdict.stats.insert(power_loss::KEY.to_owned(), summary);

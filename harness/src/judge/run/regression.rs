@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use results::scenario::Mark;
 use results::{Check, CheckVerdict, FaultEvent, FaultOp, Resolved};
-use serde_json::json;
 
 use super::run_checks::skipped_faults;
 use super::under_faults::scripted_ids;
@@ -51,14 +50,16 @@ pub fn check(
     }
     Some(match reasons.is_empty() {
         true => Check::new(REGRESSION, CheckVerdict::Valid, ""),
-        false => Check::new(REGRESSION, CheckVerdict::Unknown, reasons.join("; "))
-            .with_evidence(json!({ "to_do": TO_DO })),
+        false => {
+            Check::new(REGRESSION, CheckVerdict::Unknown, reasons.join("; ")).with_advice(TO_DO)
+        }
     })
 }
 
 #[cfg(test)]
 mod tests {
     use results::script::SCRIPT_IDS;
+    use serde_json::json;
 
     use super::*;
 

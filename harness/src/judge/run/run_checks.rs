@@ -120,15 +120,15 @@ pub fn vacuity(
     if starved.is_some() {
         let to_do = "Give the system time to recover between faults: raise --fault-interval, lower \
                      --fault-duration, or select fewer --faults.";
-        check.evidence = json!({ "to_do": to_do });
+        check = check.with_advice(to_do);
     }
     if !refused.is_empty() {
         let to_do = "Give the fault what it needs, or remove it from --faults.";
-        check.evidence = json!({ "to_do": to_do });
+        check = check.with_advice(to_do);
     }
     if !triggers.is_empty() {
         let to_do = "Declare what the trigger needs in the system file, or remove its `when`.";
-        check.evidence = json!({ "to_do": to_do });
+        check = check.with_advice(to_do);
     }
     if !unserved.is_empty() || !triggers.is_empty() || !refused.is_empty() || starved.is_some() {
         check.verdict = CheckVerdict::Unknown;
@@ -238,12 +238,12 @@ pub fn liveness(manifest: &Manifest) -> Check {
     };
     let mut check = Check::new(LIVENESS, verdict, reason).with_evidence(json!(recovery));
     if manifest.has(BYZANTINE_LEADER) {
-        check.evidence["to_do"] = "Let correct nodes answer clients themselves, or name other \
-                                   nodes with --byzantine."
-            .into();
+        check = check.with_advice(
+            "Let correct nodes answer clients themselves, or name other nodes with --byzantine.",
+        );
     }
     let Some(nodes) = laggards.filter(|_| verdict == CheckVerdict::Violation) else { return check };
-    check.evidence["nodes"] = json!(nodes);
+    check.add_evidence(|it| it.nodes = nodes.iter().map(|&node| node.into()).collect());
     check.with_headline(&format!(
         "Lagging replica: after the last heal the cluster served clients, but by `status` {} did \
          not catch up.",
@@ -362,6 +362,7 @@ pub fn completed(manifest: &Manifest) -> Check {
 #[cfg(test)]
 mod tests {
     use protocol::NodeId;
+    use results::evidence::Evidence;
     use results::manifest::UnexpectedExit;
 
     use super::*;
@@ -419,7 +420,7 @@ mod tests {
         assert!(one.headline().unwrap().contains("n3 did not catch up"), "{one:?}");
         assert!(one.detail().starts_with("n3 made no progress within"), "{one:?}");
         let two = check(&["n2 does not answer `status`", lags]);
-        assert_eq!(two.evidence["nodes"], json!(["n2", "n3"]));
+        assert_eq!(Evidence::of(&two).nodes, ["n2", "n3"].map(NodeId::new));
         let all = check(&["no node reports being the leader", lags]);
         assert!(all.reason.starts_with("no progress within"), "{all:?}");
     }
@@ -480,7 +481,7 @@ mod tests {
         assert_eq!(check.verdict, CheckVerdict::Violation);
         assert!(check.reason.contains("node n2 (incarnation 1)"), "{}", check.reason);
         assert!(check.reason.contains("1.500 s") && check.reason.ends_with(": panicked"));
-        assert_eq!(check.evidence.as_array().map(Vec::len), Some(1));
+        assert_eq!(Evidence::of(&check).records().len(), 1);
         assert_eq!(harness_failures(&both).len(), 1);
     }
 

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use checker::families::raft;
 use checker::invariants::{Finding, Invariant, Outcome, Samples, Timing, Witness};
-use results::evidence::{self, EventPlace};
+use results::evidence::{Basis, Evidence};
 use results::manifest::{BYZANTINE, HINTS_ONLY, Manifest};
 use results::observers::Observed;
 use results::trace_file::GroupFinding;
 use results::{BudgetLimits, Check, CheckVerdict, RunDir, RunVerdict, status_log, trace_file};
-use serde::Deserialize as _;
+use serde::{Deserialize as _, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::family;
@@ -68,9 +68,9 @@ pub fn check(
     add_samples(run, manifest, losses, &mut checks);
     let is_open = |check: &&mut Check| check.verdict == CheckVerdict::Unknown;
     for check in checks.iter_mut().filter(is_open).filter(|_| manifest.has(BYZANTINE)) {
-        check.evidence["to_do"] = "With Byzantine nodes, Raft's invariants can fail but not \
-                                   pass. Try more seeds, or --no-trace to check only the history."
-            .into();
+        let to_do = "With Byzantine nodes, Raft's invariants can fail but not pass. Try more \
+                     seeds, or --no-trace to check only the history.";
+        check.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
     }
     if is_raft {
         checks.extend(family::shared_by_raft(run, manifest, &checks, &watch()));
@@ -89,7 +89,8 @@ pub fn unchecked(checks: &[Check], manifest: &Manifest) -> Option<Vec<String>> {
     let family = trace_file::family_of(manifest);
     let is_invariant = |check: &&Check| Invariant::ALL.iter().any(|it| it.name() == check.name);
     let is_skipped = |check: &&Check| check.verdict == CheckVerdict::Skipped;
-    let is_judged = |check: &Check| !is_skipped(&check) || check.evidence["basis"] == "sampled";
+    let is_judged =
+        |check: &Check| !is_skipped(&check) || Evidence::of(check).basis == Some(Basis::Sampled);
     if family.is_none() && !checks.iter().filter(is_invariant).any(is_judged) {
         return None;
     }
@@ -122,6 +123,13 @@ pub fn unchecked_text(names: &BTreeSet<String>) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
+/// The evidence of `observers`.
+#[derive(Serialize)]
+struct ObserverDetails {
+    unmatched: Vec<String>,
+    groups: Vec<String>,
+}
+
 /// Whether the run's observers saw all of it; `None` if it had none.
 fn observers(run: &RunDir, manifest: &Manifest) -> Option<Check> {
     let check = |verdict, reason: String| Check::new("observers", verdict, reason);
@@ -140,14 +148,13 @@ fn observers(run: &RunDir, manifest: &Manifest) -> Option<Check> {
             format!("patterns that never matched: {}", unmatched.join(", ")),
         ),
     };
-    Some(check.with_evidence(json!({ "unmatched": unmatched, "groups": observed.groups })))
+    Some(check.with_evidence(json!(ObserverDetails { unmatched, groups: observed.groups })))
 }
 
 fn of_group(found: &GroupFinding, story: &[Witness]) -> Check {
     let mut check = of_finding(&found.finding, story);
     if let (Some((index, name)), CheckVerdict::Violation) = (&found.group, check.verdict) {
-        check.evidence["group"] = name.as_str().into();
-        check.evidence["group_index"] = (*index).into();
+        check.add_evidence(|it| (it.group, it.group_index) = (Some(name.clone()), Some(*index)));
     }
     check
 }
@@ -187,7 +194,7 @@ fn add_samples(run: &RunDir, manifest: &Manifest, losses: &Losses, checks: &mut 
         if samples.count() > 0 && Samples::JUDGED.iter().any(|it| it.name() == check.name) {
             let count = samples.count();
             check.reason = format!("{}; {count} samples of `status` show no breach", check.reason);
-            check.evidence = json!({ "basis": "sampled", "samples": count });
+            check.add_evidence(|it| (it.basis, it.samples) = (Some(Basis::Sampled), Some(count)));
         }
     }
     for finding in samples.findings() {
@@ -204,12 +211,6 @@ fn of_samples(finding: &Finding) -> Check {
     let Outcome::Violation { why, events, .. } = &finding.outcome else {
         return of_finding(finding, &[]);
     };
-    let sentence = |Witness { node, incarnation, seq, what, .. }: &Witness| {
-        format!("{node} (incarnation {incarnation}, `status` sample {seq}): {what}")
-    };
-    let mut evidence = evidence::of_events(events.iter().map(sentence).collect(), &[]);
-    evidence["basis"] = "sampled".into();
-    evidence["nodes"] = events.iter().map(|it| it.node.as_str()).collect();
     let headline = match finding.invariant {
         Invariant::ElectionSafety => "Several leaders of one term in `status` samples.",
         _ => "A term or an index decreased in `status` samples.",
@@ -219,20 +220,7 @@ fn of_samples(finding: &Finding) -> Check {
          the status is reported"
     );
     let check = Check::new(finding.invariant.name(), CheckVerdict::Violation, reason);
-    check.with_evidence(evidence).with_headline(headline)
-}
-
-fn places(events: &[Witness]) -> Vec<EventPlace> {
-    let place = |event: &Witness| EventPlace {
-        node: event.node.clone(),
-        incarnation: event.incarnation,
-        seq: event.seq,
-    };
-    events.iter().map(place).collect()
-}
-
-fn is_same(one: &Witness, other: &Witness) -> bool {
-    (&one.node, one.incarnation, one.seq) == (&other.node, other.incarnation, other.seq)
+    check.with_evidence(Evidence::of_samples(events).into()).with_headline(headline)
 }
 
 fn of_finding(finding: &Finding, story: &[Witness]) -> Check {
@@ -243,20 +231,14 @@ pub(super) fn of_outcome(name: &str, outcome: &Outcome, story: &[Witness]) -> Ch
     match outcome {
         Outcome::Valid => Check::new(name, CheckVerdict::Valid, ""),
         Outcome::Violation { why, events, .. } => {
-            let words = |events: &[Witness]| -> Vec<String> {
-                events.iter().map(Witness::to_string).collect()
-            };
-            // The order of `around` is one in which it can have happened: see the checker's
-            // `Story`.
-            let mut evidence = evidence::of_events(words(events), &places(events));
-            evidence["around"] = words(story).into();
-            let is_event = |at: &usize| events.iter().any(|event| is_same(event, &story[*at]));
-            evidence["events_in_around"] = (0..story.len()).filter(is_event).collect();
-            Check::new(name, CheckVerdict::Violation, why.clone()).with_evidence(evidence)
+            let evidence = Evidence::of_events(events, story);
+            Check::new(name, CheckVerdict::Violation, why.clone()).with_evidence(evidence.into())
         }
         Outcome::Unknown { gaps } => {
             let reason = gaps.first().cloned().unwrap_or_default();
-            Check::new(name, CheckVerdict::Unknown, reason).with_evidence(json!({ "gaps": gaps }))
+            let mut check = Check::new(name, CheckVerdict::Unknown, reason);
+            check.add_evidence(|it| it.gaps = Some(gaps.clone()));
+            check
         }
         Outcome::Skipped { why } => Check::new(name, CheckVerdict::Skipped, why.clone()),
     }
@@ -283,13 +265,12 @@ mod tests {
             });
         }
         let checks: Vec<Check> = samples.findings().iter().map(of_samples).collect();
-        let nodes: Json = checks.iter().map(|it| it.evidence["nodes"].clone()).collect();
-        assert_eq!(nodes, json!([["n1", "n3"], ["n3"]]));
+        let nodes = Vec::from_iter(checks.iter().map(|it| Evidence::of(it).nodes));
+        assert_eq!(json!(nodes), json!([["n1", "n3"], ["n3"]]));
         assert!(checks[0].reason.contains("n1 and n3 each say that they lead term 2"));
         for check in checks {
             assert!(check.headline().unwrap().contains("`status` samples"), "{check:?}");
-            assert_eq!(evidence::places(&check.evidence), []);
-            assert_eq!(evidence::place_in(check.evidence["events"][0].as_str().unwrap()), None);
+            assert_eq!(Evidence::of(&check).places, []);
         }
     }
 }

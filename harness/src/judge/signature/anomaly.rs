@@ -5,6 +5,7 @@
 //! its phrase changes here, and the name stays.
 
 use results::Check;
+use results::evidence::Evidence;
 
 /// The name of a finding that its check does not classify.
 pub const OTHER: &str = "other";
@@ -167,17 +168,13 @@ const BANK: &[(&str, &str)] = &[
 ];
 
 /// The anomalies of a violated check; none if the check has one kind of finding.
-pub fn names(check: &Check) -> Vec<&str> {
-    let evidence = &check.evidence;
-    let others = evidence["others"].as_array().into_iter().flatten();
-    let named = [&evidence["anomaly"], &evidence["guarantee"]].into_iter();
-    let named = named.chain(others.map(|other| &other["anomaly"]));
-    let named: Vec<&str> = named.filter_map(|name| name.as_str()).collect();
+pub fn names(check: &Check) -> Vec<String> {
+    let Evidence { anomaly, guarantee, others, unmet, .. } = Evidence::of(check);
+    let others = others.into_iter().flatten().map(|other| other.anomaly);
+    let named: Vec<String> = [anomaly, guarantee].into_iter().chain(others).flatten().collect();
     let phrases = PHRASES.iter().find(|(name, _)| *name == check.name);
     let Some((_, phrases)) = phrases.filter(|_| named.is_empty()) else { return named };
-    let text = match evidence.get("unmet") {
-        Some(conditions) => &conditions.to_string(),
-        None => &check.reason,
-    };
-    vec![phrases.iter().find(|(phrase, _)| text.contains(phrase)).map_or(OTHER, |(_, name)| name)]
+    let text = if unmet.is_empty() { &check.reason } else { &unmet.join("\n") };
+    let name = phrases.iter().find(|(phrase, _)| text.contains(phrase)).map(|(_, name)| *name);
+    vec![name.unwrap_or(OTHER).to_owned()]
 }

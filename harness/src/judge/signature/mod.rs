@@ -14,9 +14,9 @@ use std::fmt;
 
 use checker::invariants::Invariant;
 use checker::transactions::Isolation;
+use results::evidence::{Evidence, Record};
 use results::{Check, CheckVerdict, RunVerdict};
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
 
 use super::run::alarms::LOG_ALARMS;
 use super::run::assertions::ASSERTIONS;
@@ -124,17 +124,17 @@ impl Signature {
     /// The signatures of a violated check: at least one.
     fn of(check: &Check) -> Vec<Signature> {
         let name = check.name.as_str();
-        let items = |list: &'_ Json| list.as_array().cloned().unwrap_or_default();
+        let evidence = || Evidence::of(check);
         let mut all: Vec<Signature> = match name {
-            UNEXPECTED_EXIT => items(&check.evidence).iter().map(Signature::of_exit).collect(),
-            LOG_ALARMS => (items(&check.evidence).iter())
-                .map(|alarm| match alarm["signature"].as_str() {
+            UNEXPECTED_EXIT => evidence().records().iter().map(Signature::of_exit).collect(),
+            LOG_ALARMS => (evidence().records().iter())
+                .map(|alarm| match alarm.signature.as_deref() {
                     Some(signature) => signature.into(),
-                    None => Signature::of_alarm(&[string(&alarm["text"]).to_owned()]),
+                    None => Signature::of_alarm(std::slice::from_ref(&alarm.text)),
                 })
                 .collect(),
-            ASSERTIONS => (items(&check.evidence["failures"]).iter())
-                .map(|failure| Signature::new(name, text::of(string(&failure["message"]))))
+            ASSERTIONS => (evidence().failures.iter())
+                .map(|failure| Signature::new(name, text::of(&failure.message)))
                 .collect(),
             _ if is_built_in(name) => {
                 anomaly::names(check).into_iter().map(|it| Signature::new(name, it)).collect()
@@ -149,11 +149,10 @@ impl Signature {
         all
     }
 
-    fn of_exit(exit: &Json) -> Signature {
-        let log = Vec::<String>::deserialize(&exit["log_tail"]).unwrap_or_default();
-        let status = string(&exit["status"]).replace(" (core dumped)", "");
-        let plain = || crash_log::identify_plain(&log, status.starts_with("exit code"));
-        let message = crash_log::identify(&log).or_else(plain);
+    fn of_exit(exit: &Record) -> Signature {
+        let (log, status) = (&exit.log_tail, exit.status.replace(" (core dumped)", ""));
+        let plain = || crash_log::identify_plain(log, status.starts_with("exit code"));
+        let message = crash_log::identify(log).or_else(plain);
         let cause = message.map(|it| text::of(&it)).filter(|it| !it.is_empty());
         Signature::new(CRASH, cause.unwrap_or_else(|| text::of(&status)))
     }
@@ -248,10 +247,6 @@ impl Signature {
     pub fn find<'a>(&self, verdict: &'a RunVerdict) -> Option<&'a Check> {
         findings(verdict).iter().find(|finding| self.describes(finding)).map(|it| it.check)
     }
-}
-
-fn string(value: &Json) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 /// A message may be pasted with its numbers.

@@ -64,7 +64,7 @@ impl Reproduction {
         let verdict = check(source, &mut rules, options)?;
         let wanted = Anomaly::all(&verdict);
         let violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-        let cited = violated.flat_map(|it| results::evidence::lines(&it.evidence)).flatten();
+        let cited = violated.flat_map(|it| results::evidence::Evidence::of(it).lines).flatten();
         let recording = Recording::read(source, &cited.collect()).map_err(usage)?;
         let Translation { faults, unknown, mut untranslated, .. } = faults::translate(&recording);
 

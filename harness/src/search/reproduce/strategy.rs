@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use results::evidence::Evidence;
 use results::history::HistorySource;
-use results::{CheckVerdict, Overall, Resolved, RunDir, RunVerdict, evidence};
+use results::{CheckVerdict, Overall, Resolved, RunDir, RunVerdict};
 use tokio::runtime::Handle;
 
 use super::candidates::Tactic;
@@ -199,7 +200,7 @@ impl Reproduction {
         let is_checked = |wanted: &Anomaly| verdict.checks.iter().any(|it| it.name == wanted.check);
         // After a crash, for example, the history's model may reject what the system never promised.
         let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-        let cites_operations = violated.any(|it| !evidence::lines(&it.evidence).is_empty());
+        let cites_operations = violated.any(|it| !Evidence::of(it).lines.is_empty());
         if matches(verdict) || !cites_operations || self.wanted.iter().all(is_checked) {
             return matches(verdict);
         }

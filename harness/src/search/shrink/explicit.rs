@@ -31,9 +31,9 @@ pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Resolved, Error> {
 pub fn of_evidence(
     run: &RunDir,
     manifest: &Manifest,
-    evidence: &Json,
+    check: &results::Check,
 ) -> Result<Vec<Resolved>, Error> {
-    let lines = results::evidence::lines(evidence);
+    let lines = results::evidence::Evidence::of(check).lines;
     let named: Vec<usize> =
         lines.iter().filter_map(|lines| lines.first()).map(|line| *line as usize).collect();
     if named.is_empty() {

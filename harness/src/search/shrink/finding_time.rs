@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use results::evidence;
+use results::evidence::Evidence;
 use results::manifest::Manifest;
 use results::{Check, Resolved, RunDir, Span};
 
@@ -32,7 +32,7 @@ pub fn cut(whole: &Resolved, found_at: Duration) -> Option<Resolved> {
 pub fn finding_time(run: &RunDir, manifest: &Manifest, check: &Check) -> Option<Duration> {
     let ready_ns = manifest.times.ready?;
     let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);
-    let times = evidence::times(run, &check.evidence);
+    let times = Evidence::of(check).times(run);
     let last = times.into_iter().filter(|time| *time < healed_ns).max()?;
     Some(Duration::from_nanos(last.saturating_sub(ready_ns)))
 }
@@ -61,12 +61,12 @@ mod tests {
             let check = Check::new("x", CheckVerdict::Violation, "").with_evidence(evidence);
             finding_time(&run, &manifest, &check).map(|at| at.as_nanos())
         };
-        let operations = |lines: &[Vec<u64>]| evidence::of_operations(Vec::new(), lines);
+        let operations = |lines: &[Vec<u64>]| json!({ "lines": lines });
         assert_eq!(at(operations(&[vec![2, 6], vec![3, 5]])), Some(5_500));
         // The last reads are no part of what a scenario can hold.
         assert_eq!(at(operations(&[vec![2, 4], vec![9]])), Some(3_500));
         let place = |seq| EventPlace { node: "n2".into(), incarnation: 1, seq };
-        assert_eq!(at(evidence::of_events(Vec::new(), &[place(1), place(5)])), Some(3_000));
+        assert_eq!(at(json!({ "places": [place(1), place(5)] })), Some(3_000));
         assert_eq!(at(json!([{ "node": "n1", "time": 2_500 }])), Some(2_000));
         assert_eq!(at(operations(&[vec![9]])), None);
         assert_eq!(at(Json::Null), None);

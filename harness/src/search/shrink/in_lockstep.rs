@@ -321,7 +321,7 @@ fn spelt_out(
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
     let violated = check.find(&verdict);
     let mut candidates = match violated {
-        Some(found) => explicit::of_evidence(run, manifest, &found.evidence).map_err(text)?,
+        Some(found) => explicit::of_evidence(run, manifest, found).map_err(text)?,
         None => Vec::new(),
     };
     candidates.extend([

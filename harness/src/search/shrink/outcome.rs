@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use results::Resolved;
+use results::evidence::Evidence;
 use results::script::Expectation;
 use results::timeline::{self, Detail};
 
@@ -117,10 +118,10 @@ pub fn once_more(
             confirmed.steps.push(format!("{}: {}", violation.name, violation.reason));
             if detail == Detail::Outline {
                 // The outline leaves out what the finding rests on.
-                let of = |field: &str| violation.evidence.get(field).and_then(|it| it.as_array());
-                let named = of("operations").or(of("events")).into_iter().flatten();
-                let named = named.filter_map(|it| it.as_str()).map(|it| format!("  {it}"));
-                confirmed.steps.extend(named);
+                let Evidence { operations, events, .. } = Evidence::of(violation);
+                confirmed
+                    .steps
+                    .extend(operations.iter().chain(&events).map(|it| format!("  {it}")));
             }
         }
     }

@@ -12,7 +12,7 @@ use results::json_log::read_json_log;
 use results::manifest::Manifest;
 use results::scenario::{Mode, NODES_MAX};
 use results::{Check, CheckVerdict, FaultEvent, RunDir, Span};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::run_checks::LATE_PERCENT_MAX;
@@ -87,8 +87,7 @@ fn judge(
              to the majority{ended}"
         );
         let to_do = "Raise --time-limit, and use kills, pauses or partitions within `tolerates`.";
-        Check::new(AVAILABILITY, CheckVerdict::Unknown, reason)
-            .with_evidence(json!({ "to_do": to_do }))
+        Check::new(AVAILABILITY, CheckVerdict::Unknown, reason).with_advice(to_do)
     }))
 }
 
@@ -189,6 +188,16 @@ fn stalls(
     Ok(windows.iter().zip(progress).map(close).collect())
 }
 
+/// The evidence of a stall.
+#[derive(Serialize)]
+struct Details<'a> {
+    window_ns: [Nanos; 2],
+    stall_ns: [Nanos; 2],
+    faults: Vec<String>,
+    majority: Vec<&'a str>,
+    attempts: u64,
+}
+
 fn finding(
     manifest: &Manifest,
     terms: Terms,
@@ -219,23 +228,24 @@ fn finding(
         None => Check::new(AVAILABILITY, CheckVerdict::Violation, what),
         Some(why) => Check::new(AVAILABILITY, CheckVerdict::Unknown, format!("{what}, but {why}")),
     };
-    let mut evidence = json!({
-        "window_ns": [window.from, window.to],
-        "stall_ns": [stall.from, stall.to],
-        "faults": faults,
-        "majority": majority,
-        "attempts": stall.attempts,
-    });
+    let check = check.with_evidence(json!(Details {
+        window_ns: [window.from, window.to],
+        stall_ns: [stall.from, stall.to],
+        faults,
+        majority,
+        attempts: stall.attempts,
+    }));
     if window.lagging.is_some() {
-        evidence["to_do"] = "Raise --fault-interval.".into();
+        check.with_advice("Raise --fault-interval.")
     } else if !stall.is_proven {
-        evidence["to_do"] = "Raise --clients, --rate or --fault-duration.".into();
+        check.with_advice("Raise --clients, --rate or --fault-duration.")
     } else if check.verdict == CheckVerdict::Unknown && manifest.breaches.is_empty() {
         let timeout = Span(OP_TIMEOUT_MIN);
-        evidence["to_do"] =
-            format!("Rerun on an idle machine, with --op-timeout {timeout} or more.").into();
+        check
+            .with_advice(&format!("Rerun on an idle machine, with --op-timeout {timeout} or more."))
+    } else {
+        check
     }
-    check.with_evidence(evidence)
 }
 
 /// Why a stall cannot be held against the system, if it cannot.

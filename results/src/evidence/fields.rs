@@ -1,0 +1,374 @@
+//! The fields of evidence, and their conversion from and to JSON.
+
+use std::fmt;
+
+use checker::history::{Operation, Outcome};
+use checker::invariants::Witness;
+use checker::value::Value;
+use protocol::NodeId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json, json};
+
+/// The longest value that a [`Call`] repeats, in characters. The operation's sentence has all of it.
+const VALUE_CHARS: usize = 400;
+
+/// A witness with a shorter description is summarised together with the action of its event.
+const TERSE_BYTES: usize = 40;
+
+/// Defines a struct that can be read from any JSON: a field that is absent or has another type takes
+/// its default. A field at its default is written only if `is_required` says so.
+macro_rules! lenient {
+    (
+        $(#[$meta:meta])*
+        pub struct $name:ident { $($(#[$doc:meta])* pub $field:ident: $type:ty,)* }
+        $(private { $($(#[$private_doc:meta])* $private:ident: $private_type:ty,)* })?
+    ) => {
+        $(#[$meta])*
+        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+        #[serde(from = "Json", into = "Json")]
+        #[non_exhaustive]
+        pub struct $name {
+            $($(#[$doc])* pub $field: $type,)*
+            $($($(#[$private_doc])* $private: $private_type,)*)?
+        }
+
+        impl $name {
+            fn of_fields(json: &Json) -> $name {
+                $name {
+                    $($field: parsed(&json[stringify!($field)]),)*
+                    $($($private: Default::default(),)*)?
+                }
+            }
+
+            pub(crate) fn to_fields(&self) -> Map<String, Json> {
+                let mut fields = Map::new();
+                $(if self.$field != <$type>::default() || self.is_required(stringify!($field)) {
+                    fields.insert(stringify!($field).to_owned(), json!(self.$field));
+                })*
+                fields
+            }
+        }
+
+        impl From<Json> for $name {
+            fn from(json: Json) -> $name {
+                $name::of_fields(&json)
+            }
+        }
+
+        impl From<$name> for Json {
+            fn from(value: $name) -> Json {
+                value.to_fields().into()
+            }
+        }
+    };
+}
+
+lenient! {
+    /// The fields that built-in checks write. Each check sets only a few.
+    pub struct Evidence {
+        /// One sentence that names the anomaly.
+        pub headline: Option<String>,
+        /// Whether the violation is a consequence of another check's.
+        pub implied: bool,
+        /// Advice for an undecided check.
+        pub to_do: Option<String>,
+        /// The budget that ran out before the check was decided.
+        pub exhausted: Option<Budget>,
+        /// The nodes at fault, where `places` does not name them.
+        pub nodes: Vec<NodeId>,
+
+        /// The operations of the counterexample, as sentences.
+        pub operations: Vec<String>,
+        /// For each operation, the history lines of its invocation and of its completion, if any.
+        pub lines: Vec<Vec<u64>>,
+        /// For each operation, the positions of these events in real-time order.
+        pub order: Option<Vec<Vec<u64>>>,
+        /// For each operation, the parts of its sentence.
+        pub calls: Vec<Call>,
+        /// The index of the operation that cannot be linearized.
+        pub marked: Option<usize>,
+        /// The key that the operations share.
+        pub key: Option<String>,
+        /// The checker's explanation.
+        pub why: Option<String>,
+        /// Why a violation among these operations is one of the whole history.
+        pub implies: Option<String>,
+        /// The algorithm that decided linearizability.
+        pub method: Option<String>,
+        /// The keys whose linearizability is undecided.
+        pub undecided_keys: Option<Vec<String>>,
+
+        /// The stable name of the anomaly, such as `G1c`.
+        pub anomaly: Option<String>,
+        /// For each transaction of a dependency cycle, why it precedes the next.
+        pub cycle: Vec<String>,
+        /// The dependency type of each step of `cycle`, such as `rw`.
+        pub edges: Vec<String>,
+        /// Further anomalies of the same history.
+        pub others: Option<Vec<Evidence>>,
+        /// Anomalies that were found and waived.
+        pub waived: Vec<Evidence>,
+        /// The strongest isolation levels that hold.
+        pub holds: Option<Vec<String>>,
+        /// The violated guarantee of a revisioned store.
+        pub guarantee: Option<String>,
+        /// The revision at which it was violated.
+        pub revision: Option<i64>,
+
+        /// The trace events or `status` samples that witness a violation, as sentences.
+        pub events: Vec<String>,
+        /// The position of each event in the traces. Samples have none.
+        pub places: Vec<EventPlace>,
+        /// For each trace event, a sentence that names the node but not the position.
+        pub summaries: Vec<String>,
+        /// The surrounding trace events, in an order that is consistent with causality.
+        pub around: Vec<String>,
+        /// The position of each surrounding event, if it is known.
+        pub around_places: Vec<Option<EventPlace>>,
+        /// The indexes of the witnesses in `around`.
+        pub events_in_around: Vec<usize>,
+        /// The protocol family that defines the property.
+        pub family: Option<String>,
+        /// The name of the Raft group whose traces have the events.
+        pub group: Option<String>,
+        /// The index of that group.
+        pub group_index: Option<usize>,
+        /// The source of the events, if not traces.
+        pub basis: Option<Basis>,
+        /// The number of `status` samples that were checked.
+        pub samples: Option<u64>,
+        /// The gaps in the traces that leave an invariant undecided.
+        pub gaps: Option<Vec<String>>,
+
+        /// The conditions of recovery that did not hold.
+        pub unmet: Vec<String>,
+        /// The failed assertions.
+        pub failures: Vec<Record>,
+    }
+    private {
+        /// The items of evidence that is a list.
+        records: Vec<Record>,
+        /// The lists that are written even if they are empty.
+        required: &'static [&'static str],
+    }
+}
+
+lenient! {
+    /// An exit, a log alarm, a breach of the node contract or a failed assertion.
+    pub struct Record {
+        /// The node.
+        pub node: Option<NodeId>,
+        /// The time of an exit or a breach, in nanoseconds of the run.
+        pub time: Option<u64>,
+        /// The exit status, such as `exit code 3` or `SIGSEGV`.
+        pub status: String,
+        /// The last log lines before the exit.
+        pub log_tail: Vec<String>,
+        /// The log line of an alarm.
+        pub text: String,
+        /// The failure signature of an alarm.
+        pub signature: Option<String>,
+        /// The message of an assertion.
+        pub message: String,
+    }
+}
+
+impl Record {
+    fn is_required(&self, _: &str) -> bool {
+        false
+    }
+}
+
+/// A budget of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Budget {
+    /// Wall-clock time.
+    Time,
+    /// Resident memory.
+    Memory,
+}
+
+/// A source of evidence other than traces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Basis {
+    /// Replies to `status`.
+    Sampled,
+}
+
+/// The position of an event in the traces.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct EventPlace {
+    /// The node that traced it.
+    pub node: NodeId,
+    /// The node's incarnation.
+    pub incarnation: u32,
+    /// The event's number within the incarnation.
+    pub seq: u64,
+}
+
+/// An operation in parts, for display. Long values are abridged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Call {
+    /// The process that invoked it.
+    pub process: Option<i64>,
+    /// Its type, such as `read`.
+    pub f: String,
+    /// Its key.
+    pub key: Option<String>,
+    /// Its argument.
+    pub input: Option<String>,
+    /// Its result, or else `ok`, `failed`, `unknown` or the name of an error.
+    pub outcome: Option<String>,
+    /// Context from other records, such as the node that served it.
+    pub note: Option<String>,
+}
+
+impl Call {
+    /// A call of which only the type, the key and the argument are known.
+    pub fn new(f: &str, key: Option<&Value>, input: &Value) -> Call {
+        let input = (*input != Value::Null).then(|| abridged(input));
+        Call { f: f.to_owned(), key: key.map(abridged), input, ..Call::default() }
+    }
+
+    fn of(operation: &Operation) -> Call {
+        let Operation { process, f, key, input, outcome, .. } = operation;
+        let outcome = match outcome {
+            // A read of `null` has a result, although it equals the input.
+            Outcome::Ok(value) if value == input && !matches!(&**f, "read" | "get" | "dequeue") => {
+                "ok".to_owned()
+            }
+            Outcome::Ok(value) => abridged(value),
+            Outcome::Failed(failure) => {
+                failure.as_ref().map_or("failed", |it| it.name()).to_owned()
+            }
+            Outcome::Unknown => "unknown".to_owned(),
+        };
+        Call {
+            process: Some(*process),
+            outcome: Some(outcome),
+            ..Call::new(f, key.as_ref(), input)
+        }
+    }
+}
+
+/// The operation's sentence without its lines and process: `write key "k1" 5 -> ok [at n1]`.
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.f)?;
+        self.key.iter().try_for_each(|key| write!(f, " key {key}"))?;
+        self.input.iter().try_for_each(|input| write!(f, " {input}"))?;
+        self.outcome.iter().try_for_each(|outcome| write!(f, " -> {outcome}"))?;
+        self.note.iter().try_for_each(|note| write!(f, " [{note}]"))
+    }
+}
+
+impl Evidence {
+    /// Cites operations of a history.
+    pub fn of_operations<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Evidence {
+        Evidence::of_calls(operations.into_iter().map(|operation| {
+            let points = [Some(operation.invoked), operation.completed].into_iter().flatten();
+            (operation.to_string(), points.map(|point| point.line).collect(), Call::of(operation))
+        }))
+    }
+
+    /// Cites operations, each given by its sentence, its lines and its parts.
+    pub fn of_calls(calls: impl IntoIterator<Item = (String, Vec<u64>, Call)>) -> Evidence {
+        let (operations, lines, calls) = calls.into_iter().collect();
+        let required = &["operations", "lines"];
+        Evidence { operations, lines, calls, required, ..Evidence::default() }
+    }
+
+    /// Appends a note to each cited operation for which `notes` has one.
+    pub fn add_notes(&mut self, notes: impl IntoIterator<Item = Option<impl fmt::Display>>) {
+        for ((sentence, call), note) in self.operations.iter_mut().zip(&mut self.calls).zip(notes) {
+            call.note = note.map(|note| note.to_string());
+            sentence.extend(call.note.as_ref().map(|note| format!(" [{note}]")));
+        }
+    }
+
+    /// Cites the witnesses of a violated invariant, and the events around them.
+    pub fn of_events(events: &[Witness], around: &[Witness]) -> Evidence {
+        let places: Vec<EventPlace> = events.iter().map(place).collect();
+        let summarise = |event: &Witness| {
+            let action = around.iter().find(|other| place(other) == place(event));
+            summary(&event.node, &event.what, action.map(|it| it.what.as_str()))
+        };
+        let is_witness = |at: &usize| places.contains(&place(&around[*at]));
+        Evidence {
+            events: events.iter().map(Witness::to_string).collect(),
+            summaries: events.iter().map(summarise).collect(),
+            around: around.iter().map(Witness::to_string).collect(),
+            around_places: around.iter().map(place).map(Some).collect(),
+            events_in_around: (0..around.len()).filter(is_witness).collect(),
+            places,
+            required: &["events", "places", "around", "events_in_around"],
+            ..Evidence::default()
+        }
+    }
+
+    /// Cites replies to `status`. They have no places, because places refer to traces.
+    pub fn of_samples(samples: &[Witness]) -> Evidence {
+        let sentence = |Witness { node, incarnation, seq, what, .. }: &Witness| {
+            format!("{node} (incarnation {incarnation}, `status` sample {seq}): {what}")
+        };
+        Evidence {
+            events: samples.iter().map(sentence).collect(),
+            nodes: samples.iter().map(|sample| sample.node.clone()).collect(),
+            basis: Some(Basis::Sampled),
+            required: &["events", "places"],
+            ..Evidence::default()
+        }
+    }
+
+    /// The items of evidence that is a list, as that of `unexpected-exit` and `log-alarms` is.
+    pub fn records(&self) -> &[Record] {
+        &self.records
+    }
+
+    /// Reads the fields that `json` has.
+    pub(crate) fn of_json(json: &Json) -> Evidence {
+        Evidence { records: parsed(json), ..Evidence::of_fields(json) }
+    }
+
+    /// Whether the format has this field even if it is null or empty.
+    fn is_required(&self, field: &str) -> bool {
+        match field {
+            "key" => self.method.is_some() || self.guarantee.is_some(),
+            "marked" => self.method.is_some(),
+            _ => self.required.contains(&field),
+        }
+    }
+}
+
+/// The summary of a witness. `claim` is its part in the violation, and `action` describes the event.
+pub(crate) fn summary(node: &NodeId, claim: &str, action: Option<&str>) -> String {
+    match action {
+        Some(action) if claim.len() < TERSE_BYTES && claim != action => {
+            format!("{node} {action} ({claim})")
+        }
+        // A clause with a subject of its own.
+        _ if claim.starts_with("its ") => format!("{node}: {claim}"),
+        _ => format!("{node} {claim}"),
+    }
+}
+
+fn place(event: &Witness) -> EventPlace {
+    EventPlace { node: event.node.clone(), incarnation: event.incarnation, seq: event.seq }
+}
+
+fn parsed<T: Default + for<'a> Deserialize<'a>>(json: &Json) -> T {
+    if json.is_null() { T::default() } else { T::deserialize(json).unwrap_or_default() }
+}
+
+fn abridged(value: &Value) -> String {
+    let text = value.to_string();
+    match text.char_indices().nth(VALUE_CHARS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}

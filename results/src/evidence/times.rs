@@ -1,0 +1,69 @@
+//! Looks up the times of cited operations and trace events in a run's files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+
+use protocol::NodeId;
+
+use super::fields::{EventPlace, Evidence};
+use crate::RunDir;
+use crate::marks::RunTimes;
+use crate::window::{ALWAYS, time_of};
+
+impl Evidence {
+    /// The view of `run` whose traces have the cited events: that of their Raft group, if any.
+    pub fn traces_in(&self, run: &RunDir) -> RunDir {
+        self.group_index.map_or_else(|| run.clone(), |group| run.of_group(group))
+    }
+
+    /// The times of all cited invocations, completions, trace events and exits, in nanoseconds of
+    /// the run.
+    pub fn times(&self, run: &RunDir) -> Vec<u64> {
+        let mut times = line_times(run, &self.lines.iter().flatten().copied().collect());
+        times.extend(event_times(&self.traces_in(run), &self.places).into_values());
+        times.extend(self.records().iter().filter_map(|record| record.time));
+        times
+    }
+
+    /// The latest of [`Evidence::times`], at which the evidence was complete.
+    pub fn last_time(&self, run: &RunDir) -> Option<u64> {
+        self.times(run).into_iter().max()
+    }
+}
+
+fn line_times(run: &RunDir, cited: &BTreeSet<u64>) -> Vec<u64> {
+    let (Some(last), Ok(file)) = (cited.last(), File::open(run.history())) else {
+        return Vec::new();
+    };
+    let (mut file, mut line, mut times) = (BufReader::new(file), Vec::new(), Vec::new());
+    for at in 1..=*last {
+        line.clear();
+        if !file.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
+            break;
+        }
+        if cited.contains(&at) {
+            times.extend(time_of(&line, "time"));
+        }
+    }
+    times
+}
+
+/// The times of trace events, in nanoseconds of the run. Events that the traces lack are omitted.
+pub fn event_times(run: &RunDir, places: &[EventPlace]) -> BTreeMap<EventPlace, u64> {
+    let mut cited: BTreeMap<(&NodeId, u32), BTreeSet<u64>> = BTreeMap::new();
+    for EventPlace { node, incarnation, seq } in places {
+        cited.entry((node, *incarnation)).or_default().insert(*seq);
+    }
+    let mut times = BTreeMap::new();
+    let clock = std::cell::LazyCell::new(|| RunTimes::read(run));
+    for ((node, incarnation), events) in cited {
+        // Events are numbered from 0 without gaps, one per line.
+        let numbers = 0..=events.last().copied().unwrap_or(0);
+        let lines = numbers.zip(clock.trace(run, node, incarnation, ALWAYS));
+        for (seq, (time, _)) in lines.filter(|(seq, _)| events.contains(seq)) {
+            times.insert(EventPlace { node: node.clone(), incarnation, seq }, time);
+        }
+    }
+    times
+}
