@@ -7,18 +7,17 @@ use std::path::{Path, PathBuf};
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::launch::{LAUNCH_FORMAT, Lockstep, NodeConfig, Timing};
-use results::RunDir;
+use results::{RunDir, write_atomically};
 use tracer::mounts::NamedPaths;
 
 use super::client_program::CLIENT_PROGRAM;
 use super::health_check::HealthCheck;
 use super::initialization::{self, InitState};
-use super::supervised::{self, write_file};
 use super::{data_dir, limits};
 use crate::coordinator::event::{Change, DataChange};
 use crate::host::crash_log;
 use crate::host::guardian::StartNode;
-use crate::host::supervisor;
+use crate::host::supervisor::{self, DIRECTORY, EXIT_CAUSE, INIT_LOG, INITIALIZED, SPEC};
 use crate::net::Addresses;
 use crate::net::{Ports, netns};
 use crate::programs::{http_client, line_client};
@@ -351,7 +350,7 @@ impl Launcher {
             let values = supervision.processes.iter().flat_map(|it| it.env.values());
             texts.extend(commands.flatten().chain(values).cloned());
             let is_traced = traced_data.is_some();
-            supervised::prepare(&node_dir, &supervisor::Spec { user, is_traced, ..supervision })?;
+            prepare_supervisor(&node_dir, &supervisor::Spec { user, is_traced, ..supervision })?;
             let directory = folder.join(supervisor::DIRECTORY).display().to_string();
             argv = vec![fill("{whitewater}", &places)?, supervisor::SUBCOMMAND.into(), directory];
         }
@@ -452,6 +451,30 @@ impl Launcher {
         }
         places
     }
+}
+
+/// Writes the supervisor's files for an incarnation. It creates none itself, because power loss
+/// could undo that.
+fn prepare_supervisor(node_dir: &Path, spec: &supervisor::Spec) -> Result<(), results::Error> {
+    let write = |name, content: &[u8]| write_file(&node_dir.join(DIRECTORY).join(name), content);
+    write(SPEC, &serde_json::to_vec_pretty(spec).expect("a spec is JSON"))?;
+    write(EXIT_CAUSE, b"")?;
+    if !spec.init.is_empty() {
+        write(INIT_LOG, b"")?;
+        write(INITIALIZED, b"")?;
+    }
+    Ok(())
+}
+
+/// Writes a file atomically, and creates its parent directories.
+fn write_file(path: &Path, content: &[u8]) -> Result<(), results::Error> {
+    let parent = path.parent().unwrap_or(Path::new("."));
+    std::fs::create_dir_all(parent).map_err(|source| results::Error::Io {
+        doing: "create",
+        path: parent.to_owned(),
+        source,
+    })?;
+    write_atomically(path, content)
 }
 
 /// The last lines of a log, and those that say why the process ended; empty if it cannot be read.

@@ -1,11 +1,10 @@
-//! Prepares a node for the supervisor, talks to it, and explains its exit.
+//! Talks to a node's supervisor, and explains its exit.
 
 use std::io::{self, PipeReader, PipeWriter, Write as _};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use protocol::NodeId;
-use results::{Error, write_atomically};
 
 use super::initialization;
 use super::node_files::{Launcher, log_tail};
@@ -13,33 +12,7 @@ use super::real_time::node_pipes::non_blocking;
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Culprit, Event};
 use crate::host::guardian::ExitStatus;
-use crate::host::supervisor::{
-    DIRECTORY, EXIT_CAUSE, ExitCause, INIT_LOG, INITIALIZED, Report, Request, SPEC, Spec,
-};
-
-/// Writes the supervisor's files for an incarnation. It creates none itself, because power loss
-/// could undo that.
-pub fn prepare(node_dir: &Path, spec: &Spec) -> Result<(), Error> {
-    let write = |name, content: &[u8]| write_file(&node_dir.join(DIRECTORY).join(name), content);
-    write(SPEC, &serde_json::to_vec_pretty(spec).expect("a spec is JSON"))?;
-    write(EXIT_CAUSE, b"")?;
-    if !spec.init.is_empty() {
-        write(INIT_LOG, b"")?;
-        write(INITIALIZED, b"")?;
-    }
-    Ok(())
-}
-
-/// Writes a file atomically, and creates its parent directories.
-pub fn write_file(path: &Path, content: &[u8]) -> Result<(), Error> {
-    let parent = path.parent().unwrap_or(Path::new("."));
-    std::fs::create_dir_all(parent).map_err(|source| Error::Io {
-        doing: "create",
-        path: parent.to_owned(),
-        source,
-    })?;
-    write_atomically(path, content)
-}
+use crate::host::supervisor::{DIRECTORY, EXIT_CAUSE, ExitCause, INIT_LOG, Report, Request};
 
 /// The product's exit status and the part of the node that caused the exit, given the status of the
 /// node's first process. Call this at every exit, since it consumes the supervisor's record.

@@ -2,9 +2,6 @@
 
 use std::fmt;
 
-use crate::kernel::state::Kernel;
-use crate::limits;
-
 /// Something that a program did, and that the tracer cannot emulate or control.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -22,21 +19,5 @@ pub struct Caveat {
 impl fmt::Display for Caveat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} on {} {}", self.program, self.host, self.what)
-    }
-}
-
-impl Kernel {
-    /// Records a caveat about a thread's program, once per host.
-    pub(crate) fn caveat(&mut self, at: usize, what: String, may_diverge: bool) {
-        let (program, host) = (self.process(at).name.clone(), self.host(at).name.clone());
-        let caveat = Caveat { program, host, what, may_diverge };
-        let has_room = self.caveats.iter().filter(|it| it.may_diverge == may_diverge).count()
-            < limits::CAVEATS_MAX;
-        if has_room && !self.caveats.contains(&caveat) {
-            if let Some(journal) = self.digest.journal() {
-                journal.caveat(caveat.clone());
-            }
-            self.caveats.push(caveat);
-        }
     }
 }

@@ -21,6 +21,7 @@ use crate::fs::outside::{Actor, Outside};
 use crate::fs::watch::{CrashPoint, FileEvent, FileOp, Watch};
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::{Digest, hash};
+use crate::limits;
 use crate::network::tcp::Network;
 use crate::patching::patcher::Patcher;
 use crate::process::instance::Instance;
@@ -361,6 +362,20 @@ impl Kernel {
             while clock.read(ClockKind::Monotonic, self.scheduler.now()) < reading {
                 self.scheduler.advance_to(self.scheduler.now() + 1);
             }
+        }
+    }
+
+    /// Records a caveat about a thread's program, once per host.
+    pub(crate) fn caveat(&mut self, at: usize, what: String, may_diverge: bool) {
+        let (program, host) = (self.process(at).name.clone(), self.host(at).name.clone());
+        let caveat = Caveat { program, host, what, may_diverge };
+        let has_room = self.caveats.iter().filter(|it| it.may_diverge == may_diverge).count()
+            < limits::CAVEATS_MAX;
+        if has_room && !self.caveats.contains(&caveat) {
+            if let Some(journal) = self.digest.journal() {
+                journal.caveat(caveat.clone());
+            }
+            self.caveats.push(caveat);
         }
     }
 

@@ -15,11 +15,13 @@ use nix::unistd::Pid;
 use crate::network::inert_options::InertOptions;
 use crate::network::options::Options;
 use crate::network::packet::{ConnectionId, Side};
-use crate::network::tcp::BindingId;
 use crate::tracee;
 
 /// `SO_COOKIE`: a socket ID that is never reused.
 pub(crate) type Cookie = u64;
+
+/// Identifies a bound socket. They are numbered in the order of `bind` calls.
+pub(crate) type BindingId = u64;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Socket {

@@ -20,13 +20,12 @@ use nix::sys::socket::{MsgFlags, send};
 use rustc_hash::FxHashMap;
 
 use self::ports::Binding;
-pub(crate) use self::ports::BindingId;
 pub(crate) use self::state::TcpState;
 use crate::error::TraceError;
 use crate::launch::root;
 use crate::limits;
 use crate::network::packet::{ConnectionId, Packet, PacketKind, Side};
-use crate::network::socket::{Cookie, Holder, Socket};
+use crate::network::socket::{BindingId, Cookie, Holder, Socket};
 use crate::network::timer::Timer;
 use crate::time::Nanos;
 

@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 
 use super::log::SyscallLog;
 use super::release::release;
-use crate::inspect::{Hit, Request};
+use crate::inspect::request::{Hit, Request};
 use crate::time::Nanos;
 use crate::tracee::{self, Stop, Until};
 

@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 
 use super::format::{self, Call};
 use crate::arch::registers::{SYSCALL_BYTES, SyscallAbi as _};
-use crate::inspect::{Hit, Line, Request};
+use crate::inspect::request::{Hit, Line, Request};
 use crate::time::Nanos;
 use crate::tracee::{self, Phase};
 

@@ -17,7 +17,7 @@ use crate::kernel::state::Kernel;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::buffers::length;
-use crate::syscalls::files::OpenFile;
+use crate::syscalls::open_file::OpenFile;
 use crate::syscalls::sync;
 use crate::time::Nanos;
 use crate::tracee;

@@ -26,7 +26,7 @@ use crate::syscalls::tcp::{
 use crate::syscalls::time::{
     sys_adjtimex, sys_clock_gettime, sys_clock_nanosleep, sys_gettimeofday, sys_nanosleep, sys_time,
 };
-use crate::syscalls::write::{sys_splice, sys_write};
+use crate::syscalls::write::{sys_copy, sys_splice, sys_write};
 use crate::syscalls::{aio, files, ipc, mmap, stat, sync, timers};
 
 /// Whether the scheduler may preempt a thread at the entry of this syscall.
@@ -168,7 +168,7 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         | libc::SYS_msgctl => return ipc::sys_ipc(kernel, at, &r),
         libc::SYS_mq_timedsend | libc::SYS_mq_timedreceive => ipc::sys_mq(kernel, at, &r),
         libc::SYS_truncate => return sys_truncate(kernel, at, &r),
-        libc::SYS_copy_file_range | libc::SYS_sendfile => return files::sys_copy(kernel, at, &r),
+        libc::SYS_copy_file_range | libc::SYS_sendfile => return sys_copy(kernel, at, &r),
         libc::SYS_splice | libc::SYS_tee | libc::SYS_vmsplice => return sys_splice(kernel, at, &r),
         libc::SYS_mmap => return mmap::sys_mmap(kernel, at, &r),
         libc::SYS_msync => return sync::sys_msync(kernel, at, &r),

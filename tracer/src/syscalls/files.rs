@@ -1,12 +1,10 @@
 //! Syscalls that change the content of regular files: updates the power-loss model.
 
-use std::io;
 use std::os::fd::OwnedFd;
 
-use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use nix::sys::stat::fstat;
-use nix::unistd::{Whence, ftruncate, lseek};
+use nix::unistd::ftruncate;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
@@ -15,63 +13,12 @@ use crate::fs::file::{Edit, WHOLE};
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
 use crate::syscalls::buffers::length;
-use crate::syscalls::read::RANDOM_DEVICES;
+use crate::syscalls::open_file::{OpenFile, untrackable};
 use crate::syscalls::sync;
 use crate::syscalls::watch::{self, Pending};
-use crate::syscalls::write::sys_write;
-use crate::tracee;
 
 /// The most that Linux transfers in one call.
 pub(super) const MAX_RW_COUNT: u64 = 0x7fff_f000;
-
-/// A tracee's descriptor of a regular file or directory.
-pub(super) struct OpenFile {
-    pub(super) fd: OwnedFd,
-    flags: i32,
-    size: u64,
-}
-
-impl OpenFile {
-    pub(super) fn of(kernel: &Kernel, at: usize, descriptor: u64) -> Option<OpenFile> {
-        let fd = kernel.process(at).dup_fd(descriptor)?;
-        let (stat, flags) = (fstat(&fd).ok()?, fcntl(&fd, FcntlArg::F_GETFL).ok()?);
-        let is_stored = matches!(stat.st_mode & libc::S_IFMT, libc::S_IFREG | libc::S_IFDIR);
-        let size = stat.st_size.cast_unsigned();
-        (is_stored && flags & libc::O_PATH == 0).then_some(OpenFile { fd, flags, size })
-    }
-
-    pub(super) fn is_writable(&self) -> bool {
-        self.flags & libc::O_ACCMODE != libc::O_RDONLY
-    }
-
-    pub(super) fn is_direct(&self) -> bool {
-        self.flags & libc::O_DIRECT != 0
-    }
-
-    /// The start of a write with these `RWF_*` flags. On Linux, pwrite(2) appends too.
-    pub(super) fn write_offset(&self, offset: Option<u64>, flags: i32) -> Option<u64> {
-        let appends = self.flags & libc::O_APPEND != 0 && flags & libc::RWF_NOAPPEND == 0;
-        match appends || flags & libc::RWF_APPEND != 0 {
-            true => Some(self.size),
-            false => offset.or_else(|| self.position()).filter(|it| WHOLE.contains(it)),
-        }
-    }
-
-    /// `Some` if a write with these `RWF_*` flags syncs itself: whether only as `fdatasync` does.
-    pub(super) fn syncs_data_only(&self, flags: i32) -> Option<bool> {
-        let is_full = self.flags & libc::O_SYNC == libc::O_SYNC || flags & libc::RWF_SYNC != 0;
-        let syncs = is_full || self.flags & libc::O_DSYNC != 0 || flags & libc::RWF_DSYNC != 0;
-        syncs.then_some(!is_full)
-    }
-
-    fn position(&self) -> Option<u64> {
-        lseek(&self.fd, 0, Whence::SeekCur).ok().map(i64::cast_unsigned)
-    }
-}
-
-pub(super) fn untrackable(error: io::Error) -> TraceError {
-    TraceError::own("track unsynced writes", &error)
-}
 
 /// Records a pending change in the file's times, and in the undo log if power loss is simulated.
 pub(super) fn record(
@@ -140,44 +87,8 @@ fn apply(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceE
     write(kernel, at, r, file, offset, bytes, flags)
 }
 
-/// Handles `copy_file_range`, `sendfile` and `splice`.
-pub(super) fn sys_copy(
-    kernel: &mut Kernel,
-    at: usize,
-    r: &Registers,
-) -> Result<Action, TraceError> {
-    let [from, from_offset, to, to_offset, count] = match r.number() {
-        libc::SYS_sendfile => [r.arg(1), r.arg(2), r.arg(0), 0, r.arg(3)],
-        _ => std::array::from_fn(|index| r.arg(index)),
-    };
-    let source = kernel.process(at).dup_fd(from).inspect(|it| record_read(kernel, at, it));
-    if source.and_then(|it| fstat(&it).ok()).is_some_and(|it| RANDOM_DEVICES.contains(&it.st_rdev))
-    {
-        // Callers then fall back to read(2), which is emulated.
-        return Ok(Action::error(nix::errno::Errno::EINVAL));
-    }
-    let file = match OpenFile::of(kernel, at, to) {
-        Some(file) if file.is_writable() => file,
-        None if r.number() == libc::SYS_sendfile => return sys_write(kernel, at, r),
-        _ => return Ok(Action::Passthrough),
-    };
-    if kernel.crash_if_due(at, "write", kernel.crash_path(&file.fd))? {
-        return Ok(Action::Exited);
-    }
-    let id = kernel.scheduler[at].id;
-    let offset = |address| tracee::read_u64(id, address);
-    // Callers often ask for far more than the source has.
-    let available = match OpenFile::of(kernel, at, from) {
-        Some(source) => {
-            let start = offset(from_offset).or_else(|| source.position());
-            start.map(|start| source.size.saturating_sub(start))
-        }
-        None => kernel.process(at).dup_fd(from).and_then(|it| rustix::io::ioctl_fionread(it).ok()),
-    };
-    write(kernel, at, r, file, offset(to_offset), count.min(available.unwrap_or(count)), 0)
-}
-
-fn write(
+/// Handles a write of `bytes` to a regular file.
+pub(super) fn write(
     kernel: &mut Kernel,
     at: usize,
     r: &Registers,

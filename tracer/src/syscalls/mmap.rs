@@ -6,7 +6,7 @@ use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
-use crate::syscalls::files::{OpenFile, untrackable};
+use crate::syscalls::open_file::{OpenFile, untrackable};
 
 /// Handles `mmap` of a file that is shared or executable.
 pub(super) fn sys_mmap(

@@ -22,7 +22,7 @@ use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
 use crate::syscalls::buffers::{self, gather, length, scatter};
 use crate::syscalls::poll::{ERR_OR_HUP, has_ready_signalfd};
-use crate::syscalls::tcp::{block_until_timeout, pending_error};
+use crate::syscalls::socket_io::{block_until_timeout, pending_error};
 use crate::tracee;
 
 /// Device numbers of `/dev/random` and `/dev/urandom`.

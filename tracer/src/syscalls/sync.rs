@@ -18,7 +18,7 @@ use crate::kernel::state::Kernel;
 use crate::process::table::{Process, ProcessIndex};
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
-use crate::syscalls::files::untrackable;
+use crate::syscalls::open_file::untrackable;
 use crate::syscalls::watch::watched_path;
 use crate::time::Nanos;
 

@@ -1,4 +1,4 @@
-//! Writes to pipes and sockets.
+//! Writes to pipes and sockets, and copies between descriptors.
 //!
 //! A blocking write may not wait in the kernel, where no reader could run. It is executed without
 //! blocking, and continues when there is room, until all of it is written.
@@ -25,9 +25,12 @@ use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
 use crate::syscalls::buffers::{self, gather, length};
 use crate::syscalls::files;
+use crate::syscalls::open_file::OpenFile;
 use crate::syscalls::poll::ERR_OR_HUP;
-use crate::syscalls::tcp::{block_until_timeout, pending_error};
+use crate::syscalls::read::RANDOM_DEVICES;
+use crate::syscalls::socket_io::{block_until_timeout, pending_error};
 use crate::syscalls::udp::send_datagrams;
+use crate::tracee;
 
 /// A writable pipe or socket accepts at least this many bytes without blocking.
 const PIPE_BUF: u64 = 4_096;
@@ -189,9 +192,46 @@ pub(super) fn sys_splice(
             return Ok(block_until_timeout(kernel, at, polled, direction));
         }
     }
-    if files::OpenFile::of(kernel, at, to).is_some() {
-        return files::sys_copy(kernel, at, r);
+    if OpenFile::of(kernel, at, to).is_some() {
+        return sys_copy(kernel, at, r);
     }
     let Some(output) = kernel.process(at).dup_fd(to) else { return Ok(Action::Passthrough) };
     Ok(execute_nonblocking(kernel, at, r, *r, &output)?.map_or(Action::Exited, |_| Action::Done))
+}
+
+/// Handles `copy_file_range`, `sendfile` and `splice`.
+pub(super) fn sys_copy(
+    kernel: &mut Kernel,
+    at: usize,
+    r: &Registers,
+) -> Result<Action, TraceError> {
+    let [from, from_offset, to, to_offset, count] = match r.number() {
+        libc::SYS_sendfile => [r.arg(1), r.arg(2), r.arg(0), 0, r.arg(3)],
+        _ => std::array::from_fn(|index| r.arg(index)),
+    };
+    let source = kernel.process(at).dup_fd(from).inspect(|it| files::record_read(kernel, at, it));
+    if source.and_then(|it| fstat(&it).ok()).is_some_and(|it| RANDOM_DEVICES.contains(&it.st_rdev))
+    {
+        // Callers then fall back to read(2), which is emulated.
+        return Ok(Action::error(nix::errno::Errno::EINVAL));
+    }
+    let file = match OpenFile::of(kernel, at, to) {
+        Some(file) if file.is_writable() => file,
+        None if r.number() == libc::SYS_sendfile => return sys_write(kernel, at, r),
+        _ => return Ok(Action::Passthrough),
+    };
+    if kernel.crash_if_due(at, "write", kernel.crash_path(&file.fd))? {
+        return Ok(Action::Exited);
+    }
+    let id = kernel.scheduler[at].id;
+    let offset = |address| tracee::read_u64(id, address);
+    // Callers often ask for far more than the source has.
+    let available = match OpenFile::of(kernel, at, from) {
+        Some(source) => {
+            let start = offset(from_offset).or_else(|| source.position());
+            start.map(|start| source.size.saturating_sub(start))
+        }
+        None => kernel.process(at).dup_fd(from).and_then(|it| rustix::io::ioctl_fionread(it).ok()),
+    };
+    files::write(kernel, at, r, file, offset(to_offset), count.min(available.unwrap_or(count)), 0)
 }

@@ -7,8 +7,9 @@ use results::{CheckVerdict, FaultEvent, FaultOp};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
+use super::ledger::stored;
+use super::recorded::Run;
 use super::records::took_effect;
-use super::runs::Run;
 use super::{Findings, Rule, Subject};
 use crate::conform::Status;
 
@@ -32,15 +33,6 @@ struct Op {
     time: u64,
     invoked: u64,
     msg_ids: Vec<u64>,
-}
-
-/// The new value that an operation stores.
-pub fn stored(f: &str, value: &Json) -> Option<u64> {
-    match f {
-        "write" | "add" => value.as_u64(),
-        "cas" if value[0] != value[1] => value[1].as_u64(),
-        _ => None,
-    }
 }
 
 impl Op {

@@ -12,8 +12,23 @@ use workloads::{Keys, Meaning, Operation, Outcome};
 
 use super::subject::key;
 
-/// Two writers, one client for `read` and one for `cas`.
-pub const CLIENTS_PER_NODE: u32 = 4;
+/// The operations that a client issues.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    /// Writes new keys.
+    Inserter,
+    /// Takes turns at writing a new key, updating an old one by `cas`, and updating one by `write`.
+    Updater,
+    /// Reads a recently acknowledged key.
+    Reader,
+    /// Reads such a key by a `cas` that leaves its value unchanged.
+    Comparer,
+}
+
+/// Each node has one client of each role.
+const ROLES: [Role; 4] = [Role::Inserter, Role::Updater, Role::Reader, Role::Comparer];
+
+pub const CLIENTS_PER_NODE: u32 = ROLES.len() as u32;
 
 pub struct Ledger {
     inner: Behaviours,
@@ -49,6 +64,15 @@ impl Ledger {
     }
 }
 
+/// The new value that an operation stores.
+pub fn stored(f: &str, value: &Json) -> Option<u64> {
+    match f {
+        "write" | "add" => value.as_u64(),
+        "cas" if value[0] != value[1] => value[1].as_u64(),
+        _ => None,
+    }
+}
+
 fn read(key: Json) -> Operation {
     Operation { f: "read", key: Some(key), value: Json::Null }
 }
@@ -61,14 +85,15 @@ impl Behaviour for Ledger {
     fn next(&mut self, client: usize) -> Operation {
         let Some(keys) = self.keys else { return self.inner.next(client) };
         self.turns[client] += 1;
-        let (role, turn) = (client / self.nodes, self.turns[client]);
+        let (role, turn) = (ROLES[client / self.nodes], self.turns[client]);
         let latest = self.latest[turn % 2];
-        let updates = role == 1 && turn % 3 != 1 && self.serves[client % self.nodes];
+        let (inserts, uses_cas) = (turn % 3 == 1, turn % 3 == 2);
+        let updates = role == Role::Updater && !inserts && self.serves[client % self.nodes];
         let update = updates.then(|| self.updatable.pop_front()).flatten();
         let (f, number, value) = match (role, update) {
-            (2, _) => ("read", latest / 2, Json::Null),
-            (3, _) => ("cas", latest / 2, json!([latest, latest])),
-            (_, Some(old)) if turn % 3 == 2 => ("cas", old / 2, json!([old, old + 1])),
+            (Role::Reader, _) => ("read", latest / 2, Json::Null),
+            (Role::Comparer, _) => ("cas", latest / 2, json!([latest, latest])),
+            (_, Some(old)) if uses_cas => ("cas", old / 2, json!([old, old + 1])),
             (_, Some(old)) => ("write", old / 2, json!(old + 1)),
             (_, None) => {
                 self.written += 1;
@@ -96,7 +121,7 @@ impl Behaviour for Ledger {
         if operation.f == "write" {
             self.serves[client % self.nodes] = matches!(outcome, Outcome::Ok(_));
         }
-        match (outcome, super::history::stored(operation.f, &operation.value)) {
+        match (outcome, stored(operation.f, &operation.value)) {
             (Outcome::Ok(_), Some(value)) => {
                 self.latest[value as usize % 2] = value;
                 self.updatable.extend(value.is_multiple_of(2).then_some(value));

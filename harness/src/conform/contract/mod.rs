@@ -7,6 +7,7 @@ mod findings;
 mod history;
 mod ledger;
 mod probes;
+mod recorded;
 mod records;
 mod rules;
 mod runs;

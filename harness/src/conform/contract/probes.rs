@@ -19,7 +19,8 @@ use workloads::behaviour::{Behaviour, Behaviours, JudgedBy};
 use workloads::{Keys, Meaning, Operation, Outcome};
 
 use super::cases::{self, Case};
-use super::runs::{self, Run};
+use super::recorded::Run;
+use super::runs;
 use super::subject::patience;
 use super::{Findings, Rule, Subject, records, traces};
 use crate::conform::Status;

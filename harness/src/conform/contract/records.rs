@@ -9,13 +9,10 @@ use results::manifest::{HINTS_ONLY, RunOutcome, UnexpectedExit};
 use results::observers::Observed;
 use results::status_log::read_status_log;
 
-use super::runs::Run;
+use super::recorded::Run;
 use super::{Findings, Rule, Subject};
 use crate::conform::Status;
 use crate::host::crash_log;
-
-/// Appears in the reason of a run that the client program ended.
-pub const CLIENT_PROGRAM: &str = "the client program";
 
 /// Runs record breaches as text. The first phrase that occurs selects the rule.
 const PHRASES: &[(&str, Rule)] = &[

@@ -117,6 +117,20 @@ rules! {
         "Print and flush one JSON array per record, and answer `init` with `supplies`. See decoder.log.";
 }
 
+/// The rules about traces.
+pub const TRACE_RULES: [Rule; 10] = [
+    Rule::TraceStart,
+    Rule::TraceHead,
+    Rule::TraceSeq,
+    Rule::TraceFields,
+    Rule::Unbuffered,
+    Rule::TraceOrder,
+    Rule::Consistent,
+    Rule::HashEqual,
+    Rule::HashOwn,
+    Rule::TraceOff,
+];
+
 #[cfg(test)]
 mod tests {
     use super::*;

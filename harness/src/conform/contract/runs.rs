@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
-use results::manifest::{Manifest, RunOutcome};
+use anyhow::Result;
 use results::scenario::Mode;
 use results::script::FaultScript;
-use results::{Check, CheckVerdict, Resolved, RunDir, Span};
+use results::{Check, CheckVerdict, Resolved, Span};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 
 use super::ledger::{self, Ledger};
+use super::recorded::Run;
 use super::subject::patience;
 use super::{Findings, Rule, Subject, history, records, traces};
-use crate::driver::storage;
 use crate::judge::ELECTIONS_MIN;
-use crate::run::{Backend, Finished, Hooks, RunResult};
+use crate::run::{Backend, Hooks};
 use crate::search::launcher::Unwatched;
 
 /// The folder of these runs in the output directory.
@@ -24,52 +23,6 @@ pub const FOLDER: &str = "conform";
 /// Bounds of the time unit of the fault script, which is otherwise the election timeout.
 const UNIT_MIN: Duration = Duration::from_millis(400);
 const UNIT_MAX: Duration = Duration::from_millis(1500);
-
-/// A finished run.
-pub struct Run {
-    pub dir: RunDir,
-    pub manifest: Manifest,
-    pub checks: Vec<Check>,
-}
-
-impl Run {
-    fn read(finished: Finished) -> Result<Run> {
-        let manifest = Manifest::read(&finished.run_dir.manifest())?;
-        if let RunOutcome::Failed { reason } = &manifest.outcome
-            && !reason.contains(records::CLIENT_PROGRAM)
-        {
-            bail!("run {}: {reason}", finished.run_dir.path().display());
-        }
-        if let Some(excuse) = manifest.exits.iter().find_map(|exit| exit.excuse.as_ref()) {
-            bail!("run {}: {excuse}", finished.run_dir.path().display());
-        }
-        let checks = match finished.result {
-            RunResult::Judged(verdict) => {
-                let mut reasons = verdict.harness_failures.iter().map(|it| &it.reason);
-                if let Some(reason) = reasons.find(|it| storage::is_lack_of_space(it)) {
-                    bail!("run {}: {reason}", finished.run_dir.path().display());
-                }
-                verdict.checks
-            }
-            RunResult::NeverServed(_) | RunResult::Unsupported(_) => Vec::new(),
-        };
-        Ok(Run { dir: finished.run_dir, manifest, checks })
-    }
-
-    /// The reason of a check, if it has this verdict.
-    pub fn says(&self, name: &str, verdict: CheckVerdict) -> Option<&str> {
-        self.checks
-            .iter()
-            .find(|it| it.name == name && it.verdict == verdict)
-            .map(|it| it.reason.as_str())
-    }
-
-    pub fn findings(&self) -> Findings {
-        let mut found = Findings::default();
-        found.run_dir = Some(self.dir.path().to_owned());
-        found
-    }
-}
 
 /// Runs a scenario until it ends, or until its hooks send on the channel that they are given.
 pub fn until_stopped(

@@ -166,7 +166,7 @@ impl<'a> Subject<'a> {
             Halts if !self.offers("halt") => "no feature `halt`",
             Forgets if !self.offers("forgetful-disk") => "no feature `forgetful-disk`",
             LateSync if !self.offers("late-sync") => "no feature `late-sync`",
-            _ if super::traces::RULES.contains(&rule) && !traces => "no feature `trace`",
+            _ if super::rules::TRACE_RULES.contains(&rule) && !traces => "no feature `trace`",
             TraceOrder | HashEqual | HashOwn if *self.system.family() != raft::FAMILY => {
                 "only for Raft's events"
             }

@@ -13,22 +13,10 @@ use results::manifest::{RunOutcome, TRACE_EVENTS, TWINS};
 use results::trace_file::family_of;
 use serde_json::Value as Json;
 
-use super::runs::Run;
+use super::recorded::Run;
+use super::rules::TRACE_RULES;
 use super::{Findings, Rule, Subject};
 use crate::conform::Status;
-
-pub const RULES: [Rule; 10] = [
-    Rule::TraceStart,
-    Rule::TraceHead,
-    Rule::TraceSeq,
-    Rule::TraceFields,
-    Rule::Unbuffered,
-    Rule::TraceOrder,
-    Rule::Consistent,
-    Rule::HashEqual,
-    Rule::HashOwn,
-    Rule::TraceOff,
-];
 
 /// The items of a list; none for any other value.
 pub fn items(list: &Json) -> &[Json] {
@@ -75,7 +63,7 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
         return;
     }
     // A defective file explains whatever the judge makes of it.
-    if RULES.iter().any(|rule| found.has_failed(*rule)) {
+    if TRACE_RULES.iter().any(|rule| found.has_failed(*rule)) {
         return;
     }
     // Under faults, a violation is more likely a bug of the consensus than of its trace.
@@ -134,7 +122,7 @@ fn files(subject: &Subject, run: &Run, found: &mut Findings) -> bool {
         return true;
     }
     if events.is_empty() && !subject.offers("trace") {
-        RULES.iter().for_each(|rule| found.add(*rule, Status::NotOffered, "no trace"));
+        TRACE_RULES.iter().for_each(|rule| found.add(*rule, Status::NotOffered, "no trace"));
         return false;
     }
     match empty {

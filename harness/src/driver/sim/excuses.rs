@@ -1,6 +1,5 @@
 //! Tracks which output of the nodes follows an injected storage fault.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
@@ -9,16 +8,7 @@ use protocol::NodeId;
 use results::assertions::sdk_files;
 use results::excused::{EXCUSED, Excused};
 
-use super::state::Sim;
-
-#[derive(Default)]
-pub(super) struct Excuses {
-    /// The output since each node's latest start or disk fault.
-    marks: BTreeMap<NodeId, Excused>,
-    granted: Vec<Excused>,
-    /// All further incarnations of these nodes are excused.
-    pub corrupt: BTreeSet<NodeId>,
-}
+use super::state::{Excuses, Sim};
 
 impl Excuses {
     /// Whether the node's log may mention an injected error.

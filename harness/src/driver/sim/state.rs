@@ -1,6 +1,6 @@
 //! The state that both virtual-time drivers share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use std::time::Duration;
 use protocol::NodeId;
 use protocol::launch::Disk;
 use results::assertions::sdk_files;
+use results::excused::Excused;
 use results::fault_log::FaultEvent;
 use results::power_loss::{self, DiskModel, PowerLoss};
 use results::scenario::{Branch, Draws};
 use tokio::sync::mpsc;
 
 use super::damage::{self, Undo};
-use super::excuses::Excuses;
 use super::freeze::{Frozen, Stopped};
 use super::limits;
 use super::timers::TimerQueue;
@@ -141,6 +141,16 @@ pub(super) struct Sim<T> {
     message_log: mpsc::Sender<MessageRecord>,
     /// Batched, because waking the recorder costs more than routing a message.
     message_batch: Vec<MessageRecord>,
+}
+
+/// The output of nodes that follows an injected storage fault.
+#[derive(Default)]
+pub(super) struct Excuses {
+    /// The output since each node's latest start or disk fault.
+    pub marks: BTreeMap<NodeId, Excused>,
+    pub granted: Vec<Excused>,
+    /// All further incarnations of these nodes are excused.
+    pub corrupt: BTreeSet<NodeId>,
 }
 
 impl<T> Sim<T> {

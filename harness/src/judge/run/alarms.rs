@@ -12,12 +12,11 @@ use rustc_hash::{FxBuildHasher, FxHashSet};
 use serde::Serialize;
 use serde_json::json;
 
+use super::run_checks::LOG_ALARMS;
 use super::whole_files::Losses;
 use crate::host::crash_log;
 use crate::judge::signature::Signature;
 
-/// The check's name.
-pub const LOG_ALARMS: &str = "log-alarms";
 /// Longest part of a line that is read at once, in bytes.
 const LINE_MAX: u64 = 64 << 10;
 /// Alarms that are shown, besides the first of each signature.

@@ -3,12 +3,12 @@
 use std::cell::LazyCell;
 
 use checker::families::{Family, Property, SHARED, Traces, raft};
-use checker::invariants::Outcome;
+use checker::invariants::{Outcome, Witness};
+use results::evidence::Evidence;
 use results::manifest::Manifest;
 use results::{Check, CheckVerdict, RunDir, trace_file};
 
 use super::run_checks::is_settled;
-use super::traces::of_outcome;
 
 /// The checks of a family other than Raft. `None` if the traces are Raft's all the same.
 pub fn checks(
@@ -87,6 +87,24 @@ pub fn shared_by_raft(
         }
     };
     SHARED.iter().map(one).collect()
+}
+
+/// The check of a property. `story` has the events around a violation.
+pub fn of_outcome(name: &str, outcome: &Outcome, story: &[Witness]) -> Check {
+    match outcome {
+        Outcome::Valid => Check::new(name, CheckVerdict::Valid, ""),
+        Outcome::Violation { why, events, .. } => {
+            let evidence = Evidence::of_events(events, story);
+            Check::new(name, CheckVerdict::Violation, why.clone()).with_evidence(evidence.into())
+        }
+        Outcome::Unknown { gaps } => {
+            let reason = gaps.first().cloned().unwrap_or_default();
+            let mut check = Check::new(name, CheckVerdict::Unknown, reason);
+            check.add_evidence(|it| it.gaps = Some(gaps.clone()));
+            check
+        }
+        Outcome::Skipped { why } => Check::new(name, CheckVerdict::Skipped, why.clone()),
+    }
 }
 
 #[cfg(test)]

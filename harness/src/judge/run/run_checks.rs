@@ -43,6 +43,9 @@ pub const LIVENESS: &str = "liveness";
 /// The check that no node exits by itself.
 pub const UNEXPECTED_EXIT: &str = "unexpected-exit";
 
+/// The check that no node logs an alarm.
+pub const LOG_ALARMS: &str = "log-alarms";
+
 /// The run's fault log; empty if the run ended before it was created.
 ///
 /// # Errors

@@ -13,7 +13,7 @@ use results::{BudgetLimits, Check, CheckVerdict, RunDir, RunVerdict, status_log,
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::family;
+use super::family::{self, of_outcome};
 use super::whole_files::Losses;
 use crate::judge::watch::Watch;
 
@@ -225,23 +225,6 @@ fn of_samples(finding: &Finding) -> Check {
 
 fn of_finding(finding: &Finding, story: &[Witness]) -> Check {
     of_outcome(finding.invariant.name(), &finding.outcome, story)
-}
-
-pub(super) fn of_outcome(name: &str, outcome: &Outcome, story: &[Witness]) -> Check {
-    match outcome {
-        Outcome::Valid => Check::new(name, CheckVerdict::Valid, ""),
-        Outcome::Violation { why, events, .. } => {
-            let evidence = Evidence::of_events(events, story);
-            Check::new(name, CheckVerdict::Violation, why.clone()).with_evidence(evidence.into())
-        }
-        Outcome::Unknown { gaps } => {
-            let reason = gaps.first().cloned().unwrap_or_default();
-            let mut check = Check::new(name, CheckVerdict::Unknown, reason);
-            check.add_evidence(|it| it.gaps = Some(gaps.clone()));
-            check
-        }
-        Outcome::Skipped { why } => Check::new(name, CheckVerdict::Skipped, why.clone()),
-    }
 }
 
 #[cfg(test)]

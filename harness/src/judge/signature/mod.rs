@@ -18,9 +18,8 @@ use results::evidence::{Evidence, Record};
 use results::{Check, CheckVerdict, RunVerdict};
 use serde::{Deserialize, Serialize};
 
-use super::run::alarms::LOG_ALARMS;
 use super::run::assertions::ASSERTIONS;
-use super::run::run_checks::UNEXPECTED_EXIT;
+use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{AVAILABILITY, By, LIVENESS, REGRESSION};
 use crate::host::crash_log;
 

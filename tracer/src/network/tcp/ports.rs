@@ -14,13 +14,11 @@ use crate::launch::root;
 use crate::limits;
 use crate::network::options::Options;
 use crate::network::packet::{ConnectionId, PacketKind, Side};
+use crate::network::socket::BindingId;
 use crate::time::Nanos;
 
 /// Linux's initial retransmission timeout.
 const SYN_RETRANSMISSION: Nanos = 1_000_000_000;
-
-/// Identifies a bound socket. They are numbered in the order of `bind` calls.
-pub(crate) type BindingId = u64;
 
 pub(super) struct Binding {
     host: usize,

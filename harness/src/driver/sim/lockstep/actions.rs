@@ -10,9 +10,8 @@ use protocol::lockstep::{Breach, LOCKSTEP_VERSION};
 use protocol::message::{Body, Envelope, Request};
 use results::script::Point;
 
-use super::inspect::Inspection;
 use super::limits;
-use super::machine::{Lockstep, Timer};
+use super::machine::{Inspection, Lockstep, Timer};
 use super::node::{CrashPoint, Message};
 use super::pipe::Pipe;
 use super::trace_log::TraceLog;

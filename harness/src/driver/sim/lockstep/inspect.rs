@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use tracer::inspect::{Follower, Request};
 
 use super::limits;
-use super::machine::Lockstep;
+use super::machine::{Inspection, Lockstep};
 use crate::coordinator::event::Nanos;
 use crate::driver::sim::freeze::Stopped;
 use crate::host::guardian::{Process, descendants_of};
@@ -14,16 +14,6 @@ use crate::host::guardian::{Process, descendants_of};
 const POLL_INTERVAL: Duration = Duration::from_micros(100);
 /// How long a node may take from its answer to its next `read`.
 const SETTLE: Duration = Duration::from_millis(200);
-
-pub(super) struct Inspection {
-    node: usize,
-    pub(super) request: Request,
-    /// Nothing is left to do before the deadline.
-    pub(super) is_due: bool,
-    /// With the incarnation and the processes that it follows.
-    follower: Option<(u32, Vec<Process>, Follower)>,
-    failure: Option<String>,
-}
 
 impl Inspection {
     pub(super) fn new(node: usize, request: Request) -> Inspection {

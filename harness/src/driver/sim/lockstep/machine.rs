@@ -9,9 +9,9 @@ use protocol::NodeId;
 use protocol::lockstep::Breach;
 use results::script::Point;
 use tokio::sync::mpsc;
+use tracer::inspect::{Follower, Request};
 
 use super::disk::Disks;
-use super::inspect::Inspection;
 use super::limits;
 use super::node::{Message, Names, Node, StepEnd};
 use super::trace_log::TraceLog;
@@ -25,7 +25,7 @@ use crate::driver::sim::processor::CpuPin;
 use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
 use crate::driver::tries::Tries;
 use crate::driver::twins::Twins;
-use crate::host::guardian::{Exited, Guardian, GuardianCommand, GuardianEvent, Options};
+use crate::host::guardian::{Exited, Guardian, GuardianCommand, GuardianEvent, Options, Process};
 use crate::net::{MessageRecord, Router, RouterConfig};
 
 /// The timers of this driver.
@@ -84,6 +84,17 @@ pub struct Lockstep {
     pub(super) start_failures: BTreeMap<(NodeId, u32), String>,
     pub(super) host_pids: BTreeMap<(NodeId, u32), Option<i32>>,
     pub(super) inspection: Option<Inspection>,
+}
+
+/// A debugger's pending request.
+pub(super) struct Inspection {
+    pub(super) node: usize,
+    pub(super) request: Request,
+    /// Nothing is left to do before the deadline.
+    pub(super) is_due: bool,
+    /// With the incarnation and the processes that it follows.
+    pub(super) follower: Option<(u32, Vec<Process>, Follower)>,
+    pub(super) failure: Option<String>,
 }
 
 impl Lockstep {

@@ -1,8 +1,8 @@
 //! Runs the tracer between timers, and routes its output.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{File, OpenOptions};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 use protocol::launch::Disk;
@@ -17,9 +17,9 @@ use tracer::{
 
 use super::client::{Asked, ClientProgram};
 use super::limits;
+use super::segment::{Hosts, Segment, Wire};
 use super::sightings::Sightings;
 use super::tap::{Frame, Tap};
-use super::wire::{Hosts, Wire};
 use super::{outside, power_loss};
 use crate::coordinator::end_of_log;
 use crate::coordinator::event::{Event, Nanos, client_name};
@@ -45,7 +45,7 @@ use crate::net::{
     Router, RouterConfig,
 };
 use crate::net::{Protocol, netns};
-use crate::observe::{Decoded, Direction};
+use crate::observe::{Decoded, Direction, Settings};
 
 /// A node's place in the machine.
 pub(super) struct Node {
@@ -65,18 +65,6 @@ pub(super) struct Node {
     /// The incarnations that sent data. Others, such as one that rejects a corrupt file, need no trace.
     senders: BTreeSet<u32>,
 }
-
-/// A packet, and the messages that end in it.
-#[derive(Clone)]
-pub(in crate::driver::sim) struct Segment {
-    pub(super) packet: Packet,
-    /// By `peer_framing`.
-    frames: Vec<Frame>,
-    /// By the decoder.
-    pub(super) decoded: Option<Decoded>,
-}
-
-impl Payload for Segment {}
 
 impl Payload for Datagram {}
 
@@ -197,7 +185,7 @@ impl Traced {
             machine.delay_syncs();
         }
         if let Some(settings) = &launcher.observe {
-            super::observe::watch_files(&mut machine, settings);
+            watch_files(&mut machine, settings);
         }
         let links = RouterConfig {
             nodes: names,
@@ -608,4 +596,20 @@ pub(super) fn environment(own: &BTreeMap<String, String>) -> BTreeMap<String, St
     ];
     let own = own.iter().map(|(name, value)| (name.clone(), value.clone()));
     inherited.chain(fixed).chain(own).collect()
+}
+
+/// Watches the decoder's files in programs that start from now on, and hides the observers' traces,
+/// which appear in a node's directory whenever they are flushed.
+fn watch_files(machine: &mut Machine, settings: &Settings) {
+    for prefix in ["trace.", "groups"] {
+        machine.hide_entries(limits::FOLDER.into(), prefix);
+    }
+    let Some(files) = settings.observers.decoder.as_ref().and_then(|it| it.files.clone()) else {
+        return;
+    };
+    let mut known = HashMap::<PathBuf, bool>::new();
+    let filter = move |path: &Path| {
+        *known.entry(path.to_owned()).or_insert_with(|| files.0.is_match(&path.to_string_lossy()))
+    };
+    machine.watch_files(Path::new(limits::FOLDER).join("data"), Box::new(filter));
 }

@@ -17,6 +17,7 @@ mod machine;
 mod observe;
 mod outside;
 mod power_loss;
+mod segment;
 mod sightings;
 mod supervisors;
 mod tap;

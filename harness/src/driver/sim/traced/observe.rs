@@ -1,32 +1,13 @@
 //! Feeds the tracer's packets and file events to the observer.
 
-use std::collections::HashMap;
-use std::path::{Path, PathBuf};
-
 use protocol::NodeId;
 use results::script::Point;
-use tracer::{FileEvent, FileOp, Machine, Output, Packet, PacketKind, Side};
+use tracer::{FileEvent, FileOp, Output, Packet, PacketKind, Side};
 
 use super::limits;
 use super::machine::Traced;
 use crate::coordinator::event::Event;
-use crate::observe::{Base64, CLIENT, Decoded, Direction, Record, Settings};
-
-/// Watches the decoder's files in programs that start from now on, and hides the observers' traces,
-/// which appear in a node's directory whenever they are flushed.
-pub(super) fn watch_files(machine: &mut Machine, settings: &Settings) {
-    for prefix in ["trace.", "groups"] {
-        machine.hide_entries(limits::FOLDER.into(), prefix);
-    }
-    let Some(files) = settings.observers.decoder.as_ref().and_then(|it| it.files.clone()) else {
-        return;
-    };
-    let mut known = HashMap::<PathBuf, bool>::new();
-    let filter = move |path: &Path| {
-        *known.entry(path.to_owned()).or_insert_with(|| files.0.is_match(&path.to_string_lossy()))
-    };
-    machine.watch_files(Path::new(limits::FOLDER).join("data"), Box::new(filter));
-}
+use crate::observe::{Base64, CLIENT, Decoded, Direction, Record};
 
 impl Traced {
     /// Feeds the results of a time slice in their order, before any trigger can act on them.

@@ -1,26 +1,13 @@
 //! Delivers routed packets to the machine, under the TCP faults of their link.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use results::script::Point;
 use tracer::{Packet, PacketKind};
 
-use super::machine::{Segment, Timer, Traced};
-use crate::net::{Effect, Endpoint, LinkTable, Piece, Shaper, TcpEffect};
-
-/// The source and destination host.
-pub(super) type Hosts = (usize, usize);
-
-/// The packets that have crossed a link and are not yet delivered completely.
-#[derive(Default)]
-pub(super) struct Wire {
-    shaper: Shaper,
-    queue: VecDeque<Segment>,
-    /// The delivered bytes of the first packet.
-    offset: usize,
-    /// The delivered pieces of the first packet.
-    pieces: u32,
-}
+use super::machine::{Timer, Traced};
+use super::segment::{Hosts, Segment, Wire};
+use crate::net::{Effect, Endpoint, LinkTable, Piece, TcpEffect};
 
 impl Traced {
     pub(super) fn arrive(&mut self, segment: Segment) {
@@ -114,17 +101,5 @@ impl Traced {
         for healed in std::mem::replace(&mut self.half_open, in_force).into_values().flatten() {
             self.machine.heal_half_open(healed);
         }
-    }
-}
-
-impl Wire {
-    /// Removes the first packet, and returns its undelivered part.
-    fn pop(&mut self) -> Option<Segment> {
-        let mut segment = self.queue.pop_front()?;
-        if let PacketKind::Data(bytes) = &mut segment.packet.kind {
-            bytes.drain(..self.offset);
-        }
-        (self.offset, self.pieces) = (0, 0);
-        Some(segment)
     }
 }

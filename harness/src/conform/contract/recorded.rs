@@ -1,0 +1,58 @@
+//! The records of a finished run, as the experiments read them.
+
+use anyhow::{Result, bail};
+use results::manifest::{Manifest, RunOutcome};
+use results::{Check, CheckVerdict, RunDir};
+
+use super::Findings;
+use crate::driver::storage;
+use crate::run::{Finished, RunResult};
+
+/// Appears in the reason of a run that the client program ended.
+const CLIENT_PROGRAM: &str = "the client program";
+
+/// A finished run.
+pub struct Run {
+    pub dir: RunDir,
+    pub manifest: Manifest,
+    pub checks: Vec<Check>,
+}
+
+impl Run {
+    pub fn read(finished: Finished) -> Result<Run> {
+        let manifest = Manifest::read(&finished.run_dir.manifest())?;
+        if let RunOutcome::Failed { reason } = &manifest.outcome
+            && !reason.contains(CLIENT_PROGRAM)
+        {
+            bail!("run {}: {reason}", finished.run_dir.path().display());
+        }
+        if let Some(excuse) = manifest.exits.iter().find_map(|exit| exit.excuse.as_ref()) {
+            bail!("run {}: {excuse}", finished.run_dir.path().display());
+        }
+        let checks = match finished.result {
+            RunResult::Judged(verdict) => {
+                let mut reasons = verdict.harness_failures.iter().map(|it| &it.reason);
+                if let Some(reason) = reasons.find(|it| storage::is_lack_of_space(it)) {
+                    bail!("run {}: {reason}", finished.run_dir.path().display());
+                }
+                verdict.checks
+            }
+            RunResult::NeverServed(_) | RunResult::Unsupported(_) => Vec::new(),
+        };
+        Ok(Run { dir: finished.run_dir, manifest, checks })
+    }
+
+    /// The reason of a check, if it has this verdict.
+    pub fn says(&self, name: &str, verdict: CheckVerdict) -> Option<&str> {
+        self.checks
+            .iter()
+            .find(|it| it.name == name && it.verdict == verdict)
+            .map(|it| it.reason.as_str())
+    }
+
+    pub fn findings(&self) -> Findings {
+        let mut found = Findings::default();
+        found.run_dir = Some(self.dir.path().to_owned());
+        found
+    }
+}
