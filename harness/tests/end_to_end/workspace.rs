@@ -1,13 +1,14 @@
-//! Rules that the source tree keeps: who may use whom, and a few things that must not be written.
+//! Rules of the source tree: dependencies between crates, folders and files, and forbidden constructs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use regex_lite::Regex;
 use serde_json::Value as Json;
 
-/// Rooms and the rooms that they may use; docs/ARCHITECTURE.md says why.
-const ARROWS: &[(&str, &[&str])] = &[
+/// Each crate, and the crates that it may depend on; docs/ARCHITECTURE.md says why.
+const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("whitewater-protocol", &[]),
     ("whitewater-raft", &["whitewater-protocol"]),
     ("whitewater-checker", &["whitewater-protocol"]),
@@ -29,18 +30,36 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The same for what tests alone use: the Raft is judged by the checker that judges every run.
-const TEST_ARROWS: &[(&str, &str)] = &[("whitewater-raft", "whitewater-checker")];
+/// Further dependencies of tests: the reference node's tests use the checker.
+const DEV_DEPENDENCIES: &[(&str, &str)] = &[("whitewater-raft", "whitewater-checker")];
 
-/// The crate of the reference node, which the harness carries, and the one file of the harness that
-/// may name it. Put together here, so that this file does not name it.
-const CARRIED: (&str, &str) = (concat!("whitewater", "_raft"), "harness/src/main.rs");
+/// The crate of the reference node, and the only file of the harness that may name it. The name is
+/// split so that this file does not contain it.
+const REFERENCE_NODE: (&str, &str) = (concat!("whitewater", "_raft"), "harness/src/main.rs");
+
+/// The folders of `harness/src`, lowest first. A folder may import only those before it.
+const LAYERS: &[&str] = &[
+    "host",
+    "net",
+    "system",
+    "programs",
+    "observe",
+    "nemesis",
+    "coordinator",
+    "judge",
+    "driver",
+    "run",
+    "search",
+    "browse",
+    "debug",
+    "conform",
+    "cli",
+];
 
 /// Longest source file, in lines.
 const LINES_MAX: usize = 700;
 
-/// Files that may wait by the clock outside of the product: the homes of `wait_until` and its
-/// like, which look again after a moment, and programs whose job is to sleep.
+/// Test files that may sleep: polling helpers such as `wait_until`, and programs that exist to sleep.
 const MAY_SLEEP: &[&str] = &[
     "harness/examples/misbehaving-node.rs",
     "harness/tests/network.rs",
@@ -71,17 +90,18 @@ fn packages() -> Vec<Json> {
 }
 
 #[test]
-fn rooms_use_each_other_only_along_the_arrows() {
+fn crates_have_only_the_allowed_dependencies() {
     let packages = packages();
-    let allowed: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
+    let allowed: BTreeMap<&str, &[&str]> = DEPENDENCIES.iter().copied().collect();
     let names: BTreeSet<&str> = packages.iter().filter_map(|p| p["name"].as_str()).collect();
     let known: BTreeSet<&str> = allowed.keys().copied().collect();
-    assert_eq!(names, known, "a room that the table of arrows does not know, or one too many");
+    assert_eq!(names, known, "DEPENDENCIES must list exactly the crates of the workspace");
     for package in &packages {
         let name = package["name"].as_str().unwrap();
         for dependency in package["dependencies"].as_array().expect("dependencies") {
             let used = dependency["name"].as_str().unwrap();
-            let is_tested_by = dependency["kind"] == "dev" && TEST_ARROWS.contains(&(name, used));
+            let is_tested_by =
+                dependency["kind"] == "dev" && DEV_DEPENDENCIES.contains(&(name, used));
             if names.contains(used) && !is_tested_by {
                 assert!(allowed[name].contains(&used), "{name} may not use {used}");
             }
@@ -91,8 +111,8 @@ fn rooms_use_each_other_only_along_the_arrows() {
     }
 }
 
-/// Else `cargo run` after `cargo test --workspace`, and the other way round, compiles nearly everything
-/// again: a feature that only tests need belongs into the workspace's table of dependencies.
+/// Otherwise alternating `cargo run` and `cargo test --workspace` recompiles nearly everything. A
+/// feature that only tests need belongs in the workspace's table of dependencies.
 #[test]
 fn the_program_uses_its_dependencies_with_the_features_that_tests_use() {
     let crates = |selection: &[&str]| -> BTreeSet<String> {
@@ -107,7 +127,7 @@ fn the_program_uses_its_dependencies_with_the_features_that_tests_use() {
     assert!(differing.is_empty(), "{differing:#?}");
 }
 
-/// All Rust sources of the rooms, as paths from the root.
+/// All Rust sources of the workspace, as paths relative to its root.
 fn sources() -> Vec<String> {
     let root = root();
     let mut folders: Vec<PathBuf> = packages()
@@ -123,7 +143,7 @@ fn sources() -> Vec<String> {
             let path = entry.path();
             let name = entry.file_name().to_string_lossy().into_owned();
             if path.is_dir() {
-                // Whatever was built or downloaded is not ours.
+                // Skip build output and downloads.
                 if name != "target" && name != "peers" && !name.starts_with('.') {
                     folders.push(path);
                 }
@@ -136,9 +156,87 @@ fn sources() -> Vec<String> {
     found.into_iter().collect()
 }
 
-/// What breaks a rule in a file: line and rule.
+/// For each module outside of tests, the modules of its crate that it names by a `crate::` or `super::`
+/// path. A module is its file's path without `.rs` or `/mod.rs`.
+fn imports() -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
+    let regex = |pattern| Regex::new(pattern).unwrap();
+    let (test_file, suffix) = (regex(r"[/_](tests?|testing)(/|\.rs)"), regex(r"(/mod|/lib)?\.rs$"));
+    let ignored = regex(r"//.*|#\[cfg\(test\)\]\s*(pub\S* )?mod \w+ \{(?s:.*)");
+    let import = regex(r"\b((?:crate|super)(?:::\w+)*)(?:::\{([^;]*)\};)?");
+    let files = sources().into_iter().filter(|it| it.contains("/src/") && !test_file.is_match(it));
+    let files: BTreeMap<PathBuf, String> =
+        files.map(|it| (suffix.replace(&it, "").into_owned().into(), it)).collect();
+    let resolve = |from: &Path, path: &str| {
+        let mut module = from.to_owned();
+        for segment in path.split("::").map(str::trim) {
+            match segment {
+                "crate" => module = from.ancestors().find(|it| it.ends_with("src")).unwrap().into(),
+                "super" => _ = module.pop(),
+                name if files.contains_key(&module.join(name)) => module.push(name),
+                _ => break,
+            }
+        }
+        module
+    };
+    let mut imports = BTreeMap::new();
+    for (module, file) in &files {
+        let text = std::fs::read_to_string(root().join(file)).unwrap();
+        let mut used = BTreeSet::new();
+        for found in import.captures_iter(&ignored.replace_all(&text, "")) {
+            let items = found.get(2).map_or("", |it| it.as_str()).split(',');
+            used.extend(items.map(|item| resolve(module, &format!("{}::{item}", &found[1]))));
+        }
+        imports.insert(module.clone(), used);
+    }
+    imports
+}
+
+#[test]
+fn the_folders_of_the_harness_form_layers() {
+    let layer = |module: &Path| {
+        let folder =
+            module.strip_prefix("harness/src").ok()?.iter().next().filter(|it| *it != "main")?;
+        Some(
+            LAYERS
+                .iter()
+                .position(|it| *it == folder)
+                .unwrap_or_else(|| panic!("LAYERS lacks {folder:?}")),
+        )
+    };
+    let mut upward = Vec::new();
+    for (module, used) in imports().into_iter().filter(|(module, _)| layer(module).is_some()) {
+        let higher = used.into_iter().filter(|it| layer(it) > layer(&module));
+        upward.extend(higher.map(|it| format!("{} imports {}", module.display(), it.display())));
+    }
+    assert!(upward.is_empty(), "{upward:#?}");
+}
+
+/// Imports between a module and its ancestors do not count.
+#[test]
+fn no_files_import_each_other_in_a_cycle() {
+    let mut imports = imports();
+    for (module, used) in &mut imports {
+        used.retain(|it| !it.starts_with(module) && !module.starts_with(it));
+    }
+    assert!(imports.values().flatten().count() > 500, "the imports were not found");
+    // Remove sources and sinks until only cycles, and the paths between them, are left.
+    loop {
+        let left: BTreeSet<PathBuf> = imports.keys().cloned().collect();
+        let imported: BTreeSet<PathBuf> = imports.values().flatten().cloned().collect();
+        imports.retain(|module, used| {
+            used.retain(|it| left.contains(it));
+            !used.is_empty() && imported.contains(module)
+        });
+        if imports.len() == left.len() {
+            break;
+        }
+    }
+    assert!(imports.is_empty(), "{imports:#?}");
+}
+
+/// The violations in a file, as line number and rule.
 fn broken_rules(path: &str, text: &str) -> Vec<(usize, &'static str)> {
-    // Put together here, so that this file does not break its own rules.
+    // The words are split so that this file does not break its own rules.
     let never = [
         (concat!("to", "do!("), "leaves something undone"),
         (concat!("unimple", "mented!("), "leaves something undone"),
@@ -182,7 +280,7 @@ fn the_sources_are_tidy() {
 
 #[test]
 fn the_harness_names_the_reference_node_in_its_entry_point_alone() {
-    let (name, entry_point) = CARRIED;
+    let (name, entry_point) = REFERENCE_NODE;
     let root = root();
     let naming: Vec<String> = sources()
         .into_iter()
@@ -193,7 +291,7 @@ fn the_harness_names_the_reference_node_in_its_entry_point_alone() {
 }
 
 #[test]
-fn untidy_sources_are_seen() {
+fn untidy_sources_are_detected() {
     let path = "harness/tests/x.rs";
     for text in [
         concat!("    to", "do!()"),
