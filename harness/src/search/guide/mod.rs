@@ -6,6 +6,7 @@
 
 mod corpus;
 mod protocol_states;
+mod signal_kind;
 pub mod signals;
 #[cfg(test)]
 mod tests;

@@ -9,37 +9,13 @@ use results::message_log::{self, Fate};
 use results::sightings::{self, template};
 use results::status_log::read_status_log;
 use results::{FaultOp, Manifest, RunDir, RunVerdict, fault_log, vacuity};
-use serde::{Deserialize, Serialize};
 
 use super::protocol_states::{Cluster, Event};
+pub use super::signal_kind::Signal;
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
 
 /// Events, lines or messages that are read per node. The rest of a longer run is not examined.
 const RECORDS_MAX: usize = 200_000;
-
-/// A source of states.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Signal {
-    /// Traces or status samples, faults and assertions.
-    Protocol,
-    /// The same, with two conditions.
-    ProtocolPair,
-    Log,
-    Message,
-    CrashPoint,
-}
-
-impl Signal {
-    /// Its relative share of the branches.
-    pub(super) fn weight(self) -> f64 {
-        match self {
-            Signal::Protocol => 6.0,
-            Signal::ProtocolPair => 3.0,
-            Signal::Log | Signal::Message | Signal::CrashPoint => 1.0,
-        }
-    }
-}
 
 /// A state at a moment of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,0 +1,27 @@
+//! The sources of the states that guide a search.
+
+use serde::{Deserialize, Serialize};
+
+/// A source of states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Signal {
+    /// Traces or status samples, faults and assertions.
+    Protocol,
+    /// The same, with two conditions.
+    ProtocolPair,
+    Log,
+    Message,
+    CrashPoint,
+}
+
+impl Signal {
+    /// Its relative share of the branches.
+    pub(super) fn weight(self) -> f64 {
+        match self {
+            Signal::Protocol => 6.0,
+            Signal::ProtocolPair => 3.0,
+            Signal::Log | Signal::Message | Signal::CrashPoint => 1.0,
+        }
+    }
+}
