@@ -1,6 +1,6 @@
 // @ts-check
-// What the page shows is read here, and the messages stepped through; `whole.js` draws the whole run. All text is set
-// as text, never as markup.
+// Decodes the page's data and steps through the sequence diagram; `whole.js` draws the timeline.
+// Text is inserted only as text, never as markup.
 /* exported lowerBound */
 /* global showWhole */
 "use strict";
@@ -8,7 +8,7 @@
 /**
  * @typedef {{from: number, to: number, what: string}} Span
  * @typedef {{id: number, name: string, targets: string[], from: number, to: number, effective: boolean}} Fault
- * @typedef {{name: string, leads: Span[], away: Span[]}} RaftNode
+ * @typedef {{name: string, leads: Span[], outages: Span[]}} RaftNode
  * @typedef {{count: number, texts: number, cells: number, hasTimes: boolean, unit: number, span: [number, number], history: [number, number],
  *   names: string[], keys: string[], clients: string[], activity: {faults: Fault[], nodes: RaftNode[]}, finding: number[], found: number | null}} Data
  * @typedef {{began: Float64Array, ended: Float64Array, row: Float64Array, kind: Float64Array, key: Float64Array,
@@ -30,7 +30,7 @@ function element(tag, text = "", attributes = {}) {
 }
 
 /**
- * The first place in sorted numbers at which one is at least this large.
+ * The index of the first element that is not less than `value`.
  * @param {ArrayLike<number>} sorted @param {number} value @param {number} low @param {number} high
  */
 function lowerBound(sorted, value, low = 0, high = sorted.length) {
@@ -44,7 +44,7 @@ function lowerBound(sorted, value, low = 0, high = sorted.length) {
 
 /** @param {string} base64 @returns {Uint8Array<ArrayBuffer>} */
 function decode(base64) {
-  // Newer browsers do it at once.
+  // Newer browsers have a native decoder.
   const known = /** @type {any} */ (Uint8Array).fromBase64;
   if (known) return known.call(Uint8Array, base64);
   const text = atob(base64);
@@ -53,14 +53,14 @@ function decode(base64) {
   return bytes;
 }
 
-/** Adds bytes to numbers of which they are a part. @param {Float64Array} into @param {Uint8Array} bytes @param {number} scale */
+/** Adds one byte plane to a column. @param {Float64Array} into @param {Uint8Array} bytes @param {number} scale */
 function addBytes(into, bytes, scale) {
   for (let at = 0; at < into.length; at += 1) into[at] += bytes[at] * scale;
 }
 
 /**
- * Decompresses columns that the page carries, as `packed.rs` wrote them. They are read one after the other: the function
- * gives the next one, which has so many numbers, and what is left without a length.
+ * Decompresses the columns that `packed.rs` wrote. `column` decodes the next one, given its length, and `rest`
+ * returns the remaining bytes.
  * @param {string} id
  */
 async function unpack(id) {
@@ -83,14 +83,14 @@ async function unpack(id) {
 async function readCells({ cells, clients }) {
   const { column } = await unpack("cells");
   const begun = column(cells);
-  // Sizes of latencies: as many as `cells.rs` has.
+  // The histogram has 64 bins, as in `cells.rs`.
   return { begun, latencies: column(cells * 64), outcomes: column(cells * clients.length), busy: column(cells * clients.length) };
 }
 
 /** @param {Data} data @returns {Promise<Operations>} */
 async function readOperations({ count, texts: textCount, unit }) {
   const { column, rest } = await unpack("packed");
-  // A long history is read in pieces, between which the page answers.
+  // Yield between the columns of a long history, to keep the page responsive.
   const next = async (length = count) => {
     if (count > 1e5) await new Promise((done) => setTimeout(done));
     return column(length);
@@ -173,7 +173,7 @@ function showSteps(sequence) {
   go(current, true);
 }
 
-/** Opens the list of records when one of them is asked for. */
+/** Expands the history lines when the URL's fragment names one. */
 function openRecords() {
   if (!location.hash.startsWith("#line-")) return;
   const records = /** @type {HTMLDetailsElement | null} */ (document.getElementById("records"));
@@ -190,7 +190,7 @@ const data = /** @type {Data | null} */ (JSON.parse(textOf("data")));
 /** @param {unknown} error */
 const cannotShow = (error) => whole?.replaceChildren(element("p", `This browser cannot show the operations: ${error}`));
 if (whole && data && data.count > 0) {
-  // The operations stand at the end of the page, which may still be loading.
+  // The operations are at the end of the page, which may still be loading.
   const isLoaded = new Promise((done) => (document.readyState === "loading" ? addEventListener("DOMContentLoaded", done) : done(null)));
   const operations = isLoaded.then(() => readOperations(data));
   const cells = data.cells > 0 ? readCells(data) : operations.then(() => null);

@@ -1,21 +1,21 @@
 // @ts-check
-// The view of the whole run: everything on one time axis. While a long history is being read, and wherever too many
-// operations are in view, it draws the cells that the page has of it.
+// The timeline of the whole run. It draws the summary cells (see `cells.rs`) while a long history is being decoded,
+// and whenever too many operations are in view.
 "use strict";
 /* exported showWhole */
 /* global element, lowerBound */
 
 /** @typedef {{y: number, height: number, draw: (y: number, height: number) => void, hit?: (time: number, y: number) => void, label: string}} Part */
 
-/** Operations in view that are looked at one by one; of more the cells are drawn. */
+/** With more operations in view, the cells are drawn instead. */
 const IN_VIEW_MAX = 65536;
-/** Sizes of latencies, as `cells.rs` counts them. */
+/** The latency histogram of `cells.rs`. */
 const [BINS, BINS_PER_OCTAVE] = [64, 2.5];
 /** @param {number} micros */
 const binOf = (micros) => Math.min(BINS - 1, Math.log2(micros + 1) * BINS_PER_OCTAVE);
-/** What stands for several operations: an unknown outcome before success, and that before failure. */
+/** The outcomes by rank. Operations that share a pixel show the highest. */
 const RANKED = ["", "failed", "ok", "unknown"];
-/** The same for each outcome. */
+/** The rank of each outcome. */
 const RANKS = [2, 1, 3];
 
 /**
@@ -29,15 +29,15 @@ function showWhole(place, data, cells, operations) {
   let [from, to] = [first, last];
   let selected = -1;
 
-  // There are none until they have been read.
+  // Empty until the operations are decoded.
   const none = new Float64Array(0);
   /** @type {Operations} */
   let all = { began: none, ended: none, row: none, kind: none, key: none, value: none, line: none, lines: none, texts: () => "" };
-  /** For each client the places of its operations. @type {Uint32Array[]} */
+  /** The indexes of each client's operations. @type {Uint32Array[]} */
   let rows = data.clients.map(() => new Uint32Array(0));
-  /** Whether the operations in view are looked at one by one. */
+  /** Whether the view is drawn from operations instead of cells. */
   let isExact = false;
-  /** The smallest and the largest latency, by size. */
+  /** The lowest and the highest occupied latency bin. */
   let [lowest, highest] = [BINS, 0];
 
   /** @param {Operations} read */
@@ -55,28 +55,28 @@ function showWhole(place, data, cells, operations) {
     }
   };
 
-  // For each cell how many operations began before it.
+  // Prefix sums of the invocations per cell.
   const begun = new Float64Array((cells?.begun.length ?? 0) + 1);
   cells?.begun.forEach((count, cell) => (begun[cell + 1] = begun[cell] + count));
   cells?.latencies.forEach((count, at) => {
     if (count > 0) [lowest, highest] = [Math.min(lowest, at % BINS), Math.max(highest, at % BINS)];
   });
-  /** Where a time lies among the cells; between them it is a fraction. @param {number} time */
+  /** The fractional cell index of a time. @param {number} time */
   const cellAt = (time) => {
     const part = (time - data.history[0]) / Math.max(1, data.history[1] - data.history[0]);
     return Math.min(data.cells, Math.max(0, part * data.cells));
   };
-  /** How many operations began before a time. @param {number} time */
+  /** The number of invocations before a time. @param {number} time */
   const begunBefore = (time) => {
     if (all.began.length > 0) return lowerBound(all.began, time);
     const cell = cellAt(time);
     const whole = Math.min(data.cells - 1, Math.floor(cell));
     return begun[whole] + (cell - whole) * (begun[whole + 1] - begun[whole]);
   };
-  /** The first operation of a client that began at a time or later. @param {Uint32Array} row @param {number} time */
-  const beginning = (row, time) => lowerBound(row, lowerBound(all.began, time));
+  /** The index of a client's first invocation at or after a time. @param {Uint32Array} row @param {number} time */
+  const firstFrom = (row, time) => lowerBound(row, lowerBound(all.began, time));
 
-  // Faults that overlap lie below each other.
+  // Overlapping faults get separate rows.
   /** @type {number[]} */
   const ends = [];
   const faults = data.activity.faults.map((fault) => {
@@ -121,7 +121,7 @@ function showWhole(place, data, cells, operations) {
     return String(number % 2 === 0 ? number / 2 : -(number + 1) / 2);
   };
   /** @param {number} at */
-  const called = (at) => {
+  const describe = (at) => {
     const key = all.key[at] === 0 ? "" : ` ${data.keys[all.key[at] - 1]}`;
     const value = valueOf(at);
     return `${data.names[all.kind[at] >>> 2]}${key}${value === "" ? "" : ` ${value}`}`;
@@ -144,7 +144,7 @@ function showWhole(place, data, cells, operations) {
     }
   };
 
-  // Thousands of pieces are drawn as one small picture, which is then stretched.
+  // Thousands of buckets are painted into a small image, which is then scaled up.
   const picture = document.createElement("canvas");
   const pictureContext = /** @type {CanvasRenderingContext2D} */ (picture.getContext("2d"));
   /**
@@ -157,7 +157,7 @@ function showWhole(place, data, cells, operations) {
     const known = {};
     fill((column, line, style, alpha) => {
       if (known[style] === undefined) {
-        // Browsers give a colour back as `#rrggbb`.
+        // Browsers normalise a colour to `#rrggbb`.
         context.fillStyle = colour[style];
         known[style] = parseInt(String(context.fillStyle).slice(1), 16);
       }
@@ -189,14 +189,14 @@ function showWhole(place, data, cells, operations) {
   /** @param {number} client @param {number} y @param {number} h */
   const drawClient = (client, y, h) => {
     const row = rows[client];
-    const [low, high] = isExact ? [Math.max(0, beginning(row, from) - 1), beginning(row, to)] : [0, 0];
+    const [low, high] = isExact ? [Math.max(0, firstFrom(row, from) - 1), firstFrom(row, to)] : [0, 0];
     const [top, thick] = [y + 1, Math.max(1, h - 2)];
     if (isExact && high - low <= (width - GUTTER) / 2) {
       for (const at of row.subarray(low, high)) {
         if (all.ended[at] < from) continue;
         const outcome = outcomes[all.kind[at] % 4];
         const isMarked = finding.has(at);
-        bar(all.began[at], Math.min(all.ended[at], last), top, thick, colour[isMarked ? "marked" : outcome], called(at));
+        bar(all.began[at], Math.min(all.ended[at], last), top, thick, colour[isMarked ? "marked" : outcome], describe(at));
         if (at === selected) {
           context.strokeStyle = colour.text;
           context.lineWidth = 2;
@@ -205,14 +205,14 @@ function showWhole(place, data, cells, operations) {
       }
       return;
     }
-    // Too many to draw: each piece shows how busy the client was, and the outcome that matters most.
-    const PIECE = 2;
-    const pieces = Math.ceil((width - GUTTER) / PIECE);
-    const [busy, ranks] = [new Float64Array(pieces), new Uint8Array(pieces)];
+    // Too many to draw: each bucket shows how busy the client was, and the outcome of highest rank.
+    const BUCKET = 2;
+    const buckets = Math.ceil((width - GUTTER) / BUCKET);
+    const [busy, ranks] = [new Float64Array(buckets), new Uint8Array(buckets)];
     /** @param {number} began @param {number} ended @param {number} rank @param {number} share of the time */
     const add = (began, ended, rank, share) => {
-      const [left, right] = [(x(began) - GUTTER) / PIECE, (x(ended) - GUTTER) / PIECE];
-      for (let at = Math.max(0, Math.floor(left)); at < pieces && at <= right; at += 1) {
+      const [left, right] = [(x(began) - GUTTER) / BUCKET, (x(ended) - GUTTER) / BUCKET];
+      for (let at = Math.max(0, Math.floor(left)); at < buckets && at <= right; at += 1) {
         busy[at] += share * (Math.min(right, at + 1) - Math.max(left, at));
         ranks[at] = Math.max(ranks[at], rank);
       }
@@ -229,7 +229,7 @@ function showWhole(place, data, cells, operations) {
         if (cells.outcomes[at] > 0) add(began, began + step, cells.outcomes[at], cells.busy[at] / 255);
       }
     }
-    stretched(pieces, 1, [GUTTER, top, pieces * PIECE, thick], (paint) => {
+    stretched(buckets, 1, [GUTTER, top, buckets * BUCKET, thick], (paint) => {
       ranks.forEach((rank, at) => {
         if (rank > 0) paint(at, 0, RANKED[rank], rank === 3 ? 1 : Math.max(0.25, Math.min(1, busy[at])));
       });
@@ -246,27 +246,27 @@ function showWhole(place, data, cells, operations) {
     }
     const [low, high] = [begunBefore(from), begunBefore(to)];
     const hasDots = isExact && high - low < 8000;
-    const PIECE = hasDots ? 16 : 3;
+    const BUCKET = hasDots ? 16 : 3;
     /** @type {[number, number, number][]} */
     const quantiles = [];
     const sum = new Uint32Array(BINS);
-    const pieces = Math.ceil((width - GUTTER) / PIECE);
-    /** The median and the 99th percentile of what was summed up. @param {number} at @param {number} total */
+    const buckets = Math.ceil((width - GUTTER) / BUCKET);
+    /** Records the p50 and p99 of the histogram in `sum`. @param {number} at @param {number} total */
     const note = (at, total) => {
       let [seen, half] = [0, -1];
       for (let bin = lowest; bin <= highest && total > 0; bin += 1) {
         seen += sum[bin];
         if (half < 0 && seen >= total / 2) half = bin;
         if (seen >= total * 0.99) {
-          quantiles.push([GUTTER + (at + 0.5) * PIECE, level(half) + h / bins / 2, level(bin) + h / bins / 2]);
+          quantiles.push([GUTTER + (at + 0.5) * BUCKET, level(half) + h / bins / 2, level(bin) + h / bins / 2]);
           break;
         }
       }
     };
-    /** Counts the latencies of a piece by their size. @param {number} at @returns {number} how many there are */
+    /** Fills `sum` with a bucket's latency histogram. @param {number} at @returns {number} its total */
     const count = (at) => {
       sum.fill(0);
-      const [start, until] = [timeAt(GUTTER + at * PIECE), timeAt(GUTTER + (at + 1) * PIECE)];
+      const [start, until] = [timeAt(GUTTER + at * BUCKET), timeAt(GUTTER + (at + 1) * BUCKET)];
       if (isExact) {
         const end = lowerBound(all.began, until, low, high);
         for (let one = lowerBound(all.began, start, low, high); one < end; one += 1) {
@@ -283,10 +283,10 @@ function showWhole(place, data, cells, operations) {
     };
     if (hasDots) {
       context.fillStyle = colour.ok;
-      for (let at = 0; at < pieces; at += 1) note(at, count(at));
+      for (let at = 0; at < buckets; at += 1) note(at, count(at));
     } else {
-      stretched(pieces, bins, [GUTTER, y, pieces * PIECE, h], (paint) => {
-        for (let at = 0; at < pieces; at += 1) {
+      stretched(buckets, bins, [GUTTER, y, buckets * BUCKET, h], (paint) => {
+        for (let at = 0; at < buckets; at += 1) {
           const total = count(at);
           for (let bin = lowest; bin <= highest; bin += 1) {
             if (sum[bin] > 0) paint(at, highest - bin, "ok", Math.min(1, 0.2 + sum[bin] / total));
@@ -308,26 +308,26 @@ function showWhole(place, data, cells, operations) {
 
   /** @param {number} y @param {number} h */
   const drawRate = (y, h) => {
-    const PIECE = 4;
+    const BUCKET = 4;
     /** @type {number[]} */
     const rates = [];
     let before = begunBefore(from);
-    for (let at = GUTTER; at < width; at += PIECE) {
-      const next = begunBefore(timeAt(at + PIECE));
+    for (let at = GUTTER; at < width; at += BUCKET) {
+      const next = begunBefore(timeAt(at + BUCKET));
       rates.push(next - before);
       before = next;
     }
     const most = Math.max(1, ...rates);
     context.fillStyle = colour.ok;
-    rates.forEach((rate, at) => context.fillRect(GUTTER + at * PIECE, y + h - (rate / most) * h, PIECE - 1, (rate / most) * h));
+    rates.forEach((rate, at) => context.fillRect(GUTTER + at * BUCKET, y + h - (rate / most) * h, BUCKET - 1, (rate / most) * h));
     context.fillStyle = colour.soft;
-    const second = most / ((to - from) * (PIECE / (width - GUTTER)) / 1e6);
+    const second = most / ((to - from) * (BUCKET / (width - GUTTER)) / 1e6);
     if (data.hasTimes) context.fillText(second >= 10 ? second.toFixed(0) : second.toFixed(1), GUTTER - 52, y + 6);
   };
 
   /** @type {Part[]} */
   const parts = [];
-  const lay = () => {
+  const layOut = () => {
     let y = 20;
     parts.length = 0;
     /** @param {number} h @param {string} label @param {Part["draw"]} draw @param {Part["hit"]} [hit] @param {number} [gap] */
@@ -361,33 +361,33 @@ function showWhole(place, data, cells, operations) {
     data.activity.nodes.forEach((node, at) => {
       const draw = (/** @type {number} */ top) => {
         for (const span of node.leads) bar(span.from, span.to, top + 1, 15, colour.leader, span.what);
-        for (const span of node.away) bar(span.from, span.to, top + 5, 12, colour.soft, span.what);
+        for (const span of node.outages) bar(span.from, span.to, top + 5, 12, colour.soft, span.what);
       };
       const hit = (/** @type {number} */ time) => {
-        const was = [...node.away, ...node.leads].find((span) => span.from <= time && span.to >= time);
+        const was = [...node.outages, ...node.leads].find((span) => span.from <= time && span.to >= time);
         const what = was ? (node.leads.includes(was) ? `leads ${was.what}` : `is ${was.what}`) : "does not lead";
         about.textContent = `At ${clock(time)} ${node.name} ${what}.`;
       };
       add(18, node.name, draw, hit, at === 0 ? 6 : 0);
     });
-    // Browsers limit the height of a picture.
+    // Browsers limit the height of a canvas.
     const least = Math.max(1, Math.min(4, Math.floor(8192 / rows.length)));
     const room = Math.max(least, Math.min(18, Math.floor(520 / rows.length)));
     data.clients.forEach((client, at) => {
       const draw = (/** @type {number} */ top, /** @type {number} */ h) => drawClient(at, top, h);
       const hit = (/** @type {number} */ time) => {
         const near = ((to - from) / width) * 4;
-        const before = beginning(rows[at], time + near);
+        const before = firstFrom(rows[at], time + near);
         if (before > 0) select(rows[at][before - 1]);
       };
       add(room, room >= 10 || at % Math.ceil(10 / room) === 0 ? client : "", draw, hit, at === 0 ? 6 : 0);
     });
     if (data.hasTimes) add(90, "latency", drawLatency, undefined, 10);
-    add(50, data.hasTimes ? "per second" : "begun", drawRate, undefined, 10);
+    add(50, data.hasTimes ? "per second" : "invoked", drawRate, undefined, 10);
     height = y + 6;
   };
 
-  /** A labelled line through all rows. A bare history has it at the end of the finding's last operation. */
+  /** Marks the time of the finding. In a standalone history, that is the last completion of a cited operation. */
   const drawFinding = () => {
     const endOf = (/** @type {number} */ at) => (all.ended[at] === Infinity ? all.began[at] : all.ended[at]);
     const time = data.found ?? data.finding.reduce((latest, at) => Math.max(latest, endOf(at)), -Infinity);
@@ -413,7 +413,7 @@ function showWhole(place, data, cells, operations) {
     const scale = window.devicePixelRatio || 1;
     width = Math.max(320, place.clientWidth);
     isExact = all.began.length > 0 && (!cells || begunBefore(to) - begunBefore(from) <= IN_VIEW_MAX);
-    lay();
+    layOut();
     if (canvas.width !== Math.round(width * scale) || canvas.height !== Math.round(height * scale)) {
       [canvas.width, canvas.height] = [Math.round(width * scale), Math.round(height * scale)];
       canvas.style.height = `${height}px`;
@@ -434,7 +434,7 @@ function showWhole(place, data, cells, operations) {
     drawFinding();
     canvas.dataset.drawn = String(Number(canvas.dataset.drawn ?? 0) + 1);
   };
-  const later = () => {
+  const scheduleDraw = () => {
     if (drawn) {
       drawn = false;
       requestAnimationFrame(draw);
@@ -447,7 +447,7 @@ function showWhole(place, data, cells, operations) {
     const length = Math.min(last - first, Math.max(least, end - start));
     from = Math.min(Math.max(first, start), last - length);
     to = from + length;
-    later();
+    scheduleDraw();
   };
   /** @param {number} by @param {number} around */
   const zoom = (by, around = (from + to) / 2) => view(around - (around - from) * by, around + (to - around) * by);
@@ -456,13 +456,13 @@ function showWhole(place, data, cells, operations) {
   const select = (at) => {
     selected = at;
     const line = all.line[at];
-    const ended = all.ended[at] === Infinity ? "never ended" : data.hasTimes ? `took ${duration(all.ended[at] - all.began[at])}` : "";
+    const ended = all.ended[at] === Infinity ? "never completed" : data.hasTimes ? `took ${duration(all.ended[at] - all.began[at])}` : "";
     const lines = all.lines[at] === 0 ? `line ${line}` : `lines ${line} and ${line + all.lines[at]}`;
     const says = ["took effect", "did not take effect", "has an unknown outcome"][all.kind[at] % 4];
-    about.textContent = `${data.clients[all.row[at]]}: ${called(at)} at ${clock(all.began[at])}, ${ended}; ${says} (${lines} of the history).`;
+    about.textContent = `${data.clients[all.row[at]]}: ${describe(at)} at ${clock(all.began[at])}, ${ended}; ${says} (${lines} of the history).`;
     const record = document.getElementById(`line-${line}`);
     if (record) about.append(" ", element("a", "Its record", { href: `#line-${line}` }));
-    // What happened to the same key just before and after it.
+    // The neighbouring operations on the same key.
     /** @type {number[]} */
     const near = [];
     for (const step of [-1, 1]) {
@@ -477,14 +477,14 @@ function showWhole(place, data, cells, operations) {
       const list = element("ol");
       for (const other of near.sort((a, b) => a - b)) {
         const item = element("li");
-        const button = element("button", `${clock(all.began[other])} ${data.clients[all.row[other]]}: ${called(other)} (${outcomes[all.kind[other] % 4]})`, { type: "button" });
+        const button = element("button", `${clock(all.began[other])} ${data.clients[all.row[other]]}: ${describe(other)} (${outcomes[all.kind[other] % 4]})`, { type: "button" });
         button.addEventListener("click", () => reveal(other));
         item.append(button);
         list.append(item);
       }
       about.append(element("div", "On the same key:"), list);
     }
-    later();
+    scheduleDraw();
   };
   /** Selects an operation and moves to it. @param {number} at */
   const reveal = (at) => {
@@ -589,11 +589,11 @@ function showWhole(place, data, cells, operations) {
       draw();
       canvas.dataset.complete = "true";
     },
-    (error) => (about.textContent = `Single operations cannot be shown: ${error}`),
+    (error) => (about.textContent = `Individual operations cannot be shown: ${error}`),
   );
-  new ResizeObserver(later).observe(place);
-  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", later);
-  // Paper is light, and it does not wait for the next frame.
+  new ResizeObserver(scheduleDraw).observe(place);
+  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", scheduleDraw);
+  // Printing uses the light colours, and does not wait for the next frame.
   for (const name of ["beforeprint", "afterprint"]) window.addEventListener(name, draw);
 }
 

@@ -1,8 +1,8 @@
-//! How long the page of a large history takes: to write, to show, and to move.
+//! Measures the time to write, load and scroll the page of a large history.
 //!
-//! `cargo run --release -p whitewater-report --example page-bench [OPERATIONS]` makes a history of so many
-//! operations (1,000,000), writes its page and opens it in Chromium. Reading the history alone is measured
-//! beside it, as what any page would need.
+//! `cargo run --release -p whitewater-report --example page-bench [OPERATIONS]` generates a history
+//! (by default of 1,000,000 operations), writes its page and opens it in Chromium. The time to read
+//! the history is the baseline.
 
 #[path = "../tests/support/mod.rs"]
 mod support;
@@ -20,7 +20,7 @@ use support::Browser;
 const CLIENTS: u64 = 16;
 const KEYS: u64 = 500;
 
-/// Notes when the picture is there, and when the operations are, frame by frame.
+/// Records when the timeline is first drawn, and when all operations are decoded.
 const NOTE_TIMES: &str = "
     window.times = {};
     const look = () => {
@@ -32,7 +32,7 @@ const NOTE_TIMES: &str = "
     look();
 ";
 
-/// Clients that write and read in turn, with latencies between 0.2 and 10 ms.
+/// Random reads and writes by concurrent clients.
 fn history(operations: u64) -> String {
     let mut text = String::new();
     // A linear congruential generator (Knuth's MMIX): the history is the same each time.
@@ -108,11 +108,11 @@ fn main() {
     for (what, time) in [
         ("first paint", paint),
         ("the whole run is drawn", "window.times.drawn"),
-        ("each operation is there", "window.times.complete"),
+        ("operations are decoded", "window.times.complete"),
     ] {
         println!("{what:23} {:7.0} ms", browser.eval(time).as_f64().unwrap());
     }
-    // Drags the view from side to side, zoomed in by different amounts.
+    // Scrolls back and forth at several zoom levels.
     for zoom in [0, 2, 6, 12] {
         let frames = browser.eval(&format!(
             "(async () => {{

@@ -1,5 +1,4 @@
-//! What happened to the cluster, on the time axis of the operations: faults, leaders, and when nodes were down or
-//! stopped.
+//! Faults, leaderships and node outages, on the time axis of the operations.
 
 use std::collections::BTreeMap;
 
@@ -14,31 +13,30 @@ use results::{FaultEvent, FaultOp, RunDir, compressed};
 use serde::Serialize;
 use serde_json::Value as Json;
 
-/// Traces up to this size together are read for leaders; of larger ones the answers to `status` say who led.
+/// Above this total size of traces, leaderships are taken from `status` samples instead.
 const TRACES_BYTES_MAX: u64 = 64 << 20;
-/// Faults in the page.
+/// The most faults that the page shows.
 const FAULTS_MAX: usize = 5_000;
 
-/// A fault.
+/// An injected fault.
 #[derive(Clone, Debug, Serialize)]
 pub struct Fault {
     pub id: u64,
     pub name: String,
     pub targets: Vec<String>,
-    /// What it does, in words.
     #[serde(skip)]
-    pub what: String,
-    /// Microseconds.
+    pub description: String,
+    /// Injection and heal, in microseconds.
     pub from: u64,
     pub to: u64,
     /// Whether there is evidence that it took effect.
     pub effective: bool,
-    /// What shows that.
+    /// The evidence events, as JSON.
     #[serde(skip)]
     pub evidence: Vec<String>,
 }
 
-/// Something that a node was for a time, in microseconds.
+/// An interval in which a node had one state, in microseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Span {
     pub from: u64,
@@ -47,33 +45,33 @@ pub struct Span {
     pub what: String,
 }
 
-/// A node.
+/// The leaderships and outages of a node.
 #[derive(Clone, Debug, Serialize)]
 pub struct Node {
     pub name: String,
     pub leads: Vec<Span>,
-    pub away: Vec<Span>,
+    pub outages: Vec<Span>,
 }
 
-/// Everything that happened to the cluster.
+/// The faults and node states of a run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Activity {
     pub faults: Vec<Fault>,
-    /// Faults that the page has no room for.
+    /// The number of faults beyond [`FAULTS_MAX`].
     #[serde(skip)]
-    pub left_out: usize,
+    pub omitted: usize,
     pub nodes: Vec<Node>,
 }
 
-/// Reads what a run recorded of it. `end`: microseconds at which the run ended.
+/// Reads the activity of a run that ended at `end` microseconds.
 pub fn of_run(run: &RunDir, manifest: &Manifest, end: u64) -> Activity {
     let events = results::fault_log::read_fault_log(&run.faults());
     let mut faults = faults(&events.map(|log| log.records).unwrap_or_default(), end);
-    let left_out = faults.len().saturating_sub(FAULTS_MAX);
+    let omitted = faults.len().saturating_sub(FAULTS_MAX);
     let clock = RunTimes::read(run);
-    let mut leads = leaders(run, &clock, manifest, end);
+    let mut leads = leaderships(run, &clock, manifest, end);
     let nodes = manifest.nodes.iter().map(|id| {
-        let away = |fault: &Fault| {
+        let outages = |fault: &Fault| {
             let what = match Group::of_fault(&fault.name)? {
                 Group::Kill | Group::Damage => "killed",
                 Group::Pause => "stopped",
@@ -87,15 +85,15 @@ pub fn of_run(run: &RunDir, manifest: &Manifest, end: u64) -> Activity {
         Node {
             name: id.as_str().to_owned(),
             leads: leads.remove(id.as_str()).unwrap_or_default(),
-            away: faults.iter().filter_map(away).collect(),
+            outages: faults.iter().filter_map(outages).collect(),
         }
     });
     let nodes = nodes.collect();
     faults.truncate(FAULTS_MAX);
-    Activity { faults, left_out, nodes }
+    Activity { faults, omitted, nodes }
 }
 
-/// The faults that were injected, in the order of their beginnings.
+/// The injected faults, in order of injection.
 fn faults(events: &[FaultEvent], end: u64) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
     let mut at: BTreeMap<u64, usize> = BTreeMap::new();
@@ -107,7 +105,7 @@ fn faults(events: &[FaultEvent], end: u64) -> Vec<Fault> {
                 id: event.id,
                 name: event.fault.clone(),
                 targets: event.targets.iter().map(|id| id.as_str().to_owned()).collect(),
-                what: describe_fault(event),
+                description: describe_fault(event),
                 from: time,
                 to: end.max(time),
                 effective: false,
@@ -127,8 +125,8 @@ fn faults(events: &[FaultEvent], end: u64) -> Vec<Fault> {
     faults
 }
 
-/// When each node led, by its name.
-fn leaders(
+/// The leaderships of each node.
+fn leaderships(
     run: &RunDir,
     clock: &RunTimes,
     manifest: &Manifest,
@@ -145,22 +143,23 @@ fn leaders(
         .filter_map(|(id, at)| compressed::length(&run.node_trace(id, *at)).ok())
         .sum();
     if bytes == 0 || bytes > TRACES_BYTES_MAX {
-        return asked(run, end);
+        return sampled_leaderships(run, end);
     }
     let mut leads: BTreeMap<String, Vec<Span>> = BTreeMap::new();
     for (id, at) in traces {
         let spans = leads.entry(id.as_str().to_owned()).or_default();
         let lines = clock.trace(run, id, at, ALWAYS).map(|(ns, line)| (ns / 1_000, line));
         match manifest.has(OBSERVED) {
-            true => spans.extend(of_observed(lines)),
-            false => of_trace(lines, spans),
+            true => spans.extend(observed_leaderships(lines)),
+            false => traced_leaderships(lines, spans),
         }
     }
-    // Log lines show when a leadership began, and `status` how long it lasted. It knows no groups.
+    // Log lines show when a leadership began, and `status` how long it lasted. Samples do not
+    // distinguish Raft groups, so they are used only in runs without groups.
     if manifest.has(OBSERVED)
         && manifest.nodes.iter().all(|id| run.trace_dir(id) == run.node_dir(id))
     {
-        for (node, sampled) in asked(run, end) {
+        for (node, sampled) in sampled_leaderships(run, end) {
             let spans = leads.entry(node).or_default();
             for sample in sampled {
                 match spans.iter_mut().rfind(|span| span.what == sample.what) {
@@ -174,7 +173,7 @@ fn leaders(
 }
 
 /// An observer may miss the end of a leadership, so a span ends at the last event of its term.
-fn of_observed(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Iterator<Item = Span> {
+fn observed_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Iterator<Item = Span> {
     let mut terms: BTreeMap<u64, (Span, bool)> = BTreeMap::new();
     for (time, line) in lines {
         let Ok((event, fact)) = Fact::parse(&line) else { continue };
@@ -196,10 +195,10 @@ fn of_observed(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Iterator<Ite
     terms.into_values().map(|(span, _)| span)
 }
 
-/// When the node led, by what one incarnation of it traced.
-fn of_trace(lines: impl Iterator<Item = (u64, Vec<u8>)>, spans: &mut Vec<Span>) {
-    let tells = [&b"\"leader\""[..], b"\"step\"", b"\"start\""];
-    let finders = tells.map(memchr::memmem::Finder::new);
+/// Appends the leaderships in the trace of one incarnation.
+fn traced_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>, spans: &mut Vec<Span>) {
+    let needles = [&b"\"leader\""[..], b"\"step\"", b"\"start\""];
+    let finders = needles.map(memchr::memmem::Finder::new);
     let mut leads: Option<Span> = None;
     let mut ended = 0;
     for (time, line) in lines {
@@ -219,12 +218,13 @@ fn of_trace(lines: impl Iterator<Item = (u64, Vec<u8>)>, spans: &mut Vec<Span>) 
             _ => {}
         }
     }
-    // The incarnation ended while it led.
+    // The incarnation ended as leader.
     spans.extend(leads.map(|span| Span { to: ended.max(span.from), ..span }));
 }
 
-/// The same from the answers to `status`, a few a second.
-fn asked(run: &RunDir, end: u64) -> BTreeMap<String, Vec<Span>> {
+/// The leaderships of each node according to its `status` samples, which are taken a few times per
+/// second.
+fn sampled_leaderships(run: &RunDir, end: u64) -> BTreeMap<String, Vec<Span>> {
     let mut leads: BTreeMap<String, Vec<Span>> = BTreeMap::new();
     let text = std::fs::read(run.statuses()).unwrap_or_default();
     let mut open: BTreeMap<String, (Span, u32)> = BTreeMap::new();

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use maud::{Markup, html};
 
-use crate::page::Parts;
+use crate::page::Page;
 use crate::records::log_tail;
 use crate::shown::{Lines, Shown, seconds};
 
-impl Parts<'_> {
+impl Page<'_> {
     pub fn faults(&self) -> Markup {
         let faults = &self.activity.faults;
         let lost = self.missing.about("faults.jsonl");
@@ -19,7 +19,7 @@ impl Parts<'_> {
                     (self.missing.note(&["faults.jsonl"]))
                     details {
                         summary {
-                            @match faults.len() + self.activity.left_out {
+                            @match faults.len() + self.activity.omitted {
                                 1 => "1 fault, with evidence of its effect",
                                 count => { (count) " faults, with evidence of their effects" },
                             }
@@ -33,13 +33,13 @@ impl Parts<'_> {
                                         td { (seconds(fault.to * 1_000)) }
                                         td { (Shown(&fault.name)) }
                                         td { (Shown(&fault.targets.join(", "))) }
-                                        td { (Shown(&fault.what)) }
+                                        td { (Shown(&fault.description)) }
                                         td { @if fault.effective { (Shown(&fault.evidence.join(" "))) } @else { "none: no effect was observed" } }
                                     }
                                 }
                             }
                         }
-                        @if self.activity.left_out > 0 { p { (self.activity.left_out) " later ones are left out." } }
+                        @if self.activity.omitted > 0 { p { (self.activity.omitted) " later faults are omitted." } }
                     }
                 }
             }
@@ -94,7 +94,7 @@ impl Parts<'_> {
         html! {
             section {
                 h2 { "Scenario" }
-                p { "Saved as a file, " code { "whitewater run FILE --seed " (manifest.seed) } " repeats the run on another machine." }
+                p { "Save it as a file. Then " code { "whitewater run FILE --seed " (manifest.seed) } " repeats the run on another machine." }
                 details { summary { "scenario.toml" } pre { (Lines(&text)) } }
             }
         }

@@ -1,60 +1,61 @@
-//! The counterexample as a picture: a bar for each operation, a row for each client.
+//! The counterexample as SVG: a bar per operation, a row per client.
 //!
-//! Only the order of beginnings and ends matters for the answer, so the picture shows nothing else: bars that overlap
-//! ran at the same time, and the widths follow from the texts.
+//! Linearizability depends only on the order of invocations and completions, so the diagram shows
+//! only that order. Overlapping bars are concurrent, and a bar's width follows from its label.
 
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
 use crate::layout;
-use crate::operation::Ended;
-use crate::overview::Picked;
-use crate::shown::{Shown, first, seconds};
+use crate::operation::Outcome;
+use crate::overview::CitedOp;
+use crate::shown::{Shown, seconds, truncate};
 
-/// Operations in the picture; of more the last ones are shown.
+/// A longer counterexample is shown by its last operations.
 const BARS_MAX: usize = 40;
-/// Sizes in units of the picture, which are pixels where it is not scaled.
+/// Sizes in SVG user units, which are pixels unless the diagram is scaled.
 const ROW: usize = 46;
 const BAR: usize = 26;
 const TOP: usize = 8;
 const CLIENT: usize = 96;
 const CHAR: usize = 8;
-/// Beside the text in a bar, and between two events.
+/// The padding of a label, and the least distance between two events.
 const PADDING: usize = 18;
 const GAP: usize = 14;
-/// Characters of an operation in its bar.
+/// The longest label, in characters.
 const CHARS: usize = 26;
 
-/// The picture. `marked`: the operation whose answer does not fit. `has_records`: whether the page has the lines of
-/// the history, to which the bars then lead.
-pub fn picture(operations: &[&Picked], marked: Option<&Picked>, has_records: bool) -> Markup {
-    let left_out = operations.len().saturating_sub(BARS_MAX);
-    let operations = &operations[left_out..];
-    let marked = marked_one(operations, marked);
-    let places: BTreeSet<u64> = operations.iter().flat_map(|one| one.places).flatten().collect();
-    let places: Vec<u64> = places.into_iter().collect();
-    let rank = |place: u64| places.binary_search(&place).unwrap_or_default();
-    let span = |one: &Picked| {
-        let begin = one.places[0].map_or(0, rank);
-        (begin, one.places[1].map_or(places.len(), rank).max(begin + 1))
+/// The diagram. `marked` is the operation that cannot be linearized. With `has_records`, each bar
+/// links to its history line in the page.
+pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: bool) -> Markup {
+    let omitted = operations.len().saturating_sub(BARS_MAX);
+    let operations = &operations[omitted..];
+    let marked = marked_index(operations, marked);
+    let positions: BTreeSet<u64> =
+        operations.iter().flat_map(|op| op.positions).flatten().collect();
+    let positions: Vec<u64> = positions.into_iter().collect();
+    let rank = |position: u64| positions.binary_search(&position).unwrap_or_default();
+    let span = |op: &CitedOp| {
+        let begin = op.positions[0].map_or(0, rank);
+        (begin, op.positions[1].map_or(positions.len(), rank).max(begin + 1))
     };
     let mut clients: Vec<&str> = Vec::new();
-    for one in operations {
-        if !clients.contains(&one.client.as_str()) {
-            clients.push(&one.client);
+    for op in operations {
+        if !clients.contains(&op.client.as_str()) {
+            clients.push(&op.client);
         }
     }
-    let bars = operations.iter().map(|one| {
-        let (begin, end) = span(one);
-        (begin, end, label(one).chars().count() * CHAR + PADDING)
+    let bars = operations.iter().map(|op| {
+        let (begin, end) = span(op);
+        (begin, end, label(op).chars().count() * CHAR + PADDING)
     });
-    let at = layout::places(places.len(), &bars.collect::<Vec<_>>(), GAP);
+    let at = layout::offsets(positions.len(), &bars.collect::<Vec<_>>(), GAP);
     let width = CLIENT + at.last().copied().unwrap_or(0) + GAP;
     let height = TOP * 2 + clients.len() * ROW;
     html! {
-        @if left_out > 0 {
-            p { "The last " (BARS_MAX) " of " (left_out + BARS_MAX) " operations:" }
+        @if omitted > 0 {
+            p { "The last " (BARS_MAX) " of " (omitted + BARS_MAX) " operations:" }
         }
         div .scrolls tabindex="0" role="region" aria-label="Timeline of the counterexample" {
             svg .bars viewBox=(format!("0 0 {width} {height}")) width=(width) height=(height)
@@ -66,9 +67,9 @@ pub fn picture(operations: &[&Picked], marked: Option<&Picked>, has_records: boo
                     line .row x1="0" x2=(width) y1=(TOP + (at + 1) * ROW) y2=(TOP + (at + 1) * ROW) {}
                     text .client x="4" y=(TOP + at * ROW + BAR) { (Shown(client)) }
                 }
-                @for (number, one) in operations.iter().enumerate() {
-                    @let (begin, end) = span(one);
-                    (bar(one, number == marked, (CLIENT + at[begin], CLIENT + at[end]), row_of(one, &clients), has_records))
+                @for (number, op) in operations.iter().enumerate() {
+                    @let (begin, end) = span(op);
+                    (bar(op, number == marked, (CLIENT + at[begin], CLIENT + at[end]), row_of(op, &clients), has_records))
                 }
             }
         }
@@ -82,22 +83,22 @@ pub fn picture(operations: &[&Picked], marked: Option<&Picked>, has_records: boo
     }
 }
 
-fn row_of(one: &Picked, clients: &[&str]) -> usize {
-    clients.iter().position(|client| *client == one.client).unwrap_or_default()
+fn row_of(op: &CitedOp, clients: &[&str]) -> usize {
+    clients.iter().position(|client| *client == op.client).unwrap_or_default()
 }
 
-/// Which one is marked; if it is not known, the last to end.
-fn marked_one(operations: &[&Picked], marked: Option<&Picked>) -> usize {
-    let is_it = |one: &&Picked| marked.is_some_and(|marked| std::ptr::eq(*one, marked));
+/// The index of the marked operation, or else of the last one to complete.
+fn marked_index(operations: &[&CitedOp], marked: Option<&CitedOp>) -> usize {
+    let is_marked = |op: &&CitedOp| marked.is_some_and(|marked| std::ptr::eq(*op, marked));
     let last = || {
-        let ends = operations.iter().enumerate().filter(|(_, one)| one.ended != Ended::Unknown);
-        ends.max_by_key(|(_, one)| one.places[1]).map_or(0, |(at, _)| at)
+        let ends = operations.iter().enumerate().filter(|(_, op)| op.outcome != Outcome::Unknown);
+        ends.max_by_key(|(_, op)| op.positions[1]).map_or(0, |(at, _)| at)
     };
-    operations.iter().position(is_it).unwrap_or_else(last)
+    operations.iter().position(is_marked).unwrap_or_else(last)
 }
 
 fn bar(
-    one: &Picked,
+    op: &CitedOp,
     is_marked: bool,
     (x, end): (usize, usize),
     row: usize,
@@ -105,48 +106,48 @@ fn bar(
 ) -> Markup {
     let y = TOP + row * ROW + (ROW - BAR) / 2;
     let width = end - x;
-    let class = match one.ended {
-        Ended::Ok => "ok",
-        Ended::Failed => "failed",
-        Ended::Unknown => "unknown",
+    let class = match op.outcome {
+        Outcome::Ok => "ok",
+        Outcome::Failed => "failed",
+        Outcome::Unknown => "unknown",
     };
     html! {
-        a href=[has_records.then(|| format!("#line-{}", one.lines[0]))] {
-            title { (Shown(&sentence(one))) }
+        a href=[has_records.then(|| format!("#line-{}", op.lines[0]))] {
+            title { (Shown(&tooltip(op))) }
             g class={ (class) @if is_marked { " marked" } } {
                 rect x=(x) y=(y) width=(width) height=(BAR) rx="4" {}
-                text x=(x + 8) y=(y + 18) { (label(one)) }
+                text x=(x + 8) y=(y + 18) { (label(op)) }
                 @if is_marked { text .mark x=(x + width - 4) y=(y - 4) text-anchor="end" { "▼ anomaly" } }
             }
         }
     }
 }
 
-/// What stands in the bar, such as `read → 94`.
-fn label(one: &Picked) -> String {
-    let name = one.f.as_str();
+/// The text of a bar, such as `read → 94`.
+fn label(op: &CitedOp) -> String {
+    let name = op.f.as_str();
     let sign = if matches!(name, "read" | "r" | "get" | "dequeue") { " → " } else { " " };
-    let value = match one.ended {
-        Ended::Unknown if sign == " → " => "?",
-        _ => &one.value,
+    let value = match op.outcome {
+        Outcome::Unknown if sign == " → " => "?",
+        _ => &op.value,
     };
-    first(&format!("{name}{sign}{value}"), CHARS).into_owned()
+    truncate(&format!("{name}{sign}{value}"), CHARS).into_owned()
 }
 
-/// The operation in words.
-pub fn sentence(one: &Picked) -> String {
-    let ended = match one.ended {
-        Ended::Ok => "took effect",
-        Ended::Failed => "did not take effect",
-        Ended::Unknown => "has an unknown outcome",
+/// The tooltip of a bar.
+fn tooltip(op: &CitedOp) -> String {
+    let ended = match op.outcome {
+        Outcome::Ok => "took effect",
+        Outcome::Failed => "did not take effect",
+        Outcome::Unknown => "has an unknown outcome",
     };
-    let when = match one.times {
+    let when = match op.times {
         [Some(began), Some(ended)] => {
             format!(", from {} to {}", seconds(began), seconds(ended))
         }
         [Some(began), None] => format!(", from {}", seconds(began)),
         _ => String::new(),
     };
-    let value = if one.value.is_empty() { String::new() } else { format!(": {}", one.value) };
-    format!("{}: {}{value}{when}; {ended}", one.client, one.called)
+    let value = if op.value.is_empty() { String::new() } else { format!(": {}", op.value) };
+    format!("{}: {}{value}{when}; {ended}", op.client, op.name_and_key)
 }

@@ -1,19 +1,19 @@
-//! Transactions that would each have to come before the next one, and the last before the first: as a graph.
+//! A dependency cycle between transactions, as an SVG graph.
 
 use std::f64::consts::TAU;
 
 use maud::{Markup, html};
 
-use crate::shown::{Shown, first};
+use crate::shown::{Shown, truncate};
 
-/// Transactions in the graph; of longer cycles the sentences tell enough.
+/// Longer cycles are only listed.
 const NODES_MAX: usize = 24;
 const RADIUS_NODE: f64 = 22.0;
-/// Characters of an edge label, and the room for labels on each side.
+/// The longest edge label in characters, and the margin for labels on each side.
 const LABEL_CHARS: usize = 16;
 const MARGIN: f64 = 130.0;
 
-/// The graph of a cycle, whose step number n leads from transaction n to the one behind it.
+/// The graph and the list of steps. Step n leads from transaction n to its successor.
 pub fn picture(steps: &[String], edges: &[String]) -> Markup {
     let count = steps.len();
     let radius = (count as f64 * 16.0).max(70.0);
@@ -25,7 +25,7 @@ pub fn picture(steps: &[String], edges: &[String]) -> Markup {
     let width = 2.0 * (middle + MARGIN);
     // Older verdicts have no edge types.
     let label = |at: usize| match edges.get(at) {
-        Some(edge) => format!("{}. {}", at + 1, first(edge, LABEL_CHARS)),
+        Some(edge) => format!("{}. {}", at + 1, truncate(edge, LABEL_CHARS)),
         None => (at + 1).to_string(),
     };
     html! {
@@ -54,7 +54,7 @@ pub fn picture(steps: &[String], edges: &[String]) -> Markup {
     }
 }
 
-/// An arrow between two places, bent to its right, so that two that lead back and forth stay apart.
+/// An arrow, curved so that the two edges of a 2-cycle do not overlap.
 fn arrow(from: (f64, f64), to: (f64, f64), text: &str) -> Markup {
     let (dx, dy) = (to.0 - from.0, to.1 - from.1);
     let length = dx.hypot(dy).max(1.0);

@@ -3,18 +3,18 @@
 use results::Check;
 use results::evidence::{Call, Evidence};
 
-use crate::layout::places;
-use crate::shown::first;
+use crate::layout::offsets;
+use crate::shown::truncate;
 
-/// Width of a terminal that every terminal has.
+/// The narrowest terminal that is supported.
 const COLUMNS: usize = 80;
-/// Operations that a small picture can hold.
+/// The sizes of counterexamples that get a diagram.
 const OPERATIONS: std::ops::RangeInclusive<usize> = 2..=8;
-/// Characters of an operation, if there is room; less is tried before there is no picture.
+/// Label lengths in characters, tried in this order until the diagram fits.
 const CHARS: [usize; 4] = [24, 16, 12, 9];
 
-/// The picture, if the check's finding rests on a few operations and fits into 80 columns. Clients stand below each
-/// other, and time goes to the right.
+/// The diagram of a short counterexample to linearizability, if it fits in 80 columns: a row per
+/// process, with time from left to right.
 pub fn lines(check: &Check) -> Option<Vec<String>> {
     let Evidence { method: Some(_), order: Some(lines), calls, marked, .. } = Evidence::of(check)
     else {
@@ -42,13 +42,14 @@ pub fn lines(check: &Check) -> Option<Vec<String>> {
     }
     let left = clients.iter().map(|client| format!("process {client}").len()).max()? + 2;
     CHARS.into_iter().find_map(|chars| {
-        let labels: Vec<_> = operations.iter().map(|(_, label, ..)| first(label, chars)).collect();
+        let labels: Vec<_> =
+            operations.iter().map(|(_, label, ..)| truncate(label, chars)).collect();
         let bar = |(operation, label): (&(_, _, usize, usize, _), &_)| {
             (operation.2, operation.3, str::chars(label).count() + 2)
         };
         let bars: Vec<_> =
             operations.iter().zip(labels.iter().map(AsRef::as_ref)).map(bar).collect();
-        let at = places(events.len(), &bars, 1);
+        let at = offsets(events.len(), &bars, 1);
         if left + at.last()? > COLUMNS {
             return None;
         }
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read() {
+    fn a_stale_read_is_drawn_and_marked() {
         let operations = [
             r#"line 1-2: process 5 write key "k1" 90 -> ok [1.1505 to 1.1532 s at n2; entry 55]"#,
             r#"line 3-6: process 12 cas key "k1" [90,92] -> ok"#,
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_has_no_picture() {
+    fn an_oversized_counterexample_has_no_diagram() {
         let long = "line 1-2: process 5 write 1 -> ok";
         let many: Vec<&str> = vec![long; 9];
         let places: Vec<Vec<u64>> = (0..9).map(|at| vec![at * 2 + 1, at * 2 + 2]).collect();

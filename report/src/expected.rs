@@ -1,29 +1,30 @@
-//! What a correct system would have done, and what was found instead, in one sentence.
+//! The "expected, was" sentence of a finding.
 
 use maud::{Markup, html};
 use results::Check;
 
 use crate::meaning::meaning;
-use crate::operation::Ended;
-use crate::overview::Picked;
+use crate::operation::Outcome;
+use crate::overview::CitedOp;
 use crate::shown::Shown;
 
-/// The sentence about a violated check. `picked`: the operations of its counterexample; `marked`: the one whose answer
-/// does not fit, if it is known.
-pub fn sentence(check: &Check, picked: &[&Picked], marked: Option<&Picked>) -> Markup {
+/// The sentence for a violated check. `cited` is its counterexample, and `marked` the operation
+/// that cannot be linearized, if known.
+pub fn sentence(check: &Check, cited: &[&CitedOp], marked: Option<&CitedOp>) -> Markup {
     let marked = marked.or_else(|| {
-        let ended = picked.iter().filter(|one| one.ended == Ended::Ok);
-        ended.max_by_key(|one| one.places[1]).copied()
+        let ended = cited.iter().filter(|op| op.outcome == Outcome::Ok);
+        ended.max_by_key(|op| op.positions[1]).copied()
     });
-    let read = marked.filter(|one| is_read(one) && !one.value.is_empty());
-    let newest = |read| Some(format!("{} or a newer value", overwritten_by(read, picked)?));
+    let read = marked.filter(|op| is_read(op) && !op.value.is_empty());
+    let newest = |read| Some(format!("{} or a newer value", overwritten_by(read, cited)?));
     let answer = read.and_then(|read| Some((read, newest(read)?)));
-    let usual = meaning(&check.name).map(|it| it.expected).filter(|expected| !expected.is_empty());
+    let general =
+        meaning(&check.name).map(|it| it.expected).filter(|expected| !expected.is_empty());
     html! {
         @if let Some((read, answer)) = answer {
             b { "Expected " (Shown(&answer)) ", was " (Shown(&read.value)) "." } " "
             (Shown(&check.detail()))
-        } @else if let Some(expected) = usual {
+        } @else if let Some(expected) = general {
             "Expected: " (expected) ". Was: " b { (Shown(&check.detail())) }
         } @else {
             (Shown(&check.detail()))
@@ -31,37 +32,40 @@ pub fn sentence(check: &Check, picked: &[&Picked], marked: Option<&Picked>) -> M
     }
 }
 
-/// The value that had replaced what a read saw before the read began. `None` unless the operations prove it: all of
-/// them read or write single values, and what it saw was written before that value, or never.
-fn overwritten_by(read: &Picked, picked: &[&Picked]) -> Option<String> {
-    let writes: Vec<(&Picked, &str)> = picked
+/// The value that overwrote the read's result before the read was invoked.
+///
+/// `None` unless the operations prove it: each must read or write a single value, and every write
+/// of the result must have completed before the overwriting one began.
+fn overwritten_by(read: &CitedOp, cited: &[&CitedOp]) -> Option<String> {
+    let writes: Vec<(&CitedOp, &str)> = cited
         .iter()
-        .filter(|one| !is_read(one))
-        .map(|one| written(one).map(|value| (*one, value)))
+        .filter(|op| !is_read(op))
+        .map(|op| written(op).map(|value| (*op, value)))
         .collect::<Option<_>>()?;
-    let began = read.places[0]?;
-    // The last write that was over by then, by when it began.
-    let over = writes.iter().filter(|(one, _)| {
-        one.ended == Ended::Ok && one.places[1].is_some_and(|ended| ended < began)
+    let began = read.positions[0]?;
+    // Of the writes that completed before the read, the one that was invoked last.
+    let completed = writes.iter().filter(|(op, _)| {
+        op.outcome == Outcome::Ok && op.positions[1].is_some_and(|ended| ended < began)
     });
-    let (newest, value) = over.max_by_key(|(one, _)| one.places[0])?;
-    let is_older = |one: &Picked| one.places[1].zip(newest.places[0]).is_some_and(|(a, b)| a < b);
+    let (newest, value) = completed.max_by_key(|(op, _)| op.positions[0])?;
+    let is_older =
+        |op: &CitedOp| op.positions[1].zip(newest.positions[0]).is_some_and(|(a, b)| a < b);
     let mut same =
-        writes.iter().filter(|(one, value)| *value == read.value && one.ended != Ended::Failed);
-    same.all(|(one, _)| is_older(one)).then(|| (*value).to_owned())
+        writes.iter().filter(|(op, value)| *value == read.value && op.outcome != Outcome::Failed);
+    same.all(|(op, _)| is_older(op)).then(|| (*value).to_owned())
 }
 
-fn is_read(one: &Picked) -> bool {
-    matches!(one.f.as_str(), "read" | "get" | "r")
+fn is_read(op: &CitedOp) -> bool {
+    matches!(op.f.as_str(), "read" | "get" | "r")
 }
 
-/// What an operation left behind, if it writes a value.
-fn written(one: &Picked) -> Option<&str> {
-    match one.f.as_str() {
-        "write" | "put" | "set" | "w" => Some(&one.value),
+/// The value that an operation writes, if any.
+fn written(op: &CitedOp) -> Option<&str> {
+    match op.f.as_str() {
+        "write" | "put" | "set" | "w" => Some(&op.value),
         // `[old,new]`
         "cas" => {
-            one.value.strip_prefix('[')?.strip_suffix(']')?.split_once(',').map(|it| it.1.trim())
+            op.value.strip_prefix('[')?.strip_suffix(']')?.split_once(',').map(|it| it.1.trim())
         }
         _ => None,
     }
@@ -73,28 +77,28 @@ mod tests {
 
     use super::*;
 
-    fn operation(f: &str, value: &str, places: [u64; 2]) -> Picked {
-        Picked {
+    fn operation(f: &str, value: &str, positions: [u64; 2]) -> CitedOp {
+        CitedOp {
             lines: Vec::new(),
             at: None,
             times: [None, None],
-            places: places.map(Some),
+            positions: positions.map(Some),
             client: "c0".to_owned(),
             f: f.to_owned(),
-            called: format!("{f} \"k1\""),
+            name_and_key: format!("{f} \"k1\""),
             value: value.to_owned(),
-            ended: Ended::Ok,
+            outcome: Outcome::Ok,
         }
     }
 
-    fn of(operations: &[Picked]) -> String {
+    fn of(operations: &[CitedOp]) -> String {
         let check = Check::new("linearizable", CheckVerdict::Violation, "the reason");
-        let picked: Vec<&Picked> = operations.iter().collect();
-        sentence(&check, &picked, picked.last().copied()).into_string()
+        let cited: Vec<&CitedOp> = operations.iter().collect();
+        sentence(&check, &cited, cited.last().copied()).into_string()
     }
 
     #[test]
-    fn a_stale_read_names_what_had_replaced_its_value() {
+    fn a_stale_read_names_the_overwriting_value() {
         let read = |value| operation("read", value, [9, 10]);
         let first = operation("write", "5", [1, 2]);
         let second = operation("cas", "[5,7]", [3, 4]);
@@ -105,15 +109,16 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_expected_that_the_operations_do_not_prove() {
+    fn no_value_is_expected_without_proof() {
         let read = operation("read", "5", [9, 10]);
         let newest = operation("write", "7", [3, 4]);
-        // It ran beside the newest one, so either may be the last.
-        let beside = operation("write", "5", [1, 5]);
-        let unknown = Picked { places: [Some(1), None], ended: Ended::Unknown, ..beside.clone() };
+        // It is concurrent with `newest`, so either may be the last write.
+        let concurrent = operation("write", "5", [1, 5]);
+        let unknown =
+            CitedOp { positions: [Some(1), None], outcome: Outcome::Unknown, ..concurrent.clone() };
         let other = operation("add", "5", [1, 2]);
-        for one in [beside, unknown, other] {
-            let text = of(&[one, newest.clone(), read.clone()]);
+        for op in [concurrent, unknown, other] {
+            let text = of(&[op, newest.clone(), read.clone()]);
             assert!(
                 !text.contains("or a newer value") && text.contains("Was: <b>the reason"),
                 "{text}"

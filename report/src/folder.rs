@@ -1,73 +1,74 @@
-//! The list of the runs in a folder, as a page with a form to search them.
+//! The page that lists the runs in a folder, with a search form.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::shown::{Shown, first};
+use crate::shown::{Shown, truncate};
 
 /// A field of the search form.
 #[derive(Clone, Debug)]
 pub struct Field {
-    /// Its name in the address.
+    /// Its query parameter.
     pub name: &'static str,
-    /// What stands beside it.
+    /// Its label.
     pub label: &'static str,
-    /// What to choose from; empty for a text.
+    /// The options of a drop-down list; empty for a text field.
     pub choices: Vec<String>,
-    /// What was asked for.
+    /// The current value.
     pub value: String,
-    /// Whether it is a date and a time of day.
+    /// Whether it takes a date and time.
     pub is_time: bool,
 }
 
 /// A run in the list.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// The address of its page, if its records were kept.
+    /// The URL of its page, if its records were kept.
     pub address: Option<String>,
-    /// What the list shows of it, the verdict first.
+    /// Its columns, beginning with the verdict.
     pub cells: Vec<String>,
     /// Why it did not pass.
     pub reason: String,
 }
 
-/// The head of a column.
+/// A column heading.
 #[derive(Clone, Debug)]
 pub struct Heading {
     /// Its name.
     pub name: &'static str,
-    /// The address of the same list, sorted by this column; the other way round if it is.
+    /// The URL that sorts the list by this column, or reverses the order if it is already sorted by
+    /// it.
     pub address: String,
-    /// Whether the list is sorted by it, and then whether the largest value comes first.
+    /// The direction, if the list is sorted by this column.
     pub is_descending: Option<bool>,
 }
 
-/// What the page shows.
+/// The content of the page.
 #[derive(Clone, Debug)]
 pub struct List {
     /// The folder.
     pub folder: String,
-    /// The form.
+    /// The fields of the search form.
     pub fields: Vec<Field>,
-    /// The order that was asked for, which a search keeps.
+    /// The current sort order, which a search preserves.
     pub sort: Option<String>,
-    /// Runs in progress: the address and the name of each.
+    /// The URL and name of each run in progress.
     pub in_progress: Vec<(String, String)>,
-    /// Of each cell.
+    /// The headings of [`Run::cells`].
     pub columns: Vec<Heading>,
     /// The runs on this page.
     pub runs: Vec<Run>,
-    /// How many runs there are with what was asked for.
+    /// The number of matching runs on all pages.
     pub count: usize,
-    /// The addresses of the pages before and behind this one.
+    /// The URL of the previous page.
     pub before: Option<String>,
-    /// See `before`.
+    /// The URL of the next page.
     pub behind: Option<String>,
 }
 
-/// Characters of a reason.
+/// The longest reason that is shown, in characters.
 const REASON_CHARS: usize = 200;
 
-/// The page.
+/// Renders the list.
 pub fn page(list: &List) -> String {
     let title = format!("{} · whitewater", list.folder);
     let content = html! {
@@ -105,12 +106,12 @@ pub fn page(list: &List) -> String {
             @if let Some(behind) = &list.behind { a href=(behind) rel="next" { "next page" } }
         }
     };
-    around(&title, &content)
+    document(&title, &content)
 }
 
-/// A page with nothing but a sentence.
+/// Renders a page with a single message.
 pub fn message(text: &str) -> String {
-    around("whitewater", &html! { p { (Shown(text)) } p { a href="/" { "All runs" } } })
+    document("whitewater", &html! { p { (Shown(text)) } p { a href="/" { "All runs" } } })
 }
 
 fn heading(column: &Heading) -> Markup {
@@ -133,12 +134,12 @@ fn row(run: &Run) -> Markup {
                 }
             }
             @for cell in run.cells.iter().skip(1) { td { (Shown(cell)) } }
-            td { (first(&run.reason, REASON_CHARS)) }
+            td { (truncate(&run.reason, REASON_CHARS)) }
         }
     }
 }
 
-/// The verdict as a class of the style sheet.
+/// The CSS class of a verdict.
 fn class(verdict: &str) -> &'static str {
     ["valid", "violation", "unknown", "harness-failure"]
         .into_iter()
@@ -146,7 +147,7 @@ fn class(verdict: &str) -> &'static str {
         .unwrap_or("unknown")
 }
 
-fn around(title: &str, content: &Markup) -> String {
+fn document(title: &str, content: &Markup) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {

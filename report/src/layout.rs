@@ -1,10 +1,10 @@
-//! Where operations stand in a picture that shows only the order in which they began and ended.
+//! Horizontal layout for diagrams that show only the order of events.
 
-/// Places for the beginnings and ends of bars: as close together as the text in the bars allows.
+/// The offset of each event, followed by the total width.
 ///
-/// `bars`: of each bar the numbers of the events with which it begins and ends, and how wide its text is. `gap`: the
-/// least distance between two events. Gives the place of each event, and behind them that of the end.
-pub fn places(events: usize, bars: &[(usize, usize, usize)], gap: usize) -> Vec<usize> {
+/// A bar is given by its first event, its last event and the width of its label. Events are at
+/// least `gap` apart. The layout is greedy: bars that span the fewest events are widened first.
+pub fn offsets(events: usize, bars: &[(usize, usize, usize)], gap: usize) -> Vec<usize> {
     let mut widths = vec![gap; events];
     let mut tightest: Vec<_> = bars.to_vec();
     tightest.sort_by_key(|(begin, end, _)| end - begin);
@@ -16,12 +16,12 @@ pub fn places(events: usize, bars: &[(usize, usize, usize)], gap: usize) -> Vec<
             *width += each + usize::from(at < rest);
         }
     }
-    let mut place = 0;
-    let behind = widths.iter().map(|width| {
-        place += width;
-        place
+    let mut offset = 0;
+    let ends = widths.iter().map(|width| {
+        offset += width;
+        offset
     });
-    std::iter::once(0).chain(behind.collect::<Vec<_>>()).collect()
+    std::iter::once(0).chain(ends.collect::<Vec<_>>()).collect()
 }
 
 #[cfg(test)]
@@ -29,13 +29,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_text_has_room_and_nothing_is_wider_than_needed() {
-        // Two bars one after the other, and a long one around both.
+    fn labels_fit_without_surplus_width() {
+        // Two consecutive bars, and a third that spans both.
         let bars = [(1, 2, 50), (3, 4, 30), (0, 5, 90)];
-        let places = places(6, &bars, 4);
+        let offsets = offsets(6, &bars, 4);
         for (begin, end, needed) in bars {
-            assert!(places[end] - places[begin] >= needed, "{places:?}");
+            assert!(offsets[end] - offsets[begin] >= needed, "{offsets:?}");
         }
-        assert_eq!(places, [0, 4, 54, 58, 88, 92, 96]);
+        assert_eq!(offsets, [0, 4, 54, 58, 88, 92, 96]);
     }
 }

@@ -1,15 +1,15 @@
-//! `report.html`: one page that shows what happened in a run, or in a history of another tool.
+//! `report.html`: a self-contained page about a run, or about a history from another tool.
 //!
-//! The page needs nothing beside itself. What matters most (the verdict, the counterexample as a picture, the
-//! messages around it) is plain HTML and SVG, so that it can be read where scripts are forbidden, as some CI servers do; a
-//! script adds the view of the whole run.
+//! The verdict, the counterexample and the surrounding messages are plain HTML and SVG, because
+//! some CI servers block scripts. A script adds the timeline of the whole run.
 //!
-//! - [`of_run`], [`of_history`]: the page as text. [`meaning`]: what each check means, in words. [`diagram`]: a small
-//!   picture for terminals. [`folder`]: a list of many runs.
-//! - `overview`: the operations, packed; `cells`: the same in short; `activity`: faults, leaders and stops of nodes on the same time axis;
-//!   `counterexample`, `cycle`, `sequence`: pictures; `page`: puts them together.
+//! - [`of_run`] and [`of_history`] render the page, and [`folder`] a list of runs.
+//! - [`meaning`] explains each check, and [`diagram`] draws a counterexample for terminals.
+//! - `overview`, `cells` and `activity` collect the timeline's data. `counterexample`, `cycle` and
+//!   `sequence` draw the diagrams, and `page` assembles everything.
 //!
-//! Text of users and nodes goes through `shown` and is escaped by `maud`: it is never markup.
+//! Text from users and nodes passes through `shown` and is escaped by `maud`, so it is never
+//! markup.
 
 #![forbid(unsafe_code)]
 
@@ -42,23 +42,23 @@ use results::{Error, RunDir, RunVerdict, ShouldStop};
 
 pub use page::IN_PROGRESS;
 
-/// The page's name in a run directory.
+/// The page's file name in a run directory.
 pub const FILE_NAME: &str = "report.html";
 
 const STYLE: &str = include_str!("../assets/report.css");
 
-/// Something to type next: what it does, and the command.
+/// A suggested command: its purpose, and the command line.
 pub type Command = (&'static str, String);
 
-/// The page of a run.
+/// Renders the page of a run.
 ///
 /// # Errors
-/// The manifest cannot be read. What else cannot be read is missing from the page, which says so.
+/// The manifest cannot be read. The page itself reports any other unreadable file.
 pub fn of_run(run: &RunDir, verdict: &RunVerdict, next: &[Command]) -> Result<String, Error> {
     of_run_until(run, verdict, next, &(Arc::new(|| false) as _))
 }
 
-/// The same with the records that are read before `should_stop` holds. An incomplete page says so.
+/// Like [`of_run`], but stops reading once `should_stop` holds, and marks the page as incomplete.
 ///
 /// # Errors
 /// As for [`of_run`].
@@ -72,7 +72,7 @@ pub fn of_run_until(
     Ok(page::of_run(run, &manifest, verdict, next, should_stop))
 }
 
-/// The page of a history that belongs to no run.
+/// Renders the page of a standalone history.
 ///
 /// # Errors
 /// The history cannot be read.
@@ -80,7 +80,8 @@ pub fn of_history(source: &HistorySource, verdict: &RunVerdict) -> Result<String
     of_history_until(source, verdict, &(Arc::new(|| false) as _))
 }
 
-/// The same with the events that are read before `should_stop` holds. An incomplete page says so.
+/// Like [`of_history`], but stops reading once `should_stop` holds, and marks the page as
+/// incomplete.
 ///
 /// # Errors
 /// As for [`of_history`].

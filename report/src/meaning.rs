@@ -1,44 +1,44 @@
 //! User-facing explanations of the checks.
 //!
-//! `docs/VERDICTS.md` defines each check. Here stands what the program prints when a run has ended: what
-//! went wrong where a check is violated, and what to do where it could not be decided.
+//! `docs/VERDICTS.md` defines each check. This module has the text that is printed after a run: the
+//! meaning of a violation, and advice for an undecided check.
 
 use std::sync::LazyLock;
 
 use checker::families::{self, Property};
 
-/// What a check means.
+/// The explanation of a check.
 pub struct Meaning {
     /// The check's name.
     pub name: &'static str,
-    /// What it answers, as the rest of "it is not known …".
+    /// Completes the sentence "It is not known …".
     pub question: &'static str,
-    /// What a correct system does; empty where it is never violated.
+    /// The behaviour of a correct system; empty if the check is never violated.
     pub expected: &'static str,
-    /// What happened where it is violated; empty where it never is.
+    /// The general headline of a violation; empty if the check is never violated.
     pub violated: &'static str,
-    /// What to do where it could not be decided.
+    /// The advice if the check is undecided.
     pub remedy: Remedy,
 }
 
-/// What helps to get an answer.
+/// A way to decide an undecided check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Remedy {
     /// More time and memory for the check.
     Budget,
-    /// Whole traces.
+    /// Complete traces.
     Traces,
-    /// A machine that is less busy.
+    /// A less busy machine.
     QuietMachine,
-    /// Nodes that keep to the protocol.
+    /// Nodes that follow the protocol.
     Protocol,
-    /// A run that gets to its end.
+    /// A run that completes.
     WholeRun,
-    /// A run in which more happens.
+    /// A run with more operations.
     MoreActivity,
 }
 
-/// The other checks that can be part of a verdict.
+/// The checks that no protocol family defines.
 const MEANINGS: &[Meaning] = &[
     Meaning {
         name: "linearizable",
@@ -276,7 +276,7 @@ static OF_FAMILIES: LazyLock<Vec<Meaning>> = LazyLock::new(|| {
     families::SHARED.iter().chain(own).map(meaning).collect()
 });
 
-/// What the check of this name means, if it is known.
+/// The explanation of the check with this name, if there is one.
 pub fn meaning(name: &str) -> Option<&'static Meaning> {
     MEANINGS.iter().chain(&*OF_FAMILIES).find(|meaning| meaning.name == name)
 }
@@ -287,7 +287,7 @@ pub fn headline(check: &results::Check) -> Option<&str> {
 }
 
 impl Remedy {
-    /// As a sentence.
+    /// The advice as a sentence.
     pub fn words(self) -> &'static str {
         match self {
             Remedy::Budget => "Give the check more time and memory (--budget 10m,8GiB).",

@@ -7,7 +7,7 @@ use results::marks::RunTimes;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::{Manifest, RunDir};
 
-use crate::shown::{first, seconds};
+use crate::shown::{seconds, truncate};
 
 const BEFORE_NS: u64 = 2_000_000_000;
 const AFTER_NS: u64 = 100_000_000;
@@ -16,15 +16,16 @@ const BEFORE_MAX: usize = 60;
 const AFTER_MAX: usize = 4;
 const LINE_CHARS: usize = 400;
 
-pub fn section(run: &RunDir, manifest: &Manifest, found: u64, check: &str) -> Markup {
+pub fn section(run: &RunDir, manifest: &Manifest, finding_time: u64, check: &str) -> Markup {
     let clock = RunTimes::read(run);
-    let times = found.saturating_sub(BEFORE_NS)..=found.saturating_add(AFTER_NS);
+    let times = finding_time.saturating_sub(BEFORE_NS)..=finding_time.saturating_add(AFTER_NS);
     let mut filter = Filter::new(&manifest.nodes, times);
-    // The sequence diagram has them.
+    // The sequence diagram shows the trace events.
     filter.kinds.retain(|kind| *kind != Kind::Trace);
     let mut entries = merged::entries(run, &clock, &filter).enumerate().peekable();
     let mut latest: BTreeMap<&str, VecDeque<(usize, Entry)>> = BTreeMap::new();
-    while let Some((number, entry)) = entries.next_if(|(_, entry)| entry.time <= Some(found)) {
+    while let Some((number, entry)) = entries.next_if(|(_, entry)| entry.time <= Some(finding_time))
+    {
         let kept = latest.entry(entry.kind.name()).or_default();
         if kept.len() == BEFORE_MAX {
             kept.pop_front();
@@ -45,7 +46,7 @@ pub fn section(run: &RunDir, manifest: &Manifest, found: u64, check: &str) -> Ma
             div .merged tabindex="0" role="group" aria-label="Merged logs" {
                 ol {
                     @for entry in before.values() { (line(entry)) }
-                    li .found { time { (seconds(found)) } b {} i { "finding" } span { (first(check, LINE_CHARS)) } }
+                    li .found { time { (seconds(finding_time)) } b {} i { "finding" } span { (truncate(check, LINE_CHARS)) } }
                     @for (_, entry) in entries.take(AFTER_MAX) { (line(&entry)) }
                 }
             }
@@ -57,9 +58,9 @@ fn line(entry: &Entry) -> Markup {
     html! {
         li data-kind=(entry.kind.name()) {
             time { @if entry.approximate { "~" } (entry.time.map(seconds).unwrap_or_default()) }
-            b { @if let Some(node) = &entry.node { (first(node.as_str(), LINE_CHARS)) } }
+            b { @if let Some(node) = &entry.node { (truncate(node.as_str(), LINE_CHARS)) } }
             i { (entry.kind.name()) }
-            span { (first(&entry.text, LINE_CHARS)) }
+            span { (truncate(&entry.text, LINE_CHARS)) }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Files of a run that are missing or have lost their end, and what the page cannot show for that.
+//! Missing and truncated files of a run, and their effect on the page.
 
 use maud::{Markup, html};
 use results::checkpoints::{Lengths, name_within};
@@ -6,31 +6,31 @@ use results::{RunDir, RunVerdict, compressed};
 
 use crate::shown::Shown;
 
-/// Files that are named; more are counted.
+/// Further files are only counted.
 const NAMED_MAX: usize = 12;
 
-/// A file that is not as the run left it.
+/// A missing or damaged file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Lost {
+struct Damage {
     /// Its path within the run directory.
     name: String,
-    /// What is wrong with it, in words that begin with its name.
+    /// A description that begins with the file's name.
     problem: String,
 }
 
-/// Everything that is missing of a run.
+/// All missing or damaged files of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Missing(Vec<Lost>);
+pub struct Missing(Vec<Damage>);
 
 impl Missing {
-    /// Looks at all files of a run but the message log, of which the diagram of messages knows whether its end is
-    /// there.
+    /// Checks the files of a run. The sequence diagram also reports a truncated message log,
+    /// because it reads that log anyway.
     pub fn of_run(run: &RunDir, is_running: bool) -> Missing {
         let mut missing = Missing::default();
         let lengths = Lengths::read(run);
         let shortened = match &lengths {
             Ok(Some(lengths)) => lengths.shortened(run),
-            // Runs of earlier versions do not know how long their files were.
+            // Earlier versions did not record file lengths.
             Ok(None) => Vec::new(),
             Err(error) => {
                 missing.add("checkpoints.jsonl", &format!("checkpoints.jsonl: {error}"));
@@ -56,14 +56,17 @@ impl Missing {
         missing
     }
 
-    /// Notes a file and what is wrong with it.
+    /// Records a problem with a file.
     pub fn add(&mut self, name: &str, problem: &str) {
-        self.0.push(Lost { name: name.to_owned(), problem: problem.to_owned() });
+        self.0.push(Damage { name: name.to_owned(), problem: problem.to_owned() });
     }
 
-    /// What is wrong with the first file whose path begins so.
+    /// The problem of the first file whose path has this prefix.
     pub fn about(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|lost| lost.name.starts_with(name)).map(|lost| lost.problem.as_str())
+        self.0
+            .iter()
+            .find(|damage| damage.name.starts_with(name))
+            .map(|damage| damage.problem.as_str())
     }
 
     /// The list for the top of the page.
@@ -73,8 +76,8 @@ impl Missing {
                 div .warning #missing {
                     p { "Records of this run are missing, so this page is not complete:" }
                     ul {
-                        @for lost in self.0.iter().take(NAMED_MAX) {
-                            li { (Shown(&lost.problem)) ": " (consequence(&lost.name)) }
+                        @for damage in self.0.iter().take(NAMED_MAX) {
+                            li { (Shown(&damage.problem)) ": " (consequence(&damage.name)) }
                         }
                         @if self.0.len() > NAMED_MAX { li { (self.0.len() - NAMED_MAX) " more files" } }
                     }
@@ -83,7 +86,7 @@ impl Missing {
         }
     }
 
-    /// Why a section is empty, or not whole, for want of such files.
+    /// A warning for a section that depends on these files.
     pub fn note(&self, names: &[&str]) -> Markup {
         html! {
             @for problem in names.iter().filter_map(|name| self.about(name)) {
@@ -93,7 +96,7 @@ impl Missing {
     }
 }
 
-/// What the page lacks without a file.
+/// The effect of a missing file on the page.
 fn consequence(name: &str) -> &'static str {
     match name {
         "history.jsonl" => "client operations are not shown",

@@ -1,24 +1,24 @@
 //! An operation as the timeline stores it.
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Ended {
+pub enum Outcome {
     Ok,
     Failed,
-    /// It is not known whether it took effect, or it never ended.
+    /// It may have taken effect, or it never completed.
     #[default]
     Unknown,
 }
 
-/// An operation of the page. Times are nanoseconds.
+/// Times are in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Operation {
     pub began: u64,
     pub ended: Option<u64>,
-    /// Its client's.
+    /// The row of its client.
     pub row: u32,
     pub name: u32,
-    pub outcome: Ended,
+    pub outcome: Outcome,
     pub key: u32,
     pub value: u64,
     pub lines: [u64; 2],

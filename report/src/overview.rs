@@ -1,8 +1,8 @@
-//! All operations of a history, packed for the view of the whole run, and those of them that are asked for.
+//! Packs the operations of a history for the timeline, and extracts those that findings cite.
 //!
-//! The history is read once more for this, by all processors. Of each operation the page keeps when it began and
-//! ended, its client, name, key, value, outcome and lines: some twelve bytes before compression. Long values lose
-//! their end, and of longer histories than [`OPERATIONS_MAX`] the page has the part around the finding.
+//! The history is read a second time, in parallel. The page stores each operation's times, client,
+//! type, key, value, outcome and lines, in about twelve bytes before compression. Long values are
+//! truncated. Of a history longer than [`OPERATIONS_MAX`], the part around the finding is kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,114 +13,114 @@ use results::{Error, ShouldStop};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::cells::{self, Cells};
-use crate::operation::{Ended, Operation};
-use crate::packed::{Packer, unsigned};
-use crate::shown::first;
+use crate::operation::{Operation, Outcome};
+use crate::packed::{Packer, zigzag};
+use crate::shown::truncate;
 
-/// Operations in a page, so that browsers open it at once.
+/// The most operations in a page, so that browsers open it quickly.
 pub const OPERATIONS_MAX: u64 = 1_500_000;
-/// Characters of a value, and bytes of all values that are no numbers.
+/// Limits on the characters of one value, and on the bytes of all non-numeric values.
 const VALUE_CHARS: usize = 60;
 const VALUE_BYTES_MAX: usize = 14 << 20;
-/// Values that are looked up to write equal ones once.
-const VALUES_KNOWN_MAX: usize = 1 << 16;
-/// Histories that are shorter than this have times in nanoseconds.
+/// The most values that are interned.
+const INTERNED_MAX: usize = 1 << 16;
+/// Shorter histories keep nanosecond precision.
 const SHORT_NS: u64 = 1_000_000_000;
-/// Clients with a row of their own; later ones share rows with those that are idle.
-const ROWS_OF_ONE: usize = 1_024;
-/// Numbers up to this size are numbers in the page's script, too.
+/// Beyond this many rows, new clients reuse the rows of idle ones.
+const OWN_ROWS_MAX: usize = 1_024;
+/// Encoded integers below this limit are exact in JavaScript.
 const NUMBER_MAX: u64 = 1 << 50;
 
-/// An operation that was asked for.
+/// An operation that a finding cites.
 #[derive(Clone, Debug)]
-pub struct Picked {
+pub struct CitedOp {
     /// The lines of its events.
     pub lines: Vec<u64>,
-    /// Its number among the operations of the page, if it is one of them.
+    /// Its index among the page's operations, if the page has it.
     pub at: Option<usize>,
-    /// When it began and ended, in nanoseconds.
+    /// Invocation and completion, in nanoseconds.
     pub times: [Option<u64>; 2],
-    /// Places of its events among all events.
-    pub places: [Option<u64>; 2],
+    /// The positions of its invocation and completion among all events.
+    pub positions: [Option<u64>; 2],
     pub client: String,
     /// Its type, such as `write`.
     pub f: String,
-    /// Such as `write "k1"`.
-    pub called: String,
-    /// What it wrote or saw.
+    /// Its type and key, such as `write "k1"`.
+    pub name_and_key: String,
+    /// The value that it wrote or read.
     pub value: String,
-    pub ended: Ended,
+    pub outcome: Outcome,
 }
 
 /// The operations of a history.
 #[derive(Debug)]
 pub struct Overview {
-    /// Operations in the page.
+    /// The number of operations in the page.
     pub count: u64,
-    /// Operations before and after them.
-    pub left_out: [u64; 2],
+    /// The numbers of operations omitted before and after them.
+    pub omitted: [u64; 2],
     /// Whether reading was stopped before the end of the history.
     pub is_partial: bool,
     /// Whether the history has times. Otherwise an event counts as a microsecond.
     pub has_times: bool,
-    /// Nanoseconds in the unit of the columns.
+    /// The time unit of the columns, in nanoseconds.
     pub unit_ns: u64,
-    /// Microseconds at which the first began and the last ended.
+    /// The first invocation and the last event, in microseconds.
     pub span: [u64; 2],
-    /// Names of operations, their keys, and the clients.
+    /// The operation types, keys and client labels that the columns refer to.
     pub names: Vec<String>,
     pub keys: Vec<String>,
     pub clients: Vec<String>,
-    /// Clients that stand in rows of others.
+    /// The number of clients that reuse another's row.
     pub shared_rows: u64,
-    /// Values that are no numbers.
+    /// The number of non-numeric values.
     pub texts: usize,
-    /// The columns.
+    /// The compressed columns.
     pub packed: String,
-    /// The same in short.
     pub cells: Cells,
-    /// What was asked for, by the line or place of the invocation.
-    pub picked: BTreeMap<u64, Picked>,
+    /// The cited operations, by the line or position of their invocation.
+    pub cited: BTreeMap<u64, CitedOp>,
 }
 
-/// What is wanted of a history.
+/// The input of [`read`].
 #[derive(Clone, Debug)]
-pub struct Wanted<'a> {
-    /// Of a run: how many clients it had. Its processes are their numbers, and those of their successors.
+pub struct Selection<'a> {
+    /// The number of clients, if the history is a run's. Process `p` then belongs to client `p %
+    /// clients`.
     pub clients: Option<u64>,
-    /// How many operations the history has.
+    /// The number of operations in the history.
     pub operations: u64,
-    /// For each operation of a finding the events, by their lines or their places.
+    /// The events of each cited operation.
     pub events: &'a [Vec<u64>],
-    /// Whether they are named by their places among all events.
-    pub by_place: bool,
+    /// Whether `events` has positions instead of lines.
+    pub by_position: bool,
 }
 
-struct Open {
-    /// Where it stands among those that are kept.
+struct Pending {
+    /// Its index among the kept operations.
     at: Option<usize>,
-    /// By which it may have been asked for.
+    /// The line or position by which a finding would cite it.
     id: u64,
     input: Value,
 }
 
-/// Reads the history, or its beginning if `should_stop` ends the reading.
+/// Reads the history, or a prefix of it if `should_stop` holds.
 ///
 /// # Errors
-/// As [`HistoryReader`].
+/// As for [`HistoryReader`].
 pub fn read(
     source: &HistorySource,
-    wanted: &Wanted<'_>,
+    selection: &Selection<'_>,
     should_stop: &ShouldStop,
 ) -> Result<Overview, Error> {
-    let mut reading = Reading::new(wanted);
+    let mut builder = Builder::new(selection);
     let read = HistoryReader::open_source(source, should_stop).and_then(|mut reader| {
         while let Some(mut piece) = reader.next_piece()? {
             for timed in piece.drain(..) {
-                reading.take(timed.event, timed.time_ns);
+                builder.push(timed.event, timed.time_ns);
             }
             reader.give_back(piece);
-            // The reader asks only when it needs more input.
+            // The reader polls `should_stop` only when it needs more input.
             if should_stop() {
                 return Err(Error::Stopped { path: source.name().to_owned() });
             }
@@ -128,122 +128,126 @@ pub fn read(
         Ok(())
     });
     match read {
-        Ok(()) => Ok(reading.finish(false)),
+        Ok(()) => Ok(builder.finish(false)),
         Err(Error::Stopped { .. }) => {
-            // A picture of half a counterexample would mislead.
-            let has_ended = |id| reading.picked.get(id).is_some_and(|it| it.places[1].is_some());
-            if !reading.wanted.iter().all(has_ended) {
-                reading.picked.clear();
+            // A diagram of half a counterexample would mislead.
+            let has_ended = |id| builder.cited.get(id).is_some_and(|it| it.positions[1].is_some());
+            if !builder.cited_ids.iter().all(has_ended) {
+                builder.cited.clear();
             }
-            Ok(reading.finish(true))
+            Ok(builder.finish(true))
         }
         Err(error) => Err(error),
     }
 }
 
-struct Reading {
-    wanted: FxHashSet<u64>,
-    by_place: bool,
-    /// Asked for by a line that has several operations: none of them is known to be meant.
-    unclear: FxHashSet<u64>,
-    /// Number of the first operation that is kept.
+struct Builder {
+    cited_ids: FxHashSet<u64>,
+    by_position: bool,
+    /// Cited lines that have several operations. None of these operations is shown.
+    ambiguous: FxHashSet<u64>,
+    /// The index of the first operation to keep.
     first: u64,
     seen: u64,
     position: u64,
-    /// Nanoseconds of the first event, where they do not count from the beginning of the run.
+    /// The origin of times: 0 in a run, and otherwise the time of the first event.
     base_ns: Option<u64>,
     has_times: bool,
     operations: Vec<Operation>,
-    open: FxHashMap<i64, Open>,
-    names: Numbered<Name>,
-    /// For each name whether it asks for what is there.
+    pending: FxHashMap<i64, Pending>,
+    names: Interner<Name>,
+    /// For each operation type, whether it is a read.
     is_read: Vec<bool>,
-    keys: Numbered<Value>,
+    keys: Interner<Value>,
     rows: Rows,
-    /// Values that are no numbers, one after the other, and the length of each in bytes.
+    /// The non-numeric values, concatenated, and the length of each in bytes.
     texts: Vec<u8>,
     text_lengths: Vec<u64>,
-    known: FxHashMap<Box<str>, u64>,
-    picked: BTreeMap<u64, Picked>,
+    interned: FxHashMap<Box<str>, u64>,
+    cited: BTreeMap<u64, CitedOp>,
     last: u64,
 }
 
-impl Reading {
-    fn new(wanted: &Wanted<'_>) -> Reading {
+impl Builder {
+    fn new(selection: &Selection<'_>) -> Builder {
         // An operation has two lines.
-        let finding = wanted.events.iter().flatten().max().map_or(0, |line| line / 2);
-        let latest = wanted.operations.saturating_sub(OPERATIONS_MAX);
-        Reading {
-            wanted: wanted.events.iter().filter_map(|events| events.first().copied()).collect(),
-            by_place: wanted.by_place,
-            unclear: FxHashSet::default(),
+        let finding = selection.events.iter().flatten().max().map_or(0, |line| line / 2);
+        let latest = selection.operations.saturating_sub(OPERATIONS_MAX);
+        Builder {
+            cited_ids: selection
+                .events
+                .iter()
+                .filter_map(|events| events.first().copied())
+                .collect(),
+            by_position: selection.by_position,
+            ambiguous: FxHashSet::default(),
             first: finding.saturating_sub(OPERATIONS_MAX / 2).min(latest),
             seen: 0,
             position: 0,
-            base_ns: wanted.clients.map(|_| 0),
+            base_ns: selection.clients.map(|_| 0),
             has_times: true,
-            operations: Vec::with_capacity(wanted.operations.min(OPERATIONS_MAX) as usize),
-            open: FxHashMap::default(),
-            names: Numbered::default(),
+            operations: Vec::with_capacity(selection.operations.min(OPERATIONS_MAX) as usize),
+            pending: FxHashMap::default(),
+            names: Interner::default(),
             is_read: Vec::new(),
-            keys: Numbered::default(),
-            rows: Rows { clients: wanted.clients, ..Rows::default() },
+            keys: Interner::default(),
+            rows: Rows { clients: selection.clients, ..Rows::default() },
             texts: Vec::new(),
             text_lengths: Vec::new(),
-            known: FxHashMap::default(),
-            picked: BTreeMap::new(),
+            interned: FxHashMap::default(),
+            cited: BTreeMap::new(),
             last: 0,
         }
     }
 
-    fn take(&mut self, event: Event, time_ns: Option<u64>) {
-        let place = self.position;
+    fn push(&mut self, event: Event, time_ns: Option<u64>) {
+        let position = self.position;
         self.position += 1;
-        if place == 0 {
+        if position == 0 {
             self.has_times = time_ns.is_some();
         }
         let time = match time_ns.filter(|_| self.has_times) {
             Some(ns) => ns.saturating_sub(*self.base_ns.get_or_insert(ns)),
             None if self.has_times => self.last,
-            None => place * 1_000,
+            None => position * 1_000,
         };
-        // What counts is the order of the events, whatever a clock did.
+        // The order of events takes precedence over their timestamps.
         let time = time.max(self.last);
         self.last = time;
         match event.kind {
-            EventKind::Invoke => self.begin(event, time, place),
-            _ => self.end(&event, time, place),
+            EventKind::Invoke => self.begin(event, time, position),
+            _ => self.end(&event, time, position),
         }
     }
 
-    fn begin(&mut self, event: Event, time: u64, place: u64) {
+    fn begin(&mut self, event: Event, time: u64, position: u64) {
         let row = self.rows.of(event.process);
         let number = self.seen;
         self.seen += 1;
         let is_kept = number >= self.first && (self.operations.len() as u64) < OPERATIONS_MAX;
         let at = is_kept.then_some(self.operations.len());
-        let id = if self.by_place { place } else { event.line };
-        if self.wanted.contains(&id) {
-            let called = match &event.key {
+        let id = if self.by_position { position } else { event.line };
+        if self.cited_ids.contains(&id) {
+            let name_and_key = match &event.key {
                 Some(key) => format!("{} {key}", event.f),
                 None => event.f.to_string(),
             };
-            let picked = Picked {
+            let cited = CitedOp {
                 lines: vec![event.line],
                 at,
                 times: [self.has_times.then_some(time), None],
-                places: [Some(place), None],
+                positions: [Some(position), None],
                 client: match self.rows.clients {
                     Some(1..) => self.rows.label(row),
                     _ => format!("process {}", event.process),
                 },
                 f: event.f.to_string(),
-                called,
+                name_and_key,
                 value: value_text(&event.value, None),
-                ended: Ended::Unknown,
+                outcome: Outcome::Unknown,
             };
-            if self.picked.insert(id, picked).is_some() {
-                self.unclear.insert(id);
+            if self.cited.insert(id, cited).is_some() {
+                self.ambiguous.insert(id);
             }
         }
         if is_kept {
@@ -254,7 +258,7 @@ impl Reading {
             let key = event.key.as_ref().map_or(0, |key| self.keys.of(key) + 1);
             let value = self.value(&event.value, None);
             let lines = [event.line, event.line];
-            let outcome = Ended::Unknown;
+            let outcome = Outcome::Unknown;
             self.operations.push(Operation {
                 began: time,
                 ended: None,
@@ -266,40 +270,41 @@ impl Reading {
                 lines,
             });
         }
-        self.open.insert(event.process, Open { at, id, input: event.value });
+        self.pending.insert(event.process, Pending { at, id, input: event.value });
     }
 
-    fn end(&mut self, event: &Event, time: u64, place: u64) {
-        let Some(open) = self.open.remove(&event.process) else { return };
-        let ended = match event.kind {
-            EventKind::Ok => Ended::Ok,
-            EventKind::Fail => Ended::Failed,
-            EventKind::Info | EventKind::Invoke => Ended::Unknown,
+    fn end(&mut self, event: &Event, time: u64, position: u64) {
+        let Some(pending) = self.pending.remove(&event.process) else { return };
+        let outcome = match event.kind {
+            EventKind::Ok => Outcome::Ok,
+            EventKind::Fail => Outcome::Failed,
+            EventKind::Info | EventKind::Invoke => Outcome::Unknown,
         };
-        self.rows.ended(event.process, ended == Ended::Unknown);
-        let output = (ended == Ended::Ok).then_some(&event.value);
-        if let Some(picked) = self.picked.get_mut(&open.id) {
-            picked.lines.push(event.line);
-            (picked.places[1], picked.ended) = (Some(place), ended);
-            picked.times[1] = picked.times[0].map(|_| time);
-            picked.value = value_text(&open.input, output);
+        self.rows.ended(event.process, outcome == Outcome::Unknown);
+        let output = (outcome == Outcome::Ok).then_some(&event.value);
+        if let Some(cited) = self.cited.get_mut(&pending.id) {
+            cited.lines.push(event.line);
+            (cited.positions[1], cited.outcome) = (Some(position), outcome);
+            cited.times[1] = cited.times[0].map(|_| time);
+            cited.value = value_text(&pending.input, output);
         }
-        if let Some(at) = open.at {
-            // Most answers repeat what was asked for.
+        if let Some(at) = pending.at {
+            // Most results only repeat the input.
             let is_read = self.is_read[self.operations[at].name as usize];
-            let value = output.filter(|output| **output != open.input || is_read);
-            let value = value.map(|output| self.value(&open.input, Some(output)));
+            let value = output.filter(|output| **output != pending.input || is_read);
+            let value = value.map(|output| self.value(&pending.input, Some(output)));
             let operation = &mut self.operations[at];
-            (operation.ended, operation.outcome) = (Some(time), ended);
+            (operation.ended, operation.outcome) = (Some(time), outcome);
             operation.lines[1] = event.line;
             operation.value = value.unwrap_or(operation.value);
         }
     }
 
-    /// The value as the page's script reads it: nothing, a number, or which of the texts.
+    /// Encodes a value for the script: 0 for none, an odd code for an integer, and an even code for
+    /// an index into the texts.
     fn value(&mut self, input: &Value, output: Option<&Value>) -> u64 {
         let one = match output {
-            // Nothing was there, which is an answer.
+            // A read of an absent key has the result `null`.
             Some(Value::Null) if *input == Value::Null => return self.text("null"),
             None => input,
             Some(output) if *input == Value::Null => output,
@@ -308,8 +313,8 @@ impl Reading {
         };
         match one {
             Value::Null if output.is_none() => return 0,
-            Value::Int(number) if unsigned(*number) < NUMBER_MAX => {
-                return unsigned(*number) << 1 | 1;
+            Value::Int(number) if zigzag(*number) < NUMBER_MAX => {
+                return zigzag(*number) << 1 | 1;
             }
             _ => {}
         }
@@ -317,9 +322,9 @@ impl Reading {
     }
 
     fn text(&mut self, text: &str) -> u64 {
-        let text = first(text, VALUE_CHARS);
-        if let Some(known) = self.known.get(&*text) {
-            return *known;
+        let text = truncate(text, VALUE_CHARS);
+        if let Some(interned) = self.interned.get(&*text) {
+            return *interned;
         }
         if self.texts.len() + self.text_lengths.len() > VALUE_BYTES_MAX {
             return 0;
@@ -327,22 +332,22 @@ impl Reading {
         self.texts.extend(text.as_bytes());
         self.text_lengths.push(text.len() as u64);
         let code = (self.text_lengths.len() as u64) << 1;
-        if self.known.len() < VALUES_KNOWN_MAX {
-            self.known.insert(text.into(), code);
+        if self.interned.len() < INTERNED_MAX {
+            self.interned.insert(text.into(), code);
         }
         code
     }
 
     fn finish(self, is_partial: bool) -> Overview {
         let first = self.operations.first().map_or(0, |operation| operation.began);
-        // Short histories may have operations of a few nanoseconds.
+        // Operations of a short history may take only nanoseconds.
         let unit_ns = if self.has_times && self.last - first < SHORT_NS { 1 } else { 1_000 };
         let mut packer = Packer::default();
         let mut column = |number: &mut dyn FnMut(&Operation) -> u64| {
             packer.column(&self.operations.iter().map(number).collect::<Vec<u64>>());
         };
         let (mut time, mut line) = (0, 0);
-        // Operations stand in the order in which they began.
+        // Operations are sorted by invocation, so the deltas are not negative.
         column(&mut |it| {
             let before = std::mem::replace(&mut time, it.began / unit_ns);
             time - before
@@ -356,7 +361,7 @@ impl Reading {
         column(&mut |it| it.value);
         column(&mut |it| {
             let before = std::mem::replace(&mut line, it.lines[0]);
-            unsigned(line as i64 - before as i64)
+            zigzag(line as i64 - before as i64)
         });
         column(&mut |it| it.lines[1].saturating_sub(it.lines[0]));
         packer.column(&self.text_lengths);
@@ -365,11 +370,11 @@ impl Reading {
         let span = [first / 1_000, self.last.div_ceil(1_000)];
         let clients = self.rows.owners.len();
         let cells = cells::of(&self.operations, clients, span.map(|micros| micros * 1_000));
-        let mut picked = self.picked;
-        picked.retain(|id, _| !self.unclear.contains(id));
+        let mut cited = self.cited;
+        cited.retain(|id, _| !self.ambiguous.contains(id));
         Overview {
             count,
-            left_out: [self.first.min(self.seen), self.seen.saturating_sub(self.first) - count],
+            omitted: [self.first.min(self.seen), self.seen.saturating_sub(self.first) - count],
             is_partial,
             has_times: self.has_times,
             unit_ns,
@@ -381,12 +386,12 @@ impl Reading {
             texts: self.text_lengths.len(),
             packed: packer.finish(),
             cells,
-            picked,
+            cited,
         }
     }
 }
 
-/// What an operation wrote or saw.
+/// The value that an operation wrote or read.
 fn value_text(input: &Value, output: Option<&Value>) -> String {
     match (input, output) {
         (Value::Null, None) => String::new(),
@@ -399,27 +404,27 @@ fn value_text(input: &Value, output: Option<&Value>) -> String {
     }
 }
 
-/// Things by number, in the order in which they came.
+/// Numbers values in order of first appearance.
 #[derive(Debug)]
-struct Numbered<T> {
+struct Interner<T> {
     numbers: FxHashMap<T, u32>,
     texts: Vec<String>,
 }
 
-impl<T> Default for Numbered<T> {
+impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Numbered { numbers: FxHashMap::default(), texts: Vec::new() }
+        Interner { numbers: FxHashMap::default(), texts: Vec::new() }
     }
 }
 
-impl<T: Clone + Eq + std::hash::Hash + std::fmt::Display> Numbered<T> {
-    fn of(&mut self, thing: &T) -> u32 {
-        if let Some(number) = self.numbers.get(thing) {
+impl<T: Clone + Eq + std::hash::Hash + std::fmt::Display> Interner<T> {
+    fn of(&mut self, value: &T) -> u32 {
+        if let Some(number) = self.numbers.get(value) {
             return *number;
         }
         let number = self.texts.len() as u32;
-        self.texts.push(first(&thing.to_string(), VALUE_CHARS).into_owned());
-        self.numbers.insert(thing.clone(), number);
+        self.texts.push(truncate(&value.to_string(), VALUE_CHARS).into_owned());
+        self.numbers.insert(value.clone(), number);
         number
     }
 
@@ -428,19 +433,19 @@ impl<T: Clone + Eq + std::hash::Hash + std::fmt::Display> Numbered<T> {
     }
 }
 
-/// Which row of the view shows which process. A process whose operation has an unknown outcome is replaced by
-/// another one, which goes on in its row.
+/// Assigns processes to timeline rows. After an unknown outcome a process is replaced, and its
+/// successor takes over the row.
 #[derive(Debug, Default)]
 struct Rows {
     clients: Option<u64>,
     of: FxHashMap<i64, u32>,
-    /// The first process of each row, and how many there were.
+    /// For each row, its first process and its number of processes.
     owners: Vec<(i64, u32)>,
     /// Rows without a pending operation.
     idle: BTreeSet<u32>,
-    left: Vec<u32>,
+    vacated: Vec<u32>,
     next_idle: u32,
-    /// Processes that were given an idle row.
+    /// The number of processes that were given an idle row.
     shared: u64,
 }
 
@@ -456,7 +461,7 @@ impl Rows {
         let row = match self.of.get(&process) {
             Some(row) => *row,
             None => {
-                let row = self.left.pop().or_else(|| self.idle()).unwrap_or_else(|| {
+                let row = self.vacated.pop().or_else(|| self.idle()).unwrap_or_else(|| {
                     self.owners.push((process, 0));
                     self.owners.len() as u32 - 1
                 });
@@ -469,9 +474,9 @@ impl Rows {
         row
     }
 
-    /// An idle row, once there are many rows.
+    /// An idle row to reuse, once there are [`OWN_ROWS_MAX`] rows.
     fn idle(&mut self) -> Option<u32> {
-        if self.owners.len() < ROWS_OF_ONE {
+        if self.owners.len() < OWN_ROWS_MAX {
             return None;
         }
         let at = *self.idle.range(self.next_idle..).next().or(self.idle.first())?;
@@ -488,7 +493,7 @@ impl Rows {
             self.idle.insert(row);
             if is_replaced {
                 self.of.remove(&process);
-                self.left.push(row);
+                self.vacated.push(row);
             }
         }
     }

@@ -1,6 +1,7 @@
-//! Columns of numbers as the page's script reads them again. It does so a million times before anything is drawn, so
-//! all numbers of a column have the same width: first come their lowest bytes, then the next ones, and so on. Loops
-//! without branches put them together, and what is the same in most numbers takes no room when it is compressed.
+//! Column encoding for the page's script, which decodes a million values before it can draw them.
+//!
+//! A column has a fixed width and is stored in byte planes, least significant first. Decoding is
+//! then branch-free, and planes that rarely change compress well.
 
 use std::io::Write;
 
@@ -8,7 +9,7 @@ use base64::Engine;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-/// Compresses columns, one after the other.
+/// Writes columns into one gzip stream.
 pub struct Packer(GzEncoder<Vec<u8>>);
 
 impl Default for Packer {
@@ -18,7 +19,7 @@ impl Default for Packer {
 }
 
 impl Packer {
-    /// Adds a column: the width of its numbers in bytes, then the bytes by their place in the number.
+    /// Adds a column: its width in bytes, then its byte planes.
     pub fn column(&mut self, numbers: &[u64]) {
         let all = numbers.iter().fold(0, |all, number| all | number);
         let width = (u64::BITS - all.leading_zeros()).div_ceil(8);
@@ -30,19 +31,19 @@ impl Packer {
         }
     }
 
-    /// Adds bytes as they are.
+    /// Adds raw bytes.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.0.write_all(bytes).expect("memory can be written");
     }
 
-    /// Everything, compressed with gzip, as base64.
+    /// The stream, in base64.
     pub fn finish(self) -> String {
         let bytes = self.0.finish().expect("memory can be written");
         base64::engine::general_purpose::STANDARD.encode(bytes)
     }
 }
 
-/// A number with a sign as one without: 0, -1, 1, -2, … become 0, 1, 2, 3, …
-pub fn unsigned(number: i64) -> u64 {
+/// ZigZag encoding: 0, -1, 1, -2, … become 0, 1, 2, 3, …
+pub fn zigzag(number: i64) -> u64 {
     (number.wrapping_shl(1) ^ (number >> 63)) as u64
 }

@@ -1,4 +1,4 @@
-//! The page: its parts in the order in which people need them.
+//! Assembles the page, with the most important sections first.
 
 use std::collections::BTreeSet;
 
@@ -14,19 +14,19 @@ use serde_json::{Value as Json, json};
 use crate::activity::{self, Activity};
 use crate::meaning::{disk_model, headline, meaning};
 use crate::missing::Missing;
-use crate::overview::{self, Overview, Picked, Wanted};
+use crate::overview::{self, CitedOp, Overview, Selection};
 use crate::records::records;
-use crate::shown::{Lines, Shown, first, json as script_json, seconds};
+use crate::shown::{Lines, Shown, json as script_json, seconds, truncate};
 use crate::{Command, counterexample, cycle, expected, merged, sequence, story};
 
 const SCRIPTS: [&str; 2] =
     [include_str!("../assets/whole.js"), include_str!("../assets/report.js")];
 
-/// The check of a run that still goes on.
+/// The name of the placeholder check of a run in progress.
 pub const IN_PROGRESS: &str = "in-progress";
-/// Violated checks that are shown in full; the others are named.
+/// Further violated checks show only their reason.
 const FINDINGS_MAX: usize = 5;
-/// Characters of the sentence at the top, where it is a check's own.
+/// The longest headline that is taken from a check's reason, in characters.
 const HEADLINE_CHARS: usize = 200;
 /// The invariants whose findings show chain hashes.
 const COMPARE_HASHES: [Invariant; 4] = [
@@ -36,28 +36,28 @@ const COMPARE_HASHES: [Invariant; 4] = [
     Invariant::SnapshotMatching,
 ];
 
-/// What the page is made of.
-pub struct Parts<'a> {
+/// The content of the page.
+pub struct Page<'a> {
     title: String,
     verdict: &'a RunVerdict,
     overview: Option<Overview>,
-    /// Why there is none.
-    without_overview: String,
+    /// The reason why there is no overview.
+    overview_error: String,
     pub activity: Activity,
     /// The Raft group whose leaders and events are shown.
     group: Option<&'a str>,
     pub run: Option<(&'a RunDir, &'a Manifest)>,
-    /// The diagram of messages; `None` if there is nothing to show in it.
+    /// The sequence diagram; `None` if it would be empty.
     sequence: Option<Markup>,
     /// The time of the first finding.
-    found: Option<u64>,
+    finding_time: Option<u64>,
     pub missing: Missing,
     next: &'a [Command],
     pub records: Vec<(u64, String)>,
     /// The violated checks, the earliest finding first.
     findings: Vec<&'a Check>,
-    /// Whether operations are known by the places of their events, and not by their lines.
-    by_place: bool,
+    /// Whether operations are identified by the positions of their events instead of their lines.
+    by_position: bool,
     /// Whether a budget or a signal stopped the reading of the records.
     is_partial: bool,
 }
@@ -70,45 +70,46 @@ pub fn of_run(
     should_stop: &ShouldStop,
 ) -> String {
     let lines = lines_of(verdict);
-    let wanted = Wanted {
+    let selection = Selection {
         clients: Some(manifest.scenario.clients.into()),
         operations: operations(verdict),
         events: &lines,
-        by_place: false,
+        by_position: false,
     };
     let source = HistorySource::path(&run.history());
-    let overview = overview::read(&source, &wanted, should_stop);
+    let overview = overview::read(&source, &selection, should_stop);
     let end = manifest.times.end.map(|end| end / 1_000);
     let end = end.or(overview.as_ref().ok().map(|it| it.span[1])).unwrap_or(0);
     let findings =
-        if should_stop() { violations(verdict).collect() } else { in_time(run, verdict) };
+        if should_stop() { violations(verdict).collect() } else { sorted_by_time(run, verdict) };
     let (run, group) = &results::trace_file::shown_group(run, findings.iter().copied());
     let activity =
         if should_stop() { Activity::default() } else { activity::of_run(run, manifest, end) };
     let records = if should_stop() { Vec::new() } else { records(run, &lines) };
     let is_partial = should_stop();
-    let mut parts = Parts {
+    let mut page = Page {
         title: format!("{} · {}", verdict.verdict.as_str(), run.id()),
         verdict,
-        without_overview: overview.as_ref().err().map(ToString::to_string).unwrap_or_default(),
+        overview_error: overview.as_ref().err().map(ToString::to_string).unwrap_or_default(),
         overview: overview.ok(),
         activity,
         run: Some((run, manifest)),
         sequence: None,
-        found: None,
+        finding_time: None,
         missing: Missing::of_run(run, is_running(verdict)),
         next,
         records,
         findings,
         group: group.as_deref(),
         is_partial,
-        by_place: false,
+        by_position: false,
     };
     if !is_partial {
-        parts.found = parts.findings.first().and_then(|check| Evidence::of(check).last_time(run));
-        parts.sequence = parts.sequence(run, manifest);
+        page.finding_time =
+            page.findings.first().and_then(|check| Evidence::of(check).last_time(run));
+        page.sequence = page.sequence(run, manifest);
     }
-    parts.page().into_string()
+    page.render().into_string()
 }
 
 pub fn of_history(
@@ -116,41 +117,41 @@ pub fn of_history(
     verdict: &RunVerdict,
     should_stop: &ShouldStop,
 ) -> Result<String, Error> {
-    // Lines do not name an operation where all of them stand on one.
-    let by_place = violations(verdict).all(|check| Evidence::of(check).order.is_some());
+    // A line does not identify an operation if the whole history is on one line.
+    let by_position = violations(verdict).all(|check| Evidence::of(check).order.is_some());
     let events =
-        violations(verdict).flat_map(|check| events_of(check, by_place)).collect::<Vec<_>>();
+        violations(verdict).flat_map(|check| events_of(check, by_position)).collect::<Vec<_>>();
     let operations = operations(verdict);
-    let wanted = Wanted { clients: None, operations, events: &events, by_place };
-    let overview = overview::read(source, &wanted, should_stop)?;
-    // What was judged is known to be the whole only if every check came to an end.
+    let selection = Selection { clients: None, operations, events: &events, by_position };
+    let overview = overview::read(source, &selection, should_stop)?;
+    // The verdict counts all operations only if every check was decided.
     let was_read = !overview.is_partial
         && verdict.checks.iter().all(|check| check.verdict != CheckVerdict::Unknown);
-    let [before, behind] = overview.left_out;
-    if was_read && operations > 0 && before + overview.count + behind != operations {
+    let [before, after] = overview.omitted;
+    if was_read && operations > 0 && before + overview.count + after != operations {
         let (path, problem) =
             (source.name().to_path_buf(), "the file has changed since it was judged");
         return Err(Error::Line { path, line: 1, problem: problem.to_owned() });
     }
     let name = source.name().file_name().unwrap_or(source.name().as_os_str());
-    let parts = Parts {
+    let page = Page {
         title: format!("{} · {}", verdict.verdict.as_str(), name.to_string_lossy()),
         verdict,
         is_partial: overview.is_partial,
         overview: Some(overview),
-        without_overview: String::new(),
+        overview_error: String::new(),
         activity: Activity::default(),
         run: None,
         group: None,
         sequence: None,
-        found: None,
+        finding_time: None,
         missing: Missing::default(),
         next: &[],
         records: Vec::new(),
         findings: violations(verdict).collect(),
-        by_place,
+        by_position,
     };
-    Ok(parts.page().into_string())
+    Ok(page.render().into_string())
 }
 
 fn operations(verdict: &RunVerdict) -> u64 {
@@ -161,37 +162,36 @@ fn violations(verdict: &RunVerdict) -> impl Iterator<Item = &Check> {
     verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation)
 }
 
-/// Whether the page is made while the run goes on: then the only check says so.
 fn is_running(verdict: &RunVerdict) -> bool {
     matches!(&verdict.checks[..], [check] if check.name == IN_PROGRESS)
 }
 
-/// The violated checks, by the time at which the last of their evidence happened; without times last.
-fn in_time<'a>(run: &RunDir, verdict: &'a RunVerdict) -> Vec<&'a Check> {
+/// The violated checks, sorted by the time of their last evidence. Checks without a time come last.
+fn sorted_by_time<'a>(run: &RunDir, verdict: &'a RunVerdict) -> Vec<&'a Check> {
     let mut findings: Vec<&Check> = violations(verdict).collect();
     findings.sort_by_cached_key(|check| Evidence::of(check).last_time(run).unwrap_or(u64::MAX));
     findings
 }
 
-/// For each operation of a finding its events, by their places or lines.
-fn events_of(check: &Check, by_place: bool) -> Vec<Vec<u64>> {
-    match by_place {
+/// The positions or lines of each cited operation's events.
+fn events_of(check: &Check, by_position: bool) -> Vec<Vec<u64>> {
+    match by_position {
         true => Evidence::of(check).order.unwrap_or_default(),
         false => Evidence::of(check).lines,
     }
 }
 
-/// The lines of the operations that findings rest on.
+/// The lines of the operations that any finding cites.
 fn lines_of(verdict: &RunVerdict) -> Vec<Vec<u64>> {
     violations(verdict).flat_map(|check| Evidence::of(check).lines).collect()
 }
 
-impl Parts<'_> {
-    fn page(&self) -> Markup {
+impl Page<'_> {
+    fn render(&self) -> Markup {
         let data = script_json(&self.data());
         let packed = self.overview.as_ref().map_or("", |overview| &overview.packed);
         let cells = self.overview.as_ref().map_or("", |overview| &overview.cells.packed);
-        // Text in the page cannot know the page's hash, so no script of its own would run.
+        // The nonce is a hash of the page's data, so injected text cannot know it and run a script.
         let nonce = blake3::hash(format!("{}{packed}", data.0).as_bytes()).to_hex();
         let policy = format!(
             "default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'nonce-{nonce}'; base-uri 'none'; form-action 'none'"
@@ -213,11 +213,11 @@ impl Parts<'_> {
                         (self.findings())
                         (self.caveats())
                         (self.gst())
-                        @if let (Some((run, manifest)), Some(found)) = (self.run, self.found) {
-                            (merged::section(run, manifest, found, &self.findings[0].name))
+                        @if let (Some((run, manifest)), Some(finding_time)) = (self.run, self.finding_time) {
+                            (merged::section(run, manifest, finding_time, &self.findings[0].name))
                         }
                         @if let Some(sequence) = &self.sequence { (sequence) }
-                        (self.whole())
+                        (self.timeline())
                         (self.checks())
                         (self.faults())
                         (self.logs())
@@ -228,14 +228,15 @@ impl Parts<'_> {
                     script type="application/json" id="data" { (data) }
                     script type="text/plain" id="cells" { (PreEscaped(cells)) }
                     script nonce=(nonce.as_str()) { @for script in SCRIPTS { (PreEscaped(script)) } }
-                    // The operations come last: a long history is drawn before they have arrived.
+                    // The operations come last, so that a long history is drawn before they have
+                    // loaded.
                     script type="text/plain" id="packed" { (PreEscaped(packed)) }
                 }
             }
         }
     }
 
-    /// What the script reads.
+    /// The script's input.
     fn data(&self) -> Json {
         let Some(overview) = &self.overview else { return Json::Null };
         let end =
@@ -252,8 +253,8 @@ impl Parts<'_> {
             "clients": overview.clients,
             "activity": self.activity,
             "unit": overview.unit_ns as f64 / 1e3,
-            "found": self.found.map(|ns| ns as f64 / 1e3),
-            "finding": overview.picked.values().filter_map(|one| one.at).collect::<Vec<_>>(),
+            "found": self.finding_time.map(|ns| ns as f64 / 1e3),
+            "finding": overview.cited.values().filter_map(|one| one.at).collect::<Vec<_>>(),
         })
     }
 
@@ -270,7 +271,7 @@ impl Parts<'_> {
                     p .warning { "Harness failure while " (Shown(&failure.during)) ": " (Shown(&failure.reason)) }
                 }
                 @if self.is_partial {
-                    p .warning { "This page is incomplete: the budget ended or a signal arrived before all records were read for it." }
+                    p .warning { "This page is incomplete: the budget ran out, or a signal arrived, before all records were read." }
                 }
                 (self.missing.list())
                 dl .facts {
@@ -301,7 +302,7 @@ impl Parts<'_> {
                     return "A check found a violation.".to_owned();
                 };
                 headline(check)
-                    .map_or_else(|| first(&check.reason, HEADLINE_CHARS), Into::into)
+                    .map_or_else(|| truncate(&check.reason, HEADLINE_CHARS), Into::into)
                     .into_owned()
             }
             Overall::Valid => "All applicable checks passed.".to_owned(),
@@ -324,8 +325,8 @@ impl Parts<'_> {
     /// Clients and nodes that the findings name.
     fn affected(&self) -> Option<String> {
         let first = self.findings.first()?;
-        let picked = self.picked(first);
-        let clients: BTreeSet<&str> = picked.iter().map(|one| one.client.as_str()).collect();
+        let cited = self.cited(first);
+        let clients: BTreeSet<&str> = cited.iter().map(|one| one.client.as_str()).collect();
         let evidence = Evidence::of(first);
         let traced = evidence.places.iter().map(|place| &place.node);
         let exited = evidence.records().iter().filter_map(|record| record.node.as_ref());
@@ -343,9 +344,9 @@ impl Parts<'_> {
             }
             false => listed("client", clients.into_iter().collect()),
         };
-        let parts = [clients, listed("node", nodes.into_iter().collect())];
-        let parts: Vec<String> = parts.into_iter().flatten().collect();
-        (!parts.is_empty()).then(|| parts.join(" and "))
+        let groups = [clients, listed("node", nodes.into_iter().collect())];
+        let groups: Vec<String> = groups.into_iter().flatten().collect();
+        (!groups.is_empty()).then(|| groups.join(" and "))
     }
 
     fn facts(&self) -> Vec<(&'static str, String)> {
@@ -386,35 +387,35 @@ impl Parts<'_> {
         facts
     }
 
-    /// The operations that a check's finding rests on, in the order of its evidence.
-    fn picked(&self, check: &Check) -> Vec<&Picked> {
+    /// The operations that a check cites, in the order of its evidence.
+    fn cited(&self, check: &Check) -> Vec<&CitedOp> {
         let Some(overview) = &self.overview else { return Vec::new() };
-        let events = events_of(check, self.by_place);
-        events.iter().filter_map(|events| overview.picked.get(events.first()?)).collect()
+        let events = events_of(check, self.by_position);
+        events.iter().filter_map(|events| overview.cited.get(events.first()?)).collect()
     }
 
     fn finding(&self, check: &Check) -> Markup {
-        let picked = self.picked(check);
+        let cited = self.cited(check);
         let evidence = Evidence::of(check);
         let marked = evidence.marked.and_then(|at| {
-            let events = events_of(check, self.by_place);
-            self.overview.as_ref()?.picked.get(events.get(at)?.first()?)
+            let events = events_of(check, self.by_position);
+            self.overview.as_ref()?.cited.get(events.get(at)?.first()?)
         });
         let run = self.run.map(|(run, _)| evidence.traces_in(run));
-        // The leaders of another group do not belong in this story.
+        // The page's leaderships apply only to the Raft group that it shows.
         let none = Activity::default();
         let activity = if run.as_ref() == self.run.map(|it| it.0) { &self.activity } else { &none };
-        let story = run.as_ref().and_then(|run| story::list(run, &evidence, &picked, activity));
+        let story = run.as_ref().and_then(|run| story::list(run, &evidence, &cited, activity));
         let around = run.map(|run| story::around(&run, &evidence));
-        let words = headline(check);
-        // The first one stands at the top of the page.
-        let words = words.filter(|words| *words != self.headline());
+        let summary = headline(check);
+        // The headline of the first finding is already the page's title.
+        let summary = summary.filter(|summary| *summary != self.headline());
         html! {
             section {
                 h2 { "Violation: " code { (Shown(&check.name)) } }
-                @if let Some(words) = words { p { (Shown(words)) } }
-                p .reason { (expected::sentence(check, &picked, marked)) }
-                @if picked.is_empty() && !evidence.lines.is_empty() && evidence.cycle.is_empty() {
+                @if let Some(summary) = summary { p { (Shown(summary)) } }
+                p .reason { (expected::sentence(check, &cited, marked)) }
+                @if cited.is_empty() && !evidence.lines.is_empty() && evidence.cycle.is_empty() {
                     p .warning { "No timeline: these operations are no longer in the history." }
                 }
                 @if COMPARE_HASHES.iter().any(|it| it.name() == check.name) {
@@ -426,8 +427,8 @@ impl Parts<'_> {
                 @if !evidence.cycle.is_empty() {
                     h3 { "Dependency cycle: each transaction must precede the next" }
                     (cycle::picture(&evidence.cycle, &evidence.edges))
-                } @else if !picked.is_empty() {
-                    (counterexample::picture(&picked, marked, !self.records.is_empty()))
+                } @else if !cited.is_empty() {
+                    (counterexample::picture(&cited, marked, !self.records.is_empty()))
                 }
                 @if let Some(story) = story {
                     h3 { "Sequence of events" }
@@ -479,7 +480,7 @@ impl Parts<'_> {
         }
     }
 
-    /// The first finding is shown; the others may follow from it, and are folded.
+    /// Shows the first finding. Later ones may be its consequences, and are collapsed.
     fn findings(&self) -> Markup {
         let (first, others) = match &self.findings[..] {
             [] => return html! {},
@@ -503,22 +504,22 @@ impl Parts<'_> {
         }
     }
 
-    /// The messages up to the first finding; of a run without one, up to the first fault that took effect.
+    /// The messages up to the first finding, or else up to the first effective fault.
     fn sequence(&mut self, run: &RunDir, manifest: &Manifest) -> Option<Markup> {
-        let found = self.found;
+        let finding_time = self.finding_time;
         let fault = self.activity.faults.iter().find(|fault| fault.effective);
-        let what = match (found, fault) {
+        let what = match (finding_time, fault) {
             (Some(_), _) => "up to the finding",
             (None, Some(_)) => "up to the first fault",
             (None, None) => "up to the end",
         };
-        let until = found.or(fault.map(|fault| fault.from * 1_000)).or(manifest.times.end);
+        let until = finding_time.or(fault.map(|fault| fault.from * 1_000)).or(manifest.times.end);
         let first = self.findings.first();
-        let is_about_clients = first.is_some_and(|check| !self.picked(check).is_empty());
+        let is_about_clients = first.is_some_and(|check| !self.cited(check).is_empty());
         let diagram = until.map(|until| sequence::diagram(run, manifest, until, is_about_clients));
         let diagram = diagram.unwrap_or_default();
         let is_listed = self.missing.about("messages.jsonl.zst").is_some();
-        if diagram.is_cut && !is_listed && !is_running(self.verdict) {
+        if diagram.is_truncated && !is_listed && !is_running(self.verdict) {
             self.missing.add("messages.jsonl.zst", "messages.jsonl.zst is truncated");
         }
         let sources = ["messages.jsonl.zst", "nodes/"];
@@ -535,17 +536,17 @@ impl Parts<'_> {
         })
     }
 
-    fn whole(&self) -> Markup {
+    fn timeline(&self) -> Markup {
         html! {
             section {
                 h2 { @if self.run.is_some() { "The whole run" } @else { "The whole history" } }
                 (self.missing.note(&["history.jsonl", "faults.jsonl"]))
                 @match &self.overview {
                     Some(overview) => {
-                        @if overview.left_out != [0, 0] {
+                        @if overview.omitted != [0, 0] {
                             p .hint {
-                                "The page has " (overview.count) " operations; " (overview.left_out[0])
-                                " before and " (overview.left_out[1]) " after them are omitted."
+                                "The page has " (overview.count) " operations; " (overview.omitted[0])
+                                " before and " (overview.omitted[1]) " after them are omitted."
                             }
                         }
                         @if overview.shared_rows > 0 {
@@ -557,7 +558,7 @@ impl Parts<'_> {
                             noscript { p { "This part needs JavaScript." } }
                         }
                     },
-                    None => p .warning { "The history cannot be read: " (Shown(&self.without_overview)) },
+                    None => p .warning { "The history cannot be read: " (Shown(&self.overview_error)) },
                 }
             }
         }

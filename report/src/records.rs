@@ -1,4 +1,4 @@
-//! The parts of the page that show records of the run as they are: faults, logs, lines of the history, the scenario.
+//! Reads the raw records that the page quotes: history lines and node logs.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -8,14 +8,14 @@ use results::RunDir;
 
 use crate::shown::plain;
 
-/// Lines of the history around the finding that the page has as they are, and bytes of all of them.
+/// The lines of context around a cited line, and the limit on the bytes of all quoted lines.
 const RECORDS_AROUND: u64 = 12;
 const RECORDS_BYTES_MAX: usize = 512 << 10;
-/// Lines from the end of a node's log, and the bytes in which they are looked for.
+/// The lines of a log's tail, and the bytes that are read to find them.
 pub const LOG_LINES: usize = 40;
 const LOG_BYTES: u64 = 32 << 10;
 
-/// The lines of a run's history on which its findings rest, and some around them.
+/// The cited lines of a run's history with their context, by line number.
 pub fn records(run: &RunDir, lines: &[Vec<u64>]) -> Vec<(u64, String)> {
     let around =
         |line: u64| line.saturating_sub(RECORDS_AROUND)..=line.saturating_add(RECORDS_AROUND);

@@ -1,7 +1,7 @@
-//! The messages before a moment as a sequence diagram: a column for each node, one for all clients, and a line
-//! for each message and each thing that a node did.
+//! A sequence diagram of the messages and events up to a given time. It has a column per node, and
+//! one for all clients.
 //!
-//! The script steps through the lines and shows what each node was at that moment.
+//! The script steps through its lines, and shows each node's state at that time.
 
 use std::collections::BTreeMap;
 
@@ -15,40 +15,42 @@ use serde_json::Value as Json;
 
 use crate::shown::{Shown, json, seconds};
 
-/// Messages in the diagram, and lines altogether.
+/// Limits on the messages, and on all lines.
 const MESSAGES_MAX: usize = 700;
 const LINES_MAX: usize = 1_800;
-/// Where no messages were recorded: how long before the moment the diagram begins, in nanoseconds.
-const WITHOUT_MESSAGES_NS: u64 = 1_000_000_000;
-/// Width of a column in the units of the pictures.
+/// The diagram's length in nanoseconds if no messages were recorded.
+const DEFAULT_LENGTH_NS: u64 = 1_000_000_000;
+/// The width of a column, in SVG user units.
 const COLUMN: usize = 100;
 
 struct Line {
     time: u64,
-    /// The columns between which a message went, or where something happened.
+    /// The columns of sender and recipient. They are equal for an event, and absent for a fault.
     columns: Option<(usize, usize)>,
     text: String,
     class: &'static str,
 }
 
-/// The diagram.
+/// The rendered diagram.
 #[derive(Debug, Default)]
 pub struct Diagram {
     /// `None` if nothing was recorded.
     pub markup: Option<Markup>,
-    /// Whether the record of messages is truncated before the moment.
-    pub is_cut: bool,
+    /// Whether the message log is truncated before the diagram's end.
+    pub is_truncated: bool,
 }
 
-/// The diagram of what happened up to a moment. What clients did is hidden at first, unless the finding is about them.
+/// The diagram up to the time `until`. Client events start hidden, unless the finding cites
+/// operations.
 pub fn diagram(run: &RunDir, manifest: &Manifest, until: u64, is_about_clients: bool) -> Diagram {
     let nodes: Vec<&str> = manifest.nodes.iter().map(|id| id.as_str()).collect();
     let clients = nodes.len();
     let column = |name: &str| nodes.iter().position(|node| *node == name).unwrap_or(clients);
     let last = message_log::last_until(&run.messages(), until, MESSAGES_MAX);
-    let (messages, is_cut) = last.map(|last| (last.messages, last.is_cut)).unwrap_or_default();
+    let (messages, is_truncated) =
+        last.map(|last| (last.messages, last.is_cut)).unwrap_or_default();
     let first = messages.first().map(|message| message.time);
-    let from = first.unwrap_or_else(|| until.saturating_sub(WITHOUT_MESSAGES_NS));
+    let from = first.unwrap_or_else(|| until.saturating_sub(DEFAULT_LENGTH_NS));
     let clock = RunTimes::read(run);
     let line = |message: &MessageRecord| {
         let mut line = of_message(message, &column, clients);
@@ -69,7 +71,7 @@ pub fn diagram(run: &RunDir, manifest: &Manifest, until: u64, is_about_clients: 
         Line { time: step.time, columns, text: step.text, class }
     }));
     if lines.is_empty() {
-        return Diagram { markup: None, is_cut };
+        return Diagram { markup: None, is_truncated };
     }
     lines.sort_by_key(|line| line.time);
     let lines = &lines[lines.len().saturating_sub(LINES_MAX)..];
@@ -103,7 +105,7 @@ pub fn diagram(run: &RunDir, manifest: &Manifest, until: u64, is_about_clients: 
             script type="application/json" id="states" { (json(&states)) }
         }
     };
-    Diagram { markup: Some(markup), is_cut }
+    Diagram { markup: Some(markup), is_truncated }
 }
 
 fn of_message(message: &MessageRecord, column: &dyn Fn(&str) -> usize, clients: usize) -> Line {
@@ -120,8 +122,8 @@ fn of_message(message: &MessageRecord, column: &dyn Fn(&str) -> usize, clients: 
     };
     let is_of_client = column(src).max(column(dest)) == clients;
     let class = match message.fate {
-        // The steps say what clients did.
-        Fate::Delivered if is_quiet(message) || is_of_client => "quiet",
+        // The timeline's steps already describe the clients' operations.
+        Fate::Delivered if is_routine(message) || is_of_client => "quiet",
         Fate::Delivered => "sent",
         Fate::Dropped | Fate::Lost => "lost",
         _ => "odd",
@@ -134,8 +136,8 @@ fn of_message(message: &MessageRecord, column: &dyn Fn(&str) -> usize, clients: 
     }
 }
 
-/// Messages that say little where they arrive: answers, and what leaders send all the time.
-fn is_quiet(message: &MessageRecord) -> bool {
+/// Routine messages: successful replies, appends and heartbeats.
+fn is_routine(message: &MessageRecord) -> bool {
     let kind = message.kind.to_lowercase();
     let is_refusal = ["conflict", "reject", "error", "fail"].iter().any(|word| kind.contains(word));
     let is_usual =
@@ -160,7 +162,7 @@ fn drawing(line: &Line, width: usize) -> Markup {
     }
 }
 
-/// What each node was and from when on: time, column, words.
+/// The state changes of the nodes, as time, column and text.
 fn states(
     run: &RunDir,
     clock: &RunTimes,
@@ -171,7 +173,7 @@ fn states(
     let mut known: BTreeMap<usize, NodeState> = BTreeMap::new();
     let mut states = Vec::new();
     let column = |name: &str| nodes.iter().position(|node| *node == name);
-    let before = from.saturating_sub(WITHOUT_MESSAGES_NS)..=from;
+    let before = from.saturating_sub(DEFAULT_LENGTH_NS)..=from;
     let samples = window::lines(&run.statuses(), "time", &before);
     for sample in
         samples.into_iter().filter_map(|it| serde_json::from_value::<StatusRecord>(it).ok())

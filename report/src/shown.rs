@@ -1,15 +1,14 @@
-//! Text of users, nodes and files as the page shows it: in its line, whole or cut in the middle, and never
-//! markup.
+//! Renders untrusted text: escaped, without control characters, and of bounded length.
 
 use std::borrow::Cow;
 
 use maud::{PreEscaped, Render};
 use results::is_control;
 
-/// Characters of a text that the page shows of its beginning and of its end.
-const BRIEF: [usize; 2] = [2_000, 1_000];
+/// The bytes that are kept from the start and the end of a long text.
+const KEPT_BYTES: [usize; 2] = [2_000, 1_000];
 
-/// A text of users or nodes. Control characters are written out; long text loses its middle.
+/// Renders a text as [`plain`] returns it.
 #[derive(Clone, Copy, Debug)]
 pub struct Shown<'a>(pub &'a str);
 
@@ -19,11 +18,10 @@ impl Render for Shown<'_> {
     }
 }
 
-/// A text of several lines, each as [`Shown`]; of very many the first.
+/// Renders the first lines of a text, each as [`Shown`].
 #[derive(Clone, Copy, Debug)]
 pub struct Lines<'a>(pub &'a str);
 
-/// Lines of a text that the page shows.
 const LINES_MAX: usize = 2_000;
 
 impl Render for Lines<'_> {
@@ -32,33 +30,33 @@ impl Render for Lines<'_> {
             Shown(line).render_to(buffer);
             buffer.push('\n');
         }
-        let left_out = self.0.lines().skip(LINES_MAX).count();
-        if left_out > 0 {
-            buffer.push_str(&format!("… {left_out} lines are left out …"));
+        let omitted = self.0.lines().skip(LINES_MAX).count();
+        if omitted > 0 {
+            buffer.push_str(&format!("… {omitted} lines are left out …"));
         }
     }
 }
 
-/// The text without its middle, if it is long, and with control characters written out.
+/// Elides the middle of a long text, and escapes control characters.
 pub fn plain(text: &str) -> Cow<'_, str> {
-    let [begin, end] = BRIEF;
+    let [begin, end] = KEPT_BYTES;
     if text.len() <= begin + end {
-        return without_control(text);
+        return escape_control(text);
     }
     let (begin, end) = (text.floor_char_boundary(begin), text.ceil_char_boundary(text.len() - end));
-    let left_out = end - begin;
-    let cut = format!("{} … ({left_out} bytes are left out) … {}", &text[..begin], &text[end..]);
-    without_control(&cut).into_owned().into()
+    let omitted = end - begin;
+    let cut = format!("{} … ({omitted} bytes are left out) … {}", &text[..begin], &text[end..]);
+    escape_control(&cut).into_owned().into()
 }
 
-fn without_control(text: &str) -> Cow<'_, str> {
-    let is_odd = |char: char| is_control(char) && char != '\n';
-    if !text.contains(is_odd) {
+fn escape_control(text: &str) -> Cow<'_, str> {
+    let needs_escape = |char: char| is_control(char) && char != '\n';
+    if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
     let mut out = String::with_capacity(text.len() + 16);
     for char in text.chars() {
-        match is_odd(char) {
+        match needs_escape(char) {
             true => out.extend(char.escape_default()),
             false => out.push(char),
         }
@@ -66,22 +64,22 @@ fn without_control(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// The first characters of a text, with `…` for what is missing.
-pub fn first(text: &str, count: usize) -> Cow<'_, str> {
-    let text = without_control(text);
+/// The first `count` characters of a text, followed by `…` if it has more.
+pub fn truncate(text: &str, count: usize) -> Cow<'_, str> {
+    let text = escape_control(text);
     match text.char_indices().nth(count) {
         None => text,
         Some((at, _)) => format!("{}…", &text[..at]).into(),
     }
 }
 
-/// JSON inside a `script` element. In it `<` is written as `\u003c`, so that nothing ends the element.
+/// JSON for a `script` element. `<` is escaped as `\u003c`, so that no value can close the element.
 pub fn json(value: &impl serde::Serialize) -> PreEscaped<String> {
     let text = serde_json::to_string(value).expect("the page's data has string keys");
     PreEscaped(text.replace('<', r"\u003c"))
 }
 
-/// Nanoseconds since the run began, in seconds.
+/// Formats nanoseconds as seconds.
 pub fn seconds(ns: u64) -> String {
     format!("{}.{:04} s", ns / 1_000_000_000, ns % 1_000_000_000 / 100_000)
 }
@@ -93,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_nodes_stays_text() {
+    fn untrusted_text_is_escaped() {
         let hostile = "</script><b>\u{1b}[31m\u{202e}&\0";
         let page = html! { p title=(Shown(hostile)) { (Shown(hostile)) } }.into_string();
         assert_eq!(page.matches('<').count(), 2, "{page}");
@@ -107,7 +105,7 @@ mod tests {
         let long = "ä".repeat(5_000_000);
         let page = html! { (Shown(&long)) }.into_string();
         assert!(page.len() < 4_000 && page.contains("bytes are left out"), "{}", page.len());
-        assert_eq!(first("äöü", 2), "äö…");
-        assert_eq!(first("äöü", 3), "äöü");
+        assert_eq!(truncate("äöü", 2), "äö…");
+        assert_eq!(truncate("äöü", 3), "äöü");
     }
 }

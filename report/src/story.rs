@@ -1,5 +1,5 @@
-//! What happened up to a finding, in a list that can be read from top to bottom: faults, leaders, restarts, and
-//! between them the operations or events that the finding rests on.
+//! The sequence of events up to a finding: its evidence, interleaved with faults, elections and
+//! restarts.
 
 use std::ops::RangeInclusive;
 
@@ -9,30 +9,30 @@ use results::evidence::{Call, Evidence, event_times};
 use results::{RunDir, timeline};
 
 use crate::activity::Activity;
-use crate::overview::Picked;
-use crate::shown::{Shown, first, seconds};
+use crate::overview::CitedOp;
+use crate::shown::{Shown, seconds, truncate};
 
-/// Steps in the list; of more the last ones are shown.
+/// Beyond this many steps, the earliest ones are omitted.
 const STEPS_MAX: usize = 40;
-/// Characters of an operation.
+/// The longest operation that is shown, in characters.
 const OPERATION_CHARS: usize = 400;
-/// What happened so long before the first thing that the finding rests on is part of it, in nanoseconds.
+/// The context that is shown before the first evidence, in nanoseconds.
 const BEFORE_NS: u64 = 600_000_000;
 
 struct Step {
     time: u64,
     text: String,
-    /// Whether the finding rests on it.
+    /// Whether the finding cites it.
     is_evidence: bool,
-    /// Whether a node traced it.
+    /// Whether it is a trace event.
     is_event: bool,
 }
 
-/// The list; `None` if no times are known.
+/// The list; `None` if the evidence has no times.
 pub fn list(
     run: &RunDir,
     evidence: &Evidence,
-    operations: &[&Picked],
+    operations: &[&CitedOp],
     activity: &Activity,
 ) -> Option<Markup> {
     let mut steps = of_operations(evidence, operations);
@@ -42,7 +42,7 @@ pub fn list(
     let times = begin.saturating_sub(BEFORE_NS)..=last;
     let carried = Carried::of_run(run, &times);
     for step in &mut steps {
-        // An operation is named by itself, but it may stand in the log again.
+        // An operation's sentence already names it, so only a duplicate log entry gets a note.
         step.text = match step.is_event {
             true => carried.named(&step.text),
             false => carried.named_again(&step.text),
@@ -76,7 +76,7 @@ pub fn list(
     });
     // Keep the evidence, the faults that may have caused it, and the latest other steps.
     let mut surplus = steps.len().saturating_sub(STEPS_MAX);
-    let left_out = surplus;
+    let omitted = surplus;
     steps.retain(|step| {
         let is_cause = causes.iter().any(|it| it.time == step.time && it.text == step.text);
         let stays = step.is_evidence || is_cause || surplus == 0;
@@ -85,7 +85,7 @@ pub fn list(
     });
     Some(html! {
         ol .story {
-            @if left_out > surplus { li .gap { "… " (left_out - surplus) " earlier steps are left out" } }
+            @if omitted > surplus { li .gap { "… " (omitted - surplus) " earlier steps are omitted" } }
             @for step in &steps {
                 li .evidence[step.is_evidence] {
                     time { (seconds(step.time)) } " "
@@ -96,19 +96,19 @@ pub fn list(
     })
 }
 
-/// The operations, each when it ended.
-fn of_operations(evidence: &Evidence, operations: &[&Picked]) -> Vec<Step> {
+/// The cited operations, each at the time of its completion.
+fn of_operations(evidence: &Evidence, operations: &[&CitedOp]) -> Vec<Step> {
     let step = |(call, lines): (&Call, &Vec<u64>)| {
-        let picked = operations.iter().find(|one| one.lines.first() == lines.first())?;
-        let time = picked.times[1].or(picked.times[0])?;
+        let cited = operations.iter().find(|one| one.lines.first() == lines.first())?;
+        let time = cited.times[1].or(cited.times[0])?;
         let text =
-            format!("client {}: {}", picked.client, first(&call.to_string(), OPERATION_CHARS));
+            format!("client {}: {}", cited.client, truncate(&call.to_string(), OPERATION_CHARS));
         Some(Step { time, text, is_evidence: true, is_event: false })
     };
     evidence.calls.iter().zip(&evidence.lines).filter_map(step).collect()
 }
 
-/// The trace events.
+/// The cited trace events.
 fn of_events(run: &RunDir, evidence: &Evidence) -> Vec<Step> {
     let times = event_times(run, &evidence.places);
     let step = |(text, place)| {
@@ -117,7 +117,7 @@ fn of_events(run: &RunDir, evidence: &Evidence) -> Vec<Step> {
     evidence.summaries.iter().cloned().zip(&evidence.places).filter_map(step).collect()
 }
 
-/// What the nodes did around a finding, with times; nothing if no event is known.
+/// The trace events around a finding, with their times.
 pub fn around(run: &RunDir, evidence: &Evidence) -> Markup {
     let times = event_times(run, &Vec::from_iter(evidence.around_places.iter().flatten().cloned()));
     let event = |(at, sentence)| {
@@ -147,7 +147,7 @@ pub fn around(run: &RunDir, evidence: &Evidence) -> Markup {
     }
 }
 
-/// When a node began to lead while another one went on: what many stale answers come from.
+/// A step for each election that overlaps an earlier leadership, a common cause of stale reads.
 fn two_leaders(activity: &Activity, times: &RangeInclusive<u64>) -> Vec<Step> {
     let leads =
         || activity.nodes.iter().flat_map(|node| node.leads.iter().map(move |it| (node, it)));
@@ -161,7 +161,7 @@ fn two_leaders(activity: &Activity, times: &RangeInclusive<u64>) -> Vec<Step> {
                     other.what,
                     seconds(other.to * 1_000)
                 );
-                // Behind the step that tells of the new leader.
+                // Spans are in microseconds: round up, to sort after the step of the election.
                 steps.push(Step {
                     time: span.from * 1_000 + 999,
                     text,

@@ -1,4 +1,5 @@
-//! Pages in a real browser: they draw, answer to clicks and keys, fit a phone, and run no script but their own.
+//! Tests in a real browser: the page draws, responds to input, fits a phone, and runs only its own
+//! script.
 
 mod support;
 
@@ -24,18 +25,18 @@ fn page_of(dir: &Path, text: &str) -> PathBuf {
 const DRAWN: &str = "document.querySelector('#whole canvas')?.dataset.drawn > 0";
 
 #[test]
-fn a_run_can_be_looked_at_moved_and_stepped_through() {
+fn the_finding_can_be_selected_and_the_messages_stepped_through() {
     let Some(mut browser) = Browser::start(1200, 900) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
     browser.open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[]).unwrap()));
     browser.wait_for(DRAWN);
-    // The finding is selected, with its record, by the button.
+    // The button selects the finding's operation, and shows its details.
     browser.eval("[...document.querySelectorAll('#whole button')].find((b) => b.textContent === 'finding').click()");
-    let about = browser.eval("document.querySelector('#whole output').textContent");
-    let about = about.as_str().unwrap();
-    assert!(about.contains("read \"k1\"") && about.contains("On the same key"), "{about}");
-    // The last step is the finding; the one before it says what the nodes were.
+    let details = browser.eval("document.querySelector('#whole output').textContent");
+    let details = details.as_str().unwrap();
+    assert!(details.contains("read \"k1\"") && details.contains("On the same key"), "{details}");
+    // The last step is the finding. The header shows the node states at the current step.
     let current = "document.querySelector('#sequence [aria-current]').textContent";
     let last = browser.eval(current);
     assert!(last.as_str().unwrap().contains("read k1 sees null"), "{last}");
@@ -56,13 +57,13 @@ fn a_run_can_be_looked_at_moved_and_stepped_through() {
     assert_ne!(browser.eval(current), last);
     let states = browser.eval("document.querySelector('#sequence .columns').textContent");
     assert!(states.as_str().unwrap().matches("leader").count() == 2, "{states}");
-    // A bar leads to the line of the history.
+    // A bar links to its history line.
     browser.eval("document.querySelector('.bars .marked').parentElement.dispatchEvent(new MouseEvent('click', { bubbles: true }))");
     browser.wait_for("document.querySelector('#records').open");
     assert_eq!(browser.errors, [""; 0]);
 }
 
-/// A history of two clients, of which one writes all the time, and the other one fails in the second half.
+/// A history of two writers. The writes of one fail in the second half.
 fn long_history(operations: u64) -> String {
     let mut text = String::new();
     for at in 0..operations {
@@ -78,18 +79,18 @@ fn long_history(operations: u64) -> String {
 }
 
 #[test]
-fn a_long_history_is_drawn_before_its_operations_are_read_and_then_the_same() {
+fn a_long_history_looks_the_same_before_and_after_decoding() {
     let Some(mut browser) = Browser::start(1000, 800) else { return };
     let dir = tempfile::tempdir().unwrap();
     let history = dir.path().join("history.jsonl");
     std::fs::write(&history, long_history(80_000)).unwrap();
     let verdict = RunVerdict::new("history", Vec::new(), Vec::new());
     let page = report::of_history(&HistorySource::path(&history), &verdict).unwrap();
-    // Without the operations there is still the picture of the whole.
+    // The timeline is drawn from the cells alone.
     let (before, _) = page.split_once("id=\"packed\">").unwrap();
     browser.open(&page_of(dir.path(), &format!("{before}</script></body></html>")));
     browser.wait_for(DRAWN);
-    // Colours at places of the picture, and their row.
+    // The colours of both clients' rows at four times.
     let colours = "(() => {
         const canvas = document.querySelector('#whole canvas');
         const at = (part, y) => [...canvas.getContext('2d').getImageData(110 + part * (canvas.width - 110), y, 1, 1).data].join();
@@ -106,7 +107,7 @@ fn a_long_history_is_drawn_before_its_operations_are_read_and_then_the_same() {
     assert!(alike(&early[0], &early[1]), "both clients succeed at first: {first}");
     assert!(alike(&early[0], &late[0]), "one of them until the end: {first}");
     assert!(!alike(&late[0], &late[1]), "the other one fails: {first}");
-    // Sizes of latencies are those of `cells.rs`, whose test has the same numbers.
+    // The script's latency bins must match those in the test of `cells.rs`.
     let sizes = browser.eval("[900, 500, 100].map((micros) => Math.floor(binOf(micros)))");
     assert_eq!(sizes, json!([24, 22, 16]));
 
@@ -114,7 +115,7 @@ fn a_long_history_is_drawn_before_its_operations_are_read_and_then_the_same() {
     browser.open(&page_of(dir.path(), &page));
     browser.wait_for("document.querySelector('#whole canvas')?.dataset.complete");
     assert_eq!(browser.eval(colours), first);
-    // The operations are what they were.
+    // The operations survive packing.
     let key = |key: &str| {
         format!(
             "document.querySelector('#whole canvas').dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}))"
@@ -122,18 +123,18 @@ fn a_long_history_is_drawn_before_its_operations_are_read_and_then_the_same() {
     };
     browser.eval(&key("."));
     browser.eval(&key("."));
-    let about = browser.eval("document.querySelector('#whole output').textContent");
-    let about = about.as_str().unwrap();
+    let details = browser.eval("document.querySelector('#whole output').textContent");
+    let details = details.as_str().unwrap();
     assert!(
-        about.starts_with("process 1: write 1 at 0.0 s, took 900 µs; took effect (lines 3 and 4"),
-        "{about}"
+        details.starts_with("process 1: write 1 at 0.0 s, took 900 µs; took effect (lines 3 and 4"),
+        "{details}"
     );
     assert_eq!(browser.errors, [""; 0]);
 }
 
 #[test]
 fn more_clients_than_rows_are_drawn_and_named() {
-    // All of them at once, and as many again after them.
+    // All clients are concurrent, and a second round has as many new ones.
     let clients = 1_500_u64;
     let event = |process: u64, kind: &str, time: u64| {
         format!(
@@ -162,7 +163,7 @@ fn more_clients_than_rows_are_drawn_and_named() {
 }
 
 #[test]
-fn keys_and_the_pointer_move_the_view_and_choose_what_is_shown() {
+fn keyboard_and_mouse_pan_zoom_and_select() {
     let Some(mut browser) = Browser::start(1200, 900) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
@@ -171,7 +172,7 @@ fn keys_and_the_pointer_move_the_view_and_choose_what_is_shown() {
     browser.eval("document.querySelector('#whole').scrollIntoView()");
     let picture = "document.querySelector('#whole canvas').toDataURL()";
     let whole = browser.eval(picture);
-    // The picture after the next frame, in which changes are drawn.
+    // Acts, and returns the canvas once the next frame is drawn.
     let after = |browser: &mut Browser, act: &str| {
         browser.eval(act);
         browser.eval(&format!(
@@ -183,11 +184,11 @@ fn keys_and_the_pointer_move_the_view_and_choose_what_is_shown() {
             "document.querySelector('#whole canvas').dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}))"
         )
     };
-    let nearer = after(&mut browser, &key("+"));
-    assert_ne!(nearer, whole);
+    let zoomed = after(&mut browser, &key("+"));
+    assert_ne!(zoomed, whole);
     let right = after(&mut browser, &key("ArrowRight"));
-    assert_ne!(right, nearer);
-    assert_eq!(after(&mut browser, &key("ArrowLeft")), nearer);
+    assert_ne!(right, zoomed);
+    assert_eq!(after(&mut browser, &key("ArrowLeft")), zoomed);
 
     let mouse = |browser: &mut Browser, kind: &str, x: f64, y: f64| {
         let place = browser.eval("(() => { const { left, top } = document.querySelector('#whole canvas').getBoundingClientRect(); return [left, top]; })()");
@@ -201,19 +202,19 @@ fn keys_and_the_pointer_move_the_view_and_choose_what_is_shown() {
     mouse(&mut browser, "mousePressed", 600.0, 30.0);
     mouse(&mut browser, "mouseMoved", 500.0, 30.0);
     mouse(&mut browser, "mouseReleased", 500.0, 30.0);
-    assert_ne!(after(&mut browser, "0"), nearer, "the view follows the pointer");
+    assert_ne!(after(&mut browser, "0"), zoomed, "the view follows the pointer");
     assert_eq!(after(&mut browser, &key("0")), whole);
-    // The first row has the fault, which lasts from a fiftieth of the whole to a third.
+    // The fault is in the first row, from 2% of the run to a third of it.
     mouse(&mut browser, "mousePressed", 250.0, 28.0);
     mouse(&mut browser, "mouseReleased", 250.0, 28.0);
-    let about = browser.eval("document.querySelector('#whole output').textContent");
-    let about = about.as_str().unwrap();
-    assert!(about.starts_with("Fault partition-halves on n2, n3, from 1.201"), "{about}");
+    let details = browser.eval("document.querySelector('#whole output').textContent");
+    let details = details.as_str().unwrap();
+    assert!(details.starts_with("Fault partition-halves on n2, n3, from 1.201"), "{details}");
     assert_eq!(browser.errors, [""; 0]);
 }
 
 #[test]
-fn it_fits_a_phone_and_follows_the_colours_of_the_system() {
+fn the_page_fits_a_phone_and_follows_the_colour_scheme() {
     let Some(mut browser) = Browser::start(360, 740) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
@@ -221,11 +222,11 @@ fn it_fits_a_phone_and_follows_the_colours_of_the_system() {
     browser.wait_for(DRAWN);
     let width = browser.eval("document.documentElement.scrollWidth");
     assert!(width.as_u64().unwrap() <= 360, "{width} pixels wide");
-    let ground = "getComputedStyle(document.body).backgroundColor";
-    let light = browser.eval(ground);
+    let background = "getComputedStyle(document.body).backgroundColor";
+    let light = browser.eval(background);
     let dark = json!({"features": [{"name": "prefers-color-scheme", "value": "dark"}]});
     browser.call("Emulation.setEmulatedMedia", dark);
-    assert_ne!(browser.eval(ground), light);
+    assert_ne!(browser.eval(background), light);
     assert_eq!(browser.errors, [""; 0]);
 }
 

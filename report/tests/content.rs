@@ -1,5 +1,5 @@
-//! What the page says without its script, checked against a recorded run whose story is known: n3 led term 1 and was cut
-//! off, n1 led term 2 and took a write, and a client read the old value from n3.
+//! The static content of the page, for a recorded run: n3 led term 1 and was partitioned, n1 led
+//! term 2 and accepted a write, and a client read the stale value from n3.
 
 use std::path::Path;
 
@@ -15,19 +15,19 @@ fn page() -> String {
     report::of_run(&run, &verdict, &next).unwrap()
 }
 
-/// What stands between two texts, the first time that they come in this order.
+/// The text between the first `begin` and the next `end`.
 fn between<'a>(text: &'a str, begin: &str, end: &str) -> &'a str {
     let (_, rest) = text.split_once(begin).unwrap_or_else(|| panic!("{begin} is missing: {text}"));
-    rest.split_once(end).unwrap_or_else(|| panic!("{end} is missing behind {begin}")).0
+    rest.split_once(end).unwrap_or_else(|| panic!("{end} is missing after {begin}")).0
 }
 
-/// What the script reads.
+/// The script's input.
 fn data(page: &str) -> Json {
     serde_json::from_str(between(page, "id=\"data\">", "</script>")).unwrap()
 }
 
 #[test]
-fn the_top_says_what_broke_for_whom_and_what_to_type() {
+fn the_header_has_the_anomaly_the_affected_clients_and_commands() {
     let page = page();
     let top = between(&page, "<header>", "</header>");
     assert!(top.contains("<h1>Not linearizable: no order"), "{top}");
@@ -40,7 +40,7 @@ fn the_top_says_what_broke_for_whom_and_what_to_type() {
 }
 
 #[test]
-fn the_counterexample_marks_the_answer_that_does_not_fit() {
+fn the_counterexample_marks_the_stale_read() {
     let page = page();
     let finding = between(&page, "Violation: ", "Messages up to the finding");
     assert!(finding.contains("Expected 109 or a newer value, was null."), "{finding}");
@@ -53,7 +53,7 @@ fn the_counterexample_marks_the_answer_that_does_not_fit() {
             .position(|step| step.contains(text))
             .unwrap_or_else(|| panic!("{text}: {steps:#?}"))
     };
-    // In the order in which it happened.
+    // In chronological order.
     let order = [
         "n2, n3 and n1, n4, n5 cannot reach each other",
         "n1 leads term 2, with the votes of n1, n4, n5",
@@ -66,14 +66,14 @@ fn the_counterexample_marks_the_answer_that_does_not_fit() {
 }
 
 #[test]
-fn messages_go_from_their_sender_to_their_addressee() {
+fn arrows_point_from_sender_to_recipient() {
     let page = page();
     let messages = between(&page, "Messages up to the finding", "</section>");
     let line = |text: &str| {
         let line = messages.split("<li ").find(|line| line.contains(text));
         line.unwrap_or_else(|| panic!("{text} is missing")).to_owned()
     };
-    // Columns are 100 wide, with the nodes in their middles; the tip of the arrow comes last.
+    // Columns are 100 wide, with the nodes at their centres. The arrowhead ends the path.
     let sent = line("n3 → n1: request_vote<");
     assert!(
         sent.starts_with("class=\"sent\"") && sent.contains("d=\"M250 8H50M62 3L50 8L62 13\""),
@@ -106,7 +106,7 @@ fn faults_and_leaders_have_their_times_and_evidence() {
 }
 
 #[test]
-fn records_stand_under_their_numbers() {
+fn the_appendix_has_history_lines_logs_and_the_scenario() {
     let page = page();
     let lines = between(&page, "<ol class=\"records\">", "</ol>");
     let line = between(lines, "<li value=\"8\" id=\"line-8\">", "</li>");
@@ -114,7 +114,7 @@ fn records_stand_under_their_numbers() {
         line.contains("&quot;type&quot;:&quot;invoke&quot;") && line.contains("&quot;c2&quot;"),
         "{line}"
     );
-    // The marked bar leads there.
+    // The marked bar links to that line.
     assert!(between(&page, "<svg class=\"bars\"", "</svg>").contains("href=\"#line-8\""));
     let logs = between(&page, "Node logs", "</section>");
     assert!(
@@ -198,4 +198,17 @@ fn evidence_of_any_shape_gets_a_page() {
         let verdict = RunVerdict::new("run", vec![check], Vec::new());
         assert!(report::of_run(&run, &verdict, &[]).unwrap().contains("The evidence as JSON"));
     }
+}
+
+#[test]
+fn the_sequence_of_events_does_not_depend_on_the_wording_of_sentences() {
+    let run = RunDir::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run")).unwrap();
+    let mut verdict = RunVerdict::read(&run.verdict()).unwrap();
+    for check in &mut verdict.checks {
+        let mut evidence = Evidence::of(check);
+        evidence.operations.fill("reworded".to_owned());
+        check.evidence = evidence.into();
+    }
+    let story = |page: &str| between(page, "<ol class=\"story\">", "</ol>").to_owned();
+    assert_eq!(story(&report::of_run(&run, &verdict, &[]).unwrap()), story(&page()));
 }

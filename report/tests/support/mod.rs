@@ -1,5 +1,5 @@
-//! Chromium without a window, driven through its DevTools protocol
-//! (<https://chromedevtools.github.io/devtools-protocol/>) on a pair of pipes.
+//! Headless Chromium, driven over a pair of pipes with its DevTools protocol
+//! (<https://chromedevtools.github.io/devtools-protocol/>).
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -7,24 +7,24 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use serde_json::{Value as Json, json};
 
-/// Names the program, where it is not one of [`NAMES`] on the path.
-const SETTING: &str = "CHROMIUM";
+/// The environment variable that names the browser. Otherwise `PATH` is searched for [`NAMES`].
+const VARIABLE: &str = "CHROMIUM";
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
 
 /// A browser with one page.
 pub struct Browser {
     child: Child,
     commands: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    replies: BufReader<ChildStdout>,
     session: Json,
     last: u64,
-    /// Errors that scripts threw, and what the page's policy forbade.
+    /// Uncaught exceptions, and violations of the content security policy.
     pub errors: Vec<String>,
     _profile: tempfile::TempDir,
 }
 
 fn program() -> Option<PathBuf> {
-    if let Some(named) = std::env::var_os(SETTING) {
+    if let Some(named) = std::env::var_os(VARIABLE) {
         return Some(named.into());
     }
     let path = std::env::var_os("PATH")?;
@@ -33,11 +33,11 @@ fn program() -> Option<PathBuf> {
 }
 
 impl Browser {
-    /// Starts the browser; `None`, and a line that says so, where there is none.
+    /// Starts the browser. If none is installed, prints a notice and returns `None`.
     pub fn start(width: u32, height: u32) -> Option<Browser> {
         let Some(program) = program() else {
             eprintln!(
-                "SKIPPED pages in a browser: Chromium is not on the path, nor named by {SETTING}"
+                "SKIPPED pages in a browser: Chromium is not on the path, nor named by {VARIABLE}"
             );
             return None;
         };
@@ -65,12 +65,12 @@ impl Browser {
         command.arg(format!("--window-size={width},{height}"));
         command.arg(format!("--user-data-dir={}", profile.path().display()));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (commands, answers) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
-        let answers = BufReader::new(answers);
+        let (commands, replies) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let replies = BufReader::new(replies);
         let mut browser = Browser {
             child,
             commands,
-            answers,
+            replies,
             session: Json::Null,
             last: 0,
             errors: Vec::new(),
@@ -87,7 +87,7 @@ impl Browser {
         Some(browser)
     }
 
-    /// Asks for something and waits for the answer.
+    /// Sends a command and waits for its result.
     pub fn call(&mut self, method: &str, params: Json) -> Json {
         self.last += 1;
         let mut message = json!({"id": self.last, "method": method, "params": params});
@@ -107,9 +107,9 @@ impl Browser {
 
     fn message(&mut self) -> Json {
         let mut bytes = Vec::new();
-        self.answers.read_until(0, &mut bytes).unwrap();
+        self.replies.read_until(0, &mut bytes).unwrap();
         bytes.pop();
-        let message: Json = serde_json::from_slice(&bytes).expect("the browser went on");
+        let message: Json = serde_json::from_slice(&bytes).expect("the browser is still running");
         let params = &message["params"];
         match message["method"].as_str() {
             Some("Runtime.exceptionThrown") => {
@@ -129,12 +129,12 @@ impl Browser {
         while self.message()["method"] != "Page.loadEventFired" {}
     }
 
-    /// The value of an expression, or of what it promises.
+    /// Evaluates an expression, and awaits it if it is a promise.
     pub fn eval(&mut self, expression: &str) -> Json {
         let params = json!({"expression": expression, "awaitPromise": true, "returnByValue": true});
-        let answer = self.call("Runtime.evaluate", params);
-        assert!(answer["exceptionDetails"].is_null(), "{expression}: {answer}");
-        answer["result"]["value"].clone()
+        let reply = self.call("Runtime.evaluate", params);
+        assert!(reply["exceptionDetails"].is_null(), "{expression}: {reply}");
+        reply["result"]["value"].clone()
     }
 
     /// Waits, frame by frame, until an expression is true.
