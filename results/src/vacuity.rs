@@ -1,25 +1,25 @@
-//! Whether a run showed anything: a green run in which nothing happened must not look green.
+//! `vacuity`: a run that did not exercise the system must not pass.
 
 use std::collections::BTreeMap;
 
 use crate::fault_group::Group;
 use crate::{Check, CheckVerdict, FaultCount, FaultEvent, FaultOp};
 
-/// Fewest `ok` operations for a run to mean something, unless the scenario says otherwise.
+/// The default for the fewest `ok` operations of a run that is not vacuous.
 pub const MIN_OK_DEFAULT: u64 = 100;
 
-/// What the rule looks at.
+/// The input of the check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Activity {
-    /// Operations that ended with `ok`.
+    /// The number of successful operations.
     pub ok: u64,
-    /// Of those, the ones that were invoked after the first fault had taken effect.
+    /// The number of these that were invoked after the first fault took effect.
     pub ok_invoked_after_first_effect: u64,
-    /// What each kind of fault did.
+    /// The counts of each kind of fault.
     pub faults: Vec<FaultCount>,
 }
 
-/// Why a run was vacuous, one sentence a reason; empty when it was not.
+/// The reasons why a run is vacuous; empty if it is not.
 ///
 /// A run is vacuous when fewer than `min_ok` operations succeeded, when a fault took effect and no
 /// operation invoked after that succeeded, or when a kind of fault was injected and never took
@@ -45,14 +45,14 @@ pub fn vacuous(activity: &Activity, min_ok: u64) -> Vec<String> {
                 .push(format!("fault {kind} was injected {injected} times and never took effect"));
         }
     }
-    if met_no_peer_message(activity) {
+    if affected_no_peer_message(activity) {
         reasons.push("no network fault affected a message".to_string());
     }
     reasons
 }
 
 /// Whether faults between nodes were injected and none of them took effect.
-fn met_no_peer_message(activity: &Activity) -> bool {
+fn affected_no_peer_message(activity: &Activity) -> bool {
     had_no_effect(activity, Group::acts_on_peer_messages)
 }
 
@@ -63,7 +63,7 @@ fn had_no_effect(activity: &Activity, groups: fn(Group) -> bool) -> bool {
     faults().any(|it| it.injected > 0) && faults().all(|it| it.effective == 0)
 }
 
-const TO_DO_WITHOUT_DECIDING: &str = "No peer message had a type that the adversary holds (`types` in faults.jsonl). \
+const TO_DO_WITHOUT_HELD_TYPES: &str = "No peer message had a type that the adversary holds (`types` in faults.jsonl). \
                                       Use the family's names, or script the fault with your own `types`.";
 
 const TO_DO_WITHOUT_KEYS: &str = "No node used or refused a substituted key. Nodes must encrypt their links \
@@ -72,7 +72,7 @@ const TO_DO_WITHOUT_KEYS: &str = "No node used or refused a substituted key. Nod
 const TO_DO_WITHOUT_WRITES: &str = "The node made no write or sync below {data_dir} that the fault could affect. \
                                     Check that its command stores data there, or raise --rate.";
 
-/// What helps where nodes do not talk to each other; in the check's evidence as `to_do`.
+/// The advice for nodes that exchange no messages.
 const TO_DO_WITHOUT_PEERS: &str = "If your nodes do not talk to each other (yet), run one (--nodes 1), or \
                                    leave out the faults between them (--faults kill,pause).";
 
@@ -85,16 +85,16 @@ pub fn kind_of(fault: &str) -> &str {
     }
 }
 
-/// The rule as a check named `vacuity`.
+/// The check `vacuity`, with the reasons of [`vacuous`].
 pub fn check(activity: &Activity, min_ok: u64) -> Check {
     let reasons = vacuous(activity, min_ok);
     let verdict = if reasons.is_empty() { CheckVerdict::Valid } else { CheckVerdict::Unknown };
     let check = Check::new("vacuity", verdict, reasons.join("; "));
     let to_do = if had_no_effect(activity, |group| group == Group::Adversary) {
-        TO_DO_WITHOUT_DECIDING
+        TO_DO_WITHOUT_HELD_TYPES
     } else if had_no_effect(activity, |group| group == Group::Mitm) {
         TO_DO_WITHOUT_KEYS
-    } else if met_no_peer_message(activity) {
+    } else if affected_no_peer_message(activity) {
         TO_DO_WITHOUT_PEERS
     } else if had_no_effect(activity, |group| group == Group::Disk) {
         TO_DO_WITHOUT_WRITES
@@ -104,10 +104,10 @@ pub fn check(activity: &Activity, min_ok: u64) -> Check {
     check.with_advice(to_do)
 }
 
-/// Counts what each kind of fault did, in order of name.
+/// Counts the events of each kind of fault, sorted by name.
 ///
-/// An `evidence` event whose evidence is null or `{"effective": false}` proves nothing; any number
-/// of them for one fault count once.
+/// An `evidence` event whose evidence is null or `{"effective": false}` shows no effect. A
+/// fault with several effects counts once.
 pub fn count_faults<'a>(events: impl IntoIterator<Item = &'a FaultEvent>) -> Vec<FaultCount> {
     let mut counts: BTreeMap<&str, FaultCount> = BTreeMap::new();
     let mut effective = std::collections::BTreeSet::new();
@@ -170,23 +170,23 @@ mod tests {
             effective,
             skipped: 0,
         };
-        let told = |faults| {
+        let text = |faults| {
             let activity = Activity { ok: 100, ok_invoked_after_first_effect: 9, faults };
             let check = check(&activity, 100);
             format!("{} {}", check.reason, check.evidence)
         };
         let silent =
-            told(vec![fault("partition-one", 0), fault("drop-all", 0), fault("kill-one", 2)]);
+            text(vec![fault("partition-one", 0), fault("drop-all", 0), fault("kill-one", 2)]);
         assert!(silent.contains("--nodes 1"), "{silent}");
-        // Where one met a message, the other had bad luck.
-        let talking = told(vec![fault("partition-one", 0), fault("drop-all", 1)]);
+        // One network fault affected a message, so the nodes do communicate.
+        let talking = text(vec![fault("partition-one", 0), fault("drop-all", 1)]);
         assert!(talking.contains("partition") && !talking.contains("--nodes"), "{talking}");
-        assert!(told(vec![fault("disk-stall", 0)]).contains("{data_dir}"));
-        assert!(!told(vec![fault("kill-one", 0)]).contains("--nodes"));
+        assert!(text(vec![fault("disk-stall", 0)]).contains("{data_dir}"));
+        assert!(!text(vec![fault("kill-one", 0)]).contains("--nodes"));
     }
 
     #[test]
-    fn evidence_counts_once_a_fault_and_only_if_it_shows_something() {
+    fn a_fault_counts_as_effective_once_and_only_with_evidence() {
         let event = |id, op, evidence: &str| FaultEvent {
             evidence: serde_json::from_str(evidence).unwrap(),
             time: id * 10,

@@ -1,8 +1,7 @@
-//! `verdict.json`: what the checks of a run said, and what follows from them together.
+//! `verdict.json`: the checks of a run, and its overall verdict.
 //!
-//! A check says one of four things. The run's verdict is the first that applies: a violation, a
-//! failure of the harness itself, an unknown, and only then valid. A harness failure stands beside
-//! the checks and never in place of one, so a violation that was proven stays proven.
+//! The overall verdict is the first that applies of violation, harness failure, unknown and valid.
+//! A harness failure never replaces a check, so it cannot mask a proven violation.
 
 use std::path::Path;
 
@@ -18,13 +17,13 @@ pub const VERDICT_FORMAT: u32 = 1;
 
 /// Exit codes of the `whitewater` program.
 pub mod exit_code {
-    /// Every check that could be made held.
+    /// All applicable checks passed.
     pub const VALID: u8 = 0;
     /// A check found a violation.
     pub const VIOLATION: u8 = 1;
-    /// Usage or configuration is wrong, or the system's nodes never served at first start.
+    /// A usage or configuration error, or the nodes never served after their first start.
     pub const USAGE: u8 = 2;
-    /// No violation, and at least one check could not tell.
+    /// No violation, and at least one check is undecided.
     pub const UNKNOWN: u8 = 3;
     /// The harness itself failed.
     pub const HARNESS_FAILURE: u8 = 4;
@@ -42,15 +41,15 @@ pub mod exit_code {
     }
 }
 
-/// What one check says.
+/// The result of one check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CheckVerdict {
     /// The property held.
     Valid,
-    /// The property was broken; the evidence shows how.
+    /// The property was violated, as the evidence shows.
     Violation,
-    /// It could not be decided: a budget ran out, a trace has a gap, the run was vacuous.
+    /// Undecided: for example, a budget ran out, a trace has a gap, or the run was vacuous.
     Unknown,
     /// The system does not offer what the check needs.
     Skipped,
@@ -64,14 +63,14 @@ pub enum Overall {
     Violation,
     /// No violation, but the harness failed.
     HarnessFailure,
-    /// Neither, but at least one check could not tell, or none was made.
+    /// No violation or harness failure, but a check is undecided, or none applied.
     Unknown,
-    /// Everything that was checked held.
+    /// All applicable checks passed.
     Valid,
 }
 
 impl Overall {
-    /// The exit code that says this.
+    /// The corresponding exit code.
     pub const fn exit_code(self) -> u8 {
         match self {
             Overall::Violation => exit_code::VIOLATION,
@@ -81,7 +80,7 @@ impl Overall {
         }
     }
 
-    /// As it stands in `verdict.json` and in tables.
+    /// Its name in `verdict.json` and in tables.
     pub const fn as_str(self) -> &'static str {
         match self {
             Overall::Violation => "violation",
@@ -100,8 +99,7 @@ impl Overall {
         }
     }
 
-    /// What checks and harness failures say together. Checks that were all skipped, or none at
-    /// all, have shown nothing: that is unknown.
+    /// Combines checks and harness failures. If no check applied, the result is unknown.
     pub fn of(
         checks: impl IntoIterator<Item = CheckVerdict>,
         has_harness_failure: bool,
@@ -133,7 +131,7 @@ impl Overall {
 }
 
 impl CheckVerdict {
-    /// As it stands in `verdict.json` and in tables.
+    /// Its name in `verdict.json` and in tables.
     pub const fn as_str(self) -> &'static str {
         match self {
             CheckVerdict::Valid => "valid",
@@ -149,15 +147,15 @@ impl CheckVerdict {
 pub struct Check {
     /// Kebab-case name, such as `linearizable`.
     pub name: String,
-    /// What it says.
+    /// Its result.
     pub verdict: CheckVerdict,
-    /// Why, in a sentence; empty when there is nothing to say.
+    /// An explanation in one sentence, which may be empty.
     #[serde(default)]
     pub reason: String,
-    /// The operations or events that show it, as the check gives them; null when there are none.
+    /// Any JSON that supports the result, or null. [`Evidence::of`] reads the known fields.
     #[serde(default)]
     pub evidence: Json,
-    /// The finding rests on a fault that goes beyond the system's promises.
+    /// Whether the run had faults outside the system's fault model.
     #[serde(default, rename = "outside-model", skip_serializing_if = "std::ops::Not::not")]
     pub outside_model: bool,
 }
@@ -192,7 +190,7 @@ impl Check {
         self
     }
 
-    /// Marks a violation as a consequence of another check's: it is not a failure of its own.
+    /// Marks a violation as a consequence of another check's, not a distinct failure.
     #[must_use]
     pub fn implied(mut self) -> Self {
         if self.verdict == CheckVerdict::Violation {
@@ -219,7 +217,7 @@ impl Check {
         }
     }
 
-    /// The same check with evidence.
+    /// Replaces the evidence.
     #[must_use]
     pub fn with_evidence(mut self, evidence: Json) -> Check {
         self.evidence = evidence;
@@ -246,25 +244,25 @@ impl Check {
     }
 }
 
-/// Something that the harness itself did wrong, or that the machine did to it.
+/// A failure of the harness or of its host, not of the system under test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HarnessFailure {
-    /// What it was doing, such as `injecting kill on n3`.
+    /// The step that failed, such as `injecting kill on n3`.
     pub during: String,
-    /// What went wrong.
+    /// The error.
     pub reason: String,
 }
 
-/// What a kind of fault did in a run.
+/// The counts of one kind of fault in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultCount {
     /// The fault's name, such as `kill` or `partition-bridge`.
     pub fault: String,
-    /// How often it was injected.
+    /// The number of injections.
     pub injected: u64,
-    /// How often there is evidence that it took effect.
+    /// The number of injections with evidence of an effect.
     pub effective: u64,
-    /// How often it was skipped because it could not apply.
+    /// The number of times that it was skipped as inapplicable.
     #[serde(default)]
     pub skipped: u64,
 }
@@ -276,17 +274,17 @@ pub struct RunVerdict {
     pub format: u32,
     /// The run's id, or the path of the file that was judged.
     pub subject: String,
-    /// What follows from everything below.
+    /// The overall result of the checks and harness failures.
     pub verdict: Overall,
-    /// Every check, also those skipped.
+    /// All checks, including skipped ones.
     pub checks: Vec<Check>,
-    /// Failures of the harness, first one first.
+    /// The failures of the harness, in order of occurrence.
     #[serde(default)]
     pub harness_failures: Vec<HarnessFailure>,
-    /// Numbers about the run: operations, their outcomes, rates, latencies.
+    /// Statistics, such as operation counts, rates and latencies.
     #[serde(default)]
     pub stats: Map<String, Json>,
-    /// What each kind of fault did.
+    /// The counts of each kind of fault.
     #[serde(default)]
     pub faults: Vec<FaultCount>,
 }
@@ -301,7 +299,7 @@ impl RunVerdict {
         listed.into_iter().flatten().filter_map(|it| it.as_str())
     }
 
-    /// Puts checks and failures together; [`RunVerdict::verdict`] follows from them.
+    /// Computes the overall verdict of these checks and failures.
     pub fn new(subject: &str, checks: Vec<Check>, harness_failures: Vec<HarnessFailure>) -> Self {
         let verdicts = checks.iter().map(|check| check.verdict);
         RunVerdict {
@@ -315,7 +313,7 @@ impl RunVerdict {
         }
     }
 
-    /// The exit code that says this verdict.
+    /// The corresponding exit code.
     pub fn exit_code(&self) -> u8 {
         self.verdict.exit_code()
     }
@@ -328,7 +326,7 @@ impl RunVerdict {
         text
     }
 
-    /// Writes the file as a whole.
+    /// Writes the file atomically.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -339,12 +337,12 @@ impl RunVerdict {
     /// Reads the file.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::Line`] when it is no verdict; [`Error::Format`] when it is newer.
+    /// [`Error::Io`]; [`Error::Line`] if it is malformed; [`Error::Format`] if it is too new.
     pub fn read(path: &Path) -> Result<RunVerdict, Error> {
         json_file::read(path, "verdict", VERDICT_FORMAT)
     }
 
-    /// Reads the file but for the evidence of its checks, which is most of it.
+    /// Reads the file without the checks' evidence, which is most of its size.
     ///
     /// # Errors
     /// As for [`RunVerdict::read`].
@@ -410,7 +408,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_of_several_runs_is_told() {
+    fn the_worse_exit_code_wins() {
         let codes = [Overall::Valid, Overall::Unknown, Overall::HarnessFailure, Overall::Violation];
         for (at, better) in codes.iter().enumerate() {
             for worse in &codes[at..] {
@@ -424,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_code_table() {
+    fn checks_and_failures_determine_the_exit_code() {
         use CheckVerdict::{Skipped, Unknown, Valid, Violation};
         let rows: [(&[CheckVerdict], bool, u8); 11] = [
             (&[Valid], false, 0),
@@ -454,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_of_several() {
+    fn the_worst_verdict_wins() {
         use Overall::{HarnessFailure, Unknown, Valid, Violation};
         let order = [Valid, Unknown, HarnessFailure, Violation];
         for (i, a) in order.into_iter().enumerate() {
@@ -466,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_round_trips_with_the_names_of_the_contract() {
+    fn a_verdict_round_trips_with_stable_field_names() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("verdict.json");
         let failure = HarnessFailure { during: "healing".into(), reason: "no space".into() };
@@ -498,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_refused_by_its_number() {
+    fn a_newer_format_is_rejected() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("verdict.json");
         std::fs::write(&path, r#"{"format":99,"shape":"unheard of"}"#).unwrap();

@@ -1,8 +1,7 @@
-//! From what was recorded to a verdict, from the files alone: the same at the end of a run and
-//! years later.
+//! Computes verdicts from recorded files alone, so that a saved run gets the same verdict later.
 //!
-//! Each check lies in a function of its own and sees only the records it needs. A check that
-//! cannot be made says so; none masks another.
+//! Each check is a function of only the records that it needs. A check that cannot be decided says
+//! so, and never masks another.
 
 pub mod compat;
 pub mod history;
@@ -33,18 +32,18 @@ pub use run::traces::{keep_unchecked, unchecked_in, unchecked_text};
 pub use run::{OK_UNDER_FAULTS, run_dir};
 pub use watch::{Watch, interrupt, is_out_of_budget};
 
-/// Why something cannot be judged at all.
+/// An error that prevents any verdict.
 #[derive(Debug, thiserror::Error)]
 pub enum JudgeError {
-    /// A file is missing or not what it should be; the text names file and line.
+    /// A file is missing or malformed. The message names the file and line.
     #[error(transparent)]
     Results(#[from] results::Error),
-    /// A history contradicts itself; the text names file and lines.
+    /// A history is inconsistent. The message names the file and lines.
     #[error("{}: {problem}", results::shown(path))]
     History {
         /// The file.
         path: PathBuf,
-        /// What is wrong, and what would be right.
+        /// The problem, and how to correct it.
         problem: String,
     },
     /// The run's nodes never served: there is nothing to judge.
@@ -52,29 +51,29 @@ pub enum JudgeError {
     NeverServed(String),
 }
 
-/// What a history file that belongs to no run is judged by.
+/// The model and requirements for a standalone history.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryRules {
-    /// The model; `None`: guessed from the operations.
+    /// The model; `None` infers it from the operations.
     pub model: Option<By>,
-    /// The initial state; `None`: the model's natural one.
+    /// The initial state; `None` selects the model's default.
     pub init: Option<Init>,
-    /// Fewer operations than this that succeeded show nothing.
+    /// A history with fewer successful operations is vacuous.
     pub min_ok: Option<u64>,
-    /// What transactions are judged by; `None`: strict serializability.
+    /// The isolation level of transactions; `None` selects strict serializability.
     pub level: Option<Requirement>,
 }
 
-/// How something is judged.
+/// Options that apply to runs and to standalone histories.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// What the checks may use; `None`: the run's own limits, or the default.
+    /// The budget of each check; `None` selects the run's own, or the default.
     pub limits: Option<BudgetLimits>,
-    /// Have the checker's answers checked by the independent verifier.
+    /// Whether the independent verifier confirms the checker's results.
     pub verify: bool,
-    /// How many are judged at the same time, each within the limits.
+    /// The number of subjects that are judged concurrently, each with its own budget.
     pub at_once: usize,
-    /// What a run's transactions are judged by; `None`: the level that the run was given.
+    /// Overrides the isolation level of a run's transactions.
     pub level: Option<Requirement>,
 }
 
@@ -84,7 +83,7 @@ impl Default for Options {
     }
 }
 
-/// What was found out about a history.
+/// The checks and statistics of a history.
 struct HistoryJudged {
     checks: Vec<Check>,
     failures: Vec<HarnessFailure>,
@@ -100,7 +99,7 @@ impl HistoryJudged {
     }
 }
 
-/// The same verdict with failures of the harness beside it, first.
+/// Prepends harness failures to those of a verdict, and recomputes its overall result.
 pub fn with_failures(verdict: RunVerdict, mut failures: Vec<HarnessFailure>) -> RunVerdict {
     if failures.is_empty() {
         return verdict;

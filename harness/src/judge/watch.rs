@@ -1,8 +1,8 @@
-//! What a check may use, watched: time, memory, and whether Ctrl-C was pressed.
+//! Enforces a check's time and memory budgets, and Ctrl-C.
 //!
-//! The checker accounts for what it holds itself and asks now and then whether to stop. Here the
-//! clock is read for it, and also how much the whole process has grown, which no accounting of
-//! parts can promise.
+//! The checker accounts for its own allocations, and polls whether to stop. This module reads the
+//! clock for it. It also measures the growth of the process's RSS, which the checker's accounting
+//! cannot bound.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -14,15 +14,15 @@ use results::{BudgetLimits, Check, ShouldStop};
 /// Set by Ctrl-C while judging.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// Makes checks that are under way answer `unknown` as soon as they can.
+/// Makes running checks return `unknown` as soon as possible.
 pub fn interrupt() {
     INTERRUPTED.store(true, Ordering::Relaxed);
 }
 
-/// How often the memory of the process is looked at, at most.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The minimum interval between two measurements of the RSS.
+const RSS_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What ended a check.
+/// The reason why a check was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
     Time,
@@ -37,7 +37,7 @@ pub fn is_out_of_budget(check: &Check) -> bool {
 }
 
 impl Ended {
-    /// Gives this as the cause of an undecided check: in its evidence, and before its reason.
+    /// Records this cause in an undecided check's evidence, and prepends it to the reason.
     pub fn explain(self, mut check: Check) -> Check {
         check.reason = format!("{} {}", self.words(), check.reason);
         check.add_evidence(|it| {
@@ -50,7 +50,7 @@ impl Ended {
         check
     }
 
-    /// In words, as the beginning of a reason.
+    /// The start of an undecided check's reason.
     pub fn words(self) -> &'static str {
         match self {
             Ended::Time => "the time budget ended",
@@ -60,42 +60,42 @@ impl Ended {
     }
 }
 
-/// Watches one check. Once it has said stop, it says so for ever.
+/// Monitors the budget of one check. A stop is permanent.
 #[derive(Debug)]
 pub struct Watch {
     began: Instant,
     limits: BudgetLimits,
-    /// The process may hold so much, in bytes.
+    /// The limit on the process's RSS, in bytes.
     resident_max: u64,
-    next_look_ms: AtomicU64,
-    /// 0 while nothing has ended, else an [`Ended`] and one.
+    next_rss_ms: AtomicU64,
+    /// 0 until the check is stopped, then the [`Ended`] discriminant plus one.
     ended: AtomicU8,
 }
 
 impl Watch {
-    /// From now on; `at_once` checks run beside each other, each with these limits.
+    /// Starts the clock. The RSS limit allows for `at_once` concurrent checks with these limits.
     pub fn start(limits: BudgetLimits, at_once: usize) -> Arc<Watch> {
         let growth = limits.bytes.saturating_mul(at_once.max(1) as u64);
         Arc::new(Watch {
             began: Instant::now(),
             limits,
             resident_max: resident_bytes().unwrap_or(0).saturating_add(growth),
-            next_look_ms: AtomicU64::new(0),
+            next_rss_ms: AtomicU64::new(0),
             ended: AtomicU8::new(0),
         })
     }
 
-    /// When the watching began.
+    /// The time of [`Watch::start`].
     pub fn began(&self) -> Instant {
         self.began
     }
 
-    /// The limit for what the checker accounts for, in bytes.
+    /// The limit on the memory that the checker accounts for, in bytes.
     pub fn bytes_max(&self) -> u64 {
         self.limits.bytes
     }
 
-    /// Whether the check is to end.
+    /// Whether the check must stop.
     pub fn should_stop(&self) -> bool {
         if self.ended().is_some() {
             return true;
@@ -105,18 +105,18 @@ impl Watch {
             Ended::Interrupt
         } else if elapsed >= self.limits.time {
             Ended::Time
-        } else if self.has_outgrown(elapsed) {
+        } else if self.exceeds_memory(elapsed) {
             Ended::Memory
         } else {
             return false;
         };
-        // What ended first is reported.
+        // The first cause wins.
         let _ =
             self.ended.compare_exchange(0, ended as u8 + 1, Ordering::Relaxed, Ordering::Relaxed);
         true
     }
 
-    /// What ended, if anything did.
+    /// The cause of the stop, if any.
     pub fn ended(&self) -> Option<Ended> {
         match self.ended.load(Ordering::Relaxed) {
             0 => None,
@@ -126,25 +126,25 @@ impl Watch {
         }
     }
 
-    /// For readers of files.
+    /// [`Watch::should_stop`] as a callback for file readers.
     pub fn for_reader(self: &Arc<Watch>) -> ShouldStop {
         let watch = Arc::clone(self);
         Arc::new(move || watch.should_stop())
     }
 
-    fn has_outgrown(&self, elapsed: Duration) -> bool {
+    fn exceeds_memory(&self, elapsed: Duration) -> bool {
         let now_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
-        if now_ms < self.next_look_ms.load(Ordering::Relaxed) {
+        if now_ms < self.next_rss_ms.load(Ordering::Relaxed) {
             return false;
         }
-        let next = now_ms.saturating_add(LOOK_EVERY.as_millis() as u64);
-        self.next_look_ms.store(next, Ordering::Relaxed);
-        // Where the system does not tell, the checker's own account is the limit.
+        let next = now_ms.saturating_add(RSS_INTERVAL.as_millis() as u64);
+        self.next_rss_ms.store(next, Ordering::Relaxed);
+        // Without /proc, only the checker's own accounting applies.
         resident_bytes().is_some_and(|resident| resident > self.resident_max)
     }
 }
 
-/// Bytes of memory that the process holds, if the system tells.
+/// The process's RSS, if /proc provides it.
 fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_is_told_and_stays() {
+    fn the_cause_of_a_stop_is_reported() {
         let long = Duration::from_secs(3_600);
         let watch = Watch::start(limits(long, u64::MAX), 1);
         assert!(!watch.should_stop() && watch.ended().is_none());
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_process_has_some_memory() {
+    fn the_rss_can_be_read() {
         assert!(resident_bytes().is_some_and(|bytes| bytes > 1 << 16));
     }
 }

@@ -1,4 +1,4 @@
-//! `log-alarms`: lines in the nodes' logs that must never be there, such as those of a panic.
+//! `log-alarms`: no node logs a line that the system file forbids, such as a panic.
 
 use std::fs::File;
 use std::hash::BuildHasher as _;
@@ -12,21 +12,22 @@ use rustc_hash::{FxBuildHasher, FxHashSet};
 use serde::Serialize;
 use serde_json::json;
 
+use super::integrity::FileDamage;
 use super::run_checks::LOG_ALARMS;
-use super::whole_files::Losses;
 use crate::host::crash_log;
 use crate::judge::signature::Signature;
 
-/// Longest part of a line that is read at once, in bytes.
+/// Longer lines are read in chunks of this many bytes.
 const LINE_MAX: u64 = 64 << 10;
-/// Alarms that are shown, besides the first of each signature.
+/// Beyond this many alarms, only the first of each signature is listed.
 const SHOWN_MAX: usize = 20;
-/// Signatures that are kept. A run with more has some that no known failure lists.
+/// The limit on further signatures. A run that exceeds it will not match a list of known failures
+/// anyway.
 const SIGNATURES_MAX: usize = 100;
 /// Lines of an alarm and its stack trace that are read for its signature.
 const REPORT_LINES: usize = 100;
 const REPORT_CHARS: usize = 4_096;
-/// Characters of a line that are shown.
+/// The longest line that is quoted, in characters.
 const SHOWN_CHARS: usize = 400;
 
 /// A line with an alarm.
@@ -40,16 +41,16 @@ struct Alarm {
 
 /// The alarms of a run.
 #[derive(Default)]
-struct Found {
+struct Collector {
     count: usize,
     shown: Vec<Alarm>,
-    /// Hashes of the messages without their digits, which cost far less than signatures.
+    /// Hashes of the messages without their digits. They are much cheaper than signatures.
     seen: FxHashSet<u64>,
     /// The latest alarm, and its lines so far.
     open: Option<(Alarm, Vec<String>)>,
 }
 
-impl Found {
+impl Collector {
     fn alarm(&mut self, node: &NodeId, line: u64, text: &str) {
         // Such as `Caused by: …Exception`, or a second panic in a deferred function.
         let is_open =
@@ -64,7 +65,7 @@ impl Found {
         self.open = Some((alarm, vec![text.to_owned()]));
     }
 
-    /// Adds a line to the report of the latest alarm.
+    /// Appends a line to the crash report of the latest alarm.
     fn follow(&mut self, text: &str) {
         if let Some((_, report)) = self.open.as_mut().filter(|it| it.1.len() < REPORT_LINES) {
             report.push(text.chars().take(REPORT_CHARS).collect());
@@ -91,46 +92,46 @@ impl Found {
     }
 }
 
-/// Looks through all logs; `None` if the system file names no such lines.
-pub fn check(run: &RunDir, manifest: &Manifest, losses: &Losses) -> Option<Check> {
+/// Scans the logs of the correct nodes; `None` if the system file has no `alarms`.
+pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Check> {
     let alarms = manifest.get(ALARMS)?;
     let alarms: Vec<&str> = alarms.iter().map(String::as_str).collect();
-    let (mut found, mut unread) = (Found::default(), None);
+    let (mut collector, mut unread) = (Collector::default(), None);
     let excused = manifest.get(EXCUSED).unwrap_or_default();
     for node in &manifest.correct_nodes() {
-        if let Some(why) = losses.of_file(&run.node_log(node)) {
+        if let Some(why) = damage.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
         }
-        if let Err(error) = look(run, node, &alarms, &excused, &mut found) {
+        if let Err(error) = scan_log(run, node, &alarms, &excused, &mut collector) {
             unread.get_or_insert(format!("the log of {node} cannot be read: {error}"));
         }
-        found.close();
+        collector.close();
     }
     let check = |verdict, reason: String| Check::new(LOG_ALARMS, verdict, reason);
-    Some(match (found.shown.first(), unread) {
+    Some(match (collector.shown.first(), unread) {
         (Some(Alarm { node, line, text, .. }), _) => {
-            let others = match found.count - 1 {
+            let others = match collector.count - 1 {
                 0 => String::new(),
                 others => format!(" (and {others} other lines)"),
             };
             let reason = format!("{node} logged in line {line}{others}: {text}");
-            check(CheckVerdict::Violation, reason).with_evidence(json!(found.shown))
+            check(CheckVerdict::Violation, reason).with_evidence(json!(collector.shown))
         }
         (None, Some(unread)) => check(CheckVerdict::Unknown, unread),
         (None, None) => check(CheckVerdict::Valid, String::new()),
     })
 }
 
-fn look(
+fn scan_log(
     run: &RunDir,
     node: &NodeId,
     alarms: &[&str],
     excused: &[Excused],
-    found: &mut Found,
+    collector: &mut Collector,
 ) -> std::io::Result<()> {
     let mut log = match File::open(run.node_log(node)) {
         Ok(log) => BufReader::new(log),
-        // The node never started, or `Losses` reports the file.
+        // The node never started, or `FileDamage` reports the file.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
     };
@@ -145,16 +146,16 @@ fn look(
             && !excused.iter().any(|it| it.covers(node, end - 1))
         {
             let from = if at < SHOWN_CHARS { 0 } else { at };
-            found.alarm(node, number, text[from..].trim_end());
+            collector.alarm(node, number, text[from..].trim_end());
             reported = number;
         } else {
-            found.follow(text.trim_end());
+            collector.follow(text.trim_end());
         }
         if line.ends_with(b"\n") {
             line.clear();
             number += 1;
         } else {
-            // An alarm may span two parts of a long line.
+            // An alarm may span two chunks.
             line.drain(..line.len().saturating_sub(overlap));
         }
     }
@@ -196,11 +197,11 @@ mod tests {
         if let Some(log) = log {
             std::fs::write(run.node_log(&manifest.nodes[0]), log).unwrap();
         }
-        check(&run, &manifest, &Losses::of(&run, &manifest)).unwrap()
+        check(&run, &manifest, &FileDamage::of(&run, &manifest)).unwrap()
     }
 
     #[test]
-    fn an_alarm_within_a_stack_trace_is_no_crash_of_its_own() {
+    fn an_alarm_within_a_stack_trace_is_not_a_separate_crash() {
         let check = check_of(Some("panic: ALARM gap [recovered]\n\tpanic: ALARM again\n"), None);
         assert_eq!(signatures(&check), ["crash: ALARM gap"]);
     }

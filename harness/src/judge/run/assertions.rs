@@ -6,7 +6,7 @@ use results::{Check, CheckVerdict};
 use serde::Serialize;
 use serde_json::json;
 
-use super::whole_files::Losses;
+use super::integrity::FileDamage;
 use crate::host::words::plural;
 
 /// The check's name.
@@ -19,13 +19,13 @@ struct Details<'a> {
 }
 
 /// `None` if the run has no source of assertions.
-pub fn check(scanned: &Scanned, losses: &Losses) -> Option<Check> {
+pub fn check(scanned: &Scanned, damage: &FileDamage) -> Option<Check> {
     if !scanned.has_assertions {
         return None;
     }
     let check = |verdict, reason: &str| Check::new(ASSERTIONS, verdict, reason);
     let failures = &scanned.assertions.failures;
-    let lost = || scanned.files.iter().find_map(|path| losses.of_file(path));
+    let lost = || scanned.files.iter().find_map(|path| damage.of_file(path));
     Some(match (scanned.gap.as_deref().or_else(lost), scanned.assertions.known.len()) {
         _ if !failures.is_empty() => {
             let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");

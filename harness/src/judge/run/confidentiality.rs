@@ -7,7 +7,7 @@ use results::{Check, CheckVerdict, FaultEvent, RunDir};
 use serde::Serialize;
 use serde_json::json;
 
-use super::whole_files::Losses;
+use super::integrity::FileDamage;
 use crate::host::words::plural;
 use crate::nemesis::mitm;
 
@@ -21,9 +21,9 @@ struct Details<'a> {
 }
 
 /// The check, if the run had the fault.
-pub fn check(run: &RunDir, faults: &[FaultEvent], losses: &Losses) -> Option<Check> {
+pub fn check(run: &RunDir, faults: &[FaultEvent], damage: &FileDamage) -> Option<Check> {
     let mut check = judge(faults)?;
-    losses.require(&run.faults(), &mut check);
+    damage.require(&run.faults(), &mut check);
     Some(check)
 }
 

@@ -10,7 +10,7 @@ use results::{Check, CheckVerdict, RunDir, trace_file};
 
 use super::run_checks::is_settled;
 
-/// The checks of a family other than Raft. `None` if the traces are Raft's all the same.
+/// The checks of a family other than Raft. `None` if the traces turn out to be Raft's.
 pub fn checks(
     run: &RunDir,
     manifest: &Manifest,
@@ -38,7 +38,7 @@ pub fn checks(
     }
     let checks = family.properties().map(|property| match judge(property, &traces) {
         check if check.name == "convergence" && !is_settled(manifest) => {
-            let reason = "the healed network did not have its time: the run was cut short, or the \
+            let reason = "the nodes had too little time to converge: the run was cut short, or the \
                           machine was overloaded";
             match check.verdict {
                 CheckVerdict::Violation => Check::new(property.name, CheckVerdict::Unknown, reason),
@@ -59,8 +59,9 @@ fn judge(property: &Property, traces: &Traces) -> Check {
     check
 }
 
-/// The shared checks of a Raft run. They follow from its invariants, which tolerate tracing faults,
-/// so they are judged by themselves only to say what a violated invariant has cost.
+/// The shared checks of a Raft run. They follow from Raft's invariants, which tolerate tracing
+/// faults. A shared check is judged directly only if one of its premises is violated, to show the
+/// consequence.
 pub fn shared_by_raft(
     run: &RunDir,
     manifest: &Manifest,

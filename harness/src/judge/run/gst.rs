@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use super::availability::Line;
 use crate::nemesis::adversary::KIND;
 
-/// The entry of `stats`, if an adversary held anything.
+/// The entry for `stats`, if the adversary held any message.
 pub fn stats(run: &RunDir, faults: &[FaultEvent]) -> Option<(String, Json)> {
     let mut periods = Some(periods(faults)).filter(|it| !it.is_empty())?;
     let lines = BufReader::new(File::open(run.history()).ok()?).split(b'\n').map_while(Result::ok);
@@ -19,7 +19,8 @@ pub fn stats(run: &RunDir, faults: &[FaultEvent]) -> Option<(String, Json)> {
     Some((STAT.to_owned(), json!(periods)))
 }
 
-/// The periods in which messages were held, and that reached their GST. Overlapping faults make one.
+/// The periods in which messages were held, and that reached their GST. Overlapping faults form one
+/// period.
 fn periods(faults: &[FaultEvent]) -> Vec<Period> {
     let mut periods: Vec<Period> = Vec::new();
     let (mut period_of, mut active) = (BTreeMap::new(), 0_usize);
@@ -80,7 +81,7 @@ mod tests {
             (0, 20, Heal),
             (1, 30, Heal),
             (1, 31, Evidence),
-            // It holds nothing.
+            // This fault holds no message.
             (2, 40, Inject),
             (2, 45, Heal),
             (3, 50, Inject),

@@ -1,9 +1,8 @@
-//! Which entry of the replicated log each operation became.
+//! Joins the operations of a history with the entries of the replicated log.
 //!
-//! A history names the message ids of every operation, and a node that traces names the request of
-//! every entry that it applies; together they show where an operation stands in the log. The order
-//! of the log is claimed to the checker, which replays it and believes nothing; and beside a
-//! counterexample people are shown when and where its operations happened and which entries they became.
+//! The history has each operation's message ids, and traces have the request of each applied entry.
+//! The resulting order is offered to the checker as a witness, which it verifies by replay. The
+//! join also annotates a counterexample with times, nodes and log entries.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
@@ -16,10 +15,9 @@ use results::{Error, RunDir, history};
 
 use crate::judge::history::findings::Entries;
 
-/// Operations by the requests that were sent for them: client and message id.
+/// Maps a request (client and message id) to the index of its operation.
 type Requests = HashMap<(NodeId, u64), u32>;
 
-/// The requests of operations, which are named by their place among those given.
 fn requests(run: &RunDir, operations: &[Operation]) -> Result<Requests, Error> {
     let mut by_line: HashMap<u64, u32> = HashMap::with_capacity(2 * operations.len());
     let mut last_line = 0;
@@ -33,7 +31,7 @@ fn requests(run: &RunDir, operations: &[Operation]) -> Result<Requests, Error> {
     let mut requests = Requests::new();
     history::read_messages(&run.history(), &mut |line, messages| {
         if let Some(&at) = by_line.get(&line) {
-            // Only the invocation names the client, and it stands first.
+            // Only the invocation names the client, and it precedes the completion.
             if let Some(client) = messages.client {
                 clients.insert(at, client);
             }
@@ -47,12 +45,16 @@ fn requests(run: &RunDir, operations: &[Operation]) -> Result<Requests, Error> {
     Ok(requests)
 }
 
-/// The operations that the logs name, in the order in which they say that these were applied: as
-/// indexes into the history. Nodes that disagree make a wrong claim, which the checker finds out.
+/// The indexes of the history's operations, in the order in which nodes applied them. If nodes
+/// disagree, the order may be wrong, and the checker then rejects it.
 ///
 /// # Errors
-/// A file that cannot be read.
-pub fn claimed(run: &RunDir, manifest: &Manifest, history: &History) -> Result<Vec<u32>, Error> {
+/// A file cannot be read.
+pub fn applied_order(
+    run: &RunDir,
+    manifest: &Manifest,
+    history: &History,
+) -> Result<Vec<u32>, Error> {
     let requests = requests(run, history.operations())?;
     let mut order: BTreeMap<u64, u32> = BTreeMap::new();
     trace_file::read_applied(run, &manifest.correct_nodes(), &mut |_, entry| {
@@ -63,9 +65,8 @@ pub fn claimed(run: &RunDir, manifest: &Manifest, history: &History) -> Result<V
     Ok(order.into_values().collect())
 }
 
-/// When operations began and ended, in seconds of the run, and which node answered, by the line of the
-/// invocation.
-fn whereabouts(run: &RunDir, operations: &[Operation]) -> Result<Entries, Error> {
+/// Each operation's interval and the node that replied, by the line of its invocation.
+fn intervals_and_nodes(run: &RunDir, operations: &[Operation]) -> Result<Entries, Error> {
     let points =
         |operation: &Operation| (operation.invoked.line, operation.completed.map(|it| it.line));
     let mut seen = BTreeMap::new();
@@ -81,29 +82,29 @@ fn whereabouts(run: &RunDir, operations: &[Operation]) -> Result<Entries, Error>
     })?;
     let seconds = |ns: u64| ns as f64 / 1e9;
     let at = |line: u64| seen.get(&line)?.as_ref();
-    let words = |(began, ended): (u64, Option<u64>)| {
-        let (from, asked) = at(began)?;
-        let words = match ended.and_then(at) {
+    let note = |(began, ended): (u64, Option<u64>)| {
+        let (from, recipient) = at(began)?;
+        let note = match ended.and_then(at) {
             Some((to, node)) => format!("{:.4} to {:.4} s at {node}", seconds(*from), seconds(*to)),
-            None => format!("from {:.4} s on, asked at {asked}", seconds(*from)),
+            None => format!("from {:.4} s, sent to {recipient}", seconds(*from)),
         };
-        Some((began, words))
+        Some((began, note))
     };
-    Ok(operations.iter().map(points).filter_map(words).collect())
+    Ok(operations.iter().map(points).filter_map(note).collect())
 }
 
-/// What the run's records say of operations, by the line of the invocation: when and where they
-/// happened and, of those that went through the log, which entries they became.
+/// A note for each operation, by the line of its invocation: its interval, its node and its log
+/// entries, if any.
 ///
 /// # Errors
-/// A file that cannot be read.
+/// A file cannot be read.
 pub fn entries(
     run: &RunDir,
     manifest: &Manifest,
     operations: &[Operation],
 ) -> Result<Entries, Error> {
     let requests = requests(run, operations)?;
-    // Of each operation the entries that it became, and which nodes applied them.
+    // For each operation, its entries by index and term, and the nodes that applied each.
     let mut found: BTreeMap<u32, BTreeMap<(u64, u64), BTreeSet<NodeId>>> = BTreeMap::new();
     trace_file::read_applied(run, &manifest.correct_nodes(), &mut |node, entry| {
         let AppliedEntry { index, term, client, msg_id } = entry;
@@ -112,18 +113,18 @@ pub fn entries(
             places.entry((index, term)).or_default().insert(node.clone());
         }
     })?;
-    let mut notes = whereabouts(run, operations)?;
+    let mut notes = intervals_and_nodes(run, operations)?;
     for (at, places) in found {
-        let words = notes.entry(operations[at as usize].invoked.line).or_default();
-        if !words.is_empty() {
-            words.push_str("; ");
+        let note = notes.entry(operations[at as usize].invoked.line).or_default();
+        if !note.is_empty() {
+            note.push_str("; ");
         }
-        words.push_str(&in_words(&places));
+        note.push_str(&describe_entries(&places));
     }
     Ok(notes)
 }
 
-fn in_words(places: &BTreeMap<(u64, u64), BTreeSet<NodeId>>) -> String {
+fn describe_entries(places: &BTreeMap<(u64, u64), BTreeSet<NodeId>>) -> String {
     let places: Vec<String> = places
         .iter()
         .map(|((index, term), nodes)| {
@@ -143,7 +144,7 @@ mod tests {
     use crate::testing::{applied, manifest};
 
     #[test]
-    fn operations_are_found_in_the_log_by_any_of_their_messages() {
+    fn operations_are_joined_by_any_of_their_message_ids() {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let manifest = manifest();
@@ -158,7 +159,7 @@ mod tests {
         for node in [first, second] {
             run.create_node_dir(node).unwrap();
         }
-        // The second try of c1, on both nodes; c2's, twice; and an entry of no client.
+        // c1's retry is applied on both nodes, c2's request twice, and one entry has no client.
         let trace = applied(first, 0, 4, Some(("c1", 8)))
             + &applied(first, 1, 5, None)
             + &applied(first, 2, 6, Some(("c2", 7)))
@@ -172,8 +173,8 @@ mod tests {
             builder.push(event.unwrap()).unwrap();
         }
         let history = builder.finish();
-        // What was applied twice is named twice.
-        assert_eq!(claimed(&run, &manifest, &history).unwrap(), [0, 1, 1]);
+        // An operation that was applied twice appears twice.
+        assert_eq!(applied_order(&run, &manifest, &history).unwrap(), [0, 1, 1]);
         let found = entries(&run, &manifest, history.operations()).unwrap();
         let expected = [
             (1, format!("entry 4 of term 2, applied by {first}, {second}")),

@@ -1,12 +1,12 @@
-//! How many messages a run took, as Maelstrom counts them.
+//! Message counts of a run, as Maelstrom reports them.
 
 use results::manifest::Manifest;
 use results::scenario::Mode;
 use results::{RunDir, message_log};
 use serde_json::{Value as Json, json};
 
-/// Counts of messages, and how many there were for each operation. `None` but for runs on stdio, which are compared with
-/// Maelstrom's: in lockstep reading the messages would take longer than judging the run.
+/// The counts, in total and per operation. Only stdio runs have them, for comparison with
+/// Maelstrom: in lockstep, reading the messages would take longer than judging the run.
 pub fn stats(run: &RunDir, manifest: &Manifest, operations: u64) -> Option<Json> {
     if manifest.scenario.mode != Mode::Stdio {
         return None;
@@ -34,7 +34,7 @@ mod tests {
     use crate::testing::manifest;
 
     #[test]
-    fn messages_between_nodes_are_counted_apart_and_by_operation() {
+    fn peer_messages_are_counted_separately_and_per_operation() {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut log = MessageLogWriter::create(&run.messages()).unwrap();

@@ -1,4 +1,4 @@
-//! The verdict on a run, from its directory.
+//! Judges a run from its directory.
 
 pub(super) mod alarms;
 pub(super) mod assertions;
@@ -6,6 +6,7 @@ pub(super) mod availability;
 mod confidentiality;
 mod family;
 mod gst;
+mod integrity;
 mod log_join;
 mod messages;
 pub(super) mod outside_files;
@@ -18,7 +19,6 @@ pub(super) mod traces;
 mod under_faults;
 pub(super) mod unserved;
 mod upgrade;
-mod whole_files;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,16 +44,16 @@ use super::{By, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
 use crate::host::stalls;
 use crate::nemesis::episodes;
 use crate::programs;
-use whole_files::Losses;
+use integrity::FileDamage;
 
 /// The stat that counts the successes between the first effective fault and the last heal.
 pub const OK_UNDER_FAULTS: &str = "ok_under_faults";
 
-/// Judges a run from its directory; without limits of their own with those of its scenario.
+/// Judges a run. The budget defaults to that of its scenario.
 ///
 /// # Errors
-/// [`JudgeError`] if the manifest or the fault log cannot be read. A check that cannot be made is
-/// no error: it says so, or is a failure of the harness, beside the checks that can.
+/// [`JudgeError`] if the manifest or the fault log cannot be read. A problem with a single check is
+/// reported in the verdict, as `unknown` or as a harness failure.
 pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError> {
     let mut manifest = Manifest::read(&run.manifest())?;
     run_checks::add_unrecorded_failure(run, &mut manifest);
@@ -79,15 +79,15 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let mut stats = Default::default();
     let (mut vacuity, mut idle) = (None, None);
     let fault_times = under_faults::times(&manifest, &faults);
-    let losses = Losses::of(run, &manifest);
-    let lost_history = losses.of_file(&run.history());
+    let damage = FileDamage::of(run, &manifest);
+    let lost_history = damage.of_file(&run.history());
     // A truncated history may lack the final reads.
     let is_settled = run_checks::is_settled(&manifest) && lost_history.is_none();
-    let unserved = unserved::kinds(run, &manifest);
+    let unserved = unserved::types(run, &manifest);
     match judge_histories(run, &manifest, is_settled, fault_times, limits, options) {
         Ok(judged) => {
             checks.extend(judged.checks);
-            losses.require_history(&run.history(), &mut checks);
+            damage.require_history(&run.history(), &mut checks);
             failures.extend(judged.failures);
             stats = judged.stats;
             idle = match judged.tally.ok {
@@ -99,7 +99,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
             }
             let messages = messages::stats(run, &manifest, judged.tally.invoked);
             let are_silent = manifest.system_model.family == "none"
-                && losses.of_file(&run.messages()).is_none()
+                && damage.of_file(&run.messages()).is_none()
                 && messages.as_ref().is_some_and(|it| it["between_nodes"]["sent"] == 0);
             stats.extend(messages.map(|messages| ("messages".to_owned(), messages)));
             vacuity = Some(run_checks::vacuity(
@@ -111,14 +111,14 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
                 are_silent,
             ));
         }
-        // The harness was stopped before it began one.
+        // The harness was stopped before it created the history.
         Err(_) if manifest.outcome == RunOutcome::Running && !run.history().exists() => {
             let reason = "there is no history";
             checks.push(Check::new("linearizable", CheckVerdict::Unknown, reason));
         }
         Err(error) => match lost_history {
             Some(why) => checks.push(Check::new("linearizable", CheckVerdict::Unknown, why)),
-            // What we wrote ourselves and cannot read is our failure, not the system's.
+            // The harness wrote this history, so an unreadable one is its own failure.
             None => failures.push(HarnessFailure {
                 during: "judging the run's history".to_owned(),
                 reason: error.to_string(),
@@ -126,7 +126,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         },
     }
     checks.extend(unserved::untested(&manifest));
-    let (invariants, mut timing) = traces::check(run, &manifest, &losses, limits, options.at_once);
+    let (invariants, mut timing) = traces::check(run, &manifest, &damage, limits, options.at_once);
     let unchecked = traces::unchecked(&invariants, &manifest);
     checks.extend(invariants);
     let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
@@ -135,21 +135,21 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     uncovered.extend(power_loss::not_covered(&faults));
     checks.extend(Check::not_covered(&uncovered));
     let scanned = coverage::scan(run, &manifest);
-    checks.extend(assertions::check(&scanned, &losses));
+    checks.extend(assertions::check(&scanned, &damage));
     checks.push(run_checks::unexpected_exits(&manifest));
     let liveness = unserved::excuse_liveness(&unserved, run_checks::liveness(&manifest));
     checks.push(unserved::quote_errors(run, &manifest, liveness));
-    checks.extend(availability::check(run, &manifest, &faults, &losses));
-    checks.extend(confidentiality::check(run, &faults, &losses));
+    checks.extend(availability::check(run, &manifest, &faults, &damage));
+    checks.extend(confidentiality::check(run, &faults, &damage));
     checks.extend(replicas::check(&manifest));
     checks.extend(upgrade::check(&manifest, &faults));
-    checks.extend(alarms::check(run, &manifest, &losses));
+    checks.extend(alarms::check(run, &manifest, &damage));
     checks.extend(regression::check(&manifest.scenario, &faults, idle));
     checks.push(run_checks::node_contract(&manifest));
-    checks.push(losses.add_to(run_checks::completed(&manifest)));
+    checks.push(damage.add_to(run_checks::completed(&manifest)));
     if let Some(mut vacuity) = vacuity {
-        losses.require(&run.history(), &mut vacuity);
-        losses.require(&run.faults(), &mut vacuity);
+        damage.require(&run.history(), &mut vacuity);
+        damage.require(&run.faults(), &mut vacuity);
         checks.push(vacuity);
     }
     if let Some(promised) = results::trace_file::confirmation_of(&manifest)
@@ -169,7 +169,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         verdict.stats.insert(traces::UNCHECKED.to_owned(), names.into());
     }
     power_loss::explain(run, &faults, &mut verdict);
-    if losses.of_file(&run.history()).is_none() {
+    if damage.of_file(&run.history()).is_none() {
         verdict.stats.extend(gst::stats(run, &faults));
     }
     verdict.stats.insert(coverage::STAT.to_owned(), serde_json::json!(scanned.coverage.report()));
@@ -195,7 +195,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     Ok(verdict)
 }
 
-/// Judges a run's history: that of each workload by itself.
+/// Judges the history of each workload separately.
 fn judge_histories(
     run: &RunDir,
     manifest: &Manifest,
@@ -262,12 +262,14 @@ fn judge_histories(
         };
         judged.push((part.workload, of_part));
     }
-    Ok(parts::together(judged))
+    Ok(parts::merge(judged))
 }
 
-/// Judges the history of one workload, with what watched it. Where traces tell the order in which operations
-/// were applied, that order is tried: by models that are judged on the way, which are fast without
-/// it, only when half of the time has not decided them.
+/// Judges the history of one workload, and returns the budget's monitor with the result.
+///
+/// If traces give the order in which operations were applied, it is tried as a witness. Registers
+/// are checked by streaming, which is fast without one, so they use the witness only if half of the
+/// time budget has not decided them.
 #[expect(clippy::too_many_arguments, reason = "the parts of one run")]
 fn judge_history_of(
     run: &RunDir,
@@ -280,11 +282,12 @@ fn judge_history_of(
     limits: BudgetLimits,
     options: Options,
 ) -> Result<(Judged, Arc<Watch>), JudgeError> {
-    // A claim that cannot be read is none.
-    let claim = |history: &History| log_join::claimed(run, manifest, history).unwrap_or_default();
-    // The log tells when reads were answered, and not which state they showed.
+    // Unreadable traces give no witness.
+    let claim =
+        |history: &History| log_join::applied_order(run, manifest, history).unwrap_or_default();
+    // The log shows when a read was answered, but not which stale state it returned.
     let has_claim = manifest.traces && !options.verify && part.reads_within.is_none();
-    // An order is checked from a known state.
+    // Replaying a witness needs a known initial state.
     let has_claim = has_claim && init != Some(&Init::Unknown);
     let of_workload = || part.init.as_ref().map(results::history::json_to_value).map(Init::Same);
     let question = Question {
@@ -295,7 +298,7 @@ fn judge_history_of(
         verify: options.verify,
         claim: has_claim.then_some(&claim as Claim<'_>),
         is_of_run: true,
-        // Copies that stood still as well are that much older.
+        // A pause of the whole machine adds to the staleness of replicas.
         reads_within: part
             .reads_within
             .map(|span| span.0 + Duration::from_nanos(stalls::of(manifest).run_ns)),
@@ -304,9 +307,13 @@ fn judge_history_of(
     let time = if is_tried_later { limits.time / 2 } else { limits.time };
     let watch = Watch::start(BudgetLimits { time, ..limits }, options.at_once);
     let judged = object::judge(&question, &watch)?;
-    let is_open = matches!(judged.verdict, None | Some(Verdict::Unknown(_)));
-    let is_ours = judged.second.as_ref().is_some_and(Result::is_err);
-    if !is_tried_later || !is_open || is_ours || watch.ended() == Some(Ended::Interrupt) {
+    let is_undecided = matches!(judged.verdict, None | Some(Verdict::Unknown(_)));
+    let is_checker_error = judged.second.as_ref().is_some_and(Result::is_err);
+    if !is_tried_later
+        || !is_undecided
+        || is_checker_error
+        || watch.ended() == Some(Ended::Interrupt)
+    {
         return Ok((judged, watch));
     }
     let rest = limits.time.saturating_sub(watch.began().elapsed());
@@ -320,8 +327,7 @@ fn judge_history_of(
     }
 }
 
-/// What the nodes' logs say of the operations of a counterexample. Only for people: where it
-/// is unknown, nothing is said.
+/// Notes on the operations of a counterexample. They are only informative, so errors are ignored.
 fn entries(run: &RunDir, manifest: &Manifest, judged: &Judged) -> Entries {
     match &judged.verdict {
         Some(Verdict::Violation(violation)) => {
@@ -331,7 +337,7 @@ fn entries(run: &RunDir, manifest: &Manifest, judged: &Judged) -> Entries {
     }
 }
 
-/// Findings of a run whose faults went beyond the system's promises say so.
+/// Marks the findings of a run whose faults exceeded the system's fault model.
 fn mark_outside_model(manifest: &Manifest, checks: &mut [Check]) {
     if manifest.outside_model.is_empty() {
         return;
@@ -359,8 +365,8 @@ mod tests {
     use super::*;
     use crate::testing::{applied, manifest};
 
-    /// What the judge says of a run whose clients append letters to a string all at once, applied
-    /// in the order `log`, and then read `answer`.
+    /// The verdict on a run in which four clients concurrently append a letter each. The appends
+    /// are applied in the order `log`, and a final read returns `answer`.
     fn judged(log: &[u64], answer: &str, traces: bool) -> RunVerdict {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
@@ -400,11 +406,11 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_the_log_decides_where_it_holds_and_misleads_nowhere() {
+    fn the_log_order_is_used_as_a_witness_but_never_changes_the_verdict() {
         let right = [2, 0, 3, 1];
         for (log, answer, traces, valid, by_witness) in [
             (&right[..], "cadb", true, true, true),
-            // A wrong order is no finding, and a right one hides none.
+            // A wrong witness causes no violation, and a correct one hides none.
             (&[0, 1, 2, 3][..], "cadb", true, true, false),
             (&right[..], "cad", true, false, false),
             (&[][..], "cadb", true, true, false),
@@ -426,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn undecided_liveness_outside_the_model_says_so() {
+    fn undecided_liveness_outside_the_fault_model_gets_advice() {
         let outside_model = vec!["promises.faults".to_owned()];
         let manifest = Manifest { outside_model, outcome: RunOutcome::Completed, ..manifest() };
         let mut checks = [Check::new("liveness", CheckVerdict::Unknown, "")];

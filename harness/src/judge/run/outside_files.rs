@@ -73,7 +73,7 @@ pub fn judge(manifest: &Manifest, checks: &mut Vec<Check>) -> Vec<String> {
     caveats
 }
 
-/// One clause per kind of access and path, the gravest first.
+/// One clause per kind of access and path, the most serious first.
 fn describe(files: &[OutsideFile]) -> Option<String> {
     let mut groups: BTreeMap<(&Access, &str), Vec<&str>> = BTreeMap::new();
     for OutsideFile { node, path, access } in files {

@@ -1,4 +1,5 @@
-//! A run's history by its workloads: each has objects of its own, and is judged by itself.
+//! Splits a run's history by workload. Workloads use disjoint objects, so each part is judged
+//! separately.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,8 +21,8 @@ use crate::judge::history::tally::Tally;
 use crate::judge::{HistoryJudged, JudgeError};
 use crate::programs::Answer;
 
-/// The field of `run.json` that says how each workload's history is judged. Runs of one object that promise
-/// linearizable reads lack it: `model` says it all.
+/// The field of `run.json` that lists the parts. It is absent if there is one workload with
+/// linearizable reads, which `model` describes fully.
 const FIELD: Field<Vec<Part>> = Field::new("judged");
 
 /// How the history of one workload is judged.
@@ -31,13 +32,13 @@ pub struct Part {
     pub workload: String,
     /// A name that `--model` takes.
     pub model: String,
-    /// The initial state; absent: the model's natural one.
+    /// The initial state; absent for the model's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub init: Option<Json>,
-    /// The isolation level that transactions are judged by.
+    /// The isolation level of transactions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<String>,
-    /// How old the state may be that reads show; absent: they show the latest.
+    /// The staleness bound of reads; absent if they are linearizable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads_within: Option<Span>,
     /// How long final reads may lack an acknowledged append; absent: `durability` is not checked.
@@ -46,10 +47,10 @@ pub struct Part {
 }
 
 impl Part {
-    /// What judges it.
+    /// The part's model.
     ///
     /// # Errors
-    /// A name that this version does not know.
+    /// This version does not know the model.
     pub fn by(&self, run: &RunDir) -> Result<By, JudgeError> {
         self.model.parse().map_err(|_| JudgeError::History {
             path: run.manifest(),
@@ -57,10 +58,10 @@ impl Part {
         })
     }
 
-    /// The level that transactions are judged by.
+    /// The isolation level of transactions.
     ///
     /// # Errors
-    /// A name that this version does not know.
+    /// This version does not know the level.
     pub fn level(&self, run: &RunDir) -> Result<Isolation, JudgeError> {
         let Some(name) = &self.consistency else { return Ok(Isolation::default()) };
         name.parse().map_err(|error: UnknownLevel| JudgeError::History {
@@ -69,13 +70,13 @@ impl Part {
         })
     }
 
-    /// Whether `model` of `run.json` says it all.
+    /// Whether `model` in `run.json` describes the part fully.
     fn is_plain(&self) -> bool {
         self.consistency.is_none() && self.reads_within.is_none() && self.durable_within.is_none()
     }
 }
 
-/// Notes in the manifest how each part is judged.
+/// Records the parts in the manifest.
 pub fn note(manifest: &mut Manifest, parts: &[Part]) {
     let is_named = parts.iter().all(|part| part.workload == manifest.scenario.workload);
     if !is_named || parts.len() > 1 || parts.iter().any(|part| !part.is_plain()) {
@@ -83,7 +84,7 @@ pub fn note(manifest: &mut Manifest, parts: &[Part]) {
     }
 }
 
-/// How each part is judged.
+/// The parts of a run.
 pub fn of(manifest: &Manifest) -> Vec<Part> {
     let noted = manifest.get(FIELD);
     noted.filter(|parts| !parts.is_empty()).unwrap_or_else(|| {
@@ -98,14 +99,13 @@ pub fn of(manifest: &Manifest) -> Vec<Part> {
     })
 }
 
-/// Which of `count` workloads the client of a process belongs to.
+/// The index of the workload, out of `count`, that a process belongs to.
 pub fn owner(process: i64, clients: i64, count: usize) -> usize {
     process.rem_euclid(clients) as usize % count
 }
 
-/// An event that is not judged, in the place of one that belongs to another workload: lines keep their
-/// numbers.
-const ELSEWHERE: &[u8] =
+/// An ignored event that replaces one of another workload, to preserve line numbers.
+const PLACEHOLDER: &[u8] =
     b"{\"process\":\"other workload\",\"type\":\"info\",\"f\":\"-\",\"value\":null}\n";
 
 #[derive(Deserialize)]
@@ -113,7 +113,7 @@ struct Line {
     process: Json,
 }
 
-/// The history of one part of `count`.
+/// The history of part `at`, out of `count`.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -132,7 +132,7 @@ pub fn source(
     Ok(HistorySource::part(&path, Arc::new(file), 0, length))
 }
 
-/// The same as a file at its beginning.
+/// Like [`source`], but as a file that is positioned at its start.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -144,17 +144,17 @@ pub fn file(run: &RunDir, manifest: &Manifest, at: usize, count: usize) -> Resul
     }
     let clients = i64::from(manifest.scenario.clients.max(1));
     let belongs = |line: &[u8]| {
-        // A line that is none is for the reader to judge.
+        // Malformed lines are kept, so that the reader reports them.
         let process = serde_json::from_slice::<Line>(line).map(|line| line.process);
         let process = process.ok().and_then(|process| process.as_i64());
         process.is_none_or(|process| owner(process, clients, count) == at)
     };
     let mut history = BufReader::new(history);
-    // It has no name, and is gone with its last reader.
+    // An anonymous file, which disappears when it is closed.
     let mut own = BufWriter::new(tempfile::tempfile().map_err(failed("copy", &path))?);
     let mut line = Vec::new();
     while history.read_until(b'\n', &mut line).map_err(failed("read", &path))? > 0 {
-        let kept = if belongs(&line) { &line } else { ELSEWHERE };
+        let kept = if belongs(&line) { &line } else { PLACEHOLDER };
         own.write_all(kept).map_err(failed("copy", &path))?;
         line.clear();
     }
@@ -169,41 +169,42 @@ fn failed(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Er
     move |source| Error::Io { doing, path, source }
 }
 
-/// The field of `run.json` that has what users' programs said of their histories, by workload.
+/// The field of `run.json` with the results of users' checkers, by workload.
 const ANSWERS: Field<BTreeMap<String, Answer>> = Field::new("answers");
 
-/// Notes what a program said of the history of a workload.
+/// Records the result of a user's checker.
 pub fn note_answer(manifest: &mut Manifest, workload: &str, answer: &Answer) {
     let mut answers = manifest.get(ANSWERS).unwrap_or_default();
     answers.insert(workload.to_owned(), answer.clone());
     manifest.set(ANSWERS, answers);
 }
 
-/// The check of a history that a program judges. It is asked once, when the run ends.
+/// The check of a user's checker, from the result that was recorded at the end of the run.
 pub fn of_program(run: &RunDir, manifest: &Manifest, workload: &str) -> Check {
     let answer = manifest.get(ANSWERS).and_then(|mut answers| answers.remove(workload));
-    let unasked = || {
+    let not_run = || {
         Answer::unknown(
             "the run ended early, so its checker was not run: pass it the history yourself"
                 .to_owned(),
         )
     };
-    answer.unwrap_or_else(unasked).check(workload, &operations(run))
+    answer.unwrap_or_else(not_run).check(workload, &operations(run))
 }
 
-/// The operations of a run's history, as far as they can be read.
+/// The operations of a run's history, up to the first unreadable event.
 fn operations(run: &RunDir) -> Vec<Operation> {
     let mut builder = HistoryBuilder::new();
     let reader = HistoryReader::open(&run.history());
     for event in reader.into_iter().flatten().map_while(Result::ok) {
-        // What contradicts itself is shown by the other checks.
+        // Other checks report an inconsistent history.
         let _ = builder.push(event);
     }
     builder.finish().operations().to_vec()
 }
 
-/// All parts together. Of checks with the same name the worst answer counts, and says which workloads gave it.
-pub fn together(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
+/// Merges the parts. Of checks with the same name the worst verdict wins, and its reason names the
+/// workloads that have it.
+pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
     let mut parts = parts;
     if parts.len() == 1 {
         return parts.remove(0).1;
@@ -214,10 +215,10 @@ pub fn together(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
     let (mut tally, mut extent) = (Tally::default(), Extent::Whole);
     for (workload, part) in parts {
         for check in part.checks {
-            let reason = (weight(check.verdict), format!("{workload}: {}", check.reason));
+            let reason = (severity(check.verdict), format!("{workload}: {}", check.reason));
             reasons.entry(check.name.clone()).or_default().push(reason);
             match checks.iter_mut().find(|other| other.name == check.name) {
-                Some(other) if weight(check.verdict) > weight(other.verdict) => *other = check,
+                Some(other) if severity(check.verdict) > severity(other.verdict) => *other = check,
                 Some(_) => {}
                 None => checks.push(check),
             }
@@ -230,8 +231,8 @@ pub fn together(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
         stats.insert(workload, part.stats.into());
     }
     for check in &mut checks {
-        // What holds is no part of why something else does not.
-        let decisive = |(one, reason)| (one == weight(check.verdict)).then_some(reason);
+        // The reason omits workloads with a better verdict.
+        let decisive = |(one, reason)| (one == severity(check.verdict)).then_some(reason);
         let all = reasons.remove(&check.name).unwrap_or_default().into_iter();
         check.reason = all.filter_map(decisive).collect::<Vec<String>>().join("; ");
     }
@@ -240,8 +241,7 @@ pub fn together(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
     HistoryJudged { checks, failures, stats: all, tally, extent }
 }
 
-/// Which of two answers says more.
-fn weight(verdict: CheckVerdict) -> u8 {
+fn severity(verdict: CheckVerdict) -> u8 {
     match verdict {
         CheckVerdict::Skipped => 0,
         CheckVerdict::Valid => 1,
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_answer_to_a_question_counts() {
+    fn the_worst_verdict_of_a_check_wins() {
         use CheckVerdict::{Unknown, Valid, Violation};
         for (verdicts, expected, reason) in [
             ([Valid, Violation, Unknown], Violation, "b: 1"),
@@ -277,14 +277,14 @@ mod tests {
             let parts = parts.map(|((at, name), verdict): ((i32, _), _)| {
                 (name.to_owned(), part(verdict, &at.to_string()))
             });
-            let all = together(parts.collect());
+            let all = merge(parts.collect());
             assert_eq!((all.checks[0].verdict, &*all.checks[0].reason), (expected, reason));
             assert_eq!((all.checks.len(), all.tally.ok), (1, 6));
         }
     }
 
     #[test]
-    fn each_part_has_the_events_of_its_own_clients_in_their_lines() {
+    fn each_part_keeps_its_own_events_and_their_line_numbers() {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut manifest = manifest();
@@ -292,7 +292,7 @@ mod tests {
         let line = |process: i64| {
             format!("{{\"process\":{process},\"type\":\"invoke\",\"f\":\"read\",\"value\":null}}\n")
         };
-        // A client gets a new process after an unknown outcome: 9 was 5 and 1.
+        // A client gets a new process after an unknown outcome: 1, 5 and 9 are the same client.
         let history: String = [0, 1, 2, 3, 9].into_iter().map(line).collect();
         std::fs::write(run.history(), history).unwrap();
         for (at, expected) in [(0, vec![(1, 0), (3, 2)]), (1, vec![(2, 1), (4, 3), (5, 9)])] {

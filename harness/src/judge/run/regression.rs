@@ -18,8 +18,8 @@ pub const REGRESSION: &str = "regression";
 const TO_DO: &str = "Correct the fault or its trigger, or give the trigger a `patience`. If the \
                      system can no longer reach that state, remove the fault.";
 
-/// `None` unless the scenario is marked `must-stay-fixed`. `unserved` says that clients got nothing
-/// done, if so. The other rules of `vacuity` do not suit a minimal scenario.
+/// `None` unless the scenario is marked `must-stay-fixed`. `unserved` is set if clients made no
+/// progress, and says why. The other rules of `vacuity` do not suit a minimal scenario.
 pub fn check(
     scenario: &Resolved,
     faults: &[FaultEvent],

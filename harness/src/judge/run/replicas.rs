@@ -1,4 +1,4 @@
-//! `replicas`: in the end all nodes hold the same.
+//! `replicas`: all nodes converge to the same values.
 
 use std::collections::BTreeSet;
 
@@ -8,20 +8,20 @@ use serde_json::{Map, Value as Json};
 
 use super::run_checks::is_settled;
 
-/// A value with more characters is not shown whole: the evidence has it.
+/// Longer values are truncated in the reason. The evidence has them in full.
 const CHARS_MAX: usize = 80;
 
-/// `None` if nodes do not say what they hold.
+/// `None` if the replicas were not compared.
 pub fn check(manifest: &Manifest) -> Option<Check> {
-    let found = manifest.get(REPLICAS)?;
-    let differing = found["differing"].as_array().map_or(&[][..], Vec::as_slice);
+    let comparison = manifest.get(REPLICAS)?;
+    let differing = comparison["differing"].as_array().map_or(&[][..], Vec::as_slice);
     let check = |verdict, reason: String| Some(Check::new("replicas", verdict, reason));
     let Some(first) = differing.first() else {
-        return match found["problem"].as_str() {
+        return match comparison["problem"].as_str() {
             Some(problem) => check(CheckVerdict::Unknown, problem.to_owned()),
             None => check(
                 CheckVerdict::Valid,
-                format!("{} keys are the same on all nodes", found["compared"]),
+                format!("{} keys are the same on all nodes", comparison["compared"]),
             ),
         };
     };
@@ -30,13 +30,13 @@ pub fn check(manifest: &Manifest) -> Option<Check> {
         others => format!(" (and {others} other keys)"),
     };
     let held = first["values"].as_object().map(difference).unwrap_or_default();
-    let reason = format!("{} differs for good{others}: {held}", first["key"]);
+    let reason = format!("{} diverges permanently{others}: {held}", first["key"]);
     let verdict =
         if is_settled(manifest) { CheckVerdict::Violation } else { CheckVerdict::Unknown };
-    Some(Check::new("replicas", verdict, reason).with_evidence(found))
+    Some(Check::new("replicas", verdict, reason).with_evidence(comparison))
 }
 
-/// In what nodes differ: their values, or of long lists what some of them lack.
+/// Describes a divergence: each node's value, or for long lists the elements that nodes lack.
 fn difference(values: &Map<String, Json>) -> String {
     let is_long = values.values().any(|value| value.to_string().chars().count() > CHARS_MAX);
     let lacks = if is_long { lacks(values) } else { Vec::new() };
@@ -54,7 +54,7 @@ fn difference(values: &Map<String, Json>) -> String {
     has.collect::<Vec<String>>().join(", ")
 }
 
-/// Which nodes lack elements that others have; none if the values are no lists.
+/// A clause for each node that lacks elements that others have. Empty unless all values are lists.
 fn lacks(values: &Map<String, Json>) -> Vec<String> {
     let elements = |value: &Json| {
         let elements = value.as_array()?.iter().map(Json::to_string);
@@ -77,26 +77,26 @@ mod tests {
 
     use super::*;
 
-    fn told(values: Json) -> String {
+    fn describe(values: Json) -> String {
         difference(values.as_object().unwrap())
     }
 
     #[test]
-    fn short_values_are_shown_and_long_lists_say_what_is_missing() {
-        assert_eq!(told(json!({ "n1": [1, 2], "n2": null })), "n1 has [1,2], n2 has null");
+    fn short_values_are_quoted_and_long_lists_show_missing_elements() {
+        assert_eq!(describe(json!({ "n1": [1, 2], "n2": null })), "n1 has [1,2], n2 has null");
         let (all, some): (Vec<u32>, Vec<u32>) = ((100..200).collect(), (102..200).collect());
         assert_eq!(
-            told(json!({ "n1": all, "n2": some, "n3": all })),
+            describe(json!({ "n1": all, "n2": some, "n3": all })),
             "n2 lacks 2 of 100 elements, such as 100"
         );
-        // The same elements in another order, and texts.
-        let turned: Vec<u32> = all.iter().rev().copied().collect();
-        let text = told(json!({ "n1": all, "n2": turned }));
+        // Lists that differ only in order, and strings, are truncated.
+        let reversed: Vec<u32> = all.iter().rev().copied().collect();
+        let text = describe(json!({ "n1": all, "n2": reversed }));
         assert!(
             text.starts_with("n1 has [100,101") && text.contains("…, n2 has [199,198"),
             "{text}"
         );
-        let text = told(json!({ "n1": "ä".repeat(200), "n2": 1 }));
+        let text = describe(json!({ "n1": "ä".repeat(200), "n2": 1 }));
         assert!(text.ends_with("ä…, n2 has 1"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! Checks of a run that rest on its manifest and fault log.
+//! The checks that need only a run's manifest and fault log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,6 +14,7 @@ use results::{
 use serde_json::json;
 
 use super::under_faults;
+use super::unserved::TypeCounts;
 use crate::coordinator::event::{IS_SILENT, LAGS};
 use crate::host::{crash_log, stalls};
 use crate::judge::JudgeError;
@@ -21,26 +22,25 @@ use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
 use crate::nemesis::Skip;
 
-/// Share of late probes, in percent, above which the machine is not fit to show that a cluster
-/// makes no progress.
+/// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
 pub(super) const LATE_PERCENT_MAX: u64 = 5;
-/// A harness that stood still for longer than this after the last heal may have seen too little of the end.
+/// If the harness stalled for longer after the last heal, its final observations may be incomplete.
 const STANDSTILL_MAX_NS: u64 = 1_000_000_000;
 
-/// Fewest probes that say anything of the machine.
+/// The fewest probes that show whether the host was responsive.
 const PROBES_MIN: u64 = 20;
 
 /// A lack of progress is a violation only if the wait was at least this many election timeouts long.
 pub const ELECTIONS_MIN: u32 = 20;
 
-/// Fewest operation timeouts that it must span: clients may be held that long by what they asked
-/// before the heal.
+/// The wait must also span this many operation timeouts, because requests from before the heal may
+/// block clients for that long.
 pub const OP_TIMEOUTS_MIN: u32 = 2;
 
 /// The check that a healed cluster makes progress.
 pub const LIVENESS: &str = "liveness";
 
-/// The check that no node exits by itself.
+/// The check that no node exits unexpectedly.
 pub const UNEXPECTED_EXIT: &str = "unexpected-exit";
 
 /// The check that no node logs an alarm.
@@ -49,7 +49,7 @@ pub const LOG_ALARMS: &str = "log-alarms";
 /// The run's fault log; empty if the run ended before it was created.
 ///
 /// # Errors
-/// A line that is no fault event.
+/// A line is not a fault event.
 pub fn faults(run: &RunDir) -> Result<Vec<FaultEvent>, JudgeError> {
     match run.faults().exists() {
         true => Ok(read_fault_log(&run.faults())?.records),
@@ -57,8 +57,8 @@ pub fn faults(run: &RunDir) -> Result<Vec<FaultEvent>, JudgeError> {
     }
 }
 
-/// A run that could not be recorded to its end has failed, even if there was no space to write that
-/// into its manifest.
+/// Marks the run as failed if recording failed, even if no disk space was left to update the
+/// manifest.
 pub fn add_unrecorded_failure(run: &RunDir, manifest: &mut Manifest) {
     if manifest.outcome == RunOutcome::Running
         && let Ok(why) = std::fs::read(run.record_failure())
@@ -70,7 +70,7 @@ pub fn add_unrecorded_failure(run: &RunDir, manifest: &mut Manifest) {
     }
 }
 
-/// What the harness or the machine did wrong.
+/// The failures of the harness or the host.
 pub fn harness_failures(manifest: &Manifest) -> Vec<HarnessFailure> {
     let mut failures = Vec::new();
     if let RunOutcome::Failed { reason } = &manifest.outcome {
@@ -80,21 +80,21 @@ pub fn harness_failures(manifest: &Manifest) -> Vec<HarnessFailure> {
         if let Some(excuse) = &exit.excuse {
             failures.push(HarnessFailure {
                 during: format!("running node {}", exit.node),
-                reason: format!("it ended ({}): {excuse}", exit.status),
+                reason: format!("it exited ({}): {excuse}", exit.status),
             });
         }
     }
     failures
 }
 
-/// `vacuity`: whether the run showed anything. `unserved`: why it did not; `are_silent`: whether the system's nodes need
-/// not speak with each other, and never did.
+/// `vacuity`: the run exercised the system. `unserved` has the operation types that never
+/// succeeded. `are_silent` is set if the nodes need not communicate, and never did.
 pub fn vacuity(
     manifest: &Manifest,
     faults: &[FaultEvent],
     tally: &Tally,
     extent: Extent,
-    unserved: &[String],
+    unserved: &[TypeCounts],
     are_silent: bool,
 ) -> Check {
     if let Extent::UpTo { line } = extent {
@@ -102,12 +102,12 @@ pub fn vacuity(
         return Check::new("vacuity", CheckVerdict::Unknown, reason);
     }
     let refused = refused_faults(&manifest.scenario.faults, faults);
-    // Without any success after the first effect, the general rule says so.
+    // If nothing succeeded after the first effect, the general rule reports that.
     let starved = under_faults::starved(manifest, faults, tally.ok_under_faults)
         .filter(|_| tally.ok_invoked_after_first_effect > 0);
     let mut faults = vacuity::count_faults(faults);
     if are_silent {
-        // There was nothing for these to meet.
+        // These faults had no message to affect.
         let acts_on_peers = |fault: &FaultCount| {
             Group::of_fault(&fault.fault).is_some_and(Group::acts_on_peer_messages)
         };
@@ -138,7 +138,7 @@ pub fn vacuity(
         let reason = Some(check.reason).filter(|reason| !reason.is_empty());
         check.reason = unserved
             .iter()
-            .cloned()
+            .map(ToString::to_string)
             .chain(triggers)
             .chain(refused)
             .chain(starved)
@@ -149,8 +149,8 @@ pub fn vacuity(
     check
 }
 
-/// The faults that were requested by name, and skipped every time, in words. A skip that another
-/// fault or the time limit may have caused counts only if the run injected nothing.
+/// A reason for each fault that was requested by name and always skipped. A skip that another fault
+/// or the time limit may have caused counts only if the run injected nothing.
 fn refused_faults(requested: &[String], faults: &[FaultEvent]) -> Vec<String> {
     let injections = faults.iter().filter(|it| it.op == FaultOp::Inject);
     let injected: BTreeSet<&String> = injections.map(|it| &it.fault).collect();
@@ -173,7 +173,7 @@ fn refused_faults(requested: &[String], faults: &[FaultEvent]) -> Vec<String> {
     refused.iter().map(|(name, why)| format!("fault {name} was never injected: {why}")).collect()
 }
 
-/// The scripted faults that were not injected, in words.
+/// A reason for each scripted fault that was skipped.
 pub fn skipped_faults(scenario: &Resolved, faults: &[FaultEvent]) -> Vec<String> {
     let skips: BTreeMap<u64, &FaultEvent> =
         faults.iter().filter(|it| it.op == results::FaultOp::Skip).map(|it| (it.id, it)).collect();
@@ -185,14 +185,14 @@ pub fn skipped_faults(scenario: &Resolved, faults: &[FaultEvent]) -> Vec<String>
     skipped.collect()
 }
 
-/// The time from one fault to the next on average; `None` if there were none.
+/// The mean time between faults; `None` if there were none.
 pub fn between_faults_ms(manifest: &Manifest, faults: &[FaultEvent]) -> Option<u64> {
     let injected = faults.iter().filter(|event| event.op == FaultOp::Inject).count() as u64;
     let span = manifest.times.healed_at?.checked_sub(manifest.times.ready?)?;
     (span / 1_000_000).checked_div(injected)
 }
 
-/// `unexpected-exit`: no node ended unprompted.
+/// `unexpected-exit`: nodes exit only when a fault stops them.
 pub fn unexpected_exits(manifest: &Manifest) -> Check {
     let exits: Vec<_> = manifest.exits.iter().filter(|exit| exit.excuse.is_none()).collect();
     let Some(first) = exits.first() else {
@@ -201,7 +201,7 @@ pub fn unexpected_exits(manifest: &Manifest) -> Check {
     let tail =
         crash_log::cause(&first.log_tail).map(|line| format!(": {line}")).unwrap_or_default();
     let reason = format!(
-        "node {} (incarnation {}) ended unprompted {:.3} s into the run: {}{tail}",
+        "node {} (incarnation {}) exited unexpectedly {:.3} s into the run: {}{tail}",
         first.node,
         first.incarnation,
         first.time as f64 / 1e9,
@@ -232,8 +232,8 @@ pub fn liveness(manifest: &Manifest) -> Check {
     let (verdict, reason) = match why_undecided(manifest, recovery) {
         None => {
             let probes = match manifest.scenario.mode {
-                Mode::Lockstep => "of virtual time".to_owned(),
-                _ => format!("{} probes of the machine were in time", recovery.probes),
+                Mode::Lockstep => "in virtual time".to_owned(),
+                _ => format!("{} probes of the host were on time", recovery.probes),
             };
             (CheckVerdict::Violation, format!("{what}: {unmet} ({probes})"))
         }
@@ -260,13 +260,13 @@ fn laggards(recovery: &Recovery) -> Option<Vec<&str>> {
     all.map(|it| it.split_once(LAGS).map(|(node, _)| node).or(it.strip_suffix(IS_SILENT))).collect()
 }
 
-/// Whether the system had its time after the last heal, on a machine that let it use that.
+/// Whether the run completed its recovery phase on a responsive host.
 pub fn is_settled(manifest: &Manifest) -> bool {
-    let is_fit = |recovery: &Recovery| {
+    let is_responsive = |recovery: &Recovery| {
         manifest.scenario.mode == Mode::Lockstep || !has_late_probes(recovery)
     };
     manifest.outcome == RunOutcome::Completed
-        && manifest.recovery.as_ref().is_none_or(is_fit)
+        && manifest.recovery.as_ref().is_none_or(is_responsive)
         && stalls::of(manifest).healed_ns <= STANDSTILL_MAX_NS
 }
 
@@ -274,14 +274,14 @@ fn has_late_probes(recovery: &Recovery) -> bool {
     recovery.late_probes.saturating_mul(100) > recovery.probes.saturating_mul(LATE_PERCENT_MAX)
 }
 
-/// Why missing progress cannot be held against the cluster, if it cannot.
+/// The reason, if any, why a lack of progress may not be the system's fault.
 fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
     if let Some(exit) = manifest.exits.iter().find(|exit| exit.excuse.is_some()) {
-        return Some(format!("node {} was missing through no fault of its own", exit.node));
+        return Some(format!("node {} was down because of the harness or the host", exit.node));
     }
     if let Some(breach) = manifest.breaches.first() {
         return Some(format!(
-            "answers of node {} could not be understood: see node-contract",
+            "replies of node {} could not be parsed: see node-contract",
             breach.node
         ));
     }
@@ -299,28 +299,28 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
     if Duration::from_nanos(recovery.waited_ns) < least {
         return Some(format!(
             "a wait of less than {:.1} s ({ELECTIONS_MIN} election timeouts, {OP_TIMEOUTS_MIN} \
-             operation timeouts) tells nothing",
+             operation timeouts) is inconclusive",
             least.as_secs_f64()
         ));
     }
-    let stood_still_ns = stalls::of(manifest).healed_ns;
-    if stood_still_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
-        let stood_still_s = stood_still_ns as f64 / 1e9;
-        return Some(format!("the harness or the machine stood still for {stood_still_s:.1} s"));
+    let stalled_ns = stalls::of(manifest).healed_ns;
+    if stalled_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
+        let stalled_s = stalled_ns as f64 / 1e9;
+        return Some(format!("the harness or the machine stalled for {stalled_s:.1} s"));
     }
-    let is_fit = recovery.probes >= PROBES_MIN && !has_late_probes(recovery);
+    let is_responsive = recovery.probes >= PROBES_MIN && !has_late_probes(recovery);
     // Virtual time does not depend on the machine's speed.
-    let is_fit = is_fit || scenario.mode == Mode::Lockstep;
-    (!is_fit).then(|| {
+    let is_responsive = is_responsive || scenario.mode == Mode::Lockstep;
+    (!is_responsive).then(|| {
         format!(
-            "the machine was not fit to show it ({} of {} probes were late, {PROBES_MIN} in time \
-             are needed)",
+            "the machine may have been too busy ({} of {} probes were late; at least \
+             {PROBES_MIN} probes are needed)",
             recovery.late_probes, recovery.probes
         )
     })
 }
 
-/// `node-contract`: nodes answered as the contract asks.
+/// `node-contract`: the nodes' replies follow the protocol.
 pub fn node_contract(manifest: &Manifest) -> Check {
     let Some(first) = manifest.breaches.first() else {
         return Check::new("node-contract", CheckVerdict::Valid, "");
@@ -390,19 +390,19 @@ mod tests {
     }
 
     #[test]
-    fn missing_progress_is_held_against_a_cluster_only_on_a_fit_machine() {
+    fn a_lack_of_progress_is_a_violation_only_on_a_responsive_host() {
         use CheckVerdict::{Skipped, Unknown, Valid, Violation};
         assert_eq!(liveness(&manifest()).verdict, Skipped);
         let stuck: &[&str] = &["no node reports being the leader"];
         for (recovery, verdict, why) in [
             (recovery(&[], 2, 0, 0), Valid, "progress 2.00 s"),
             (recovery(stuck, 30, 600, 0), Violation, "no node reports"),
-            // 5 % of late probes are borne.
+            // Up to 5% of the probes may be late.
             (recovery(stuck, 30, 600, 30), Violation, "no node reports"),
             (recovery(stuck, 30, 600, 31), Unknown, "31 of 600 probes"),
             (recovery(stuck, 30, 19, 0), Unknown, "0 of 19 probes"),
             (recovery(stuck, 30, 0, 0), Unknown, "0 of 0 probes"),
-            // Twenty of the longest election timeouts are 12 s.
+            // Twenty maximum election timeouts are 12 s.
             (recovery(stuck, 12, 600, 0), Violation, "no node reports"),
             (recovery(stuck, 11, 600, 0), Unknown, "12.0 s"),
         ] {
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lagging_replica_is_not_called_a_cluster_without_progress() {
+    fn a_lagging_replica_is_distinguished_from_a_stalled_cluster() {
         let check = |unmet: &[&str]| {
             liveness(&Manifest { recovery: Some(recovery(unmet, 30, 600, 0)), ..manifest() })
         };
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_is_waited_for_by_the_election_timeouts_that_nodes_really_have() {
+    fn the_minimum_wait_uses_the_actual_election_timeout() {
         let recovery = Some(recovery(&["no node reports being the leader"], 30, 600, 0));
         let mut manifest = Manifest { recovery, ..manifest() };
         manifest.set_election_timeout_ms_max(2_000);
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_missing_through_no_fault_of_its_own_excuses_the_cluster() {
+    fn an_excused_exit_leaves_liveness_undecided() {
         let recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
         let excused = vec![exit(Some("out of memory"))];
         let manifest = Manifest { recovery, exits: excused, ..manifest() };
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byzantine_leader_that_clients_may_not_ask_excuses_the_cluster() {
+    fn a_byzantine_leader_leaves_liveness_undecided() {
         let mut manifest = manifest();
         manifest.recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
         manifest.set(BYZANTINE_LEADER, NodeId::new("n2"));
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_held_by_old_requests_excuse_the_cluster() {
+    fn a_long_operation_timeout_leaves_liveness_undecided() {
         let mut manifest = manifest();
         manifest.recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
         manifest.scenario.op_timeout.0 = Duration::from_secs(20);
@@ -478,7 +478,7 @@ mod tests {
         let failures = harness_failures(&excused);
         assert!(failures.len() == 1 && failures[0].reason.contains("the disk is full"));
 
-        // An excuse of one node is none of another.
+        // One node's excuse does not cover another.
         let both = with(vec![exit(Some("the disk is full")), exit(None)]);
         let check = unexpected_exits(&both);
         assert_eq!(check.verdict, CheckVerdict::Violation);
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_completed_run_is_judged_as_a_whole() {
+    fn completed_is_valid_only_for_a_completed_run() {
         let reason = String::new;
         for (outcome, verdict, failures) in [
             (RunOutcome::Completed, CheckVerdict::Valid, 0),
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_that_the_manifest_had_no_space_for_is_still_known() {
+    fn a_recording_failure_is_detected_without_the_manifest() {
         let out = tempfile::tempdir().unwrap();
         let run = RunDir::create(out.path(), 0, || 7).unwrap();
         let outcome = |known: RunOutcome| {
@@ -515,7 +515,7 @@ mod tests {
             manifest.outcome
         };
         assert_eq!(outcome(RunOutcome::Running), RunOutcome::Running);
-        // A harness that was killed as well leaves what follows the note.
+        // If the harness was also killed, the file keeps its padding.
         std::fs::write(run.record_failure(), "the disk is full\0\0\0").unwrap();
         let reason = "cannot record the run, nor how it ended: the disk is full".to_owned();
         assert_eq!(outcome(RunOutcome::Running), RunOutcome::Failed { reason });
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_breach_of_the_contract_leaves_the_verdict_open() {
+    fn a_breach_of_the_contract_is_unknown() {
         let mut manifest = manifest();
         assert_eq!(node_contract(&manifest).verdict, CheckVerdict::Valid);
         let (node, what) = (NodeId::new("n1"), "n1 sent nonsense".to_owned());

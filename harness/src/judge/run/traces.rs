@@ -14,25 +14,24 @@ use serde::{Deserialize as _, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::family::{self, of_outcome};
-use super::whole_files::Losses;
+use super::integrity::FileDamage;
 use crate::judge::watch::Watch;
 
-/// The invariants may take so many times as long as the budget says. The time that they take grows
-/// in proportion to the traces, so a long run needs more of it; only an end is promised.
-const TIMES_BUDGET: u32 = 10;
+/// The invariants get this multiple of the time budget. Their cost is linear in the traces, so a
+/// long run needs more time, and the limit only guarantees termination.
+const BUDGET_FACTOR: u32 = 10;
 
-/// A check for each invariant of the system's family; `at_once` runs are judged beside each other.
-///
-/// Beside them stands how long things took, for the verdict's stats; null if no trace shows it.
+/// A check for each invariant of the system's family, and timing statistics (null if the traces
+/// have none). `at_once` runs are judged concurrently.
 pub fn check(
     run: &RunDir,
     manifest: &Manifest,
-    losses: &Losses,
+    damage: &FileDamage,
     limits: BudgetLimits,
     at_once: usize,
 ) -> (Vec<Check>, Json) {
     let mut measured = Json::Null;
-    let limits = BudgetLimits { time: limits.time.saturating_mul(TIMES_BUDGET), ..limits };
+    let limits = BudgetLimits { time: limits.time.saturating_mul(BUDGET_FACTOR), ..limits };
     let watch = || {
         let watch = Watch::start(limits, at_once);
         move || watch.should_stop()
@@ -59,15 +58,15 @@ pub fn check(
         Ok((findings, stories)) => {
             findings.iter().zip(stories).map(|(found, story)| of_group(found, &story)).collect()
         }
-        // A trace that cannot be read at all is a gap as wide as the run.
+        // An unreadable trace leaves every invariant undecided.
         Err(error) => Invariant::ALL
             .iter()
             .map(|invariant| Check::new(invariant.name(), CheckVerdict::Unknown, error.to_string()))
             .collect(),
     };
-    add_samples(run, manifest, losses, &mut checks);
-    let is_open = |check: &&mut Check| check.verdict == CheckVerdict::Unknown;
-    for check in checks.iter_mut().filter(is_open).filter(|_| manifest.has(BYZANTINE)) {
+    add_samples(run, manifest, damage, &mut checks);
+    let is_undecided = |check: &&mut Check| check.verdict == CheckVerdict::Unknown;
+    for check in checks.iter_mut().filter(is_undecided).filter(|_| manifest.has(BYZANTINE)) {
         let to_do = "With Byzantine nodes, Raft's invariants can fail but not pass. Try more \
                      seeds, or --no-trace to check only the history.";
         check.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
@@ -107,7 +106,7 @@ pub fn unchecked_in(verdict: &RunVerdict) -> Option<BTreeSet<String>> {
     BTreeSet::deserialize(verdict.stats.get(UNCHECKED)?).ok()
 }
 
-/// Narrows the properties that all runs so far left unchecked by those of another run.
+/// Intersects the properties that all earlier runs left unchecked with those of another run.
 pub fn keep_unchecked(all: &mut Option<BTreeSet<String>>, run: Option<BTreeSet<String>>) {
     match (all.as_mut(), run) {
         (Some(all), Some(run)) => all.retain(|name| run.contains(name)),
@@ -130,7 +129,7 @@ struct ObserverDetails {
     groups: Vec<String>,
 }
 
-/// Whether the run's observers saw all of it; `None` if it had none.
+/// `observers`: the observers covered the whole run. `None` if it had none.
 fn observers(run: &RunDir, manifest: &Manifest) -> Option<Check> {
     let check = |verdict, reason: String| Check::new("observers", verdict, reason);
     let observed = match Observed::read(run, manifest) {
@@ -159,8 +158,8 @@ fn of_group(found: &GroupFinding, story: &[Witness]) -> Check {
     check
 }
 
-/// Broadcast time far below election timeout, far below the time between failures (section 5.6 of the
-/// paper): what they were, as information.
+/// Statistics for Raft's timing requirement (section 5.6 of the paper): broadcast time ≪ election
+/// timeout ≪ MTBF. They are not judged.
 fn timing_stats(timing: &Timing, manifest: &Manifest) -> Json {
     let millis = |duration: Duration| (duration.as_secs_f64() * 1e6).round() / 1e3;
     let configured = &manifest.scenario.timing;
@@ -175,17 +174,17 @@ fn timing_stats(timing: &Timing, manifest: &Manifest) -> Json {
     })
 }
 
-/// Where no trace shows a breach, what nodes said of themselves when they were asked may.
-fn add_samples(run: &RunDir, manifest: &Manifest, losses: &Losses, checks: &mut [Check]) {
+/// Checks the `status` samples, which may show a violation that no trace does.
+fn add_samples(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
     if manifest.has(HINTS_ONLY) {
         return;
     }
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
         if Samples::JUDGED.iter().any(|it| it.name() == check.name) {
-            losses.require(&run.statuses(), check);
+            damage.require(&run.statuses(), check);
         }
     }
-    // A record of ours that cannot be read only takes evidence away.
+    // An unreadable fault log or sample file can only remove evidence.
     let faults = results::fault_log::read_fault_log(&run.faults());
     let faults = faults.map(|log| log.records).unwrap_or_default();
     let Ok(samples) = status_log::read_samples_under(&run.statuses(), &faults) else { return };
@@ -193,7 +192,8 @@ fn add_samples(run: &RunDir, manifest: &Manifest, losses: &Losses, checks: &mut 
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
         if samples.count() > 0 && Samples::JUDGED.iter().any(|it| it.name() == check.name) {
             let count = samples.count();
-            check.reason = format!("{}; {count} samples of `status` show no breach", check.reason);
+            check.reason =
+                format!("{}; {count} samples of `status` show no violation", check.reason);
             check.add_evidence(|it| (it.basis, it.samples) = (Some(Basis::Sampled), Some(count)));
         }
     }
@@ -206,7 +206,7 @@ fn add_samples(run: &RunDir, manifest: &Manifest, losses: &Losses, checks: &mut 
     }
 }
 
-/// A finding whose witnesses are `status` samples. It cites no places, because those are in traces.
+/// The check of a finding whose witnesses are `status` samples.
 fn of_samples(finding: &Finding) -> Check {
     let Outcome::Violation { why, events, .. } = &finding.outcome else {
         return of_finding(finding, &[]);
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finding_in_samples_says_so_and_cites_no_trace_event() {
+    fn a_sampled_finding_is_labelled_and_cites_no_trace_event() {
         let mut samples = Samples::default();
         for (node, commit) in [("n1", 9), ("n3", 9), ("n1", 9), ("n3", 8), ("n3", 8)] {
             let node = node.into();

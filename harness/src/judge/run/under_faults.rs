@@ -12,7 +12,7 @@ use results::{FaultEvent, FaultOp, Resolved, Span};
 
 use crate::judge::history::tally::FaultTimes;
 
-/// Drawn faults that span less may have caused a single outage, which a correct system can have.
+/// Over a shorter span, drawn faults may cause one long outage even in a correct system.
 const SPAN_MIN: Duration = Duration::from_secs(10);
 
 /// The id of each scripted fault, in the order of the scenario.
@@ -20,8 +20,8 @@ pub fn scripted_ids(scenario: &Resolved) -> impl Iterator<Item = u64> {
     (SCRIPT_IDS..).zip(&scenario.fault).map(|(default, script)| script.id.unwrap_or(default).into())
 }
 
-/// When the faults of a run acted; `None` if none took effect. The span is that of the drawn faults,
-/// or of the scripted ones if no drawn fault took effect.
+/// The period under faults; `None` if no fault took effect. It is that of the drawn faults, or of
+/// the scripted ones if no drawn fault took effect.
 pub fn times(manifest: &Manifest, faults: &[FaultEvent]) -> Option<FaultTimes> {
     let first_effect_ns = results::vacuity::first_effect_ns(faults)?;
     let (from_ns, to_ns) =

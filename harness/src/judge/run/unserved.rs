@@ -1,8 +1,10 @@
-//! Kinds of operations that never succeeded in a run: a system that refuses all of them shows nothing of them.
+//! Operation types that never succeeded in a run, and are therefore untested.
 //!
-//! Registers are left out: systems without compare-and-set are tested with their reads and writes.
+//! Registers are exempt, so that a system without compare-and-set can be tested by its reads and
+//! writes.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
@@ -15,13 +17,13 @@ use super::parts;
 use crate::coordinator::REJECTIONS;
 use crate::judge::signature::text;
 
-/// A kind counts only if it was asked for so often.
-const ASKED_MIN: u64 = 20;
+/// A type with fewer completions is not reported.
+const COMPLETED_MIN: u64 = 20;
 
-/// Errors that are answers about the state.
+/// Errors that are valid results, because they observe the state.
 const OBSERVATIONS: [&str; 2] = ["precondition-failed", "key-does-not-exist"];
 
-/// Distinct errors that a violation of liveness quotes.
+/// The most distinct errors that a liveness violation quotes.
 const QUOTED_MAX: usize = 3;
 
 /// The model of the workloads `register` and `read-write`.
@@ -38,17 +40,26 @@ struct Line {
     time: u64,
 }
 
+/// The outcomes of one operation type.
 #[derive(Default)]
-struct Kind {
-    asked: u64,
-    answered: u64,
-    /// How the first one failed.
+pub struct TypeCounts {
+    name: String,
+    completed: u64,
+    succeeded: u64,
+    /// The first error.
     error: String,
 }
 
-/// A sentence for each kind of operation of which none succeeded. That a comparison did not hold, or that a key was
-/// absent, counts as success here: the system looked.
-pub fn kinds(run: &RunDir, manifest: &Manifest) -> Vec<String> {
+/// The reason for a type that never succeeded.
+impl fmt::Display for TypeCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TypeCounts { name, completed, error, .. } = self;
+        write!(f, "none of {completed} operations `{name}` succeeded: {error}")
+    }
+}
+
+/// The operation types that never succeeded. [`OBSERVATIONS`] count as successes.
+pub fn types(run: &RunDir, manifest: &Manifest) -> Vec<TypeCounts> {
     let clients = i64::from(manifest.scenario.clients.max(1));
     let parts = parts::of(manifest);
     let is_judged = |at: usize| parts[at].model != REGISTER;
@@ -56,7 +67,7 @@ pub fn kinds(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     else {
         return Vec::new();
     };
-    let mut kinds: BTreeMap<(usize, String), Kind> = BTreeMap::new();
+    let mut types: BTreeMap<(usize, String), TypeCounts> = BTreeMap::new();
     for line in BufReader::new(history).lines().map_while(Result::ok) {
         let Ok(Line { process, r#type, f, error, .. }) = serde_json::from_str(&line) else {
             continue;
@@ -71,22 +82,18 @@ pub fn kinds(run: &RunDir, manifest: &Manifest) -> Vec<String> {
             continue;
         }
         let name = if f == "txn" && writes { "txn that writes".to_owned() } else { f };
-        let kind = kinds.entry((part, name)).or_default();
-        kind.asked += 1;
+        let kind = types.entry((part, name)).or_default();
+        kind.completed += 1;
         let error = error.unwrap_or_default();
         let is_observed = OBSERVATIONS.contains(&error.as_str());
-        kind.answered += u64::from(r#type == "ok" || is_observed);
+        kind.succeeded += u64::from(r#type == "ok" || is_observed);
         if kind.error.is_empty() {
             kind.error = error;
         }
     }
-    let is_unserved = |kind: &Kind| kind.answered == 0 && kind.asked >= ASKED_MIN;
-    let unserved = kinds.into_iter().filter(|(_, kind)| is_unserved(kind));
-    unserved
-        .map(|((_, name), Kind { asked, error, .. })| {
-            format!("none of {asked} operations `{name}` succeeded: {error}")
-        })
-        .collect()
+    let is_unserved = |kind: &TypeCounts| kind.succeeded == 0 && kind.completed >= COMPLETED_MIN;
+    let unserved = types.into_iter().filter(|(_, kind)| is_unserved(kind));
+    unserved.map(|((_, name), kind)| TypeCounts { name, ..kind }).collect()
 }
 
 /// A skipped check for each optional operation type that the system lacks.
@@ -99,8 +106,8 @@ pub fn untested(manifest: &Manifest) -> Vec<Check> {
     types.iter().map(String::as_str).map(skipped).collect()
 }
 
-/// Adds to a violation of liveness the errors that clients got most often after the last heal. They
-/// tell one stall from another.
+/// Adds to a liveness violation the errors that clients got most often after the last heal. They
+/// help to distinguish stalls.
 pub fn quote_errors(run: &RunDir, manifest: &Manifest, mut liveness: Check) -> Check {
     let healed_at =
         manifest.times.healed_at.filter(|_| liveness.verdict == CheckVerdict::Violation);
@@ -124,10 +131,9 @@ pub fn quote_errors(run: &RunDir, manifest: &Manifest, mut liveness: Check) -> C
     liveness
 }
 
-/// A system cannot make progress on a workload that it does not implement. `kinds` is the result
-/// of [`kinds`].
-pub fn excuse_liveness(kinds: &[String], liveness: Check) -> Check {
-    match kinds.iter().find(|kind| REJECTIONS.iter().any(|error| kind.ends_with(error))) {
+/// Makes a liveness violation `unknown` if the system does not implement the workload.
+pub fn excuse_liveness(types: &[TypeCounts], liveness: Check) -> Check {
+    match types.iter().find(|kind| REJECTIONS.iter().any(|error| kind.error.ends_with(error))) {
         Some(kind) if liveness.verdict == CheckVerdict::Violation => {
             let reason = format!("the system does not support the workload: {kind}");
             Check::new(&liveness.name, CheckVerdict::Unknown, reason)
@@ -144,7 +150,7 @@ mod tests {
     use crate::testing::manifest;
 
     #[test]
-    fn kinds_that_were_always_refused_are_named() {
+    fn types_that_always_failed_are_reported() {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut history = String::new();
@@ -157,23 +163,26 @@ mod tests {
                 .unwrap();
             }
         };
-        add(ASKED_MIN, "fail", "enqueue", "1", "not-supported");
-        add(ASKED_MIN, "fail", "cas", "[1,2]", "precondition-failed");
-        add(ASKED_MIN - 1, "info", "rare", "1", "timeout");
-        add(ASKED_MIN, "ok", "txn", r#"[["r","x",null]]"#, "");
-        add(ASKED_MIN, "fail", "txn", r#"[["w","x",1]]"#, "abort");
+        add(COMPLETED_MIN, "fail", "enqueue", "1", "not-supported");
+        add(COMPLETED_MIN, "fail", "cas", "[1,2]", "precondition-failed");
+        add(COMPLETED_MIN - 1, "info", "rare", "1", "timeout");
+        add(COMPLETED_MIN, "ok", "txn", r#"[["r","x",null]]"#, "");
+        add(COMPLETED_MIN, "fail", "txn", r#"[["w","x",1]]"#, "abort");
         history.push_str("{\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"kill-one\",\"value\":null}\n{\"torn");
         std::fs::write(run.history(), history).unwrap();
         let mut manifest = manifest();
-        assert!(kinds(&run, &manifest).is_empty(), "a register may lack an operation");
+        assert!(types(&run, &manifest).is_empty(), "a register may lack an operation");
         manifest.model.name = "queue".to_owned();
-        let sentences = kinds(&run, &manifest);
-        assert_eq!(sentences.len(), 2, "{sentences:?}");
-        assert_eq!(sentences[0], "none of 20 operations `enqueue` succeeded: not-supported");
-        assert!(sentences[1].contains("`txn that writes` succeeded: abort"));
+        let unserved = types(&run, &manifest);
+        assert_eq!(unserved.len(), 2);
+        assert_eq!(
+            unserved[0].to_string(),
+            "none of 20 operations `enqueue` succeeded: not-supported"
+        );
+        assert!(unserved[1].to_string().contains("`txn that writes` succeeded: abort"));
         let stuck = || Check::new("liveness", CheckVerdict::Violation, "");
-        assert_eq!(excuse_liveness(&sentences, stuck()).verdict, CheckVerdict::Unknown);
-        assert_eq!(excuse_liveness(&sentences[1..], stuck()).verdict, CheckVerdict::Violation);
+        assert_eq!(excuse_liveness(&unserved, stuck()).verdict, CheckVerdict::Unknown);
+        assert_eq!(excuse_liveness(&unserved[1..], stuck()).verdict, CheckVerdict::Violation);
     }
 
     #[test]

@@ -15,8 +15,8 @@ use results::{Check, CheckVerdict, FaultEvent, RunDir, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::integrity::FileDamage;
 use super::run_checks::LATE_PERCENT_MAX;
-use super::whole_files::Losses;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::host::words::plural;
 use crate::nemesis::availability::{OP_TIMEOUT_MIN, OVERLOADED, TERMS, Terms};
@@ -32,13 +32,13 @@ pub fn check(
     run: &RunDir,
     manifest: &Manifest,
     faults: &[FaultEvent],
-    losses: &Losses,
+    damage: &FileDamage,
 ) -> Option<Check> {
     manifest.scenario.availability.filter(|is_on| *is_on)?;
     let terms = manifest.get(TERMS).filter(|_| manifest.nodes.len() <= NODES_MAX as usize);
     // A missing line may be the one that shows progress.
     let files = [run.history(), run.faults(), run.statuses()];
-    let judged = match (files.iter().find_map(|file| losses.of_file(file)), terms) {
+    let judged = match (files.iter().find_map(|file| damage.of_file(file)), terms) {
         (Some(why), _) => Err(why.to_owned()),
         (None, None) => Err("run.json has no valid `availability`".to_owned()),
         (None, Some(terms)) => judge(run, manifest, faults, terms).map_err(|it| it.to_string()),
@@ -72,7 +72,7 @@ fn judge(
         }
     }
     let ended = ended_by.map_or_else(String::new, |event| {
-        format!("; not demanded after {} at {}", event.fault, seconds(event.time))
+        format!("; not required after {} at {}", event.fault, seconds(event.time))
     });
     let limit = terms.stall_limit;
     Ok(undecided.unwrap_or_else(|| {
@@ -91,8 +91,8 @@ fn judge(
     }))
 }
 
-/// Ends each window at an unexpected exit, drops it if less than `limit` remains, and waits for its
-/// majority to catch up.
+/// Ends each window at the first unexpected exit, starts it once its majority has caught up, and
+/// drops it if less than `limit` remains.
 fn narrow(
     windows: &mut Vec<Window<'_>>,
     run: &RunDir,
@@ -156,8 +156,8 @@ fn stalls(
         }
         let Some((invoked, first)) = pending.remove(&line.process) else { continue };
         let is_served = line.is_served();
-        // Clients retry refusals until their deadline. An earlier `fail`, such as a conflict, is no
-        // progress, but does not prove a stall.
+        // Clients retry refusals until their deadline. An earlier `fail`, such as a conflict, is
+        // neither progress nor proof of a stall.
         let is_early =
             line.time.saturating_sub(invoked) < nanos(manifest.scenario.op_timeout.0) / 2;
         let is_rejected = !is_served && line.r#type == "fail" && is_early;
@@ -248,7 +248,7 @@ fn finding(
     }
 }
 
-/// Why a stall cannot be held against the system, if it cannot.
+/// The reason, if any, why a stall may not be the system's fault.
 fn why_undecided(manifest: &Manifest, stall: Stall) -> Option<String> {
     if !stall.is_proven {
         return Some("too few requests timed out at each node, or none ever succeeded".to_owned());

@@ -7,7 +7,8 @@ use crate::nemesis::impact::{NodeSet, members};
 const ATTEMPTS_MIN: u64 = 3;
 
 /// The classes of operations that must each make progress, so that local reads do not hide stalled
-/// writes. The first has all types. Types that may block, such as `acquire`, are in no other.
+/// writes. The first class has all types. Types that may block, such as `acquire`, are only in the
+/// first.
 pub const CLASSES: [(&str, &[&str]); 3] = [
     ("operation", &[]),
     ("write", &["write", "put", "append", "add", "enqueue", "send"]),
@@ -52,7 +53,7 @@ impl Progress {
         Progress { majority, limit, current, tried, worst: current }
     }
 
-    /// Takes the next completion.
+    /// Records the next completion.
     pub fn push(&mut self, attempt: Attempt) {
         if attempt.is_served {
             self.close(attempt.completed);
@@ -66,7 +67,7 @@ impl Progress {
         }
     }
 
-    /// Takes an immediate failure, which makes a stall suspect but never proves it.
+    /// Records an immediate failure, which makes a stall suspect but never proves it.
     pub fn reject(&mut self) {
         self.current.attempts += 1;
     }

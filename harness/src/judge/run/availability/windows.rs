@@ -1,4 +1,4 @@
-//! The windows in which progress is demanded: the faults do not change, and leave a majority.
+//! The windows in which progress is required: the active faults are constant, and leave a majority.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,8 @@ pub struct Window<'a> {
 }
 
 impl Window<'_> {
-    /// Starts the window when its last member is `ready`, if that leaves `limit`.
+    /// Delays the window's start until its last member is `ready`. If less than `limit` would
+    /// remain, marks that member as lagging instead.
     pub fn await_members(&mut self, limit: Nanos, ready: impl Fn(&Self, usize, Nanos) -> Nanos) {
         match self.returned.iter().map(|&(at, time)| (ready(self, at, time), at)).max() {
             Some((time, at)) if self.to.saturating_sub(time) < limit => self.lagging = Some(at),
@@ -35,7 +36,7 @@ impl Window<'_> {
     }
 }
 
-/// The windows in order, and the fault that ended the demand for the rest of the run, if any.
+/// The windows in order, and the fault, if any, that waives progress for the rest of the run.
 pub fn of<'a>(
     events: &'a [FaultEvent],
     nodes: &[NodeId],
@@ -100,8 +101,8 @@ impl Statuses {
         (!samples.is_empty()).then_some(Statuses { samples, committed })
     }
 
-    /// The first time in the window at which the node had applied all that was committed when it
-    /// returned.
+    /// The first time in the window at which the node had applied every entry that was committed
+    /// when it returned.
     pub fn caught_up(&self, node: &NodeId, returned: Nanos, window: &Window<'_>) -> Option<Nanos> {
         let after = |time| self.samples.partition_point(|sample| sample.time <= time);
         let commit = self.committed[after(returned)];

@@ -1,4 +1,4 @@
-//! Evidence that is missing or shorter than recorded. No check passes on such evidence.
+//! Detects run files that are missing or shorter than recorded. No check passes on such a file.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -9,11 +9,11 @@ use results::manifest::{ALARMS, CHECKPOINTS, Manifest, RunOutcome};
 use results::{Check, CheckVerdict, RunDir};
 use serde::Deserialize;
 
-/// Most files that are named.
+/// Further files are only counted.
 const NAMED_MAX: usize = 3;
 
 /// The damage to a run's files since they were written.
-pub struct Losses {
+pub struct FileDamage {
     /// Why the recorded lengths are unavailable: then any file may be incomplete.
     unverifiable: Option<String>,
     /// Each incomplete file, with a sentence that names it.
@@ -22,10 +22,10 @@ pub struct Losses {
     optional: Vec<PathBuf>,
 }
 
-impl Losses {
+impl FileDamage {
     /// Compares the files with their recorded lengths. Where an older version recorded none, a
     /// file only has to exist.
-    pub fn of(run: &RunDir, manifest: &Manifest) -> Losses {
+    pub fn of(run: &RunDir, manifest: &Manifest) -> FileDamage {
         let (lengths, unverifiable) = match recorded(run, manifest) {
             Ok(lengths) => (lengths, None),
             Err(why) => (Lengths::default(), Some(why)),
@@ -48,7 +48,7 @@ impl Losses {
         if !manifest.has(ALARMS) {
             optional.extend(logs());
         }
-        Losses { unverifiable, files, optional }
+        FileDamage { unverifiable, files, optional }
     }
 
     /// Why the file may be incomplete.
@@ -66,8 +66,9 @@ impl Losses {
         }
     }
 
-    /// The same for the checks of the history. Here a violation stands only in a prefix: without
-    /// a write from the middle, a correct read looks like a violation.
+    /// Like [`Self::require`], for the checks of the history. A violation stands only if the
+    /// history is a prefix: if a write is missing from the middle, a correct read looks like a
+    /// violation.
     pub fn require_history(&self, path: &Path, checks: &mut [Check]) {
         let has_gap = self.of_file(path).is_some() && has_gap(path);
         for check in checks {
