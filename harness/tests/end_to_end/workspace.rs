@@ -161,14 +161,13 @@ fn sources() -> Vec<String> {
 fn imports() -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
     let regex = |pattern| Regex::new(pattern).unwrap();
     let (test_file, suffix) = (regex(r"[/_](tests?|testing)(/|\.rs)"), regex(r"(/mod|/lib)?\.rs$"));
-    let ignored = regex(r"//.*|#\[cfg\(test\)\]\s*(pub\S* )?mod \w+ \{(?s:.*)");
-    let import = regex(r"\b((?:crate|super)(?:::\w+)*)(?:::\{([^;]*)\};)?");
+    let import = regex(r"^((?:crate|super)(?:::\w+)*)(?:::\{([^;]*)\};)?");
     let files = sources().into_iter().filter(|it| it.contains("/src/") && !test_file.is_match(it));
     let files: BTreeMap<PathBuf, String> =
         files.map(|it| (suffix.replace(&it, "").into_owned().into(), it)).collect();
     let resolve = |from: &Path, path: &str| {
         let mut module = from.to_owned();
-        for segment in path.split("::").map(str::trim) {
+        for segment in path.split("::").map(str::trim).filter(|it| !it.is_empty()) {
             match segment {
                 "crate" => module = from.ancestors().find(|it| it.ends_with("src")).unwrap().into(),
                 "super" => _ = module.pop(),
@@ -181,8 +180,12 @@ fn imports() -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
     let mut imports = BTreeMap::new();
     for (module, file) in &files {
         let text = std::fs::read_to_string(root().join(file)).unwrap();
+        let lines = text.lines().take_while(|it| !(it.ends_with('{') && it.contains("mod test")));
+        let code = Vec::from_iter(lines.filter_map(|line| line.split("//").next())).join(" ");
+        let starts = code.match_indices("crate::").chain(code.match_indices("super::"));
+        let starts = starts.filter(|(at, _)| !code[..*at].ends_with(['_', ':']));
         let mut used = BTreeSet::new();
-        for found in import.captures_iter(&ignored.replace_all(&text, "")) {
+        for found in starts.filter_map(|(at, _)| import.captures(&code[at..])) {
             let items = found.get(2).map_or("", |it| it.as_str()).split(',');
             used.extend(items.map(|item| resolve(module, &format!("{}::{item}", &found[1]))));
         }
