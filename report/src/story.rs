@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use maud::{Markup, html};
-use results::carried::Carried;
+use results::entry_ops::EntryOps;
 use results::evidence::{Call, Evidence, event_times};
 use results::{RunDir, timeline};
 
@@ -40,7 +40,7 @@ pub fn list(
     let begin = steps.iter().map(|step| step.time).min()?;
     let last = steps.iter().map(|step| step.time).max()?;
     let times = begin.saturating_sub(BEFORE_NS)..=last;
-    let carried = Carried::of_run(run, &times);
+    let carried = EntryOps::of_run(run, &times);
     for step in &mut steps {
         // An operation's sentence already names it, so only a duplicate log entry gets a note.
         step.text = match step.is_event {
@@ -127,8 +127,8 @@ pub fn around(run: &RunDir, evidence: &Evidence) -> Markup {
     let mut events: Vec<(_, _, &String)> = evidence.around.iter().enumerate().map(event).collect();
     events.sort_by_key(|&(time, place, _)| (time.unwrap_or(u64::MAX), place));
     let carried = match (times.values().min(), times.values().max()) {
-        (Some(first), Some(last)) => Carried::of_run(run, &(*first..=*last)),
-        _ => Carried::default(),
+        (Some(first), Some(last)) => EntryOps::of_run(run, &(*first..=*last)),
+        _ => EntryOps::default(),
     };
     html! {
         @if !events.is_empty() {

@@ -11,8 +11,8 @@ use results::{BudgetLimits, HarnessFailure, Overall, RunVerdict, exit_code};
 
 use super::{Format, help, output, report, usage_error, verdict_table, verdict_text};
 use crate::host::panics;
-use crate::judge::subjects::{Found, Subject};
-use crate::judge::{self, By, HistoryRules, Init, JudgeError};
+use crate::judge::subjects::{Discovery, Subject};
+use crate::judge::{self, CheckerChoice, HistoryRules, Init, JudgeError};
 use crate::search::interrupts::Signals;
 
 /// Stack of the threads that judge, in bytes: a main thread's usual one.
@@ -28,7 +28,7 @@ pub struct Arguments {
     paths: Vec<PathBuf>,
     /// Model to check history files against [default: inferred from the operations].
     #[arg(long)]
-    model: Option<By>,
+    model: Option<CheckerChoice>,
     /// Isolation levels that transactions must satisfy, by Elle's names; comma-separated or repeated
     /// [default: strict-serializable].
     #[arg(long, alias = "consistency-models", value_name = "LEVEL", value_delimiter = ',')]
@@ -79,8 +79,8 @@ pub fn main(arguments: &Arguments) -> u8 {
         min_ok: arguments.min_ok,
         level: (required != Requirement::default()).then_some(required),
     };
-    let mut found = Found::default();
-    arguments.paths.iter().for_each(|path| found.look(path));
+    let mut found = Discovery::default();
+    arguments.paths.iter().for_each(|path| found.add_path(path));
     // What cannot be judged does not keep the rest from being judged.
     found.errors.iter().for_each(|error| output::print_error(error));
     if let Some(note) = found.note() {

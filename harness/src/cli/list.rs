@@ -11,7 +11,7 @@ use workloads::catalogue::{CATALOGUE, Entry};
 
 use super::verdict_text::text_of;
 use super::{Format, help, output, usage_error};
-use crate::judge::By;
+use crate::judge::CheckerChoice;
 use crate::nemesis;
 use crate::system::{self, Options, Places, System};
 
@@ -83,7 +83,7 @@ pub fn main(arguments: &Arguments) -> u8 {
                 .collect(),
             Err(error) => return usage_error(&error),
         },
-        What::Models => By::all()
+        What::Models => CheckerChoice::all()
             .map(|model| json!({ "name": model.name(), "summary": model.summary() }))
             .collect(),
         What::Bugs | What::Options => match described(&arguments.system) {

@@ -15,8 +15,8 @@ use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, output, report, runtime};
-use crate::judge::subjects::{Found, Subject};
-use crate::judge::{By, HistoryRules, Init};
+use crate::judge::subjects::{Discovery, Subject};
+use crate::judge::{CheckerChoice, HistoryRules, Init};
 use crate::run::UsageError;
 use crate::search::frontend::usage;
 use crate::search::reproduce::{Anomaly, Outcome, Reproduction};
@@ -30,7 +30,7 @@ const UNTRANSLATED_SHOWN: usize = 20;
 pub struct HistoryFlags {
     /// Model to check the history against [default: inferred from the operations].
     #[arg(long, help_heading = "History")]
-    model: Option<By>,
+    model: Option<CheckerChoice>,
     /// First seed of the search [default: 1].
     #[arg(long, help_heading = "History")]
     seed: Option<u32>,
@@ -71,8 +71,8 @@ pub fn history_at(path: &Path) -> Result<Option<HistorySource>, UsageError> {
     if !is_present || path.join("run.json").exists() {
         return Ok(None);
     }
-    let mut found = Found::default();
-    found.look(path);
+    let mut found = Discovery::default();
+    found.add_path(path);
     match &found.subjects[..] {
         [] => Err(usage(found.errors.join("; "))),
         [Subject::Run(_)] => Ok(None),

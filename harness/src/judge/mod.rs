@@ -19,7 +19,7 @@ use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunVerdict};
 use history::findings::Extent;
 use history::tally::Tally;
 
-pub use history::by::By;
+pub use history::checker_choice::CheckerChoice;
 pub use history::durability::DURABILITY;
 pub use history::file::history_file;
 pub use history::init::Init;
@@ -55,7 +55,7 @@ pub enum JudgeError {
 #[derive(Clone, Debug, Default)]
 pub struct HistoryRules {
     /// The model; `None` infers it from the operations.
-    pub model: Option<By>,
+    pub model: Option<CheckerChoice>,
     /// The initial state; `None` selects the model's default.
     pub init: Option<Init>,
     /// A history with fewer successful operations is vacuous.

@@ -15,7 +15,7 @@ use workloads::Operation;
 use super::byzantine::{self, Quota};
 use super::{Prepared, UsageError};
 use crate::coordinator::event::Nanos;
-use crate::judge::By;
+use crate::judge::CheckerChoice;
 use crate::nemesis::moments::Condition;
 use crate::nemesis::{self, Assumption, FaultKind, Need, clock, operators};
 use crate::programs::interned;
@@ -293,7 +293,8 @@ fn trigger_need(
     let is_operation = |kind: &str| {
         let client_end = if kind == "error" || kind.ends_with("_ok") { dest } else { src };
         client_end.is_none()
-            && (kind == "error" || By::operations().any(|f| f == kind.trim_end_matches("_ok")))
+            && (kind == "error"
+                || CheckerChoice::operations().any(|f| f == kind.trim_end_matches("_ok")))
     };
     let sees_clients = system.client.is_none();
     if names_client || kind.is_some_and(is_operation) {
@@ -471,10 +472,16 @@ pub fn operations(
         .iter()
         .map(|script| {
             let own = || has_own.then(|| interned(&script.f)).flatten();
-            let f = By::operations().find(|f| *f == script.f).or_else(own).ok_or_else(|| {
-                let known: Vec<&str> = By::operations().collect();
-                UsageError(format!("no operation `{}`: there are {}", script.f, known.join(", ")))
-            })?;
+            let f = CheckerChoice::operations().find(|f| *f == script.f).or_else(own).ok_or_else(
+                || {
+                    let known: Vec<&str> = CheckerChoice::operations().collect();
+                    UsageError(format!(
+                        "no operation `{}`: there are {}",
+                        script.f,
+                        known.join(", ")
+                    ))
+                },
+            )?;
             let operation = Operation { f, key: script.key.clone(), value: script.value.clone() };
             Ok((script.clone(), operation))
         })

@@ -14,7 +14,7 @@ use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
 use workloads::{Keys, Settings};
 
 use super::UsageError;
-use crate::judge::{By, Init, Part, history_part, note_answer};
+use crate::judge::{CheckerChoice, Init, Part, history_part, note_answer};
 use crate::programs::{self, Generator, OwnWorkload};
 use crate::system::{Promises, Reads, System};
 
@@ -44,7 +44,8 @@ impl Chosen {
     }
 
     fn appends(&self) -> bool {
-        self.entry().is_some_and(|entry| entry.description.model == By::ListAppend.name())
+        self.entry()
+            .is_some_and(|entry| entry.description.model == CheckerChoice::ListAppend.name())
     }
 
     fn entry(&self) -> Option<&'static Entry> {
@@ -250,7 +251,7 @@ fn check_init(scenario: &Resolved, all: &[Chosen], promises: &Promises) -> Resul
 fn own(path: &str) -> Result<OwnWorkload, UsageError> {
     let own = OwnWorkload::load(path).map_err(UsageError)?;
     match &own.model {
-        Some(model) => match model.parse::<By>() {
+        Some(model) => match model.parse::<CheckerChoice>() {
             Ok(_) => Ok(own),
             Err(why) => Err(UsageError(format!("{path}: {why}"))),
         },

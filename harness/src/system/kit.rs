@@ -6,7 +6,9 @@ use std::path::Path;
 use results::shown;
 
 use super::File;
-pub use super::built_in::{GO_KIT as GO, PRODUCT_KIT as PRODUCT, PYTHON_KIT as PYTHON, RUST_KIT as RUST};
+pub use super::built_in::{
+    GO_KIT as GO, PRODUCT_KIT as PRODUCT, PYTHON_KIT as PYTHON, RUST_KIT as RUST,
+};
 
 pub const GITHUB: File =
     (".github/workflows/whitewater.yml", include_str!("../../../node/kits/ci/github.yml"));

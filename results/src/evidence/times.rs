@@ -9,7 +9,7 @@ use protocol::NodeId;
 use super::fields::{EventPlace, Evidence};
 use crate::RunDir;
 use crate::marks::RunTimes;
-use crate::window::{ALWAYS, time_of};
+use crate::time_scan::{ALWAYS, time_of};
 
 impl Evidence {
     /// The view of `run` whose traces have the cited events: that of their Raft group, if any.

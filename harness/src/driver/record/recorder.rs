@@ -15,12 +15,12 @@ use protocol::NodeId;
 use protocol::message::Status;
 use results::assertions::{ANTITHESIS, sdk_files};
 use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
-use results::excused::{EXCUSED, Excused};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
 use results::history::{HistoryWriter, Process, Record};
 use results::manifest::{CHECKPOINTS, Manifest, REPLICAS, RunOutcome, UNTESTED};
 use results::message_log::{self, MessageLogWriter};
 use results::status_log::{STATUS_FORMAT, StatusLogWriter, StatusRecord};
+use results::suppressed_output::{SUPPRESSED_OUTPUT, SuppressedOutput};
 use results::{Error, RunDir};
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -296,11 +296,11 @@ impl Recorder {
     pub fn excuse_exited(&mut self, node: NodeId, incarnation: u32) -> Result<(), Error> {
         let start = self.logs.get(&node).map_or(0, |log| log.start);
         let end = self.run_dir.node_log(&node).metadata().map_or(start, |log| log.len());
-        let mut output = Excused::new(node, incarnation, start, [0; 2]);
+        let mut output = SuppressedOutput::new(node, incarnation, start, [0; 2]);
         output.log_to = Some(end);
-        let mut all = self.manifest.get(EXCUSED).unwrap_or_default();
+        let mut all = self.manifest.get(SUPPRESSED_OUTPUT).unwrap_or_default();
         all.push(output);
-        self.update(|manifest| manifest.set(EXCUSED, all))
+        self.update(|manifest| manifest.set(SUPPRESSED_OUTPUT, all))
     }
 
     /// An incarnation of a node ended, or the run did.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use protocol::NodeId;
 use results::assertions::sdk_files;
-use results::excused::{EXCUSED, Excused};
+use results::suppressed_output::{SUPPRESSED_OUTPUT, SuppressedOutput};
 
 use super::state::{Excuses, Sim};
 
@@ -23,7 +23,9 @@ impl<T> Sim<T> {
         let run = &self.launcher.run_dir;
         let log = run.node_log(node).metadata().map_or(0, |it| it.len());
         let sdk = sdk_files(&run.node_dir(node), incarnation).map(count_records);
-        self.excuses.marks.insert(node.clone(), Excused::new(node.clone(), incarnation, log, sdk));
+        self.excuses
+            .marks
+            .insert(node.clone(), SuppressedOutput::new(node.clone(), incarnation, log, sdk));
         let last = self.excuses.granted.iter_mut().rfind(|it| it.node == *node);
         if let Some(last) = last.filter(|it| it.incarnation < incarnation && it.log_to.is_none()) {
             last.log_to = Some(log);
@@ -45,7 +47,8 @@ impl<T> Sim<T> {
 
     fn save_excuses(&mut self) {
         let granted = self.excuses.granted.clone();
-        self.records.write(|recorder| recorder.update(|manifest| manifest.set(EXCUSED, granted)));
+        self.records
+            .write(|recorder| recorder.update(|manifest| manifest.set(SUPPRESSED_OUTPUT, granted)));
     }
 }
 

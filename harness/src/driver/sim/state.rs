@@ -8,10 +8,10 @@ use std::time::Duration;
 use protocol::NodeId;
 use protocol::launch::Disk;
 use results::assertions::sdk_files;
-use results::excused::Excused;
 use results::fault_log::FaultEvent;
 use results::power_loss::{self, DiskModel, PowerLoss};
 use results::scenario::{Branch, Draws};
+use results::suppressed_output::SuppressedOutput;
 use tokio::sync::mpsc;
 
 use super::damage::{self, Undo};
@@ -147,8 +147,8 @@ pub(super) struct Sim<T> {
 #[derive(Default)]
 pub(super) struct Excuses {
     /// The output since each node's latest start or disk fault.
-    pub marks: BTreeMap<NodeId, Excused>,
-    pub granted: Vec<Excused>,
+    pub marks: BTreeMap<NodeId, SuppressedOutput>,
+    pub granted: Vec<SuppressedOutput>,
     /// All further incarnations of these nodes are excused.
     pub corrupt: BTreeSet<NodeId>,
 }

@@ -16,7 +16,9 @@ static REWORDINGS: LazyLock<Vec<[Template; 2]>> =
 /// Whether a finding's reason contains `part`, in either wording.
 pub fn reason_contains(reason: &str, part: &str) -> bool {
     reason.contains(part)
-        || [Wording::Old, Wording::New].iter().any(|&to| translate(&REWORDINGS, reason, to).contains(part))
+        || [Wording::Old, Wording::New]
+            .iter()
+            .any(|&to| translate(&REWORDINGS, reason, to).contains(part))
 }
 
 /// A finding's text in the current wording.
@@ -44,14 +46,18 @@ struct Match<'a> {
 }
 
 fn parse(table: &'static str) -> Vec<[Template; 2]> {
-    let side = |sign| table.lines().filter_map(move |line| line.strip_prefix(sign)).map(Template::new);
+    let side =
+        |sign| table.lines().filter_map(move |line| line.strip_prefix(sign)).map(Template::new);
     side("- ").zip(side("+ ")).map(|(old, new)| [old, new]).collect()
 }
 
 impl Template {
     fn new(text: &'static str) -> Template {
         let parts = || text.split(['{', '}']);
-        Template { literals: parts().step_by(2).collect(), names: parts().skip(1).step_by(2).collect() }
+        Template {
+            literals: parts().step_by(2).collect(),
+            names: parts().skip(1).step_by(2).collect(),
+        }
     }
 
     fn find<'a>(&self, text: &'a str) -> Option<Match<'a>> {
@@ -108,7 +114,9 @@ mod tests {
 
     #[test]
     fn nested_and_reordered_fragments_are_translated() {
-        let table = parse("- {op} cannot be, as {why}\n+ {why}, so {op} is invalid\n- it came late\n+ it is stale");
+        let table = parse(
+            "- {op} cannot be, as {why}\n+ {why}, so {op} is invalid\n- it came late\n+ it is stale",
+        );
         let (old, new) = ("read 5 cannot be, as it came late", "it is stale, so read 5 is invalid");
         assert_eq!(translate(&table, old, Wording::New), new);
         assert_eq!(translate(&table, new, Wording::Old), old);
@@ -120,7 +128,8 @@ mod tests {
     fn every_pair_translates_in_both_directions() {
         assert!(REWORDINGS.len() > 1);
         let is_wrong = |[old, new]: &&[Template; 2]| {
-            current_wording(&filled(old)) != filled(new) || !reason_contains(&filled(new), &filled(old))
+            current_wording(&filled(old)) != filled(new)
+                || !reason_contains(&filled(new), &filled(old))
         };
         let wrong: Vec<_> = REWORDINGS.iter().filter(is_wrong).map(|it| filled(&it[0])).collect();
         assert!(wrong.is_empty(), "{wrong:#?}");

@@ -262,14 +262,14 @@ fn evidence_of(finding: &Finding) -> Evidence {
     evidence.anomaly = Some(finding.name.clone());
     evidence.why = Some(finding.words.join("; "));
     if !finding.reasons.is_empty() {
-        // Why each transaction comes before the next one, and the last before the first.
+        // The dependency from each transaction to the next, closing the cycle.
         evidence.cycle.clone_from(&finding.words);
         evidence.edges = finding.reasons.iter().map(|reason| reason.label()).collect();
     }
     evidence
 }
 
-/// All that was found, the first finding where those of other checks stand.
+/// The evidence of the first finding, with the other findings nested under `others`.
 fn shown(judgement: &Judgement<Isolation>) -> Evidence {
     let mut findings = judgement.findings.iter().map(evidence_of);
     let mut first = findings.next().unwrap_or_default();

@@ -5,8 +5,8 @@ use std::hash::BuildHasher as _;
 use std::io::{BufRead as _, BufReader, Read as _};
 
 use protocol::NodeId;
-use results::excused::{EXCUSED, Excused};
 use results::manifest::{ALARMS, Manifest};
+use results::suppressed_output::{SUPPRESSED_OUTPUT, SuppressedOutput};
 use results::{Check, CheckVerdict, RunDir};
 use rustc_hash::{FxBuildHasher, FxHashSet};
 use serde::Serialize;
@@ -97,7 +97,7 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
     let alarms = manifest.get(ALARMS)?;
     let alarms: Vec<&str> = alarms.iter().map(String::as_str).collect();
     let (mut collector, mut unread) = (Collector::default(), None);
-    let excused = manifest.get(EXCUSED).unwrap_or_default();
+    let excused = manifest.get(SUPPRESSED_OUTPUT).unwrap_or_default();
     for node in &manifest.correct_nodes() {
         if let Some(why) = damage.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
@@ -126,7 +126,7 @@ fn scan_log(
     run: &RunDir,
     node: &NodeId,
     alarms: &[&str],
-    excused: &[Excused],
+    excused: &[SuppressedOutput],
     collector: &mut Collector,
 ) -> std::io::Result<()> {
     let mut log = match File::open(run.node_log(node)) {
@@ -189,9 +189,9 @@ mod tests {
         manifest.times.ready = Some(1);
         manifest.set(ALARMS, vec!["ALARM".to_owned()]);
         if let Some((from, to)) = excused {
-            let mut excused = Excused::new(manifest.nodes[0].clone(), 0, from, [0; 2]);
+            let mut excused = SuppressedOutput::new(manifest.nodes[0].clone(), 0, from, [0; 2]);
             excused.log_to = Some(to);
-            manifest.set(EXCUSED, vec![excused]);
+            manifest.set(SUPPRESSED_OUTPUT, vec![excused]);
         }
         run.create_node_dir(&manifest.nodes[0]).unwrap();
         if let Some(log) = log {

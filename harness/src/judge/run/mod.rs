@@ -34,13 +34,13 @@ use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunDir, RunVerd
 
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
-use super::history::object::{self, Claim, Judged, Question};
+use super::history::object::{self, CheckRequest, Claim, Judged};
 use super::history::tally::{FaultTimes, Origin};
 use super::history::transactions::{self, Kind};
-use super::history::{durability, events, questions};
+use super::history::{durability, events, workload_checks};
 use super::signature::causes;
 use super::watch::{Ended, Watch};
-use super::{By, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
+use super::{CheckerChoice, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
 use crate::host::stalls;
 use crate::nemesis::episodes;
 use crate::programs;
@@ -61,8 +61,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         return Err(JudgeError::NeverServed(reason.clone()));
     }
     if let Some(level) = options.level {
-        let is_transactions =
-            |part: &Part| matches!(part.model.parse(), Ok(By::ListAppend | By::RwRegister));
+        let is_transactions = |part: &Part| {
+            matches!(part.model.parse(), Ok(CheckerChoice::ListAppend | CheckerChoice::RwRegister))
+        };
         if !parts::of(&manifest).iter().any(is_transactions) {
             let workload = &manifest.scenario.workload;
             let problem = format!(
@@ -225,7 +226,7 @@ fn judge_histories(
             continue;
         }
         let of_part = match part.by(run)? {
-            By::Object(model) => {
+            CheckerChoice::Object(model) => {
                 let (mut judged, watch) = judge_history_of(
                     run, manifest, &source, &part, model, init, faults, limits, options,
                 )?;
@@ -234,8 +235,9 @@ fn judge_histories(
                 let (tally, extent, stats) = (judged.tally, judged.extent, judged.stats());
                 HistoryJudged { checks, failures, tally, extent, stats }
             }
-            by @ (By::ListAppend | By::RwRegister) => {
-                let kind = if by == By::ListAppend { Kind::Lists } else { Kind::Registers };
+            by @ (CheckerChoice::ListAppend | CheckerChoice::RwRegister) => {
+                let kind =
+                    if by == CheckerChoice::ListAppend { Kind::Lists } else { Kind::Registers };
                 let level = match options.level {
                     Some(level) => level.or(part.level(run)?),
                     None => Requirement::default().or(part.level(run)?),
@@ -255,10 +257,12 @@ fn judge_histories(
                 }
                 judged
             }
-            By::Revisioned => {
+            CheckerChoice::Revisioned => {
                 super::history::revisioned::judge(&source, None, options.verify, origin, &watch())?
             }
-            By::Question(question) => questions::judge(&source, question, init, origin, &watch())?,
+            CheckerChoice::Workload(question) => {
+                workload_checks::judge(&source, question, init, origin, &watch())?
+            }
         };
         judged.push((part.workload, of_part));
     }
@@ -290,7 +294,7 @@ fn judge_history_of(
     // Replaying a witness needs a known initial state.
     let has_claim = has_claim && init != Some(&Init::Unknown);
     let of_workload = || part.init.as_ref().map(results::history::json_to_value).map(Init::Same);
-    let question = Question {
+    let request = CheckRequest {
         source,
         model: Some(model),
         init: init.cloned().or_else(of_workload),
@@ -306,9 +310,9 @@ fn judge_history_of(
     let is_tried_later = has_claim && model == Model::Standard(ModelKind::CasRegister);
     let time = if is_tried_later { limits.time / 2 } else { limits.time };
     let watch = Watch::start(BudgetLimits { time, ..limits }, options.at_once);
-    let judged = object::judge(&question, &watch)?;
+    let judged = object::judge(&request, &watch)?;
     let is_undecided = matches!(judged.verdict, None | Some(Verdict::Unknown(_)));
-    let is_checker_error = judged.second.as_ref().is_some_and(Result::is_err);
+    let is_checker_error = judged.verification.as_ref().is_some_and(Result::is_err);
     if !is_tried_later
         || !is_undecided
         || is_checker_error
@@ -318,7 +322,7 @@ fn judge_history_of(
     }
     let rest = limits.time.saturating_sub(watch.began().elapsed());
     let second_watch = Watch::start(BudgetLimits { time: rest, ..limits }, options.at_once);
-    let second = object::judge_whole(&question, &second_watch)?;
+    let second = object::judge_buffered(&request, &second_watch)?;
     match (&second.verdict, second.extent) {
         (Some(Verdict::Violation(_)), _) | (Some(Verdict::Valid(_)), Extent::Whole) => {
             Ok((second, second_watch))

@@ -15,7 +15,7 @@ use results::{Check, CheckVerdict, Error, RunDir, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-use crate::judge::history::by::By;
+use crate::judge::history::checker_choice::CheckerChoice;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
 use crate::judge::{HistoryJudged, JudgeError};
@@ -51,7 +51,7 @@ impl Part {
     ///
     /// # Errors
     /// This version does not know the model.
-    pub fn by(&self, run: &RunDir) -> Result<By, JudgeError> {
+    pub fn by(&self, run: &RunDir) -> Result<CheckerChoice, JudgeError> {
         self.model.parse().map_err(|_| JudgeError::History {
             path: run.manifest(),
             problem: format!("this version knows no model called `{}`", self.model),

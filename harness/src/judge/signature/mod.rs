@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::run::assertions::ASSERTIONS;
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
-use super::{AVAILABILITY, By, LIVENESS, REGRESSION};
+use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
 use crate::host::crash_log;
 
 /// Stands for the checks that show a crash.
@@ -51,11 +51,11 @@ const CHECKS: &[&str] = &[
 /// Whether a run can have a built-in check of this name.
 pub fn is_built_in(name: &str) -> bool {
     CHECKS.contains(&name)
-        || name == By::Revisioned.name()
+        || name == CheckerChoice::Revisioned.name()
         || THRESHOLDS.contains(&name)
         || is_property(name)
         || is_level(name)
-        || matches!(name.parse(), Ok(By::Question(_)))
+        || matches!(name.parse(), Ok(CheckerChoice::Workload(_)))
 }
 
 fn is_property(name: &str) -> bool {

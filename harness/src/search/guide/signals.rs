@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
 
 use results::coverage::Coverage;
+use results::coverage_events::{self, template};
 use results::marks::RunTimes;
 use results::message_log::{self, Fate};
-use results::sightings::{self, template};
 use results::status_log::read_status_log;
 use results::{FaultOp, Manifest, RunDir, RunVerdict, fault_log, vacuity};
 
@@ -111,7 +111,7 @@ pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -
     if heuristics.has(Heuristic::Messages) {
         messages(run, &manifest, &mut found);
     }
-    for it in sightings::read(run) {
+    for it in coverage_events::read(run) {
         let (signal, heuristic) = match it.halt_after {
             Some(_) => (Signal::CrashPoint, Heuristic::CrashPoints),
             None => (Signal::Message, Heuristic::Messages),

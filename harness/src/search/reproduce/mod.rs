@@ -84,7 +84,8 @@ impl Reproduction {
         }
         flags.nodes =
             flags.nodes.or(size.filter(|it| is_complete || *it > Resolved::default().nodes));
-        let inferred = |model: judge::By| operations::workload(model.name(), is_named, &recording);
+        let inferred =
+            |model: judge::CheckerChoice| operations::workload(model.name(), is_named, &recording);
         flags.workload = flags.workload.or(rules.model.map(|model| inferred(model).to_owned()));
         if system.promises.transactions.is_none() && flags.consistency.is_none() {
             // A Maelstrom store names the level that its node claims.

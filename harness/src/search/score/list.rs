@@ -73,7 +73,9 @@ impl Bug {
                 true => !finding.check.is_implied(),
                 false => is_among(&self.checks),
             };
-            is_wanted && !is_among(&self.ignore) && reason_contains(&finding.check.reason, &self.contains)
+            is_wanted
+                && !is_among(&self.ignore)
+                && reason_contains(&finding.check.reason, &self.contains)
         });
         let mut names = Vec::from_iter(found.iter().map(|finding| finding.check.name.clone()));
         names.dedup();

@@ -522,7 +522,7 @@ impl Traced {
         }
         if let Some(sightings) = &self.sightings {
             let run = &self.sim.launcher.run_dir;
-            self.sim.records.write(|_| results::sightings::write(run, &sightings.noted));
+            self.sim.records.write(|_| results::coverage_events::write(run, &sightings.noted));
         }
         let caveats = super::caveats::sentences(self.machine.caveats());
         let outside = outside::records(self.machine.outside_accesses(), &self.sim.launcher.nodes);

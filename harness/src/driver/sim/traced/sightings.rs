@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use protocol::NodeId;
-use results::sightings::{Sighting, template};
+use results::coverage_events::{CoverageEvent, template};
 use tracer::CrashPoint;
 
 use super::limits;
@@ -16,7 +16,7 @@ const DISTINCT_MAX: usize = 2_000;
 #[derive(Default)]
 pub(super) struct Sightings {
     /// The 1st, 2nd, 4th, … occurrence of each.
-    pub(super) noted: Vec<Sighting>,
+    pub(super) noted: Vec<CoverageEvent>,
     occurrences: HashMap<String, u64>,
     /// By host: the start of its latest time slice with file operations, and their number since.
     operations: HashMap<usize, (Nanos, u32)>,
@@ -57,7 +57,7 @@ impl Sightings {
             let count = self.occurrences.entry(what.clone()).or_default();
             *count += 1;
             if count.is_power_of_two() {
-                self.noted.push(Sighting::new(time, node.clone(), what, halt_after));
+                self.noted.push(CoverageEvent::new(time, node.clone(), what, halt_after));
             }
         }
     }
