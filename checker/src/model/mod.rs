@@ -168,7 +168,9 @@ pub trait Model: Clone + Send + Sync {
 
     /// What `op` can do. [`Effect::Conditional`] is always right; the others are faster, and
     /// wrong verdicts come of claiming them wrongly.
-    fn effect(&self, op: &Self::Op) -> Effect;
+    fn effect(&self, _op: &Self::Op) -> Effect {
+        Effect::Conditional
+    }
 
     /// Whether any two calls ever commute, so that asking is worth the time.
     fn some_commute(&self) -> bool {

@@ -7,5 +7,6 @@ mod streaming;
 mod support;
 mod tampering;
 mod traps;
+mod typed;
 mod unordered;
 mod witness;
