@@ -1,6 +1,7 @@
-//! What each layer of the checker costs, on histories small enough to be measured in seconds:
-//! `cargo bench -p whitewater-checker [-- PART-OF-A-NAME]`. They guard against slowing down; how it compares with
-//! others is measured by `peers/porcupine/compare.sh`.
+//! Regression benchmarks of each algorithm, on histories that take seconds:
+//! `cargo bench -p whitewater-checker [-- PART-OF-A-NAME]`.
+//!
+//! `peers/porcupine/compare.sh` compares the checker with Porcupine.
 
 #[path = "../tests/suite/support/crowd.rs"]
 mod crowd;
@@ -56,8 +57,7 @@ fn is_valid(history: &History, spec: &ModelSpec, methods: &[Method]) -> bool {
 const DURATION: Duration = Duration::from_secs(1);
 const SAMPLES_MIN: usize = 5;
 
-/// Prints how long `run` takes, if the command line asks for it. `prepare` makes its input and is not
-/// measured.
+/// Times `run`, if the command line selects it. `prepare` builds its input and is not timed.
 fn measure<I, O>(name: &str, mut prepare: impl FnMut() -> I, mut run: impl FnMut(I) -> O) {
     let wanted = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
     if wanted.is_some_and(|part| !name.contains(&part)) {
@@ -77,7 +77,7 @@ fn measure<I, O>(name: &str, mut prepare: impl FnMut() -> I, mut run: impl FnMut
     println!("{name:36} median {median:>9.2?}  best {best:>9.2?}  {} runs", samples.len());
 }
 
-/// Each layer on a history that it decides.
+/// Each algorithm, on a history that it decides.
 fn layers() {
     let every = &Method::ALL[..];
     let search = &[Method::Search][..];
@@ -99,7 +99,7 @@ fn layers() {
     }
 }
 
-/// Judging event by event.
+/// The stream checker.
 fn stream() {
     let shapes = [
         ("unique", PLAIN),
@@ -157,7 +157,7 @@ fn crowds() {
     }
 }
 
-/// From a changed history to a small counterexample, and the second opinion on answers.
+/// Counterexample minimisation and the verifier.
 fn answers() {
     let spec = ModelSpec::natural(ModelKind::CasRegister);
     let wrong = |values: usize| {
@@ -199,7 +199,7 @@ fn answers() {
     );
 }
 
-/// The comparison's own maker of histories must not be what is measured.
+/// The generator, whose cost must not dominate a comparison.
 fn generation() {
     measure(
         "generate",

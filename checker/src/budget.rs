@@ -1,75 +1,75 @@
-//! What a check may spend.
+//! Limits on the time and memory of a check.
 //!
-//! The crate has no clock and asks no operating system for memory figures. The caller passes a
-//! callback that says when to stop (a deadline, a Ctrl-C) and a limit on the bytes that the check
-//! itself accounts for. A check that meets either answers `unknown`, never a guess.
+//! The crate reads no clock and no memory statistics. The caller supplies a stop callback (for a
+//! deadline or Ctrl-C) and a limit on the bytes that the check accounts for. A check that hits
+//! either limit returns `unknown`, never a guess.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The limits of one check.
 #[derive(Clone, Copy)]
 pub struct Budget<'a> {
-    /// Asked every few thousand steps, from any thread; `true` ends the check.
+    /// Polled every few thousand steps, from any thread; `true` stops the check.
     pub should_stop: &'a (dyn Fn() -> bool + Sync),
-    /// Limit on the bytes that the check holds at once by its own account: encoded operations and
-    /// tables of values, the search's configurations, what [`crate::stream`] holds. Not the history
-    /// that a check was given.
+    /// The limit on the check's estimate of its own memory: encoded operations, value tables,
+    /// search configurations and the buffers of [`crate::stream`]. The input history is not
+    /// counted.
     pub bytes_max: u64,
 }
 
 impl Budget<'static> {
-    /// A budget that never ends.
+    /// No limits.
     pub fn unlimited() -> Budget<'static> {
         Budget { should_stop: &|| false, bytes_max: u64::MAX }
     }
 }
 
-/// Which part of a budget ended.
+/// Why a check is undecided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Exhausted {
-    /// The caller's callback said stop (its time ran out, or it was interrupted).
+    /// [`Budget::should_stop`] returned `true`.
     Stopped,
-    /// The check's own bytes reached the limit.
+    /// [`Budget::bytes_max`] was exceeded.
     Bytes,
     /// None of the methods that the caller allowed could decide.
     Methods,
-    /// It turns on operations that had been settled in some ways and forgotten, and another way may
-    /// have been right. Only [`crate::stream`] forgets, and next to never so: judging the whole
-    /// again decides it.
+    /// The verdict depends on discarded operations, which might have another linearization than the
+    /// one chosen. This is rare and specific to [`crate::stream`]; [`crate::check`] decides such a
+    /// history.
     Forgotten,
 }
 
-/// The bytes that all parts of one check hold together.
+/// The memory of one check, summed over its meters.
 #[derive(Default)]
 pub(crate) struct Account {
     held: AtomicU64,
 }
 
 impl Account {
-    /// A part holds other bytes than before. Returns what all hold together.
+    /// Replaces one contribution, and returns the new total.
     pub(crate) fn change(&self, before: u64, now: u64) -> u64 {
-        // The sum wraps exactly as the single differences do, so it stays right.
+        // Wrapping arithmetic also handles a decrease.
         let difference = now.wrapping_sub(before);
         self.held.fetch_add(difference, Ordering::Relaxed).wrapping_add(difference)
     }
 
-    /// What all parts hold together.
+    /// The total.
     pub(crate) fn held(&self) -> u64 {
         self.held.load(Ordering::Relaxed)
     }
 }
 
-/// One part's view of the budget: counts its bytes in steps and asks the callback now and then.
+/// One task's view of the budget: accounts for its memory and polls the stop callback.
 pub(crate) struct Meter<'a> {
     budget: &'a Budget<'a>,
     account: &'a Account,
-    /// Bytes that are held to the end.
+    /// Bytes that are held until the meter is dropped.
     lasting: u64,
     held: u64,
     until_asked: u32,
 }
 
-/// Steps between two questions to the callback: a step costs well under a microsecond.
+/// Steps between polls of the callback. A step costs well under a microsecond.
 const STEPS_PER_QUESTION: u32 = 2_048;
 
 impl<'a> Meter<'a> {
@@ -77,7 +77,7 @@ impl<'a> Meter<'a> {
         Meter { budget, account, lasting: 0, held: 0, until_asked: 0 }
     }
 
-    /// Says that one step was made.
+    /// Counts one step of work.
     pub(crate) fn step(&mut self) -> Result<(), Exhausted> {
         if self.until_asked == 0 {
             self.until_asked = STEPS_PER_QUESTION;
@@ -89,19 +89,19 @@ impl<'a> Meter<'a> {
         Ok(())
     }
 
-    /// Whether all parts together hold less than `bytes` and less than a quarter of the budget.
+    /// Whether the total is below both `bytes` and a quarter of the budget.
     pub(crate) fn holds_little(&self, bytes: u64) -> bool {
         self.account.held() < bytes.min(self.budget.bytes_max / 4)
     }
 
-    /// Says that this part holds so many bytes more, to its end.
+    /// Adds bytes that are held until the meter is dropped.
     pub(crate) fn keep(&mut self, bytes: u64) -> Result<(), Exhausted> {
         let before = self.held - self.lasting;
         self.lasting += bytes;
         self.hold(before)
     }
 
-    /// Says how many bytes this part holds now, besides what it keeps to the end.
+    /// Sets the current working memory, which is in addition to the bytes from [`Meter::keep`].
     pub(crate) fn hold(&mut self, bytes: u64) -> Result<(), Exhausted> {
         let bytes = self.lasting + bytes;
         let held = self.account.change(self.held, bytes);

@@ -1,4 +1,4 @@
-//! From a history to a verdict: split by key, judge each key, put the answers together.
+//! Entry points: partition a history by key, check each key, and combine the verdicts.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -22,14 +22,10 @@ use crate::verdict::{
 };
 use crate::{fifo, witness};
 
-/// What a history can be judged by: a [`ModelSpec`], which names a standard model, or a [`Model`] of
-/// the caller's own.
+/// A model to check against: a built-in one ([`ModelSpec`], [`crate::UnorderedQueue`]) or any
+/// [`Model`].
 pub trait JudgedBy {
-    /// Judges a history; the functions of this crate call it.
-    ///
-    /// # Errors
-    ///
-    /// As [`check`].
+    /// Runs a check. Internal to this crate.
     #[doc(hidden)]
     fn judge(&self, job: Job<'_>) -> Result<Verdict, ModelError>;
 }
@@ -46,12 +42,12 @@ impl<M: Model> JudgedBy for M {
     }
 }
 
-/// Judges a history, each key by the first method that can.
+/// Checks a history for linearizability, deciding each key by the first applicable method.
 ///
 /// # Errors
 ///
-/// When an operation is none of the model's, or a value has the wrong shape; the error names the
-/// line. The first one in the history is reported.
+/// If the model does not know an operation, or a value is malformed. The error names the first such
+/// line.
 pub fn check(
     history: &History,
     model: &impl JudgedBy,
@@ -60,8 +56,8 @@ pub fn check(
     check_with(history, model, &Method::ALL, budget)
 }
 
-/// Like [`check`], with certain methods only. A key that none of them decides makes the verdict
-/// unknown. Tests and measurements force a method so.
+/// Like [`check`], restricted to `methods`; for tests and benchmarks. A key that none of them
+/// decides makes the verdict unknown.
 ///
 /// # Errors
 ///
@@ -75,9 +71,8 @@ pub fn check_with(
     model.judge(Job { history, methods, budget, ranks: None, sink: None, sift: None })
 }
 
-/// Like [`check_with`], and streams the linearization to `sink`: that of each key as soon as it is
-/// found, so that no more than those in work are held. A key that has none, or is not decided, is
-/// not given; the verdict names it.
+/// Like [`check_with`], and passes each valid key's linearization to `sink` as soon as it is found,
+/// so that they need not all be in memory.
 ///
 /// # Errors
 ///
@@ -94,11 +89,12 @@ pub fn linearize(
     model.judge(Job { history, methods, budget, ranks: None, sink: Some(&give), sift: None })
 }
 
-/// Like [`check`], and tries first whether the operations took effect in the order that the caller
-/// claims: `claimed` names operations by their index in the history, as a trace tells which were
-/// applied in which order, of all keys together. It needs not name those that only observe. A key
-/// on which the order holds is decided by [`Method::Witness`]; one on which it does not is judged
-/// as if nothing had been claimed, so a wrong claim costs time and nothing else.
+/// Like [`check`], but first replays an order that the caller proposes, such as the apply order
+/// from a trace.
+///
+/// `claimed` lists indexes into the history, for all keys together; read-only operations may be
+/// omitted. A key for which the order is legal is decided by [`Method::Witness`]. Other keys are
+/// checked as usual, so a wrong claim costs only time.
 ///
 /// # Errors
 ///
@@ -111,7 +107,7 @@ pub fn check_witnessed(
 ) -> Result<Verdict, ModelError> {
     let mut ranks = vec![u32::MAX; history.operations().len()];
     for (rank, &index) in (0_u32..).zip(claimed) {
-        // What is named twice was applied twice; the first time counts, and is replayed.
+        // If an operation was applied twice, only the first time is replayed.
         if let Some(known @ &mut u32::MAX) = ranks.get_mut(index as usize) {
             *known = rank;
         }
@@ -120,37 +116,36 @@ pub fn check_witnessed(
     model.judge(Job { history, methods: &Method::ALL, budget, ranks, sink: None, sift: None })
 }
 
-/// One check.
+/// The arguments of one check.
 #[derive(Clone, Copy)]
 pub struct Job<'a> {
     history: &'a History,
     methods: &'a [Method],
     budget: &'a Budget<'a>,
-    /// For each operation its place in a claimed order, or `u32::MAX`, if one is claimed.
+    /// Each operation's rank in the claimed order, or `u32::MAX` if it is not listed.
     ranks: Option<&'a [u32]>,
-    /// Where linearizations go, if they are wanted.
+    /// Receives the linearizations.
     sink: Option<&'a (dyn Fn(Linearization) + Sync)>,
-    /// Leaves out operations of a key that need no judgement.
     sift: Option<&'a Sift<'a>>,
 }
 
-/// Of the operations of a key, given by their indexes, those that decide whether all are linearizable.
+/// Reduces a key's operations, given by index, to a subset that is linearizable if and only if all
+/// are.
 type Sift<'a> = dyn Fn(&[Operation], Vec<u32>) -> Vec<u32> + Sync + 'a;
 
-/// What is done with a standard model, whichever it is.
+/// A closure that is generic over the built-in model.
 pub(crate) trait WithModel {
-    /// What comes of it.
     type Output;
 
-    /// Does it; `judge` is how a key of the model is judged.
+    /// `judge` checks one key of `model`.
     fn run<M: Lasting + Direct>(self, model: M, judge: JudgeKey<M>) -> Self::Output;
 }
 
-/// Makes a standard model and does something with it.
+/// Instantiates a built-in model and runs `work` with it.
 ///
 /// # Errors
 ///
-/// When the initial state is none of the model's.
+/// If the initial state is invalid for the model.
 pub(crate) fn with_model<W: WithModel>(spec: &ModelSpec, work: W) -> Result<W::Output, ModelError> {
     let init = spec.init.as_ref();
     let (model, judge): (Standard, JudgeKey<Standard>) = match spec.kind {
@@ -180,12 +175,10 @@ impl WithModel for Job<'_> {
 }
 
 impl<'a> Job<'a> {
-    /// What is judged.
     pub(crate) fn history(&self) -> &'a History {
         self.history
     }
 
-    /// What it may take.
     pub(crate) fn budget(&self) -> &'a Budget<'a> {
         self.budget
     }
@@ -205,7 +198,7 @@ impl Job<'_> {
         with_model(spec, self)?
     }
 
-    /// Judges every key by itself.
+    /// Checks the keys independently.
     fn judge_keys<M: Model>(self, model: &M, judge: JudgeKey<M>) -> Result<Verdict, ModelError> {
         let account = Account::default();
         let keys = split(self.history, model);
@@ -242,7 +235,7 @@ impl Job<'_> {
             };
             (Undecided { key, operations: count, unknown }, verdict)
         };
-        // Threads would take longer to start than a single key to judge.
+        // A single key does not justify starting the thread pool.
         let judged: Vec<Judged> = if keys.len() == 1 {
             keys.into_iter().map(judge_one).collect()
         } else {
@@ -253,7 +246,7 @@ impl Job<'_> {
 }
 
 impl Job<'_> {
-    /// The operations of a key in the order that is claimed, if it holds.
+    /// A key's linearization, if the claimed order yields one.
     fn by_witness<M: Model>(&self, model: &M, calls: &[Call<M::Op>]) -> Option<Vec<u32>> {
         let ranks = self.ranks.filter(|_| self.methods.contains(&Method::Witness))?;
         let rank = |call: u32| ranks[calls[call as usize].source as usize];
@@ -264,28 +257,27 @@ impl Job<'_> {
     }
 }
 
-/// One key, ready to be judged.
+/// The encoded history of one key.
 pub(crate) struct Key<'a, M: Model> {
     pub(crate) operations: &'a [Operation],
     pub(crate) model: M,
     pub(crate) calls: Vec<Call<M::Op>>,
     pub(crate) with_order: bool,
-    /// Whether these are all operations of the key: none before them was forgotten.
+    /// Whether no earlier operation of the key was discarded.
     pub(crate) is_whole: bool,
 }
 
 pub(crate) type JudgeKey<M> =
     fn(Key<'_, M>, &[Method], &mut Meter<'_>) -> Result<KeyVerdict, Exhausted>;
 
-/// What became of one key.
 pub(crate) enum KeyVerdict {
-    /// Decided how, and the operations in order if that was asked for.
+    /// The deciding method, and the linearization if it was requested.
     Valid(Method, Option<Vec<u32>>),
     Violation(Box<Violation>),
     Unknown(Exhausted),
 }
 
-/// The operations of each key, keys in the order of their first appearance.
+/// The operation indexes of each key, with keys in order of first appearance.
 fn split<M: Model>(history: &History, model: &M) -> Vec<(Option<Value>, Vec<u32>)> {
     let operations = history.operations();
     if !model.splits_by_key() || !history.has_keys() {
@@ -303,14 +295,14 @@ fn split<M: Model>(history: &History, model: &M) -> Vec<(Option<Value>, Vec<u32>
     keys
 }
 
-/// What the calls of a key take, and the tables that the first methods make of them and their
-/// values.
+/// Estimates the memory of a key's calls and of the tables that the fast algorithms build from
+/// them.
 pub(crate) fn bytes_of<Op>(calls: &[Call<Op>]) -> u64 {
     const TABLES_A_CALL: u64 = 64;
     size_of_val(calls) as u64 + calls.len() as u64 * TABLES_A_CALL
 }
 
-/// A register: by its unique values, else by search.
+/// Tries the unique-values algorithm, then the search.
 pub(crate) fn judge_register(
     key: Key<'_, models::Register>,
     methods: &[Method],
@@ -335,7 +327,8 @@ pub(crate) fn judge_register(
         && key.calls.iter().any(|call| !call.required)
         && key.calls.iter().any(|call| matches!(call.op, RegisterOp::NotEqual(_)))
     {
-        // Most histories need no helpers, and with all of them many calls stay open to the end.
+        // Keeping all interferers leaves many calls open to the end, and few histories need them. A
+        // linearization without them is still valid.
         for helpers in [Helpers::LeftOut, Helpers::Unseen] {
             let mut calls = key.calls.clone();
             models::Register::refine_for(&mut calls, key.model.initial_number(), helpers);
@@ -349,7 +342,7 @@ pub(crate) fn judge_register(
     search_key(key, methods, &Reduction::values(), meter)
 }
 
-/// A queue: by its unique values, else by a search of its own.
+/// Tries the unique-values algorithm, then the queue's own search.
 fn judge_queue(
     key: Key<'_, Standard>,
     methods: &[Method],
@@ -404,7 +397,7 @@ fn judge_directly<M: Direct>(
     decide_or_search(key, methods, &Reduction::none(), meter)
 }
 
-/// By the model's own algorithm, else by search.
+/// Tries the model's own algorithm, then the search.
 fn decide_or_search<M: Direct>(
     key: Key<'_, M>,
     methods: &[Method],
@@ -434,7 +427,7 @@ fn judge_by_search<M: Model>(
     search_key(key, methods, &Reduction::none(), meter)
 }
 
-/// How many placements the search for an explanation may take where the decision took foresight.
+/// The placement limit for locating a violation that was proved with lookahead.
 const EXPLAIN_STEPS_MAX: u64 = 5_000_000;
 
 fn search_key<M: Model>(
@@ -472,15 +465,15 @@ fn search_key<M: Model>(
     )))
 }
 
-/// The operations of calls.
+/// Maps call indexes to operation indexes.
 fn sources<Op>(calls: &[Call<Op>], order: &[u32]) -> Vec<u32> {
     order.iter().map(|&call| calls[call as usize].source).collect()
 }
 
-/// What became of a key, with what is to be said of it if it is not decided.
+/// A key's verdict, and its description in case it is undecided.
 type Judged = (Undecided, Result<KeyVerdict, ModelError>);
 
-/// A violation of one key outranks the unknown of another, and that outranks valid.
+/// Across keys, a violation outranks unknown, which outranks valid.
 fn combine(history: &History, judged: Vec<Judged>) -> Result<Verdict, ModelError> {
     let mut stats = Stats {
         operations: history.operations().len() as u64,
@@ -547,7 +540,7 @@ fn combine(history: &History, judged: Vec<Judged>) -> Result<Verdict, ModelError
     })
 }
 
-/// Of two violations the one that shows first.
+/// The violation with the earlier cut.
 pub(crate) fn first_of(one: Box<Violation>, two: Box<Violation>) -> Box<Violation> {
     if two.cut.line < one.cut.line { two } else { one }
 }

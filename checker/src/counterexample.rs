@@ -1,4 +1,4 @@
-//! From the place where a check failed to a small part of the history that shows it.
+//! Builds a [`Violation`], with its explanation, from the evidence of each algorithm.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::unique::{Evidence, Fault};
 use crate::value::Value;
 use crate::verdict::{Method, Stats, Violation};
 
-/// Calls that no order explains.
+/// A violation found by the general search. `left_out` is [`Reduction::description`].
 pub(crate) fn of_stuck<Op>(
     operations: &[Operation],
     calls: &[Call<Op>],
@@ -32,7 +32,7 @@ pub(crate) fn of_stuck<Op>(
             brief(since)
         )
     });
-    // Their values are missing from the state of a set.
+    // A set's state omits the dropped elements.
     let apart = match *values_left_out && stuck.states.iter().any(|state| state.starts_with('{')) {
         true => ", apart from values that play no part",
         false => "",
@@ -60,7 +60,7 @@ pub(crate) fn of_stuck<Op>(
     }
 }
 
-/// An operation within a sentence.
+/// A short form of an operation, for use in a sentence.
 pub(crate) fn brief(operation: &Operation) -> String {
     let Operation { f, input, outcome, invoked, completed, .. } = operation;
     let given = if *input == Value::Null { String::new() } else { format!(" {input}") };
@@ -79,7 +79,7 @@ pub(crate) fn brief(operation: &Operation) -> String {
     format!("{f}{given}{answer} ({lines})")
 }
 
-/// The whole of one key's history, when the budget is too small to look for a part of it.
+/// The key's entire history, for when the budget does not allow minimisation.
 pub(crate) fn of_all<Op>(operations: &[Operation], calls: &[Call<Op>]) -> Violation {
     let all: Vec<Operation> =
         calls.iter().map(|call| operations[call.source as usize].clone()).collect();
@@ -93,7 +93,7 @@ pub(crate) fn of_all<Op>(operations: &[Operation], calls: &[Call<Op>]) -> Violat
     )
 }
 
-/// Calls of a queue with unique values that contradict one another.
+/// A violation of a queue with unique values.
 pub(crate) fn of_queue(
     operations: &[Operation],
     calls: &[Call<QueueOp>],
@@ -129,7 +129,7 @@ pub(crate) fn of_queue(
     violation(chosen, why, implies, Method::UniqueValues)
 }
 
-/// Part of a queue's history that the search could not explain.
+/// A violation found by the queue's search.
 pub(crate) fn of_queue_part(
     operations: &[Operation],
     calls: &[Call<QueueOp>],
@@ -159,7 +159,7 @@ pub(crate) fn of_queue_part(
     }
 }
 
-/// Says that operations which had been settled and forgotten are missing from a violation.
+/// Marks a violation that was found after a stream had discarded operations.
 pub(crate) fn admit_forgotten(violation: &mut Violation) {
     if violation.forgotten {
         return;
@@ -173,12 +173,12 @@ pub(crate) fn admit_forgotten(violation: &mut Violation) {
     );
 }
 
-/// Nothing, as a value, is easily overlooked.
+/// Spells out null, which readers easily overlook.
 fn describe(value: String) -> String {
     if value == "null" { "null (absent)".to_owned() } else { value }
 }
 
-/// Calls of a register with unique writes that contradict one another.
+/// A violation of a register with unique values.
 pub(crate) fn of_evidence(
     operations: &[Operation],
     calls: &[Call<RegisterOp>],
@@ -343,7 +343,7 @@ fn cas_chain(calls: &[Call<RegisterOp>], shown: &[u32], from: u32, to: u32) -> O
     (!chain.is_empty()).then_some(chain)
 }
 
-/// A small counterexample from where a search was stuck. `model` and `calls` are not refined.
+/// Minimises and explains a failed search. `model` and `calls` must not be refined.
 pub(crate) fn explain<M: Model>(
     operations: &[Operation],
     model: &M,
@@ -353,7 +353,7 @@ pub(crate) fn explain<M: Model>(
     is_whole: bool,
     meter: &mut Meter<'_>,
 ) -> Box<Violation> {
-    // Refining may have left calls out, so the place of the last one is looked up.
+    // Refinement may have removed calls, which shifts their indexes.
     stuck.call =
         calls.iter().position(|call| call.until == stuck.position).map_or(0, |at| at as u32);
     let minimal = minimize(model, calls, stuck, reduction, is_whole, meter);

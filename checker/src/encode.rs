@@ -1,20 +1,20 @@
-//! The operations of one key as calls of a model.
+//! Encodes the operations of one key as calls of a model.
 
 use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError};
 
-/// The calls of one key, as [`calls_of`] gives them.
+/// Collects [`calls_of`].
 ///
 /// # Errors
 ///
-/// What the model's [`Model::encode`] answers first.
+/// The first error of [`Model::encode`].
 pub(crate) fn encode<M: Model>(
     operations: &[Operation],
     indexes: &[u32],
     model: &mut M,
 ) -> Result<Vec<Call<M::Op>>, ModelError> {
     let mut calls = Vec::with_capacity(indexes.len());
-    // A loop inside the iterator is faster than one around it, as it moves no results about.
+    // Internal iteration is faster than a `for` loop here, because it avoids moving each `Result`.
     calls_of(operations, indexes, model).try_for_each(|call| {
         calls.push(call?);
         Ok(())
@@ -22,8 +22,8 @@ pub(crate) fn encode<M: Model>(
     Ok(calls)
 }
 
-/// Encodes the operations of one key. Calls that cannot matter are left out. Positions are counted
-/// from the first and fit 32 bits, as a [`History`] guarantees.
+/// Encodes one key's operations, omitting those that cannot matter. Positions are relative to the
+/// first invocation; [`crate::history::History`] guarantees that they fit in 32 bits.
 pub(crate) fn calls_of<'a, M: Model>(
     operations: &'a [Operation],
     indexes: &'a [u32],

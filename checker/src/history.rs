@@ -1,9 +1,9 @@
-//! Histories: what clients did, in the order in which it was seen.
+//! Histories: the invocations and completions of client operations, in real-time order.
 //!
-//! A [`HistoryBuilder`] takes the events of a file one by one and pairs each completion with its
-//! invocation. It guarantees that every [`Operation`] of a [`History`] has exactly one invocation
-//! and at most one completion after it, and that no process had two operations at once. Order is
-//! the order of the events; no clock is read. What an operation means is the model's business.
+//! A [`HistoryBuilder`] pairs each completion with its invocation. It guarantees that every
+//! [`Operation`] has one invocation and at most one later completion, and that no process has two
+//! operations open. Real time is the order of the events; timestamps are not used. The model gives
+//! operations their meaning.
 
 use std::fmt;
 
@@ -13,16 +13,16 @@ use crate::value::Value;
 
 pub use crate::name::Name;
 
-/// What an event says of its operation.
+/// An event's `type`, as in Jepsen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum EventKind {
     /// A process begins an operation.
     Invoke,
-    /// The operation happened, and this is its result.
+    /// The operation took effect, with this result.
     Ok,
-    /// The operation certainly did not happen and never will.
+    /// The operation had no effect and never will.
     Fail,
-    /// Unknown: it may have happened at any time since its invocation, may yet, or never.
+    /// Indeterminate: the operation may take effect at any time after its invocation, or never.
     Info,
 }
 
@@ -38,8 +38,7 @@ impl EventKind {
     }
 }
 
-/// What a failed compare-and-set saw. Only these failures observe the state; any other says
-/// nothing of it.
+/// The reason for a failed compare-and-set. Only these failures reveal anything about the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Failure {
     /// The value was not the expected one.
@@ -61,26 +60,26 @@ impl Failure {
 /// One event of a history file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The line it stands on, from 1; lines never decrease (several events may share one).
+    /// Its line in the file, from 1. Lines never decrease, but events may share one.
     pub line: u64,
-    /// The process that did it.
+    /// The client process.
     pub process: i64,
-    /// What it says.
+    /// Invocation, or kind of completion.
     pub kind: EventKind,
     /// The operation's name, such as `write`.
     pub f: Name,
-    /// The key it is about, if histories of this kind have keys.
+    /// The key, if the history has keys.
     pub key: Option<Value>,
-    /// What was given (invoke) or answered (ok). The value of an `info` is not read.
+    /// The input (`invoke`) or the result (`ok`). Ignored for `info`.
     pub value: Value,
-    /// On a `fail` that observed the state: what it saw. Absent from everything else.
+    /// The reason, for a `fail` that observed the state.
     pub failure: Option<Failure>,
 }
 
-/// Where an event stands.
+/// The location of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Point {
-    /// Its place in the order of events, from 0 and without gaps.
+    /// Its index among all events, from 0.
     pub position: u64,
     /// Its line in the file, from 1.
     pub line: u64,
@@ -89,22 +88,22 @@ pub struct Point {
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It happened and answered this.
+    /// It took effect, with this result.
     Ok(Value),
-    /// It did not happen, and says nothing of the state unless a failure is named.
+    /// It had no effect. Without a [`Failure`], it reveals nothing about the state.
     Failed(Option<Failure>),
-    /// It may have happened at any time after its invocation, or never.
+    /// Indeterminate: it may take effect at any time after its invocation, or never.
     Unknown,
 }
 
-/// One operation: an invocation and what became of it.
+/// An invocation and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// The process that did it.
+    /// The client process.
     pub process: i64,
     /// Its name.
     pub f: Name,
-    /// The key it is about, if any.
+    /// Its key, if any.
     pub key: Option<Value>,
     /// The invocation's value.
     pub input: Value,
@@ -112,7 +111,7 @@ pub struct Operation {
     pub outcome: Outcome,
     /// Where it was invoked.
     pub invoked: Point,
-    /// Where it was completed (also by `info`), if the history says so.
+    /// Where it completed, if it did; an `info` counts.
     pub completed: Option<Point>,
 }
 
@@ -130,7 +129,7 @@ impl fmt::Display for Operation {
             write!(f, " {}", self.input)?;
         }
         match &self.outcome {
-            // An observation of nothing is an answer, not an acknowledgement.
+            // A read that returns null has a result, although it equals the input.
             Outcome::Ok(value)
                 if *value == self.input && !matches!(&*self.f, "read" | "get" | "dequeue") =>
             {
@@ -145,11 +144,11 @@ impl fmt::Display for Operation {
 }
 
 impl Operation {
-    /// Whether the operation puts a value somewhere, and its outcome names another one than it was
-    /// given. An acknowledgement names none.
+    /// Whether this is a write, put, `cas` or enqueue whose result is neither its input nor a plain
+    /// acknowledgement.
     pub fn answers_otherwise(&self, outcome: &Outcome) -> bool {
         match outcome {
-            // Most operations read, and comparing names as numbers is quick.
+            // Fast path: most operations are reads, and this comparison needs no string.
             Outcome::Ok(answer) if self.f != Name::READ => {
                 *answer != self.input
                     && matches!(&*self.f, "write" | "put" | "cas" | "enqueue")
@@ -159,11 +158,11 @@ impl Operation {
         }
     }
 
-    /// What an event of the same process says became of the operation.
+    /// The outcome that a completion by the same process gives this operation.
     ///
     /// # Errors
     ///
-    /// When the event completes another operation than this one, or names another key.
+    /// If the event names another operation or key.
     pub(crate) fn outcome_by(&self, event: Event) -> Result<Outcome, HistoryError> {
         let Event { line, process, kind, f, key, value, failure } = event;
         let open_line = self.invoked.line;
@@ -185,14 +184,14 @@ impl Operation {
     }
 }
 
-/// Events that a history can hold: the checker numbers them in 32 bits.
+/// The maximum number of events: the checker's positions have 32 bits.
 pub(crate) const POSITIONS_MAX: u64 = u32::MAX as u64;
 
 /// A whole history: operations in the order of their invocations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     operations: Vec<Operation>,
-    /// Whether any of them is about a key.
+    /// Whether any operation has a key.
     has_keys: bool,
 }
 
@@ -202,13 +201,15 @@ impl History {
         &self.operations
     }
 
-    /// Whether any operation is about a key.
     pub(crate) fn has_keys(&self) -> bool {
         self.has_keys
     }
 
-    /// A history of the given operations, as a counterexample is one. They must be in the order
-    /// of their invocations, and at positions that a history can hold.
+    /// A history of the given operations, such as those of a counterexample.
+    ///
+    /// # Panics
+    ///
+    /// If they are not sorted by invocation, or a position does not fit in 32 bits.
     pub fn from_operations(operations: Vec<Operation>) -> History {
         assert!(
             operations.is_sorted_by_key(|operation| operation.invoked.position),
@@ -225,7 +226,7 @@ impl History {
     }
 }
 
-/// Why events do not make a history. The text fits after "failed to read the history: ".
+/// A malformed sequence of events. The message can follow "failed to read the history: ".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
     /// A process began an operation before its last one ended.
@@ -243,7 +244,7 @@ pub enum HistoryError {
         /// The second operation's name.
         f: Name,
     },
-    /// A completion of something that was never invoked.
+    /// A completion without an invocation.
     #[error(
         "line {line}: process {process} completes {f} ({kind}) without an open invocation{last}",
         kind = .kind.name(),
@@ -256,12 +257,12 @@ pub enum HistoryError {
         process: i64,
         /// The completion's operation name.
         f: Name,
-        /// What the completion says.
+        /// The kind of completion.
         kind: EventKind,
         /// The line of the process's last completion, if it had one.
         last_line: Option<u64>,
     },
-    /// A completion that names another operation than was invoked.
+    /// A completion whose operation name differs from its invocation's.
     #[error(
         "line {line}: process {process} completes {f}, but on line {open_line} it invoked {open_f}"
     )]
@@ -277,7 +278,7 @@ pub enum HistoryError {
         /// The invocation's operation name.
         open_f: Name,
     },
-    /// A completion that names another key than was invoked.
+    /// A completion whose key differs from its invocation's.
     #[error(
         "line {line}: process {process} completes {f} on key {key}, but on line {open_line} it \
          invoked it on key {open_key}"
@@ -296,7 +297,7 @@ pub enum HistoryError {
         /// The invocation's key, or null where it had none.
         open_key: Value,
     },
-    /// More events than positions can number.
+    /// More events than 32-bit positions allow.
     #[error("line {line}: a history of more than 4,294,967,294 events cannot be held at once")]
     TooLong {
         /// The line of the first event that does not fit.
@@ -313,7 +314,6 @@ fn last_line_words(line: Option<u64>) -> String {
 pub struct HistoryBuilder {
     operations: Vec<Operation>,
     has_keys: bool,
-    /// What each process did last.
     processes: FxHashMap<i64, Last>,
     next_position: u64,
 }
@@ -330,11 +330,11 @@ impl HistoryBuilder {
         HistoryBuilder::default()
     }
 
-    /// Takes the next event of the file.
+    /// Appends an event.
     ///
     /// # Errors
     ///
-    /// When the event does not fit what its process did before; the builder is then as it was.
+    /// If it is inconsistent with the earlier events of its process. The builder is then unchanged.
     pub fn push(&mut self, event: Event) -> Result<(), HistoryError> {
         if self.next_position == POSITIONS_MAX {
             return Err(HistoryError::TooLong { line: event.line });
@@ -348,7 +348,7 @@ impl HistoryBuilder {
         Ok(())
     }
 
-    /// The history: operations that are still open may have happened or not.
+    /// The history. Operations that are still open are indeterminate.
     pub fn finish(self) -> History {
         History { operations: self.operations, has_keys: self.has_keys }
     }
@@ -360,8 +360,8 @@ impl HistoryBuilder {
                 let open_line = self.operations[*index].invoked.line;
                 return Err(HistoryError::TwoAtOnce { line, open_line, process, f });
             }
-            // A process that goes on after an `info` breaks the convention, but an unknown outcome
-            // is judged the same whatever runs beside it.
+            // Jepsen never reuses a process after an `info`, but doing so is harmless: an
+            // indeterminate operation is concurrent with all later ones anyway.
             Some(Last::Done { .. }) | None => {}
         }
         self.processes.insert(process, Last::Open { index: self.operations.len() });

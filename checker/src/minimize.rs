@@ -1,19 +1,17 @@
-//! Makes a counterexample small by leaving out what it does not need.
+//! Counterexample minimisation, by delta debugging with the search as the test.
 //!
-//! Three things may be left out of a history without making it harder to explain, so that what
-//! remains inexplicable shows the whole to be so:
+//! Invariant: the retained calls are not linearizable, and neither is the whole history. Each
+//! reduction can only make a history easier to linearize, which preserves the implication:
 //!
-//! - Everything that was invoked after a cut, if what completed after the cut need not happen.
-//! - Everything that had completed before some call was invoked whose answer tells the whole state:
-//!   what comes after it in a linearization begins with that state. What ran beside it, or was of
-//!   unknown outcome by then, may have taken effect before it and need not happen again.
-//! - Observers: they change nothing.
-//! - For registers, calls that put a value there which no remaining call is about, if in their
-//!   place some nameless value may be put there at any time, any number of times.
-//! - For sets, all calls on some values, if no read of the whole set is asked about these.
+//! - Drop the calls invoked after a *cut*, and make those that complete after it optional.
+//! - Start from an *anchor*, a call that determines the whole state. Drop the calls that completed
+//!   before it began; calls concurrent with it, or indeterminate, may have preceded it.
+//! - Drop observers.
+//! - For a register, drop the writes of values that no retained call mentions, and allow an
+//!   anonymous value to be written at any time instead.
+//! - For a set, drop all calls on some elements, and ignore those elements in reads.
 //!
-//! Whether the rest is still inexplicable is asked of the search each time. The result is small,
-//! not always the smallest.
+//! The work is capped by [`STEPS_MAX`] and [`CALLS_TRIED_MAX`], so the result may not be minimal.
 
 use rustc_hash::FxHashSet;
 
@@ -22,35 +20,35 @@ use crate::model::{Call, Effect, Model};
 use crate::models::{RegisterOp, SetOp, StandardOp, UNSEEN};
 use crate::search::{Found, Options, Start, Stuck, Way, search_from};
 
-/// How many placements one trial may take, and how many calls all trials together.
+/// The limits on placements per trial, and on calls over all trials.
 const STEPS_MAX: u64 = 1_000_000;
 const CALLS_TRIED_MAX: u64 = 4_000_000;
-/// Up to this many calls are tried one by one.
+/// Up to this many calls are dropped singly; more only in chunks.
 const SINGLY_MAX: usize = 400;
-/// How many calls before the cut are looked at first.
+/// Sizes of the suffixes before the cut that are tried first.
 const WINDOWS: [usize; 4] = [8, 32, 128, 512];
 
 type Around<Op> = fn(&[Call<Op>], &[u32], &[u32]) -> Vec<u32>;
 type Classes<Op> = fn(&[Call<Op>], &[u32]) -> Vec<Vec<u32>>;
 
-/// What else than observers may be left out of the calls of a model.
+/// The model-specific reductions, which drop all calls on some values.
 pub(crate) struct Reduction<Op> {
-    /// The calls, out of the second argument, that remain when all values go but those that the
-    /// calls in the third are about and what these come from.
+    /// Given all calls, the retained ones and a suffix of those: the retained calls on the suffix's
+    /// values and on the values that these derive from.
     around: Around<Op>,
-    /// For each value, the calls that go with it.
+    /// For each value, the calls that are dropped with it.
     classes: Classes<Op>,
-    /// What stands for calls that were left out.
+    /// Indeterminate calls that over-approximate the dropped ones.
     stand_ins: fn(&[Call<Op>]) -> Vec<Call<Op>>,
-    /// Makes the calls in the first argument blind to what those in the second would change. Gives
-    /// operations that do the same to a state.
+    /// Makes the retained calls ignore the effects of the dropped operations. Returns operations
+    /// that remove those effects from a state.
     blind: fn(&mut [Call<Op>], &[&Op]) -> Vec<Op>,
-    /// What is left out with a value, to follow "operations that are not shown ...".
+    /// Describes the dropped calls, as a predicate of "the omitted operations".
     pub(crate) words: &'static str,
 }
 
 impl<Op> Reduction<Op> {
-    /// Nothing.
+    /// No model-specific reduction.
     pub(crate) fn none() -> Reduction<Op> {
         Reduction {
             around: |_, kept, _| kept.to_vec(),
@@ -76,7 +74,7 @@ impl Reduction<RegisterOp> {
 }
 
 impl Reduction<StandardOp> {
-    /// The values of a set.
+    /// Drops elements of a set.
     pub(crate) fn members() -> Reduction<StandardOp> {
         fn value(op: &StandardOp) -> Option<u32> {
             match op {
@@ -112,18 +110,18 @@ impl Reduction<StandardOp> {
     }
 }
 
-/// What remains.
+/// A minimised counterexample.
 pub(crate) struct Minimal {
     pub(crate) kept: Vec<u32>,
-    /// Where the search is stuck on it.
+    /// Where the search fails on the retained calls.
     pub(crate) stuck: Stuck,
-    /// The call with whose state it begins.
+    /// The anchor.
     pub(crate) since: Option<u32>,
-    /// Whether calls were left out that put other values there.
+    /// Whether a [`Reduction`] dropped any value.
     pub(crate) values_left_out: bool,
 }
 
-/// The calls that remain, and where the search is stuck on them. `calls` are not refined.
+/// Minimises the prefix of `calls` that ends at `stuck`. `calls` must not be refined.
 pub(crate) fn minimize<M: Model>(
     model: &M,
     calls: &[Call<M::Op>],
@@ -145,7 +143,7 @@ pub(crate) fn minimize<M: Model>(
         left_out: false,
         steps_left: CALLS_TRIED_MAX,
     };
-    // A budget that ends here ends only the effort to be brief.
+    // If the budget runs out here, the counterexample is only longer.
     let _ = work.reduce(meter);
     let Work { kept, stuck, since, left_out: values_left_out, .. } = work;
     Minimal { kept, stuck, since, values_left_out }
@@ -155,11 +153,11 @@ struct Work<'a, M: Model> {
     model: &'a M,
     calls: &'a [Call<M::Op>],
     reduction: &'a Reduction<M::Op>,
-    /// Whether nothing is missing that may have run beside these calls.
+    /// Whether no call concurrent with these was discarded. An anchor is sound only then.
     is_whole: bool,
     kept: Vec<u32>,
     stuck: Stuck,
-    /// What remains begins with the state after this call.
+    /// The anchor.
     since: Option<u32>,
     left_out: bool,
     steps_left: u64,
@@ -194,7 +192,7 @@ impl<M: Model> Work<'_, M> {
         self.drop_observers(meter)
     }
 
-    /// Leaves out values, many at a time and then fewer.
+    /// Drops values in chunks of decreasing size.
     fn drop_values(&mut self, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         let mut classes = (self.reduction.classes)(self.calls, &self.kept);
         let smallest = classes.len() / SINGLY_MAX + 1;
@@ -219,8 +217,8 @@ impl<M: Model> Work<'_, M> {
         Ok(())
     }
 
-    /// Looks for the last call that tells the whole state and from which on the rest is still
-    /// inexplicable: ever further back, and then between the last two.
+    /// Finds a late anchor from which the rest still fails: exponential search backwards, then
+    /// bisection.
     fn begin_late(&mut self, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         let tells = |call: &Call<M::Op>| {
             call.required
@@ -251,7 +249,7 @@ impl<M: Model> Work<'_, M> {
         Ok(())
     }
 
-    /// Begins with the state after a call if the rest is still inexplicable.
+    /// Adopts `since` as the anchor if the calls from there on still fail.
     fn try_since(
         &mut self,
         since: u32,
@@ -278,7 +276,7 @@ impl<M: Model> Work<'_, M> {
         is_less
     }
 
-    /// Leaves out observers, many at a time and then fewer.
+    /// Drops observers in chunks of decreasing size.
     fn drop_observers(&mut self, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         let mut chunk = self.kept.len();
         let smallest = self.kept.len() / SINGLY_MAX + 1;
@@ -308,7 +306,7 @@ impl<M: Model> Work<'_, M> {
         }
     }
 
-    /// Keeps only these if they are still inexplicable.
+    /// Retains only `rest`, if it is still not linearizable.
     fn try_keeping(
         &mut self,
         rest: Vec<u32>,
@@ -316,12 +314,12 @@ impl<M: Model> Work<'_, M> {
         meter: &mut Meter<'_>,
     ) -> Result<bool, Exhausted> {
         let left_out = self.left_out || values_left_out;
-        // The cut must not move on, as what was invoked after it has been left out already: what
-        // completed after it need not happen.
+        // The cut must not move later, since the calls invoked after it are gone. So calls that
+        // complete after it are optional.
         let cut = self.stuck.position;
         let since = self.since.map(|since| self.call(since).clone());
         let mut chosen: Vec<Call<M::Op>> = Vec::with_capacity(rest.len());
-        // What ran beside the call that tells the state may have taken effect before it.
+        // Calls concurrent with the anchor may have been placed before it.
         let mut unseen = Vec::new();
         for (place, &index) in (0_u32..).zip(&rest) {
             let call = self.call(index);
@@ -335,7 +333,7 @@ impl<M: Model> Work<'_, M> {
             if early && required {
                 unseen.push(place);
             }
-            // All that ran beside it is taken to be open where the search begins.
+            // Calls concurrent with the anchor are open when the search starts.
             let invoked = if early { 0 } else { call.invoked };
             chosen.push(Call { source: place, invoked, until, required, ..call.clone() });
         }
@@ -378,7 +376,7 @@ impl<M: Model> Work<'_, M> {
     }
 }
 
-/// The values that a call is about, and the one that it puts there.
+/// The values that a call mentions, and the value that it writes.
 fn values_of(op: RegisterOp) -> (Vec<u32>, Option<u32>) {
     match op {
         RegisterOp::Read(value) | RegisterOp::NotEqual(value) => (vec![value], None),
@@ -417,7 +415,8 @@ fn classes(calls: &[Call<RegisterOp>], kept: &[u32]) -> Vec<Vec<u32>> {
     let class = |value: u32| {
         let mut gone = FxHashSet::default();
         gone.insert(value);
-        // A cas from a value that goes would stay without cause, so what it puts goes too.
+        // Dropping a value also drops the values derived from it by cas, which would lose their
+        // source.
         loop {
             let before = gone.len();
             for &call in kept {
@@ -440,7 +439,7 @@ fn classes(calls: &[Call<RegisterOp>], kept: &[u32]) -> Vec<Vec<u32>> {
 }
 
 fn stand_ins(kept: &[Call<RegisterOp>]) -> Vec<Call<RegisterOp>> {
-    // Each failed cas needs one at most; nothing else can.
+    // Only a failed cas can depend on an anonymous write, and on at most one.
     let failed = kept.iter().filter(|call| matches!(call.op, RegisterOp::NotEqual(_))).count();
     let nameless = Call {
         op: RegisterOp::Write(UNSEEN),

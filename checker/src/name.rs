@@ -1,21 +1,21 @@
-//! Names of operations, cheap to copy.
+//! Operation names that are cheap to clone.
 //!
-//! A history of millions of events knows a handful of names. Those of the standard models are a
-//! byte each, so that reading and judging touches no shared counter; others are shared text.
+//! A history has millions of events but few names. The names of the built-in models are stored as
+//! one byte, which avoids atomic reference counting; other names are shared strings.
 
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// An operation's name, such as `write`. It compares as its text.
+/// An operation's name, such as `write`. Two names are equal if their texts are.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Name(Repr);
 
-/// A name has one representation: what is in [`KNOWN`] is never kept as text. Names order by this
-/// representation, not by the alphabet.
+/// Canonical: a name in [`KNOWN`] is never stored as text. Names sort by this representation, not
+/// alphabetically.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Repr {
-    /// The place in [`KNOWN`].
+    /// An index into [`KNOWN`].
     Known(u8),
     Text(Arc<str>),
 }
@@ -34,7 +34,7 @@ impl Name {
     /// `cas`.
     pub(crate) const CAS: Name = Name(Repr::Known(2));
 
-    /// The name in words.
+    /// The name's text.
     pub fn as_str(&self) -> &str {
         match &self.0 {
             Repr::Known(place) => KNOWN[usize::from(*place)],

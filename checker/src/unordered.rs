@@ -1,20 +1,19 @@
-//! The unordered queue: what was put in comes out once, in whatever order.
+//! The unordered queue (a multiset): each enqueued value is dequeued at most once, in any order.
 //!
-//! Several consumers, or a queue made of several, promise no more. Values do not depend on one another,
-//! so one pass over the events decides, with counts for each value:
+//! This is the guarantee of a partitioned queue, or of one with several consumers. Values are
+//! independent, so a sweep with counts per value decides in O(n log n). The algorithm is ours:
 //!
-//! - At the completion of a dequeue, no more dequeues of a value have completed than enqueues of it
-//!   were invoked. That is enough: then each dequeue can be given an enqueue of its own that was invoked
-//!   before it completed (P. Hall's theorem, as the sets of fitting enqueues only grow).
-//! - A dequeue that found nothing needs a moment at which nothing has to be there: for every value, no
-//!   more enqueues had completed than dequeues of it were invoked, but for those that dequeues of
-//!   unknown outcome may have taken. Where each value comes once that is enough too, as its two
-//!   operations can then be put on the same side of the moment, or together. A value that comes again
-//!   after all operations on it had ended counts as another one, unless a dequeue of unknown outcome
-//!   may have taken either.
+//! - At each completion of a dequeue, a value's completed dequeues must not outnumber its invoked
+//!   enqueues. This is sufficient: the sets of eligible enqueues are nested, so by Hall's theorem
+//!   each dequeue can be matched with an enqueue invoked before it completed.
+//! - An empty dequeue needs an instant at which no value must be present: each value's completed
+//!   enqueues do not outnumber its invoked dequeues, after allowing for indeterminate dequeues. For
+//!   unique values this is sufficient, since a value's two operations can be placed on the same
+//!   side of that instant. A value that is enqueued again after all its operations have completed
+//!   counts as new, unless an indeterminate dequeue may have removed either copy.
 //!
-//! Where a dequeue finds nothing while equal values may be there, a violation is still one, and otherwise
-//! a search decides, unless there is a dequeue of unknown outcome.
+//! If an empty dequeue overlaps duplicate values, the conditions are only necessary. The general
+//! search then decides, unless there is an indeterminate dequeue.
 
 use std::collections::BTreeMap;
 
@@ -28,11 +27,11 @@ use crate::models::Bag;
 use crate::value::Value;
 use crate::verdict::{KEYS_NAMED_MAX, Method, Stats, Undecided, Unknown, Verdict, Violation};
 
-/// A queue that promises no order: `enqueue` v, `dequeue` null -> v, or null when it was empty. It
-/// judges histories as a [`ModelSpec`](crate::model::ModelSpec) does.
+/// A queue without ordering: `enqueue` takes a value, and `dequeue` returns one, or null if the
+/// queue is empty. Pass it to [`check`] like a [`ModelSpec`](crate::model::ModelSpec).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnorderedQueue {
-    /// What it holds at first: a list.
+    /// The initial contents, as a list.
     pub init: Option<Value>,
 }
 
@@ -110,12 +109,12 @@ impl JudgedBy for UnorderedQueue {
     }
 }
 
-/// Whether this is a dequeue whose answer is unknown.
+/// Whether this is an indeterminate dequeue.
 fn is_unseen(operation: &Operation) -> bool {
     matches!(role(operation), Ok(Some(Does::TakeUnseen)))
 }
 
-/// What one key came to.
+/// The result of the sweep over one key.
 #[derive(Debug, PartialEq)]
 enum Found {
     Valid,
@@ -123,13 +122,12 @@ enum Found {
     Open,
 }
 
-/// What an operation does.
 #[derive(Clone, Copy, Debug)]
 enum Does<'a> {
     Put(&'a Value),
     Take(&'a Value),
     FindNothing,
-    /// A dequeue whose answer is unknown.
+    /// An indeterminate dequeue.
     TakeUnseen,
 }
 
@@ -158,31 +156,31 @@ struct Counts {
     puts_done: i64,
     takes_begun: i64,
     takes_done: i64,
-    /// Of the whole history: how many more may come than are seen to be taken.
+    /// Possible enqueues minus known dequeues, over the whole history.
     spare: i64,
-    /// Where the first operation began since all before had ended, and how many enqueues had begun
-    /// by then.
+    /// The start of the current period of activity on the value, and the enqueues invoked before
+    /// it.
     since: Option<Point>,
     puts_before: i64,
 }
 
 impl Counts {
-    /// How many are certainly there, unless they were taken unseen.
+    /// How many copies must be present, unless indeterminate dequeues removed them.
     fn there(self) -> i64 {
         (self.puts_done - self.takes_begun).max(0)
     }
 
-    /// Whether some are there that are seen to be taken later.
+    /// Whether a copy must be present because a later dequeue returns it.
     fn bars(self) -> bool {
         self.there() > self.spare.max(0)
     }
 
-    /// Whether one of several equal values may be there.
+    /// Whether the current period has more than one enqueue.
     fn is_crowded(self) -> bool {
         self.puts_begun - self.puts_before > 1
     }
 
-    /// Whether all operations have ended, and nothing is there.
+    /// Whether all operations have completed and no copy is left.
     fn is_over(self) -> bool {
         let Counts { puts_begun, puts_done, takes_begun, takes_done, .. } = self;
         puts_begun == puts_done && puts_done == takes_begun && takes_begun == takes_done
@@ -198,7 +196,7 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<Found, ModelErr
         of_value.spare += 1;
         of_value.since = Some(Point { position: 0, line: 0 });
     }
-    // An operation's two events; what ended with an unknown outcome never ends here.
+    // Invocations and completions. Indeterminate operations never complete.
     let mut events: Vec<(Point, bool, usize)> = Vec::with_capacity(2 * operations.len());
     for (place, operation) in operations.iter().enumerate() {
         match role(operation)? {
@@ -219,7 +217,7 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<Found, ModelErr
     let mut there: i64 = counts.values().map(|of_value| of_value.there()).sum();
     let mut barring = counts.values().filter(|of_value| of_value.bars()).count() as i64;
     let mut unseen = 0;
-    // The last event behind which the queue may have been empty.
+    // The last event after which the queue may have been empty.
     let mut last_clear = None;
     let (mut crowded, mut empty) = (Vec::new(), Vec::new());
     for &(at, completes, place) in &events {
@@ -263,16 +261,16 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<Found, ModelErr
     }
     let end = events.last().map(|(at, ..)| *at);
     let left = counts.values().filter(|of_value| of_value.is_crowded());
-    // What the queue held at first was there before every event.
+    // The initial contents precede every event.
     let start = Point { position: 0, line: 0 };
     crowded.extend(left.filter_map(|of_value| Some((of_value.since.unwrap_or(start), end?))));
     Ok(if overlap(&mut crowded, &empty) { Found::Open } else { Found::Valid })
 }
 
-/// Whether a span of one list has a moment in common with one of the other.
+/// Whether an interval of one list intersects an interval of the other.
 fn overlap(some: &mut [(Point, Point)], others: &[(Point, Point)]) -> bool {
     some.sort_unstable();
-    // The latest end of all that begin no later.
+    // Prefix maxima of the ends.
     let mut latest = Vec::with_capacity(some.len());
     for (_, end) in some.iter() {
         latest.push(latest.last().map_or(*end, |last: &Point| *end.max(last)));
@@ -317,9 +315,9 @@ fn never_came(operations: &[&Operation], take: &Operation, value: &Value, cut: P
 }
 
 fn never_empty(operations: &[&Operation], found_nothing: &Operation, cut: Point) -> Violation {
-    /// Values that are named.
+    /// The maximum number of operations on remaining values that are shown.
     const SHOWN_MAX: usize = 8;
-    // What was there when it ended: put before, and not taken by a dequeue that had begun.
+    // Enqueues that completed before the empty dequeue did, minus dequeues invoked before it.
     let mut left: FxHashMap<&Value, i64> = FxHashMap::default();
     for operation in operations {
         match role(operation) {

@@ -1,9 +1,8 @@
-//! The values of a history: what operations were given and what they answered.
+//! The inputs and results of operations.
 //!
-//! Values compare by content, so that a checker may intern, hash and order them. Integers, text,
-//! lists, booleans and null are kept apart; whatever else a format can say (floats, integers beyond
-//! 64 bits, objects, EDN's keywords and characters) is kept as its canonical text, which is enough to
-//! compare it. Readers of files make these.
+//! Values compare by content, so they can be interned, hashed and sorted. Null, booleans, integers,
+//! strings and lists have their own variants. Everything else (floats, big integers, objects, EDN
+//! keywords and characters) is stored as canonical text, which suffices for comparison.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ mod map;
 /// One value of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Value {
-    /// JSON's `null`: nothing given, nothing there.
+    /// JSON's `null`: no input, or an absent value.
     Null,
     /// A boolean.
     Bool(bool),
@@ -23,12 +22,12 @@ pub enum Value {
     Text(Arc<str>),
     /// A list of values.
     List(Arc<[Value]>),
-    /// Anything else, as canonical text (object keys sorted, no white space): equal values must be
-    /// given equal text. JSON's is its own; EDN's begins as EDN does, such as `:a` and `\\a`.
+    /// Anything else, as canonical text (sorted keys, no white space), so that equal values have
+    /// equal text. EDN values keep their syntax, such as `:a` and `\a`.
     Other(Arc<str>),
 }
 
-/// First item of the list that stands for a set. No format has a value of this text.
+/// The first item of a list that represents a set. No parser produces this value.
 const SET_MARK: &str = "#{}";
 
 /// Words that clients record for an absent value, in lower case and without separators.
@@ -49,7 +48,7 @@ const WORDS_FOR_NOTHING: [&str; 14] = [
     "queueempty",
 ];
 
-/// Longest of them with its separators; longer texts are not looked at.
+/// The maximum length of such a word, including separators.
 const WORD_BYTES_MAX: usize = 20;
 
 impl Value {
@@ -63,7 +62,7 @@ impl Value {
         Value::List(items.into_iter().collect())
     }
 
-    /// A set: equal to every other one with the same items, and to no list.
+    /// A set. It equals any set with the same items, and no list.
     pub fn set(items: impl IntoIterator<Item = Value>) -> Value {
         let mut items: Vec<Value> = items.into_iter().collect();
         items.sort_unstable();
@@ -144,8 +143,8 @@ impl Value {
         }
     }
 
-    /// The text of a string, or the name of an EDN keyword or symbol: what operations and their
-    /// parts are called in either format.
+    /// The text of a string, or the name of an EDN keyword or symbol. Operation names may be
+    /// either.
     pub fn as_name(&self) -> Option<&str> {
         match self {
             Value::Text(text) => Some(text),
@@ -157,7 +156,7 @@ impl Value {
         }
     }
 
-    /// Whether an answer says no more than that something was done.
+    /// Whether a result is a plain acknowledgement, such as null, `true` or `"ok"`.
     pub fn is_acknowledgement(&self) -> bool {
         match self {
             Value::Null | Value::Bool(true) => true,
@@ -196,8 +195,7 @@ impl Value {
         self != other && plain(self).is_some() && plain(self) == plain(other)
     }
 
-    /// Bytes that this value occupies beyond its own size, for budgets. Shared text is counted
-    /// every time it is met, so this is an upper bound.
+    /// An upper bound on the value's heap memory, for budgets. Shared text is counted each time.
     pub fn heap_bytes(&self) -> u64 {
         match self {
             Value::Null | Value::Bool(_) | Value::Int(_) => 0,
@@ -280,8 +278,7 @@ fn write_json_text(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     f.write_str("\"")
 }
 
-/// Whether a character would act on a terminal, or change the order in which text is shown, rather
-/// than be seen.
+/// Whether a character is a terminal control, zero-width or bidirectional formatting character.
 fn is_hidden(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')

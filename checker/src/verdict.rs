@@ -1,8 +1,7 @@
-//! What a check concludes.
+//! The result of a check.
 //!
-//! There is no default verdict and none converts to a boolean: code that reads one says what it does
-//! with each case. A violation of one key outranks an unknown of another, and an unknown outranks
-//! valid.
+//! A verdict has no default and no conversion to `bool`, so callers must handle `Unknown`. Across
+//! keys, a violation outranks unknown, which outranks valid.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,28 +15,28 @@ use crate::value::Value;
 pub enum Verdict {
     /// The history is linearizable.
     Valid(Stats),
-    /// It is not, and this is why.
+    /// It is not.
     Violation(Box<Violation>),
-    /// A budget ended before it was decided.
+    /// The check was not able to decide.
     Unknown(Unknown),
 }
 
-/// An order of one key's operations that explains every answer.
+/// A legal sequential order of one key's operations that respects real time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Linearization {
     /// The key; `None` where operations have none.
     pub key: Option<Value>,
-    /// Indexes into [`crate::history::History::operations`], in the order in which the operations
-    /// took effect. What is not named did not happen, or says nothing.
+    /// Indexes into [`crate::history::History::operations`], in linearization order. Omitted
+    /// operations had no effect and constrain nothing.
     pub order: Vec<u32>,
 }
 
-/// How much was judged.
+/// The size of the checked history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stats {
     /// Operations of the history, failed ones included.
     pub operations: u64,
-    /// Keys, each judged by itself (1 for a model that does not split by key).
+    /// Independently checked keys (1 for a model that does not split by key).
     pub keys: u64,
     /// How many keys each method decided.
     pub methods: BTreeMap<Method, u64>,
@@ -46,13 +45,13 @@ pub struct Stats {
 /// How a key was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Method {
-    /// An order that the caller claimed held.
+    /// By replaying the order that the caller claimed.
     Witness,
-    /// The near-linear algorithms for registers and queues whose values are all different, and for
-    /// grow-only sets, logs and appended strings. Allowing it also enables the shortcuts of the search
-    /// for counters, locks and sets.
+    /// By a near-linear algorithm: for registers and queues with unique values, grow-only sets,
+    /// logs and appended strings. Allowing this method also enables the specialised searches for
+    /// counters, locks and sets.
     UniqueValues,
-    /// The search in a window of concurrent operations.
+    /// By search.
     Search,
 }
 
@@ -76,59 +75,58 @@ impl fmt::Display for Method {
     }
 }
 
-/// A part of the history that has no linearization.
+/// A counterexample: a part of the history that is not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The key it is about; `None` where operations have none.
+    /// The key; `None` where operations have none.
     pub key: Option<Value>,
-    /// Operations of the history, in the order of their invocations, that no order explains.
+    /// The operations, sorted by invocation.
     pub operations: Vec<Operation>,
-    /// The completion up to which they must be explained: an operation that completed later, or
-    /// not at all, may have taken effect by then (with the answer it gave) or not.
+    /// The completion that ends the counterexample. Operations that complete later, or never, are
+    /// optional, but keep their results.
     pub cut: Point,
-    /// Where one of them was invoked whose answer tells the whole state at some moment. Then the others
-    /// must be explained from that state on: what had completed before is left out, and what ran
-    /// beside it may have taken effect before it.
+    /// The invocation of the *anchor*, if any: an operation that determines the whole state. The
+    /// counterexample then starts from that state. Operations that completed before the anchor
+    /// began are omitted, and concurrent ones may precede it.
     pub since: Option<Point>,
-    /// Why they cannot be ordered, in words.
+    /// Why the operations are not linearizable.
     pub why: String,
-    /// Why their failure implies the whole history's, in words.
+    /// Why the omitted operations cannot change that.
     pub implies: String,
-    /// Whether operations are missing from it, as they had been settled and forgotten when it was
-    /// found ([`crate::stream`]). The violation is certain all the same; [`crate::check`] on the
-    /// key's history up to the cut finds one of which nothing is missing.
+    /// Whether [`crate::stream`] had already discarded operations that may belong to it. The
+    /// violation is still certain; [`crate::check`] on the key's history up to the cut gives a
+    /// self-contained counterexample.
     pub forgotten: bool,
     /// How it was found.
     pub method: Method,
-    /// How much had been judged when it was found.
+    /// How much had been checked when it was found.
     pub stats: Stats,
 }
 
-/// What was decided before a budget ended.
+/// The partial result of an undecided check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unknown {
-    /// The budget that ended.
+    /// Why it is undecided.
     pub exhausted: Exhausted,
-    /// How many keys were found valid, and how; and their operations.
+    /// Totals for the keys that were found valid.
     pub decided: Stats,
-    /// Which these are; at most [`KEYS_NAMED_MAX`] of them.
+    /// The first [`KEYS_NAMED_MAX`] valid keys.
     pub decided_keys: Vec<(Option<Value>, Method)>,
-    /// The keys that were not decided, in the order of their first appearance; at most
-    /// [`KEYS_NAMED_MAX`] of them.
+    /// The first [`KEYS_NAMED_MAX`] undecided keys, in order of first appearance.
     pub undecided: Vec<Undecided>,
     /// How many keys were not decided.
     pub undecided_keys: u64,
 }
 
-/// A key that was not decided. What makes that hard is mostly operations of unknown outcome, each of
-/// which may have taken effect at any later moment.
+/// An undecided key. The usual cause is many indeterminate operations, each of which may take
+/// effect at any later time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Undecided {
     /// The key; `None` where operations have none.
     pub key: Option<Value>,
-    /// Its operations.
+    /// The number of its operations.
     pub operations: u64,
-    /// How many of them have an unknown outcome.
+    /// How many of them are indeterminate.
     pub unknown: u64,
 }
 

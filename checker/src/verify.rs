@@ -1,10 +1,8 @@
-//! An independent second opinion, small enough to be read at one sitting.
+//! An independent verifier for the checker's results, kept small so that it can be audited.
 //!
-//! It shares nothing with the checker but the types of histories: operations are replayed one by
-//! one on plain values. [`verify_linearization`] replays an order that a check gave;
-//! [`verify_violation`] checks that a counterexample is a part of the history from which nothing
-//! was left out that could have explained it, and then tries every order. Where there are too
-//! many orders to try, it says so.
+//! It shares only the history types with the checker, and replays operations on plain values.
+//! [`verify_linearization`] replays an order. [`verify_violation`] checks that a counterexample
+//! omits nothing relevant from the history, and then searches all its orders, up to a fixed limit.
 
 mod counter;
 mod replay;
@@ -17,16 +15,16 @@ use crate::value::Value;
 use crate::verdict::{Linearization, Violation};
 use replay::Replay;
 
-/// What the second opinion on a counterexample is.
+/// The result of verifying a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opinion {
-    /// It shows a violation.
+    /// It is not linearizable.
     Confirmed,
-    /// It is a sound part of the history, but there were too many orders to try.
+    /// It omits nothing relevant, but has too many orders to search.
     TooWide,
 }
 
-/// Why the second opinion differs. Each is a bug in the checker.
+/// A disagreement with the checker. Each indicates a bug in the checker.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mistrust {
     /// The order names an operation twice, or one that is not in the history.
@@ -35,22 +33,22 @@ pub enum Mistrust {
     /// An operation that happened is missing.
     #[error("{0} happened, but the order leaves it out")]
     LeftOut(String),
-    /// Two operations stand against real time.
+    /// The order contradicts real time.
     #[error("{0} stands too late in the order: it had completed before an earlier one began")]
     TooLate(String),
-    /// An answer does not fit.
+    /// A result is impossible at its place in the order.
     #[error("{0} does not fit the state that the order puts it in")]
     DoesNotFit(String),
     /// The counterexample is not a part of the history.
     #[error("{0} is in the counterexample, but not in the history")]
     Foreign(String),
-    /// The counterexample begins where nothing tells the state.
+    /// The anchor ([`Violation::since`]) does not determine the state.
     #[error("the counterexample begins with the state at line {0}, which no operation of it tells")]
     TellsNothing(u64),
-    /// Something that may have played a part is missing from the counterexample.
+    /// The counterexample omits an operation that may be relevant.
     #[error("{0} may have played a part, but the counterexample leaves it out")]
     MayMatter(String),
-    /// The counterexample can be ordered after all.
+    /// The counterexample is linearizable.
     #[error("the counterexample has a linearization")]
     Linearizable,
 }
@@ -82,7 +80,7 @@ pub fn verify_linearization(
             begun_last = begun_last.max(operation.invoked.position);
             replay.apply(operation).ok_or_else(|| Mistrust::DoesNotFit(operation.to_string()))?;
         }
-        // A key has one order, or the second would begin anew.
+        // A second order for one key would restart from the initial state.
         let split = spec.kind != ModelKind::MultiRegister;
         let foreign = |&index: &u32| split && operations[index as usize].key != *key;
         if order.iter().any(foreign) || !keys.insert(key) {
@@ -95,11 +93,11 @@ pub fn verify_linearization(
     }
 }
 
-/// Checks a counterexample.
+/// Verifies a counterexample.
 ///
 /// # Errors
 ///
-/// When it does not show what it claims.
+/// If it does not prove a violation.
 pub fn verify_violation(
     history: &History,
     spec: &ModelSpec,
@@ -114,7 +112,7 @@ pub fn verify_violation(
             return Err(Mistrust::Foreign(operation.to_string()));
         }
     }
-    // Where an operation tells the whole state, what had completed before it plays no part.
+    // Operations that completed before the anchor began are irrelevant.
     let since = match violation.since {
         None => None,
         Some(point) => {
@@ -131,10 +129,10 @@ pub fn verify_violation(
         let done = operation.completed.filter(|_| operation.outcome != Outcome::Unknown);
         since.as_ref().is_some_and(|(begun, ..)| done.is_some_and(|done| done < *begun))
     };
-    // What was left out must not have mattered: it began after the cut, it changes nothing, or it
-    // is on a value that no chosen operation is about. In a register such values are stood for by
-    // a nameless one that may be put there at any time; in a queue, where the others keep their
-    // order without them, by nothing; and in a set no operation asks about them.
+    // An omitted operation must be invoked after the cut, be read-only, or concern a value that the
+    // counterexample does not mention. In a register, such values are replaced by an anonymous one
+    // that may be written at any time. In a queue they do not affect the order of the others, and
+    // in a set they are ignored in reads.
     let register = spec.kind == ModelKind::CasRegister;
     let queue = spec.kind == ModelKind::Queue;
     let mut left_out = false;
@@ -180,7 +178,7 @@ pub fn verify_violation(
     };
     let left = vec![true; attempt.operations.len()];
     let mut state = initial(spec);
-    // What a queue held at first goes with the operations that were left out on it.
+    // Drop the initial values of a queue that an omitted operation may have dequeued.
     state.retain(|value| {
         violation.operations.iter().any(|op| queued(op) == Some(value))
             || !others.iter().any(|other| other.is_none_or(|other| other == value))
@@ -199,12 +197,12 @@ pub fn verify_violation(
     }
 }
 
-/// How many placements are tried before a counterexample counts as too wide.
+/// The limit on placements, beyond which the result is [`Verification::TooWide`].
 const STEPS_MAX: u32 = 400_000;
-/// The same for the bytes of all configurations generated, which bounds time and memory.
+/// The limit on the total size of the generated configurations, which bounds time and memory.
 const BYTES_MAX: usize = 256 << 20;
 
-/// Stands for every value that the counterexample is not about; no file holds such text.
+/// Represents every value that the counterexample does not mention. No parser produces it.
 fn nameless() -> Value {
     Value::Other("\0".into())
 }
@@ -212,11 +210,12 @@ fn nameless() -> Value {
 struct Attempt<'a> {
     operations: Vec<&'a Operation>,
     kind: ModelKind,
-    /// What was invoked by then may have taken effect before everything else, and then need not again.
+    /// The anchor's completion. Operations invoked earlier are optional, since they may precede the
+    /// anchor.
     since: Option<u64>,
     cut: u64,
     nameless: bool,
-    /// Values of a set that count for nothing.
+    /// Set elements that are ignored in reads.
     ignored: HashSet<Value>,
     seen: HashSet<(Vec<bool>, Vec<Value>)>,
     steps_left: u32,
@@ -231,7 +230,8 @@ impl Attempt<'_> {
 
     fn apply(&self, state: &[Value], operation: &Operation) -> Option<Vec<Value>> {
         match &operation.outcome {
-            // What names a value twice is no set, whatever does not count.
+            // A read with duplicates is left as it is: it is illegal even if they are ignored
+            // elements.
             Outcome::Ok(answer)
                 if !self.ignored.is_empty()
                     && answer.items().is_some_and(|seen| {
@@ -247,7 +247,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Whether what is left can take effect in some order. `None` if there are too many.
+    /// Whether the remaining operations have a legal order. `None` if a limit is exceeded.
     fn explains(&mut self, left: Vec<bool>, state: Vec<Value>) -> Option<bool> {
         let mut stack = vec![(left, state)];
         let mut bytes_left = BYTES_MAX;
@@ -275,7 +275,8 @@ impl Attempt<'_> {
                         bytes_left.checked_sub(left.len() + size_of_val(&after[..]) + text)?;
                     let mut left = left.clone();
                     left[place] = false;
-                    // What had completed before this one began comes too late now.
+                    // Optional operations that precede this one in real time can no longer be
+                    // placed.
                     for (left, other) in left.iter_mut().zip(&self.operations) {
                         *left &= !says(other)
                             || other.completed.is_none_or(|done| done > operation.invoked);
@@ -291,7 +292,7 @@ impl Attempt<'_> {
     }
 }
 
-/// The state right after an operation, if it tells all of it.
+/// The state after an operation that determines it.
 fn state_after(operation: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
     let answer = match &operation.outcome {
         Outcome::Ok(answer) => answer,
@@ -306,14 +307,15 @@ fn state_after(operation: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
         (_, "read" | "get") => Some(vec![answer.clone()]),
         (_, "write" | "put") => Some(vec![operation.input.clone()]),
         (_, "cas") => operation.input.as_list()?.get(1).map(|new| vec![new.clone()]),
-        // One that was refused found the lock as it would have left it.
+        // A refusal implies the same state as a success.
         (_, "acquire") => Some(vec![true.into()]),
         (_, "release") => Some(vec![false.into()]),
         _ => None,
     }
 }
 
-/// Whether an operation certainly took part: it happened, or failed in a way that tells.
+/// Whether an operation must be linearized: it succeeded, or is a `cas` whose failure observed the
+/// state.
 fn says(operation: &Operation) -> bool {
     match &operation.outcome {
         Outcome::Ok(_) => true,
@@ -326,12 +328,12 @@ fn says_anything(operation: &Operation) -> bool {
     says(operation) || operation.outcome == Outcome::Unknown
 }
 
-/// What a read of a collection tells. One that is not there is empty.
+/// The items that a read returned. An absent collection is empty.
 fn listed(answer: &Value) -> Option<&[Value]> {
     if *answer == Value::Null { Some(&[]) } else { answer.items() }
 }
 
-/// What an operation puts there, if it may change the state.
+/// The value that an operation writes, if it may change the state.
 fn changes(operation: &Operation, kind: ModelKind) -> Option<&Value> {
     let observes = matches!(&*operation.f, "read" | "get" | "contains");
     if observes || matches!(operation.outcome, Outcome::Failed(_)) {
@@ -365,7 +367,7 @@ fn changes(operation: &Operation, kind: ModelKind) -> Option<&Value> {
     Some(&operation.input)
 }
 
-/// The value that an operation on a queue is about, if it is known.
+/// The value that a queue operation enqueues or dequeues, if known.
 fn queued(operation: &Operation) -> Option<&Value> {
     match (&*operation.f, &operation.outcome) {
         ("enqueue", _) => Some(&operation.input),
@@ -374,9 +376,8 @@ fn queued(operation: &Operation) -> Option<&Value> {
     }
 }
 
-/// Whether an operation on a queue is certainly on none of the values that others are about. A
-/// dequeue whose answer is unknown is if others had dequeued each of these by the cut as often
-/// as it came.
+/// Whether a queue operation cannot concern any value of the counterexample. For an indeterminate
+/// dequeue, every copy of those values must be dequeued by the cut.
 fn on_other_value(operation: &Operation, violation: &Violation, initial: &[Value]) -> bool {
     let chosen = &violation.operations;
     if let Some(value) = queued(operation) {
@@ -391,7 +392,7 @@ fn on_other_value(operation: &Operation, violation: &Violation, initial: &[Value
     })
 }
 
-/// The values that an operation on a register is about.
+/// The values that a register operation mentions.
 fn values_of(operation: &Operation) -> Vec<&Value> {
     match (&*operation.f, &operation.outcome) {
         ("read", Outcome::Ok(value)) => vec![value],
@@ -406,7 +407,7 @@ fn values_of(operation: &Operation) -> Vec<&Value> {
     }
 }
 
-/// States are lists: of one value, of pairs, or of all values there are.
+/// A state is a list: of one value, of register-value pairs, or of a collection's items.
 fn initial(spec: &ModelSpec) -> Vec<Value> {
     let one = |natural: Value| vec![spec.init.clone().unwrap_or(natural)];
     match spec.kind {
@@ -433,7 +434,7 @@ fn initial(spec: &ModelSpec) -> Vec<Value> {
     }
 }
 
-/// The state after an operation, or `None` where its answer does not fit.
+/// The state after an operation, or `None` if its result is impossible.
 fn apply(state: &[Value], operation: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
     let input = &operation.input;
     let same = |fits: bool| fits.then(|| state.to_vec());
@@ -484,7 +485,7 @@ fn apply(state: &[Value], operation: &Operation, kind: ModelKind) -> Option<Vec<
         }
         (ModelKind::Set, "add") if place.is_some() => same(true),
         (ModelKind::Set, "contains") => same(fits(&place.is_some().into())),
-        // An answer that repeats the value does not tell whether it was there.
+        // Only a boolean result reveals whether the element was present.
         (ModelKind::Set, "remove")
             if matches!(answer, Some(Value::Bool(_))) && !fits(&place.is_some().into()) =>
         {
@@ -538,7 +539,7 @@ fn transact(state: &[Value], steps: &[Value], answer: Option<&Value>) -> Option<
             }
         }
     }
-    // The order in which registers were first written tells nothing.
+    // Sorted, so that equal states compare equal.
     after.sort();
     Some(after)
 }

@@ -1,17 +1,17 @@
-//! An order that somebody claims, such as the one in which a trace says that entries were applied.
+//! Witness replay: validates a claimed order, such as the apply order from a trace.
 //!
-//! Nothing is believed: what changes the state takes effect in the claimed order, what only
-//! observes is put where it fits, and an order is answered only if real time and every answer agree
-//! with it. If they do not, that means nothing, as the claim may be wrong: another layer decides.
+//! State-changing calls are applied in the claimed order. Each observer goes into the first gap
+//! between them that real time allows and whose state matches its result; this greedy choice leaves
+//! later observers the most gaps. An order is returned only if it respects real time and every
+//! result, so the claim need not be trusted. A failure proves nothing, since the claim may be
+//! wrong.
 //!
-//! An observer goes into the first gap between two claimed calls that real time leaves open to it
-//! and in whose state its answer is right. Observers that real time orders go in that order. Taking
-//! the first gap is never worse: it leaves later observers the most gaps.
+//! Each gap costs one step per waiting observer, so the time is linear for bounded concurrency.
 
 use crate::model::{Call, Effect, Model};
 
-/// Puts all calls that must happen in an order that follows `claimed`: calls, each once. What
-/// `claimed` says of calls that only observe is ignored.
+/// A linearization that follows `claimed`, a list of distinct calls. Observers in `claimed` are
+/// ignored.
 pub(crate) fn order<M: Model>(
     model: &M,
     calls: &[Call<M::Op>],
@@ -20,7 +20,7 @@ pub(crate) fn order<M: Model>(
     order_from(model, model.initial(), calls, claimed)
 }
 
-/// Like [`order`], from another state than the initial one.
+/// Like [`order`], starting in `state`.
 pub(crate) fn order_from<M: Model>(
     model: &M,
     mut state: M::State,
@@ -31,28 +31,28 @@ pub(crate) fn order_from<M: Model>(
     let observes = |index: u32| model.effect(&call(index).op) == Effect::Observe;
     let mut is_placed = vec![false; calls.len()];
     let changing: Vec<u32> = claimed.iter().copied().filter(|&index| !observes(index)).collect();
-    // Behind the gap before each claimed call, the first completion; it bounds who goes later.
+    // For each gap, the earliest completion among the claimed calls after it.
     let mut done_behind = vec![u32::MAX; changing.len() + 1];
     for (gap, &index) in changing.iter().enumerate().rev() {
         done_behind[gap] = done_behind[gap + 1].min(done(call(index)));
     }
     let mut waiting: Vec<u32> =
         (0..calls.len() as u32).filter(|&index| observes(index) && call(index).required).collect();
-    // The first invoked last, to take them from the end.
+    // Reversed, so that `pop` yields the earliest invocation.
     waiting.reverse();
     let mut ready: Vec<u32> = Vec::new();
     let mut begun_last = 0;
     let mut order = Vec::with_capacity(calls.len());
     for (gap, &done_behind) in done_behind.iter().enumerate() {
-        // A call that was invoked before all calls behind this gap completed may go here.
+        // An observer may enter this gap unless a later claimed call precedes it in real time.
         while let Some(&index) = waiting.last()
             && call(index).invoked < done_behind
         {
             ready.push(index);
             waiting.pop();
         }
-        // In the order of invocations, so that one pass is enough. One that has to wait keeps all
-        // back that were invoked after its completion.
+        // `ready` is sorted by invocation, so one pass suffices. An observer that must wait blocks
+        // all observers invoked after its completion.
         let mut kept_back = u32::MAX;
         ready.retain(|&index| {
             let fits =

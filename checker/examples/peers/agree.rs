@@ -1,4 +1,4 @@
-//! Random histories for two checkers to agree on.
+//! Random histories for differential testing against another checker.
 
 use std::io::{BufWriter, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,11 +12,11 @@ use checker::verdict::Verdict;
 use crate::generate::{Shape, initial, linearizable, mutate};
 use crate::random::Random;
 
-/// How often the budget's callback is asked before a history counts as undecided.
+/// The number of budget polls after which a history counts as undecided.
 const QUESTIONS_MAX: usize = 400;
 
-/// Writes histories of 10 to 200 operations to standard output: for each a line that says number,
-/// model, initial state and this checker's verdict, and then its events.
+/// Writes histories of 10 to 200 operations to standard output. Each has a header line with its
+/// number, model, initial state and this checker's verdict.
 pub fn write_histories(
     kind: ModelKind,
     histories: u64,

@@ -1,4 +1,4 @@
-//! Histories of clients that are always busy, judged at once: for each model what it costs.
+//! Times the offline checker on a history of saturated clients, for any model.
 
 use std::time::Duration;
 
@@ -14,9 +14,8 @@ use crate::stopwatch::Stopwatch;
 /// How long the checker may take.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Judges one history of one key: `clients` that invoke again as soon as they have an answer, of
-/// which one in a hundred never comes; values drawn from `values`, or all new if that is 0; and so
-/// many random `changes`, each of which may have made it wrong.
+/// Checks one key. Each client invokes its next operation at once, and 1% are indeterminate. There
+/// are `values` distinct values (0: all unique) and `changes` random mutations.
 pub fn judge(
     kind: ModelKind,
     operations: usize,

@@ -1,20 +1,23 @@
-//! One side of the comparison with other checkers: makes histories, and times this checker.
+//! Generates histories and times this checker, for comparisons with other checkers. Output is
+//! tab-separated.
 //!
-//! `peers generate SHAPE OPERATIONS CLIENTS FILE [SEED]` writes a history as JSON Lines; the module
-//! `shapes` says which shapes there are. `peers judge FILE [MODEL [INIT]]` prints operations,
-//! verdict, seconds of the check alone, the most memory that the process held and what it held
-//! before, in KiB, and how it was decided, separated by tabs; `peers stream FILE` the first three of
-//! judging event by event, and the most bytes that the checker held by its own account. `peers agree MODEL HISTORIES SEED`
-//! writes many random histories, each behind a line with this checker's verdict, for another
-//! checker to judge as well. `peers busy MODEL OPERATIONS CLIENTS VALUES CHANGES SEED` judges one
-//! history of clients that are always busy and prints what it was, seconds, verdict and method.
+//! - `peers generate SHAPE OPERATIONS CLIENTS FILE [SEED]` writes a history as JSON Lines. The
+//!   module `shapes` lists the shapes.
+//! - `peers judge FILE [MODEL [INIT]]` prints the operations, the verdict, the seconds of the check
+//!   alone, the peak and the prior resident memory in KiB, and the deciding methods.
+//! - `peers stream FILE` prints the first three for the stream checker, and its peak accounted
+//!   bytes.
+//! - `peers agree MODEL HISTORIES SEED` writes random histories, each after a line with this
+//!   checker's verdict.
+//! - `peers busy MODEL OPERATIONS CLIENTS VALUES CHANGES SEED` checks one history of saturated
+//!   clients, and prints its parameters, the seconds, the verdict and the method.
 
 mod agree;
 mod busy;
 mod shapes;
 mod stopwatch;
 
-// The tests' maker of random histories, so that both sides are given what the oracle is given.
+// The tests' generator, so that peers get the same kinds of histories as the oracle.
 #[path = "../../tests/suite/support/generate.rs"]
 mod generate;
 #[path = "../../tests/suite/support/random.rs"]
@@ -64,8 +67,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 }
 
-/// An initial state in words, as indexes of histories have it: `nil`, `empty` and `free` are the
-/// natural ones, registers stand as `x=0,y=0`, the rest is JSON.
+/// Parses an initial state from an `INDEX.tsv`: `nil`, `empty` or `free` for the default, `x=0,y=0`
+/// for registers, and otherwise JSON.
 fn spec(kind: ModelKind, init: &str) -> Result<ModelSpec, Box<dyn std::error::Error>> {
     let init = match (kind, init) {
         (_, "nil" | "empty" | "free") => None,

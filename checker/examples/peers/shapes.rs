@@ -1,40 +1,37 @@
-//! Histories of a register to measure on: a register and its clients, simulated. The clients are
-//! always busy: each invokes its next operation right after the last one was completed. An operation
-//! takes effect at a random event between its invocation and its completion.
+//! Benchmark histories of a simulated register. Each client invokes its next operation as soon as
+//! the last one completes, and an operation takes effect at a random instant of its interval.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
 
 use crate::random::Random;
 
-/// How a history looks.
+/// The parameters of a history.
 struct Shape {
     /// Whether there are cas beside reads and writes.
     cas: bool,
-    /// How operations of unknown outcome come about.
     unknown: Unknown,
     /// Values are drawn from this many; 0 means that every written value is new.
     values: usize,
-    /// Whether one read late in the history sees a value long gone.
+    /// Whether one late read is stale.
     stale: bool,
 }
 
-/// Which operations have an unknown outcome.
+/// Which operations are indeterminate.
 #[derive(Clone, Copy)]
 enum Unknown {
     None,
     /// One in a hundred writes and cas; they take effect soon or never.
     OnePercent,
-    /// Exactly so many writes and cas. They pile up: of those that have not taken effect when they
-    /// are given up, half never will, and the others do at some time, mostly far later, when reads
-    /// may see them. A search that spent such a write where it could not be seen finds out thousands of
-    /// operations later that it was needed.
+    /// Exactly this many writes and cas. Of those that time out before taking effect, half never
+    /// do, and the rest mostly do much later, when reads may observe them. A search that uses such
+    /// a write too early notices only thousands of operations later.
     PiledUp(u64),
 }
 
-/// The shapes by name: `unique` (reads and writes, every value new), `stale` (the same with one
-/// stale read), `cas` (also cas, 1 % of unknown outcome), `lost` (also cas, exactly 469 writes and
-/// cas of unknown outcome), `five` (values drawn from five).
+/// The shapes by name: `unique` (reads and writes of unique values), `stale` (the same with one
+/// stale read), `cas` (with cas, 1% indeterminate), `lost` (with cas, exactly 469 indeterminate
+/// writes and cas), `five` (five distinct values).
 fn shape(name: &str) -> Option<Shape> {
     let plain = Shape { cas: false, unknown: Unknown::None, values: 0, stale: false };
     Some(match name {
@@ -77,9 +74,9 @@ struct Running {
     process: u64,
     client: usize,
     op: Op,
-    /// Whether its outcome will be unknown.
+    /// Whether it will be indeterminate.
     lost: bool,
-    /// The answer once it took effect: what was read, or whether the cas applied.
+    /// The result once it has taken effect: the register's value, and whether a cas succeeded.
     answer: Option<(Option<u64>, bool)>,
 }
 
@@ -125,14 +122,14 @@ struct Simulation {
     random: Random,
     out: BufWriter<File>,
     state: Option<u64>,
-    /// What each client saw last.
+    /// The value that each client saw last.
     known: Vec<Option<u64>>,
-    /// Clients that do nothing, and their processes.
+    /// Idle clients, with their process ids.
     idle: Vec<(usize, u64)>,
     running: Vec<Running>,
-    /// Operations that were given up and may still take effect.
+    /// Timed-out operations that may still take effect.
     lingering: Vec<Running>,
-    /// What reads saw, for the stale one.
+    /// Earlier read results, from which the stale one is taken.
     past: Vec<u64>,
     events: u64,
     values: u64,

@@ -1,10 +1,10 @@
-//! How long something took, also on a machine that does other things.
+//! Timing that tolerates a loaded machine.
 
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Measures by the clock and in processor time.
+/// Measures wall-clock and CPU time.
 pub struct Stopwatch {
     begun: Instant,
     worked: Duration,
@@ -15,14 +15,14 @@ impl Stopwatch {
         Stopwatch { begun: Instant::now(), worked: worked() }
     }
 
-    /// The time by the clock, or the processor time of all threads if that is less: then the rest
-    /// was spent waiting for a processor.
+    /// The lesser of wall-clock time and the CPU time of all threads, which excludes waiting for a
+    /// CPU.
     pub fn elapsed(&self) -> Duration {
         self.begun.elapsed().min(worked() - self.worked)
     }
 }
 
-/// The processor time that all threads of this process have used.
+/// The CPU time of all threads of this process.
 fn worked() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)

@@ -1,10 +1,13 @@
-//! Strings whose observed values split into writes in only one way.
+//! The zone algorithm for appended strings whose observed values split into writes in only one way.
 //!
 //! Each `get` then names a put, or the initial value, and the appends that followed it. These calls
-//! form a cluster that nothing else can interrupt. An append that no `get` saw is a cluster by itself,
-//! as the next observed cluster starts with a put. Clusters are ordered like the zones of a register
-//! (Gibbons and Korach 1997): if A must precede B and B need not precede A, the sum of first completion
-//! and last invocation is smaller for A. So sorting by that sum gives a legal order if there is one.
+//! form a cluster that nothing else can interrupt. An append that no `get` saw is a cluster by
+//! itself, as the next observed cluster starts with a put.
+//!
+//! Clusters are ordered like the zones of a register (Gibbons and Korach 1997): if A must precede B
+//! and B need not precede A, the sum of first completion and last invocation is smaller for A. So
+//! sorting by that sum gives a legal order if there is one. The cost is O(n log n), plus splitting
+//! the results.
 
 use std::collections::BTreeSet;
 

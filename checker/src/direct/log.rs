@@ -1,8 +1,10 @@
-//! Logs, in O(n log n) plus the size of the reads.
+//! Logs: earliest-deadline-first scheduling, in O(n log n) plus the size of the reads.
 //!
-//! The log is filled index by index. An index goes to the append that returned it. Otherwise it goes
-//! to the open append with the earliest completion, among those with the value that the longest read
-//! shows there, if it shows one. Exchanging any other choice with this one keeps a linearization legal.
+//! The algorithm is ours. It fills the log index by index. An index goes to the append that
+//! returned it. Otherwise it goes to the open append with the earliest completion, among those
+//! whose value the longest read has at that index (among all, beyond that read's end). Invariant:
+//! if a linearization exists, one starts with the choices so far, since any other choice can be
+//! exchanged with this one.
 
 use std::collections::BTreeSet;
 

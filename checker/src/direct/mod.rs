@@ -28,7 +28,6 @@ use crate::verdict::{Method, Stats, Violation};
 
 /// A model that may have such an algorithm.
 pub(crate) trait Direct: Model {
-    /// Runs it.
     fn decide(
         &self,
         _initial: &Self::State,
@@ -98,7 +97,7 @@ pub(crate) fn covers(kind: ModelKind) -> bool {
     matches!(kind, Counter | Set | Log | KvAppend | Mutex)
 }
 
-/// The general search is quick up to so many concurrent calls.
+/// The general search is fast up to this many concurrent calls.
 const NARROW_MAX: usize = 8;
 
 /// Whether more acknowledged calls overlap than the general search handles quickly.

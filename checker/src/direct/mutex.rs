@@ -1,8 +1,8 @@
-//! Locks, in O(n log n).
+//! Locks: earliest-deadline-first scheduling, in O(n log n).
 //!
-//! The lock changes state only when a completion demands it, by the open call that completes first.
-//! By induction every linearization has made at least as many transitions by then, so if no call is
-//! available for a transition, there is no linearization.
+//! The algorithm is ours. The lock changes state only when a completion requires it, using the open
+//! call that completes first. Invariant: every linearization has made at least as many transitions
+//! by then. So if no call is available for a transition, there is no linearization.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -1,7 +1,8 @@
-//! Counterexamples for the algorithms that refute a history without saying where.
+//! Counterexamples for the algorithms that refute a history without locating the violation.
 //!
-//! With little concurrency the general search explains the violation, and names the possible states.
-//! Otherwise the reductions of [`crate::minimize`] are applied with the algorithm as the test.
+//! With little concurrency the general search explains the violation, and names the possible
+//! states. Otherwise the reductions of [`crate::minimize`] are applied with the algorithm as the
+//! test.
 
 use super::kv_append::{self, Failure};
 use super::{Answer, Finding, Problem, is_wide, log, mutex};

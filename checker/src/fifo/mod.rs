@@ -1,36 +1,34 @@
-//! Queues. Those whose values are all different are decided here, in O(n log n); the others by
-//! [`search()`].
+//! FIFO queues: the bad-pattern algorithm for unique values, in O(n log n). [`search()`] handles
+//! duplicates.
 //!
-//! # When it applies
+//! Sources: T. Henzinger, A. Sezgin and V. Vafeiadis, *Aspect-oriented linearizability proofs*
+//! (CONCUR 2013), theorem 1; A. Bouajjani, M. Emmi, C. Enea and J. Hamza, *On reducing
+//! linearizability to state reachability* (ICALP 2015), for a computable form of the last pattern.
 //!
-//! When no value is enqueued twice (by calls of whatever outcome short of certain failure, or by
-//! the initial content). A dequeue of unknown outcome need not have happened. Where values are in
-//! the way that no known dequeue took, such dequeues are taken to have been theirs, the
-//! first invoked for the value that must go first. If an order is found so, the history has a
-//! linearization. If none is, the contradiction stands if all values in it are known to have been
-//! dequeued, which no other dequeue can have taken; else this layer does not answer.
+//! # Criterion
 //!
-//! # What it decides
+//! Suppose that no value is enqueued twice, counting the initial contents and indeterminate
+//! enqueues. With "before" meaning real-time precedence, the history is linearizable if and only if
+//! it has none of these patterns:
 //!
-//! A call precedes another if it completed before the other was invoked. A history is linearizable
-//! if and only if it shows none of these:
+//! - A value is dequeued without an enqueue, twice, or before its enqueue.
+//! - Value a is enqueued before b, and b is dequeued, but a is dequeued after b or never.
+//! - An *empty dequeue* (one that returns nothing) is covered by values. A value must be in the
+//!   queue from the first completion to the last invocation of its two calls, and an empty dequeue
+//!   needs an instant outside all those intervals.
 //!
-//! - a value is dequeued that was never enqueued, or twice, or before it was enqueued;
-//! - a value a is enqueued before b, and b is dequeued before a is, or a never is;
-//! - a dequeue finds nothing though the queue cannot have been empty at any moment of it.
+//! A `valid` verdict does not rely on the theorem: [`order`] builds a linearization, which is
+//! replayed.
 //!
-//! T. Henzinger, A. Sezgin and V. Vafeiadis, *Aspect-oriented linearizability proofs* (CONCUR
-//! 2013), theorem 1; A. Bouajjani, M. Emmi, C. Enea and J. Hamza, *On reducing linearizability to
-//! state reachability* (ICALP 2015), for the last one in a form that can be computed: a dequeue
-//! that finds nothing parts the values in those that have come and gone and those that are yet to
-//! come. Whatever precedes it, and whatever has a call that precedes a call on such a value, has
-//! come and gone. So the queue cannot be empty while a value is between its first completion and
-//! its last invocation, and the dequeue needs a moment that no value covers so.
+//! # Indeterminate calls
 //!
-//! An enqueue of unknown outcome whose value was dequeued must have happened, and completes never;
-//! another one can be left out, since what was never dequeued only stands in the way.
+//! An indeterminate enqueue whose value was dequeued took effect, and has its completion at
+//! infinity. Any other is omitted, since a value that is never dequeued only adds constraints.
 //!
-//! `valid` does not rest on the theorem: an order is put together ([`order`]) and replayed.
+//! Indeterminate dequeues are assigned, in invocation order, to the values that must have been
+//! removed, earliest deadline first. A linearization found this way is valid. A bad pattern counts
+//! only if all its values have known dequeues, so that no assignment affects it; otherwise the
+//! history is left undecided.
 
 mod order;
 mod search;
@@ -45,30 +43,26 @@ pub(crate) use search::search;
 pub(crate) use settle::{Settled, settle};
 pub(crate) use shrink::{Part, shrink};
 
-/// What this layer says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// The history is linearizable; here are the calls in order.
+    /// Linearizable, in this order.
     Valid(Vec<u32>),
-    /// It is not.
     Violation(Evidence),
-    /// Another layer must decide.
+    /// The search must decide.
     Undecided,
 }
 
-/// Calls that contradict one another: all calls on some values, and perhaps a dequeue that found
-/// nothing. Taking other values out of a linearization leaves one of the rest.
+/// A bad pattern: all calls on some values, and possibly an empty dequeue. Removing other values
+/// from a linearization leaves a linearization, so it refutes the whole history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Evidence {
     /// The calls, in the order of their invocations.
     pub(crate) calls: Vec<u32>,
-    /// What is wrong with them.
     pub(crate) fault: Fault,
-    /// The values that it is about.
+    /// The values involved.
     pub(crate) values: Vec<u32>,
 }
 
-/// What is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The value was dequeued, but never enqueued.
@@ -77,23 +71,23 @@ pub(crate) enum Fault {
     DequeuedTwice,
     /// It was dequeued before it was enqueued.
     DequeuedBefore,
-    /// The first value came before the second, which left before it.
+    /// The first value was enqueued before the second, but not dequeued before it.
     Overtaken,
-    /// The values were there in turn for as long as a dequeue found nothing.
+    /// The values cover the whole interval of an empty dequeue.
     NeverEmpty,
 }
 
 const NONE: u32 = u32::MAX;
 
-/// A moment; the initial content came one after the other before all calls.
+/// A point in time. The initial contents are enqueued sequentially before all calls.
 type Moment = u64;
 const NEVER: Moment = u64::MAX;
 
-/// One value that came.
+/// An enqueued value and its two calls.
 #[derive(Clone, Copy, Debug)]
 struct Item {
     value: u32,
-    /// The calls; `NONE` if it was there at the beginning, or was never dequeued.
+    /// `NONE` for an initial value, or for a value that was never dequeued.
     enqueue: u32,
     dequeue: u32,
     enqueue_begun: Moment,
@@ -104,28 +98,28 @@ struct Item {
 }
 
 impl Item {
-    /// From here on it has certainly come, or gone.
+    /// The first completion: by then the value has certainly been enqueued.
     fn first(&self) -> Moment {
         self.enqueue_done.min(self.dequeue_done)
     }
 
-    /// Until here it has certainly not come and gone.
+    /// The last invocation: until then the value has certainly not been dequeued.
     fn last(&self) -> Moment {
         self.enqueue_begun.max(self.dequeue_begun)
     }
 }
 
-/// A dequeue that found nothing.
+/// An empty dequeue.
 #[derive(Clone, Copy, Debug)]
 struct Empty {
     call: u32,
     begun: Moment,
     done: Moment,
-    /// The first moment from its invocation on that no value covers.
+    /// The first time at or after its invocation that no value covers.
     at: Moment,
 }
 
-/// Judges the calls of one queue, which must not have been refined.
+/// Checks the unrefined calls of one queue.
 pub(crate) fn judge(calls: &[Call<QueueOp>], values: usize, initial: &[u32]) -> Answer {
     let clock = Clock { initial: initial.len() as u64 };
     let (mut items, empties, unseen) = match gather(calls, values, initial, clock) {
@@ -142,20 +136,20 @@ pub(crate) fn judge(calls: &[Call<QueueOp>], values: usize, initial: &[u32]) -> 
             Some(order) => Answer::Valid(order),
             None => Answer::Undecided,
         },
-        // A dequeue whose answer is unknown may be what is missing.
+        // Another assignment of the indeterminate dequeues might avoid the pattern.
         Err(evidence) if some_unseen && !evidence.all_dequeued(calls) => Answer::Undecided,
         Err(evidence) => Answer::Violation(evidence),
     }
 }
 
-/// Moments of calls, behind those of the initial content.
+/// Converts positions to times that follow those of the initial contents.
 #[derive(Clone, Copy)]
 struct Clock {
     initial: u64,
 }
 
 impl Clock {
-    /// When the call at a position begins, if it does.
+    /// The time of an invocation at `position`.
     fn moment(self, position: u32) -> Moment {
         2 * (u64::from(position) + self.initial) + 2
     }
@@ -171,7 +165,7 @@ impl Clock {
 
 type Gathered = (Vec<Item>, Vec<Empty>, Vec<u32>);
 
-/// Files the calls under their values. `Err(None)` where this layer does not apply.
+/// Groups the calls by value. `Err(None)` if the values are not unique.
 fn gather(
     calls: &[Call<QueueOp>],
     values: usize,
@@ -234,8 +228,8 @@ fn gather(
     Ok((items, empties, unseen))
 }
 
-/// Gives dequeues whose answer is unknown, in the order of their invocations, to the values
-/// that must have gone though no known dequeue took them.
+/// Assigns indeterminate dequeues, in invocation order, to the values that must have been removed
+/// but have no known dequeue.
 fn take_unseen(
     items: &mut [Item],
     empties: &[Empty],
@@ -243,8 +237,8 @@ fn take_unseen(
     calls: &[Call<QueueOp>],
     clock: Clock,
 ) {
-    // By when a value must have gone that had come by some moment: before a value is dequeued that
-    // came later, and before a dequeue ends that found nothing.
+    // Suffix minima of deadlines: a value must be removed before the completion of a later value's
+    // dequeue, or of a later empty dequeue.
     let mut due: Vec<(Moment, Moment)> = items
         .iter()
         .filter(|item| item.dequeue != NONE)
@@ -269,7 +263,7 @@ fn take_unseen(
     }
 }
 
-/// Looks for what is wrong, and puts an order together if nothing is.
+/// Finds a bad pattern, or else tries to build a linearization.
 fn conclude(items: Vec<Item>, mut empties: Vec<Empty>) -> Result<Option<Vec<u32>>, Evidence> {
     if let Some(item) = items.iter().find(|item| item.dequeue_done < item.enqueue_begun) {
         return Err(Evidence::of(&[*item], None, Fault::DequeuedBefore));
@@ -319,7 +313,7 @@ fn overtaken(items: &[Item]) -> Option<(Item, Item)> {
     None
 }
 
-/// Values that cover a dequeue from its invocation to its completion, each reaching furthest.
+/// A greedy cover of an empty dequeue's interval by values.
 fn cover(by_first: &[Item], empty: &Empty) -> Vec<Item> {
     let mut cover = Vec::new();
     let mut covered = empty.begun;
@@ -360,7 +354,7 @@ impl Evidence {
     }
 }
 
-/// Whether an order is a linearization in which all that must happen does.
+/// Whether `order` is a linearization that includes every required call.
 pub(crate) fn replays(calls: &[Call<QueueOp>], initial: &[u32], order: &[u32]) -> bool {
     let mut queue: std::collections::VecDeque<u32> = initial.iter().copied().collect();
     let mut placed = vec![false; calls.len()];

@@ -1,17 +1,17 @@
-//! Puts an order of the calls together where nothing speaks against one.
+//! Builds a linearization of a queue history that has no bad pattern, in O(n log n).
 //!
-//! The dequeues that found nothing part the values in stretches. Within one the values are put in
-//! a row: one may be next if none of the others was enqueued, or dequeued, before it. Then the
-//! calls take effect as late as their completions allow, enqueues and dequeues each in the order of
-//! the row.
+//! Empty dequeues split the values into segments. Within a segment the values are sorted
+//! topologically: a value may be next if no remaining value was enqueued or dequeued before it.
+//! Each call is then placed as late as the completions allow, with enqueues and dequeues both in
+//! that order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{Empty, Item, Moment, NEVER, NONE};
 
-/// An order of the calls on these items and of the dequeues that found nothing, which must be
-/// sorted by their moments. `None` where none is found.
+/// An order of the items' calls and the empty dequeues, which must be sorted by time. `None` if
+/// none is found.
 pub(super) fn order(items: &[Item], empties: &[Empty]) -> Option<Vec<u32>> {
     let mut at: Vec<Moment> = empties.iter().map(|empty| empty.at).collect();
     at.dedup();
@@ -31,7 +31,7 @@ pub(super) fn order(items: &[Item], empties: &[Empty]) -> Option<Vec<u32>> {
     place_calls(&row, &steps)
 }
 
-/// Puts the items of a stretch in a row, at its end.
+/// Sorts a segment's items topologically, and appends them to `row`.
 fn row_of(stretch: &[Item], row: &mut Vec<Item>) -> Option<()> {
     let begins = row.len();
     // Nothing is dequeued before it was enqueued.
@@ -70,7 +70,7 @@ fn row_of(stretch: &[Item], row: &mut Vec<Item>) -> Option<()> {
     Some(())
 }
 
-/// Something that must have taken effect by a moment.
+/// A call with a deadline, by its index in the row or among the empty dequeues.
 #[derive(Clone, Copy)]
 enum Due {
     Enqueue(usize),
@@ -78,7 +78,7 @@ enum Due {
     Empty(usize),
 }
 
-/// Lets the calls take effect, each when its completion or that of a later one demands it.
+/// Places each call when its own completion, or that of a call ordered after it, requires it.
 fn place_calls(row: &[Item], empties: &[(usize, &Empty)]) -> Option<Vec<u32>> {
     let mut due: Vec<(Moment, Due)> = Vec::new();
     for (place, item) in row.iter().enumerate() {
@@ -106,7 +106,7 @@ fn place_calls(row: &[Item], empties: &[(usize, &Empty)]) -> Option<Vec<u32>> {
 
 struct Placing<'a> {
     row: &'a [Item],
-    /// Each with how many items come and go before it.
+    /// Each empty dequeue, with the number of items before it.
     empties: &'a [(usize, &'a Empty)],
     enqueued: usize,
     dequeued: usize,
@@ -117,7 +117,7 @@ struct Placing<'a> {
 impl Placing<'_> {
     fn enqueue(&mut self, last: usize) {
         while self.enqueued <= last {
-            // Whatever found nothing before this item has found it.
+            // First place the empty dequeues that precede this item.
             while let Some(&(before, _)) = self.empties.get(self.emptied)
                 && before <= self.enqueued
             {

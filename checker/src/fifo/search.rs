@@ -1,39 +1,35 @@
-//! Queues whose values may be equal: an exact answer by search, in next to linear time for most
-//! histories.
+//! An exact backtracking search for queues with duplicate values.
 //!
-//! # The row
+//! The algorithm is ours. It is near-linear on most histories, and exponential at worst.
 //!
-//! The search does not go through the events, but through the values in the order in which they
-//! stood in the queue. One *step* gives the next value its enqueue and its dequeue. There is a
-//! linearization with these steps if and only if at each of them, of all calls that have no place
-//! yet,
+//! # Search by queue order
 //!
-//! - no enqueue, dequeue or dequeue that found nothing had completed before the enqueue was invoked;
-//! - no dequeue or dequeue that found nothing had completed before the dequeue was invoked.
+//! The search enumerates the values in queue order, not the events in time order. One *step* pairs
+//! the next value's enqueue and dequeue. A sequence of steps extends to a linearization if and only
+//! if, at each step:
 //!
-//! For then every call can take effect as soon as it and all that must come before it have been
-//! invoked. A dequeue that found nothing goes between two steps, where none of the calls without a
-//! place had completed before it, or anything that has a place, was invoked. Values that were never
-//! dequeued come last.
+//! - no unplaced call completed before the enqueue was invoked; and
+//! - no unplaced dequeue, empty or not, completed before the dequeue was invoked.
 //!
-//! So a choice is found to be wrong within the time in which it was made, while a search through
-//! the events finds out when the values are dequeued, thousands of operations later.
+//! Each call can then take effect as soon as it and its predecessors have been invoked. An empty
+//! dequeue fits between two steps if no unplaced call completed before it or any placed call was
+//! invoked. Values that are never dequeued go last.
 //!
-//! # Few choices
+//! A wrong choice thus fails among the calls concurrent with it. A search in time order would
+//! notice only when the values are dequeued, perhaps thousands of operations later.
 //!
-//! What is possible stays possible whatever else is given a place, as the calls without one only
-//! become fewer. Hence:
+//! # Pruning
 //!
-//! - Of equal calls that are possible the one that must complete first is taken: exchanging the two
-//!   in any linearization gives another.
-//! - A step can be taken at once, without a choice, unless an equal call that must complete still
-//!   earlier is not possible yet, or it would keep back a dequeue that found nothing. In
-//!   particular there is no choice at all where all values are different.
-//! - A dequeue whose answer is unknown is used only to remove the value that keeps all others
-//!   back, and not before it does.
-//! - A dequeue that found nothing is given its place as soon as one is possible.
+//! Invariant: an enabled call stays enabled, since the set of unplaced calls only shrinks. Hence:
 //!
-//! Where there is a choice, the search comes back to it if need be, and remembers what led nowhere.
+//! - Of equal enabled calls, the one with the earliest completion is used. Swapping two equal calls
+//!   in a linearization gives another linearization.
+//! - A step is taken without branching, unless an equal call with an earlier completion is not yet
+//!   enabled, or the step would block an empty dequeue. Unique values never branch.
+//! - An indeterminate dequeue is used only to remove a value that blocks all others.
+//! - An empty dequeue is placed as soon as it is enabled.
+//!
+//! Dead ends are memoised.
 
 use rustc_hash::FxHashSet;
 
@@ -43,8 +39,7 @@ use crate::budget::{Exhausted, Meter};
 use crate::model::Call;
 use crate::models::QueueOp;
 
-/// Finds a linearization: the calls in order, or `None` if there is none. `values` is how many
-/// values have numbers.
+/// A linearization, or `None` if there is none. `values` is the number of interned values.
 pub(crate) fn search(
     calls: &[Call<QueueOp>],
     values: usize,
@@ -55,37 +50,37 @@ pub(crate) fn search(
     Ok(row.complete(meter)?.then(|| row.order()))
 }
 
-/// What is done next. Entries are named by their places in [`Waiting`].
+/// One step. Calls are identified by their indexes in [`Waiting`].
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// A value comes and goes.
+    /// A value is enqueued and dequeued.
     Pass { enqueue: u32, dequeue: u32 },
-    /// The same by a dequeue whose answer is unknown.
+    /// A value is enqueued, and removed by an indeterminate dequeue.
     PassUnseen { enqueue: u32 },
-    /// A dequeue finds nothing.
+    /// An empty dequeue.
     FindEmpty { empty: u32 },
 }
 
-/// The steps so far, and the calls that have no place yet.
+/// The steps so far, and the unplaced calls.
 struct Row {
     enqueues: Waiting,
-    /// Those whose value is known.
+    /// Dequeues with a known value.
     dequeues: Waiting,
     empties: Waiting,
-    /// Dequeues whose answer is unknown; the first `unseen_placed` have a place.
+    /// Indeterminate dequeues; the first `unknown_placed` are placed.
     unseen: Vec<Entry>,
     unseen_placed: usize,
-    /// Each with the last invocation before it.
+    /// Each step, with the previous `last_invocation` for backtracking.
     steps: Vec<(Step, Moment)>,
-    /// The last invocation of all that have a place.
+    /// The last invocation of any placed call.
     begun_last: Moment,
 }
 
-/// A choice that may be taken back.
+/// A backtracking point.
 struct Choice {
     /// How many steps were taken before it.
     steps: usize,
-    /// What has not been tried yet, the most promising last.
+    /// The remaining alternatives, the most promising last.
     untried: Vec<Step>,
     signature: Vec<u32>,
 }
@@ -123,7 +118,7 @@ impl Row {
         }
     }
 
-    /// Takes steps until all that must have a place has one. Returns whether that is possible.
+    /// Returns whether all required dequeues can be placed.
     fn complete(&mut self, meter: &mut Meter<'_>) -> Result<bool, Exhausted> {
         let mut choices: Vec<Choice> = Vec::new();
         let mut led_nowhere: FxHashSet<Vec<u32>> = FxHashSet::default();
@@ -145,7 +140,7 @@ impl Row {
                 choices.push(Choice { steps: self.steps.len(), untried, signature });
                 meter.hold(bytes)?;
             }
-            // The latest choice of which something is left.
+            // Backtrack to the latest choice with an untried alternative.
             let step = loop {
                 let Some(choice) = choices.last_mut() else { return Ok(false) };
                 while self.steps.len() > choice.steps {
@@ -160,7 +155,7 @@ impl Row {
         }
     }
 
-    /// A step that cannot be wrong; if there is none, those that may be right.
+    /// A step that needs no branching. If there is none, adds the candidates to `alternatives`.
     fn next(&self, perhaps: &mut Vec<Step>) -> Option<Step> {
         let in_time = self.dequeues.due().min(self.empties.due());
         let enqueued_by = self.enqueues.due();
@@ -198,7 +193,7 @@ impl Row {
         None
     }
 
-    /// Removes the value that keeps all others back, by a dequeue that need not have happened.
+    /// A step that removes the blocking value with an optional dequeue.
     fn remove_first_due(&self, in_time: Moment) -> Option<Step> {
         let enqueue = self.enqueues.first_due()?;
         let Entry { value, begun, .. } = *self.enqueues.entry(enqueue);
@@ -222,7 +217,7 @@ impl Row {
             .then_some(Step::PassUnseen { enqueue })
     }
 
-    /// Lets dequeues find nothing that can do so now.
+    /// Places all enabled empty dequeues.
     fn find_empty(&mut self) {
         while let Some(empty) = self.empties.first_begun() {
             let begun = self.empties.entry(empty).begun;
@@ -272,7 +267,8 @@ impl Row {
         }
     }
 
-    /// Tells which calls have a place: all were invoked before the next one must complete.
+    /// A memoisation key for the set of placed calls. It lists only the unplaced calls invoked
+    /// before the next deadline, since no later call is placed.
     fn signature(&self) -> Vec<u32> {
         let mut signature = vec![self.unseen_placed as u32];
         for line in [&self.enqueues, &self.dequeues, &self.empties] {
@@ -284,10 +280,11 @@ impl Row {
         signature
     }
 
-    /// The calls in order, each as soon as it and all that must come before it were invoked.
+    /// The linearization. Each call takes effect as soon as it and its predecessors have been
+    /// invoked.
     fn order(&self) -> Vec<u32> {
         let mut order = Vec::new();
-        // Between two dequeues that found nothing: when each call takes effect.
+        // The calls since the last empty dequeue, with their linearization points.
         let mut stretch: Vec<(Moment, u32)> = Vec::new();
         let mut close = |stretch: &mut Vec<(Moment, u32)>| {
             stretch.sort_by_key(|(moment, _)| *moment);
@@ -328,14 +325,14 @@ impl Row {
     }
 }
 
-/// One of equal calls.
+/// The call chosen among equal ones.
 struct First {
     index: u32,
-    /// Whether it will still be the first to complete when more of them are possible.
+    /// Whether it remains the first to complete when more of them are enabled.
     for_good: bool,
 }
 
-/// Of the calls on a value that were invoked in time, the one that must complete first.
+/// Of the calls on `value` invoked by `in_time`, the one that completes first.
 fn first_of_equals(line: &Waiting, value: u32, in_time: Moment) -> Option<First> {
     let mut first: Option<u32> = None;
     for index in line.of_value(value) {

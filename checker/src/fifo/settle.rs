@@ -1,40 +1,40 @@
-//! What of a growing queue can be forgotten.
+//! Garbage collection for queues with unique values: finds the calls that a stream can discard.
 //!
-//! Some events have been seen, and every call whose answer is still awaited was invoked at the
-//! *horizon* or later; so was every call yet to come. No value is enqueued twice, and nothing is
-//! wrong so far. Then the calls on a value that came and went, both before the horizon, can be
-//! forgotten if nothing to come can show it to be wrong together with others ([the three ways in
-//! which a history can be wrong](super)):
+//! Every pending or future call is invoked at or after the *horizon*. Suppose that the calls so far
+//! have no [bad pattern](super). A value that was enqueued and dequeued before the horizon is
+//! discarded if it can be part of no future pattern:
 //!
-//! - No dequeue to come answers it, unless it is enqueued again, and then as if it were new.
-//! - It is overtaken by no value to come, as it is gone. It overtook another one only if that is
-//!   still there; so as long as a value is there that must have come before, it is kept.
-//! - It covers no moment of a dequeue that finds nothing and is kept or yet to come.
+//! - A future dequeue of it is a violation whether or not it is retained, unless it is enqueued
+//!   again, in which case it counts as new.
+//! - No future value can overtake it. It may have overtaken a value that is still queued, so it is
+//!   retained while such a value was enqueued before it.
+//! - It must not cover any instant of a retained or future empty dequeue.
 //!
-//! A dequeue that found nothing and ended before the horizon has been judged for good, unless a
-//! value is there that must have come before it.
+//! An empty dequeue that completed before the horizon is discarded, unless a value that is still
+//! queued was enqueued before it.
 //!
-//! Dequeues whose answer is unknown are given to the values that must have gone, in the order
-//! of their invocations, as [`super::take_unseen`] says; such a pair is forgotten like any other. As long
-//! as it is not, its value counts as one that is there: its dequeue may turn out to be another.
+//! Indeterminate dequeues are assigned to values by [`super::assign_unknown_dequeues`], and such a
+//! pair is discarded like any other. Until then its value counts as queued, since another dequeue
+//! may yet return it.
+//!
+//! The method is ours. It costs O(n log n), plus O(n) per round of a fixed-point iteration.
 
 use super::{Clock, Empty, Item, Moment, NEVER, NONE, conclude, gather, take_unseen};
 use crate::model::Call;
 use crate::models::QueueOp;
 
-/// What became of the calls so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Settled {
-    /// Values are equal, or dequeues without a known answer leave it open.
+    /// There are duplicate values, or indeterminate dequeues leave the result open.
     Undecided,
-    /// They have no linearization, whatever comes.
+    /// The calls are not linearizable, whatever follows.
     Contradiction,
-    /// For each call, and each value of the initial content, whether it can be forgotten.
+    /// For each call and each initial value, whether to discard it.
     Over { calls: Vec<bool>, initial: Vec<bool> },
 }
 
-/// Judges the calls so far, in the order of their invocations, and finds what is over. Calls that
-/// may still complete count as of unknown outcome.
+/// Checks the calls so far, sorted by invocation, and finds those to discard. Pending calls count
+/// as indeterminate.
 pub(crate) fn settle(
     calls: &[Call<QueueOp>],
     values: usize,
@@ -62,7 +62,7 @@ pub(crate) fn settle(
     let is_gone = |item: &Item| match item.dequeue {
         NONE => false,
         _ if item.dequeue_done != NEVER => item.dequeue_done < horizon,
-        // The answer is unknown, but by then it was gone.
+        // The dequeue is indeterminate, but later calls prove that the value was removed.
         _ => item.dequeue_begun < horizon && due.by(item) < horizon,
     };
     let keeps = |there_since: Moment| {
@@ -74,9 +74,8 @@ pub(crate) fn settle(
         };
         (is_settled, is_over)
     };
-    // The first completion of an enqueue whose value is still there, for all that is known once the
-    // rest is forgotten. Other operations show that a value is gone though no answer had it; so
-    // where it is kept, they are.
+    // The earliest enqueue completion of a retained value without a known dequeue. The calls that
+    // prove its removal must be retained with it, which may retain further values.
     let mut there_since = NEVER;
     let (is_settled, is_over) = loop {
         let (is_settled, is_over) = keeps(there_since);
@@ -106,10 +105,10 @@ pub(crate) fn settle(
     Settled::Over { calls: over, initial: gone }
 }
 
-/// By when values must have gone.
+/// Deadlines for the removal of values.
 struct Due {
-    /// When a later value came or a dequeue that found nothing began, and the earliest moment by
-    /// which something that came no earlier shows that all before is gone.
+    /// Sorted invocations of dequeued values' enqueues and of empty dequeues. Each has the earliest
+    /// time by which all values enqueued before it must be removed.
     since: Vec<(Moment, Moment)>,
 }
 
@@ -127,7 +126,7 @@ impl Due {
         Due { since }
     }
 
-    /// By when this value must have gone.
+    /// The time by which this value must be removed.
     fn by(&self, item: &Item) -> Moment {
         let later = self.since.partition_point(|(begun, _)| *begun <= item.enqueue_done);
         self.since.get(later).map_or(NEVER, |(_, done)| *done)

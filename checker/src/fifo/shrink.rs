@@ -1,25 +1,26 @@
-//! A small part of a queue's history that has no linearization either.
+//! Counterexample minimisation for queues: bisection for the cut, then delta debugging on values.
 //!
-//! What may be left out of a linearization without making it wrong: everything that took effect
-//! after a *cut*, so that what completed after it need not happen; all calls on some values; and
-//! dequeues that found nothing. Dequeues whose answer is unknown can go where none of them
-//! can have taken a value that is left.
+//! Each of these removals turns a linearization into a linearization, so a failing remainder
+//! refutes the whole history: everything after a *cut* (calls that complete later become optional);
+//! all calls on some values; all empty dequeues. Indeterminate dequeues are removed if none can
+//! have taken a retained value.
 
 use super::search::search;
 use crate::budget::{Exhausted, Meter};
 use crate::model::Call;
 use crate::models::QueueOp;
 
-/// Part of a history that has no linearization.
+/// A counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     /// Its calls, in the order of their invocations.
     pub(crate) calls: Vec<u32>,
-    /// The one whose completion is the cut: what had completed before has a linearization.
+    /// The call whose completion is the cut. The history before it is linearizable.
     pub(crate) culprit: u32,
 }
 
-/// Makes a history that has no linearization small. The budget may end before it is found.
+/// Minimises a history that is not linearizable. Fails if the budget runs out before the cut is
+/// found.
 pub(crate) fn shrink(
     calls: &[Call<QueueOp>],
     values: usize,
@@ -30,7 +31,7 @@ pub(crate) fn shrink(
     let mut ends: Vec<u32> =
         (0..calls.len() as u32).filter(|&call| calls[call as usize].required).collect();
     ends.sort_unstable_by_key(|&call| calls[call as usize].until);
-    // The first completion up to which there is no linearization.
+    // Bisect for the first completion at which the prefix is not linearizable.
     let (mut fits, mut fails) = (0, ends.len().saturating_sub(1));
     while fits < fails {
         let middle = (fits + fails) / 2;
@@ -42,19 +43,19 @@ pub(crate) fn shrink(
     }
     let culprit = ends[fails];
     let cut = calls[culprit as usize].until;
-    // From here on a budget that ends ends only the effort to be brief.
+    // If the budget runs out here, the counterexample is only longer.
     let _ = trial.leave_out(cut, meter);
     Ok(Part { calls: trial.kept(cut), culprit })
 }
 
-/// What is left of a history.
+/// The retained part of a history.
 struct Trial<'a> {
     calls: &'a [Call<QueueOp>],
     values: usize,
     initial: &'a [u32],
     /// For each value whether it was left out.
     gone: Vec<bool>,
-    /// Whether dequeues that found nothing are there.
+    /// Whether empty dequeues are retained.
     empties: bool,
 }
 
@@ -67,7 +68,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Whether what is left has no linearization up to a position.
+    /// Whether the retained calls up to `cut` are not linearizable.
     fn fails_by(&self, cut: u32, meter: &mut Meter<'_>) -> Result<bool, Exhausted> {
         let mut left = Vec::new();
         for call in self.calls.iter().take_while(|call| call.invoked < cut) {
@@ -86,7 +87,7 @@ impl Trial<'_> {
         Ok(search(&left, self.values, &initial, meter)?.is_none())
     }
 
-    /// Leaves out what is not needed: many values at a time and then fewer.
+    /// Drops the empty dequeues if possible, then values in chunks of decreasing size.
     fn leave_out(&mut self, cut: u32, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         self.empties = false;
         self.empties = !self.fails_by(cut, meter)?;
@@ -107,7 +108,7 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// The calls that are left, without dequeues that can have taken none of the values.
+    /// The retained calls, without indeterminate dequeues if those are irrelevant.
     fn kept(&self, cut: u32) -> Vec<u32> {
         let mut kept: Vec<u32> = (0..self.calls.len() as u32)
             .take_while(|&call| self.calls[call as usize].invoked < cut)
@@ -120,8 +121,8 @@ impl Trial<'_> {
         kept
     }
 
-    /// Whether the values that are left were dequeued by the cut as often as they came, so that no
-    /// dequeue whose answer is unknown can have taken one.
+    /// Whether every copy of each retained value has a known dequeue by `cut`, so that no
+    /// indeterminate dequeue can have taken one.
     fn all_are_taken(&self, calls: &[u32], cut: u32) -> bool {
         let mut left_over = vec![0_i64; self.values];
         for &value in self.initial {

@@ -1,35 +1,34 @@
-//! Calls that have not been given a place yet, and can be given one and lose it again in little
-//! time.
+//! The unplaced calls of the queue search, with fast removal and undo.
 
 use super::{Moment, NEVER};
 
-/// One call, as far as its place matters.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
-    /// The value that it puts or takes; 0 where there is none.
+    /// The enqueued or dequeued value; 0 if there is none.
     pub(super) value: u32,
     pub(super) begun: Moment,
-    /// `NEVER` if it need not happen.
+    /// `NEVER` for an optional call.
     pub(super) done: Moment,
-    /// The call; `NONE` for what was there at the beginning.
+    /// The call's index; `NONE` for an initial value.
     pub(super) call: u32,
 }
 
-/// Entries in the order of their invocations, some of which have a place.
+/// Entries sorted by invocation, each placed or waiting.
 pub(super) struct Waiting {
     entries: Vec<Entry>,
-    /// All that wait, and those of each value.
+    /// The waiting entries: in one list, and in one list per value.
     all: Links,
     by_value: Links,
     placed: Vec<bool>,
-    /// Entries by completion, where each stands there, and how many of the first are placed.
+    /// The entries sorted by completion, each entry's rank there, and the length of the placed
+    /// prefix.
     by_done: Vec<u32>,
     rank: Vec<u32>,
     first: usize,
 }
 
 impl Waiting {
-    /// `values` is how many values there are.
+    /// `values` is the number of interned values.
     pub(super) fn new(mut entries: Vec<Entry>, values: usize) -> Waiting {
         entries.sort_by_key(|entry| entry.begun);
         let mut by_done: Vec<u32> = (0..entries.len() as u32).collect();
@@ -64,7 +63,7 @@ impl Waiting {
         }
     }
 
-    /// Undoes [`Waiting::place`]; the last one placed must be the first to lose its place.
+    /// Undoes [`Waiting::place`]. Calls must be in LIFO order.
     pub(super) fn displace(&mut self, index: u32) {
         self.all.put_back(index);
         self.by_value.put_back(index);
@@ -72,42 +71,43 @@ impl Waiting {
         self.first = self.first.min(self.rank[index as usize] as usize);
     }
 
-    /// The one that must happen first of all that wait.
+    /// The waiting required entry with the earliest completion.
     pub(super) fn first_due(&self) -> Option<u32> {
         self.by_done.get(self.first).copied().filter(|&index| self.entry(index).done != NEVER)
     }
 
-    /// By when the next one must have happened.
+    /// The earliest completion of a waiting entry.
     pub(super) fn due(&self) -> Moment {
         self.first_due().map_or(NEVER, |index| self.entry(index).done)
     }
 
-    /// By when the next one but this must have happened.
+    /// The earliest completion of a waiting entry other than `index`.
     pub(super) fn due_besides(&self, index: u32) -> Moment {
         let mut later = self.by_done[self.first..].iter().map(|&other| (other, self.entry(other)));
         let next = later.find(|&(other, _)| other != index && !self.placed[other as usize]);
         next.map_or(NEVER, |(_, entry)| entry.done)
     }
 
-    /// The one that was invoked first of all that wait.
+    /// The waiting entry with the earliest invocation.
     pub(super) fn first_begun(&self) -> Option<u32> {
         self.iter().next()
     }
 
-    /// All that wait, in the order of their invocations.
+    /// The waiting entries, by invocation.
     pub(super) fn iter(&self) -> impl Iterator<Item = u32> + '_ {
         self.all.class(0)
     }
 
-    /// Those that wait on one value, in the order of their invocations.
+    /// The waiting entries of one value, by invocation.
     pub(super) fn of_value(&self, value: u32) -> impl Iterator<Item = u32> + '_ {
         self.by_value.class(value)
     }
 }
 
-/// Lists, one for each class, from which entries are taken out and put back in constant time.
+/// One circular doubly linked list per class, with constant-time removal and undo (Knuth's dancing
+/// links).
 struct Links {
-    /// Behind the entries stand the ends of the lists.
+    /// The lists' sentinels follow the entries.
     next: Vec<u32>,
     before: Vec<u32>,
     entries: u32,

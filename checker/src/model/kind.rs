@@ -1,16 +1,16 @@
-//! The sequential objects that histories are judged against, by name.
+//! The built-in models by name, their initial states, and errors in encoding a history.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::value::Value;
 
-/// A model of the standard set.
+/// A built-in model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ModelKind {
-    /// `read`, `write` and `cas` on one register a key.
+    /// `read`, `write` and `cas` on one register per key.
     CasRegister,
-    /// `txn` of reads and writes on several registers at one instant.
+    /// `txn`: atomic reads and writes of several registers.
     MultiRegister,
     /// `get`, `put` and `append` of strings, by key.
     KvAppend,
@@ -27,7 +27,7 @@ pub enum ModelKind {
 }
 
 impl ModelKind {
-    /// Every model, in the order in which lists show them.
+    /// All models, in display order.
     pub const ALL: [ModelKind; 8] = [
         ModelKind::CasRegister,
         ModelKind::MultiRegister,
@@ -72,7 +72,7 @@ impl ModelKind {
         self.operation_names().split(", ")
     }
 
-    /// One line for lists: the operations it knows.
+    /// A one-line description.
     pub fn summary(self) -> &'static str {
         match self {
             ModelKind::CasRegister => "read, write and cas on one register a key",
@@ -93,7 +93,7 @@ impl fmt::Display for ModelKind {
     }
 }
 
-/// A name that is no model's.
+/// An unknown model name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no model {name:?}; there are {}", all_names())]
 pub struct UnknownModel {
@@ -116,27 +116,33 @@ impl FromStr for ModelKind {
     }
 }
 
-/// A model and where it begins.
+/// A built-in model and its initial state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModelSpec {
     /// The model.
     pub kind: ModelKind,
-    /// The initial state, or the model's natural one. For `cas-register` any value (of every
-    /// key); for `multi-register` a list of `[key, value]` pairs, or the canonical JSON of an
-    /// object of them; for `kv-append` the string that every key holds; for `mutex` `true` (held)
-    /// or `false` (free), or the words `"held"` and `"free"`; for `set`, `queue` and `log` a list;
-    /// for `counter` an integer.
+    /// The initial state of every key; `None` for the model's default.
+    ///
+    /// | model | initial state |
+    /// |---|---|
+    /// | `cas-register` | any value |
+    /// | `multi-register` | a list of `[key, value]` pairs, or the canonical JSON of such an object |
+    /// | `kv-append` | a string |
+    /// | `mutex` | `true` or `"held"`; `false` or `"free"` |
+    /// | `set`, `queue`, `log` | a list |
+    /// | `counter` | an integer |
     pub init: Option<Value>,
 }
 
 impl ModelSpec {
-    /// A model that begins in its natural state.
+    /// A model in its default initial state.
     pub fn natural(kind: ModelKind) -> ModelSpec {
         ModelSpec { kind, init: None }
     }
 }
 
-/// Why a history is none of the model's. The text fits after "failed to judge the history: ".
+/// A history or initial state that the model cannot encode. The message can follow "failed to judge
+/// the history: ".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ModelError {
     /// The model has no such operation.
@@ -148,7 +154,7 @@ pub enum ModelError {
         model: &'static str,
         /// The operation's name.
         f: String,
-        /// The operations that it has.
+        /// The model's operations.
         known: &'static str,
     },
     /// A value has the wrong shape.
@@ -162,7 +168,7 @@ pub enum ModelError {
         what: &'static str,
         /// The value found.
         found: Value,
-        /// What would be right.
+        /// A description of the valid values.
         expected: &'static str,
     },
     /// The initial state has the wrong shape.
@@ -172,13 +178,13 @@ pub enum ModelError {
         model: &'static str,
         /// The initial state given.
         found: Value,
-        /// What would be right.
+        /// A description of the valid values.
         expected: &'static str,
     },
 }
 
 impl ModelError {
-    /// The line of the history that it is about; 0 for an initial state.
+    /// The offending line of the history; 0 for an initial state.
     pub fn line(&self) -> u64 {
         match self {
             ModelError::UnknownOperation { line, .. } | ModelError::WrongShape { line, .. } => {

@@ -111,110 +111,106 @@ use crate::history::Operation;
 
 pub use kind::{ModelError, ModelKind, ModelSpec, UnknownModel};
 
-/// What a call can do to a state, whatever the state is.
+/// How a call interacts with the state. The search uses this for its reductions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Effect {
-    /// It never changes the state; it only agrees with it or not.
+    /// Read-only (an *observer*): never changes the state.
     Observe,
-    /// It applies in every state and tells nothing of it; what comes of it depends on the state.
+    /// Legal in every state; the new state may depend on the old one. Example: an append.
     Blind,
-    /// It applies in every state, and the state after it is the same whatever was before.
+    /// Legal in every state; the new state is independent of the old one. Example: a write.
     Overwrite,
-    /// Anything else: it applies in some states only, or its answer tells of the state.
+    /// Anything else, such as a compare-and-set.
     Conditional,
 }
 
-/// A sequential object, with the operations that clients do on it.
+/// A sequential specification over untyped operations.
 ///
-/// An instance judges one key. The checker clones the given one for each key, lets the clone
-/// encode the key's operations in the order of their invocations, and only then asks for the
-/// initial state and steps.
+/// The checker clones the model for each key. The clone encodes the key's operations in invocation
+/// order, and only then is asked for the initial state and for steps.
+///
+/// The provided methods are hints for the search. Their defaults are always correct; a wrong
+/// override causes wrong verdicts.
 pub trait Model: Clone + Send + Sync {
-    /// A state. Two equal states must have the same future.
+    /// The object's state. Equal states must behave identically.
     type State: Clone + Eq + Hash + fmt::Debug;
-    /// What the checker needs to know of an operation, its answer included.
+    /// An encoded operation, including its result.
     type Op: Clone + PartialEq + Send + Sync;
 
     /// The name in messages.
     fn name(&self) -> &'static str;
 
-    /// Whether each key is an object of its own. If not, keys are ignored.
+    /// Whether each key is an independent object. If not, keys are ignored.
     fn splits_by_key(&self) -> bool {
         true
     }
 
-    /// The state at the beginning.
+    /// The initial state.
     fn initial(&self) -> Self::State;
 
-    /// What an operation says. `None` says nothing: it did not happen, or its answer is unknown
-    /// of something that changes nothing. An operation of unknown outcome is encoded as its effect
-    /// would be; the checker lets it happen or not.
+    /// Encodes an operation, or returns `None` if it constrains nothing, as with a failure or an
+    /// indeterminate read. Encode an indeterminate operation as if it took effect; the checker also
+    /// considers that it did not.
     ///
     /// # Errors
     ///
-    /// When the model does not know the operation or one of its values has the wrong shape.
+    /// If the operation is unknown or has a malformed value.
     fn encode(&mut self, operation: &Operation) -> Result<Option<Self::Op>, ModelError>;
 
-    /// The state after `op` took effect in `state`, or `None` where it cannot, as its answer does
-    /// not agree with the state.
+    /// The state after `op`, or `None` if its result is impossible in `state`.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// The state right after `op` took effect, where its answer and what it was given tell all of it,
-    /// whatever was before. `None` is always right; the more it says, the less of a history it takes
-    /// to show a violation.
+    /// The state after `op`, if its input and result alone determine it. Such an operation can
+    /// start a counterexample, which makes it shorter.
     fn state_after(&self, _op: &Self::Op) -> Option<Self::State> {
         None
     }
 
-    /// What `op` can do. [`Effect::Conditional`] is always right; the others are faster, and
-    /// wrong verdicts come of claiming them wrongly.
+    /// Classifies `op`. [`Effect::Conditional`] is always correct; the others are faster.
     fn effect(&self, _op: &Self::Op) -> Effect {
         Effect::Conditional
     }
 
-    /// Whether any two calls ever commute, so that asking is worth the time.
+    /// Whether [`Model::commutes`] is ever `true`. If not, the search does not call it.
     fn some_commute(&self) -> bool {
         false
     }
 
-    /// Whether two calls commute in every state: each applies before the other just if it
-    /// applies after it, and the state after both is the same. Must be symmetric.
+    /// Whether, in every state, both orders of two calls are equally legal and give the same state.
+    /// Must be symmetric.
     fn commutes(&self, _one: &Self::Op, _other: &Self::Op) -> bool {
         false
     }
 
-    /// Whether a call that applies in any state would leave this one as it is. `false` is always
-    /// right.
+    /// Whether a call that is legal in every state is a no-op in this one.
     fn is_idle(&self, _op: &Self::Op, _state: &Self::State) -> bool {
         false
     }
 
-    /// Whether it makes no difference if `hidden`, which applies in any state, took effect right before
-    /// `op`: that takes effect all the same, and what comes of it is the same. `false` is always
-    /// right; of an [`Effect::Overwrite`] it need not be said.
+    /// Whether `op` masks `hidden`, a call that is legal in every state: applying `hidden` directly
+    /// before `op` changes neither the legality of `op` nor the resulting state. Implied for an
+    /// [`Effect::Overwrite`].
     fn hides(&self, _op: &Self::Op, _hidden: &Self::Op) -> bool {
         false
     }
 
-    /// Whether `other` can need a call of unknown outcome right before it. Only what is known by an
-    /// answer can, or what changes such a call's effect in part. `true` is always right.
+    /// Whether [`Model::needs`] can be `true` for `other`. That requires a result that constrains
+    /// the state, or a partial overwrite of another call's effect.
     fn can_need(&self, _other: &Self::Op) -> bool {
         true
     }
 
-    /// Whether `other` can need `optional` right before it, in this state, perhaps with more such
-    /// calls between the two: `other` can take effect with its answer only after it, or what comes
-    /// of both in this order comes neither of the other order nor of `other` alone. Calls that
-    /// commute with `optional` may take effect in between. Asked only of calls that may not have
-    /// happened; `true` is always right.
+    /// Whether `other` can depend on the indeterminate call `optional` being applied in this state.
+    /// It does if `other` is legal only after `optional`, or if this order gives a state that
+    /// neither the reverse order nor `other` alone gives. Further indeterminate calls, and calls
+    /// that commute with `optional`, may come between the two.
     fn needs(&self, _other: &Self::Op, _state: &Self::State, _optional: &Self::Op) -> bool {
         true
     }
 
-    /// Whether an open call that must happen, and whose answer does not agree with the state, will
-    /// never agree with a later one either. Before it completes only these can still take effect:
-    /// the calls `left`, and those that are invoked after `now` and before its completion, which a
-    /// model knows from [`Model::refine`]. `false` is always right.
+    /// Whether a required call can no longer obtain its result, starting from this state. The only
+    /// calls that can still precede it are `left`, and those invoked between `now` and its
+    /// completion, which the model learns in [`Model::refine`].
     fn is_lost<'a>(
         &self,
         _call: &Call<Self::Op>,
@@ -228,24 +224,23 @@ pub trait Model: Clone + Send + Sync {
         false
     }
 
-    /// Whether a state that is possible at `position` may still agree with all that was observed
-    /// later. `true` is always right. Knowledge of the future comes from [`Model::refine`].
+    /// Whether a state at `position` may be consistent with the later observations, which the model
+    /// learns in [`Model::refine`].
     fn viable(&self, _state: &Self::State, _position: u32) -> bool {
         true
     }
 
-    /// Sees all calls of the key, in the order of their invocations, before the search begins. It
-    /// may take out calls that are not required and that no observation can need, may shorten the
-    /// time in which such a call is of use, and may put equal calls for equivalent ones.
+    /// Preprocesses a key's calls, sorted by invocation, before the search. It may remove
+    /// indeterminate calls that no observation can depend on, lower their [`Call::until`], and
+    /// replace equivalent calls by equal ones.
     fn refine(&mut self, _calls: &mut Vec<Call<Self::Op>>) {}
 
-    /// Bytes that a state holds beyond its own size, for budgets. What states share may be counted
-    /// with each of them.
+    /// A state's heap memory, for the budget. Shared memory may be counted repeatedly.
     fn state_bytes(&self, _state: &Self::State) -> u64 {
         0
     }
 
-    /// A state in words, for messages.
+    /// Describes a state in messages.
     fn describe(&self, state: &Self::State) -> String {
         format!("{state:?}")
     }
@@ -254,14 +249,14 @@ pub trait Model: Clone + Send + Sync {
 /// One encoded operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call<Op> {
-    /// What it says.
+    /// The operation and its result.
     pub op: Op,
     /// The position of its invocation.
     pub invoked: u32,
-    /// Of a call that must happen, the position of its completion; of another, the position
-    /// from which on it is of no use, or `u32::MAX`.
+    /// For a required call, the position of its completion. For an indeterminate call, the position
+    /// at which it expires because nothing later can depend on it, or `u32::MAX`.
     pub until: u32,
-    /// Whether it must happen.
+    /// Whether it must be linearized; `false` for an indeterminate call.
     pub required: bool,
     /// The operation's index in the history.
     pub source: u32,

@@ -1,19 +1,18 @@
-//! A queue without order, for the histories that counts do not decide.
+//! The unordered queue as a model, for histories that [`crate::unordered`] cannot decide by
+//! counting.
 
 use super::shape::unknown_operation;
 use crate::history::{Operation, Outcome};
 use crate::model::{Effect, Model, ModelError, ModelKind};
 use crate::value::Value;
 
-/// The unordered queue of one key. Of a dequeue whose answer is unknown it does not know what is left,
-/// so it judges no history that has one.
+/// The unordered queue of one key. It rejects indeterminate dequeues, whose effect is
+/// nondeterministic.
 #[derive(Clone, Debug)]
 pub(crate) struct Bag {
-    /// What it holds at first.
     pub initial: Vec<Value>,
 }
 
-/// One operation with its answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BagOp {
     Put(Value),
@@ -22,7 +21,7 @@ pub(crate) enum BagOp {
 }
 
 impl Model for Bag {
-    /// What it holds, in the order of the values.
+    /// The contents, sorted.
     type State = Vec<Value>;
     type Op = BagOp;
 

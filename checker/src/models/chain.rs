@@ -1,7 +1,7 @@
-//! A list that only grows, shared between all states that begin alike.
+//! A persistent append-only list, in which states share their common prefix.
 //!
-//! Adding an item costs the same however long the list is. Equality is by content and exact; a
-//! hash of the whole settles most comparisons at once, and shared beginnings most others.
+//! Appending takes constant time. Equality is exact; a cached hash and pointer equality of prefixes
+//! usually avoid a full comparison.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub(crate) struct Chain(Option<Arc<Link>>);
 #[derive(Debug)]
 struct Link {
     item: u32,
-    /// Items up to and with this one.
+    /// The length, including this item.
     len: u32,
     hash: u64,
     earlier: Chain,
@@ -24,7 +24,7 @@ fn mix(hash: u64, item: u32) -> u64 {
 }
 
 impl Chain {
-    /// What one item takes, with its counts.
+    /// The size of a link, including its reference counts.
     pub(crate) const ITEM_BYTES: u64 = size_of::<Link>() as u64 + 16;
 
     pub(crate) fn of(items: &[u32]) -> Chain {

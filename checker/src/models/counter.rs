@@ -1,4 +1,4 @@
-//! `counter`: `add` changes it, `read` tells it. A counter that is absent reads as 0.
+//! `counter`: `add` and `read`. An absent counter reads as 0.
 
 use super::lasting::Lasting;
 use super::shape::{unknown_operation, wrong_answer, wrong_input};
@@ -10,14 +10,14 @@ use crate::value::Value;
 #[derive(Clone, Debug)]
 pub(crate) struct Counter {
     initial: i128,
-    /// Whether no call makes it smaller, and whether none makes it larger.
+    /// Whether no add is negative, and whether none is positive.
     only_grows: bool,
     only_shrinks: bool,
-    /// In the order of invocations.
+    /// Prefix sums of the adds, by invocation.
     sums: Vec<Sums>,
 }
 
-/// All that is added by calls invoked up to a position, and all that is taken away.
+/// The totals of the positive and the negative adds invoked up to a position.
 #[derive(Clone, Copy, Debug)]
 struct Sums {
     invoked: u32,
@@ -25,7 +25,6 @@ struct Sums {
     down: i128,
 }
 
-/// One operation with its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum CounterOp {
     Add(i64),
@@ -95,7 +94,6 @@ impl Model for Counter {
 
     fn effect(&self, op: &CounterOp) -> Effect {
         match op {
-            // Adding nothing changes nothing.
             CounterOp::Read(_) | CounterOp::Add(0) => Effect::Observe,
             CounterOp::Add(_) => Effect::Blind,
         }
@@ -127,7 +125,7 @@ impl Model for Counter {
         !(self.only_grows && after > seen || self.only_shrinks && after < seen)
     }
 
-    /// The counter can move no further than all adds together that are left.
+    /// A read is lost if its result is outside the range that the remaining adds can reach.
     fn is_lost<'a>(
         &self,
         call: &Call<CounterOp>,
@@ -146,7 +144,7 @@ impl Model for Counter {
                 *(if *number > 0 { &mut highest } else { &mut lowest }) += i128::from(*number);
             }
         }
-        // Next to always the adds that are open suffice, and those to come need not be looked up.
+        // The open adds nearly always suffice, which saves looking up the future ones.
         if lowest <= seen && seen <= highest {
             return false;
         }

@@ -1,9 +1,9 @@
-//! Which calls are yet to be invoked at some moment.
+//! An index of future invocations, for lookahead.
 
 use rustc_hash::FxHashMap;
 use std::hash::Hash;
 
-/// The invocations of calls by what they bring, in order.
+/// Sorted invocation positions, by the call's effect.
 #[derive(Clone, Debug)]
 pub(super) struct FutureCalls<K> {
     invocations: FxHashMap<K, Vec<u32>>,
@@ -21,7 +21,7 @@ impl<K: Eq + Hash> FutureCalls<K> {
         self.invocations.entry(brings).or_default().push(invoked);
     }
 
-    /// Whether any such call is invoked after one position and before another.
+    /// Whether a call with this effect is invoked strictly between `now` and `until`.
     pub(super) fn any(&self, brings: &K, now: u32, until: u32) -> bool {
         let Some(invocations) = self.invocations.get(brings) else { return false };
         let next = invocations.partition_point(|&invoked| invoked <= now);

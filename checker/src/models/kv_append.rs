@@ -1,9 +1,8 @@
 //! `kv-append`: `get`, `put` and `append` of strings.
 //!
-//! A state matters only as far as some `get` can still tell it from others. All strings that gets
-//! answered are kept in one tree of their beginnings; a string in the tree is a state by its place
-//! in it, and all strings outside are one state: no `get` saw them, and whatever is appended, none
-//! sees what comes of it. That is exact, and states are small however long the strings.
+//! All results of `get` are stored in a trie, and a state is a node of it. All strings outside the
+//! trie share one state, since no `get` returned them or any extension of them. This abstraction is
+//! exact, and keeps states small however long the strings are.
 
 use std::sync::Arc;
 
@@ -24,24 +23,23 @@ pub(crate) struct KvAppend {
     changes: Arc<[(u32, KvOp)]>,
 }
 
-/// One operation with its answer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum KvOp {
-    /// It saw the string at this place of the tree.
+    /// The trie node of the result.
     Get(u32),
     Put(Arc<str>),
     Append(Arc<str>),
 }
 
-/// The empty string's place.
+/// The trie's root.
 const EMPTY: u32 = 0;
-/// Any string that is no beginning of one that was seen.
+/// Any string that is not a prefix of an observed one.
 const UNSEEN: u32 = u32::MAX;
 
-/// All beginnings of some strings, as a tree with a byte on each edge.
+/// A trie with one byte per edge.
 #[derive(Clone, Debug)]
 struct Beginnings {
-    /// The place before and the byte that leads from it; the root's own is never looked at.
+    /// Each node's parent and edge label. The root's entry is unused.
     from: Vec<(u32, u8)>,
     to: FxHashMap<(u32, u8), u32>,
 }
@@ -68,9 +66,9 @@ impl Beginnings {
         place
     }
 
-    /// Whether the string at one place begins with that at another.
+    /// Whether `prefix` is the node `place` or one of its ancestors.
     fn begins_with(&self, mut place: u32, beginning: u32) -> bool {
-        // What is longer was numbered later.
+        // A node's number is greater than its parent's.
         while place > beginning {
             place = self.from[place as usize].0;
         }
@@ -133,7 +131,7 @@ impl Model for KvAppend {
             ("get" | "put" | "append", Outcome::Failed(_)) | ("get", Outcome::Unknown) => Ok(None),
             ("get", Outcome::Ok(value)) => match value {
                 Value::Text(text) => Ok(Some(KvOp::Get(self.seen.add(text)))),
-                // A key that is not there holds the empty string.
+                // An absent key holds the empty string.
                 Value::Null => Ok(Some(KvOp::Get(EMPTY))),
                 other => Err(wrong_answer(operation, other, "a get answers a string")),
             },
@@ -169,7 +167,7 @@ impl Model for KvAppend {
         }
     }
 
-    /// What no get sees stays unseen, whatever is appended.
+    /// Any append is a no-op in the unobserved state.
     fn is_idle(&self, op: &KvOp, state: &u32) -> bool {
         self.step(state, op) == Some(*state)
     }
@@ -187,7 +185,8 @@ impl Model for KvAppend {
         })
     }
 
-    /// The string must still be begun anew, or go on as the one that was seen.
+    /// A `get` is lost unless a remaining put or append leads from this state to a prefix of its
+    /// result.
     fn is_lost<'a>(
         &self,
         call: &Call<KvOp>,
@@ -208,8 +207,8 @@ impl Model for KvAppend {
         !left.any(leads_there) && !later.any(|(_, op)| leads_there(op))
     }
 
-    /// A call of unknown outcome can be left out after the last `get` that may have seen it: what
-    /// is there until the next `put` is not seen with it, nor, if it is left out, without it.
+    /// An indeterminate call expires after the last `get` that may contain its text. If it were
+    /// placed later, no `get` could follow it before the next `put`, so it can be omitted instead.
     fn refine(&mut self, calls: &mut Vec<Call<KvOp>>) {
         let changes = calls.iter().filter(|call| self.effect(&call.op) != Effect::Observe);
         self.changes = changes.map(|call| (call.invoked, call.op.clone())).collect();
@@ -258,8 +257,8 @@ impl Lasting for KvAppend {
         *state != UNSEEN
     }
 
-    /// A string that no get saw is forgotten as such. Where a get follows for certain, nothing to
-    /// come can see it any more: a put came in between.
+    /// The unobserved state cannot be saved, since a future `get` might return one of its strings.
+    /// That is impossible before a completed `get`: a put must have come between.
     fn known_until(&self, calls: &[Call<KvOp>], horizon: u32) -> u32 {
         let last =
             calls.iter().rev().find(|call| matches!(call.op, KvOp::Get(_)) && call.until < horizon);

@@ -1,26 +1,24 @@
-//! States that outlive the instance of a model that they belong to.
+//! Saving and restoring states, so that a stream can discard a prefix of its history.
 
 use crate::model::{Call, Model};
 use crate::value::Value;
 
-/// A model that can begin again where another instance of it ended, so that what was before can be
-/// forgotten.
+/// A model whose states can be transferred to a new instance.
 pub(crate) trait Lasting: Model {
-    /// The state as an initial one ([`crate::model::ModelSpec::init`]); `None` where it is not known
-    /// in full.
+    /// The state in the form of [`crate::model::ModelSpec::init`]; `None` if it is not fully known.
     fn as_initial(&self, state: &Self::State) -> Option<Value>;
 
-    /// The state of which [`Lasting::as_initial`] gave this value. It is asked for before calls are
-    /// encoded, so that all values have numbers, and again afterwards, which gives the state.
+    /// The inverse of [`Resumable::as_initial`]. It is called before the operations are encoded, to
+    /// intern all values, and again afterwards, to obtain the state.
     fn state_of(&mut self, init: &Value) -> Self::State;
 
-    /// Whether a state can be distinguished from all others.
+    /// Whether a state represents exactly one value of the object.
     fn is_told(&self, _state: &Self::State) -> bool {
         true
     }
 
-    /// The position up to which a state that can be told in full is the only one, although more
-    /// calls will come. All of them are invoked at the horizon or later.
+    /// The position before which future calls cannot reveal further possible states. All future
+    /// calls are invoked at or after `horizon`.
     fn known_until(&self, _calls: &[Call<Self::Op>], _horizon: u32) -> u32 {
         u32::MAX
     }

@@ -1,4 +1,4 @@
-//! `log`: `append` puts a value at the end and may tell its index; `read` tells the whole list.
+//! `log`: `append` adds a value and may return its index; `read` returns the whole list.
 
 use std::sync::Arc;
 
@@ -9,20 +9,19 @@ use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
 use crate::value::Value;
 
-/// The log of one key; values are numbered.
+/// The log of one key, with interned values.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     values: Interner,
     initial: Vec<u32>,
-    /// The list that the read invoked last saw, and where it was invoked: whatever the log holds
-    /// before that is a beginning of it.
+    /// The invocation and result of the last read. Every earlier state must be a prefix of that
+    /// result.
     last_read: Option<(u32, Arc<[u32]>)>,
 }
 
-/// One operation with its answer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum LogOp {
-    /// At an index, or anywhere.
+    /// The value, and its index if the append returned one.
     Append(u32, Option<i64>),
     Read(Arc<[u32]>, u64),
 }
@@ -101,7 +100,7 @@ impl Model for Log {
 
     fn viable(&self, state: &Chain, position: u32) -> bool {
         match &self.last_read {
-            // A state was viable before its last item was added, so that one alone is compared.
+            // The previous state was viable, so only the last item needs comparing.
             Some((invoked, items)) if position < *invoked => match state.backwards().next() {
                 Some(item) => items.get(state.len() - 1) == Some(&item),
                 None => true,
@@ -142,7 +141,7 @@ impl Model for Log {
     }
 
     fn state_bytes(&self, _state: &Chain) -> u64 {
-        // The last item; those before are shared.
+        // Only the last link counts; earlier ones are shared.
         Chain::ITEM_BYTES
     }
 

@@ -1,4 +1,4 @@
-//! The standard models, one a file, and how they are made from a [`ModelSpec`].
+//! The built-in models, one per file.
 
 mod bag;
 mod chain;

@@ -1,7 +1,6 @@
-//! `multi-register`: transactions of reads and writes on several registers at one instant.
+//! `multi-register`: atomic transactions of reads and writes on several registers.
 //!
-//! The steps of a transaction are done in their order: a read sees a write before it in the same
-//! transaction. A register that was never written reads null.
+//! Steps run in order, so a transaction reads its own writes. An unwritten register reads as null.
 
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
 use crate::value::Value;
 
-/// All registers together; registers and values are numbered.
+/// All registers, with interned names and values.
 #[derive(Clone, Debug)]
 pub(crate) struct MultiRegister {
     values: Interner,
@@ -217,7 +216,8 @@ impl Model for MultiRegister {
         })
     }
 
-    /// It does if it writes all that the other writes and reads none of it before.
+    /// `op` hides a write-only transaction if its first access to each of those registers is a
+    /// write.
     fn hides(&self, op: &Arc<[Step]>, hidden: &Arc<[Step]>) -> bool {
         hidden.iter().all(|step| {
             let about = step.register();
@@ -226,7 +226,8 @@ impl Model for MultiRegister {
         })
     }
 
-    /// It can if it reads what the other wrote, or leaves part of that to be read later.
+    /// `other` can depend on `optional` if it reads one of its writes, or overwrites only some of
+    /// them.
     fn needs(&self, other: &Arc<[Step]>, state: &Arc<[u32]>, optional: &Arc<[Step]>) -> bool {
         let left_by = |steps: &[Step], about: u32| {
             steps.iter().rev().find_map(|step| match *step {
@@ -249,7 +250,7 @@ impl Model for MultiRegister {
             })
     }
 
-    /// What it reads and is not there must still be written.
+    /// A transaction is lost if it reads a value that is neither present nor still to be written.
     fn is_lost<'a>(
         &self,
         call: &Call<Arc<[Step]>>,
@@ -265,15 +266,15 @@ impl Model for MultiRegister {
             }
             _ => None,
         });
-        // One that will never be there is enough; which one is not worth more time.
+        // Testing only the first mismatch is sound, and cheaper.
         let Some((register, value)) = missing.next() else { return false };
         let mut left = left.flat_map(|op| op.iter());
         !left.any(|step| *step == Step::Write { register, value })
             && !self.writes.any(&(register, value), now, call.until)
     }
 
-    /// A transaction of unknown outcome has only writes left. It can be left out after the last
-    /// read of any of them: until the next write of the same register no operation looks.
+    /// An indeterminate transaction is encoded as its writes. It expires after the last read of any
+    /// of them, since no later operation can observe it.
     fn refine(&mut self, calls: &mut Vec<Call<Arc<[Step]>>>) {
         let mut written = FutureCalls::default();
         for call in calls.iter() {
@@ -288,7 +289,7 @@ impl Model for MultiRegister {
             return;
         }
         let mut read_until: FxHashMap<(u32, u32), u32> = FxHashMap::default();
-        // Calls that need not happen have reads where a part of a history is judged.
+        // Optional calls can have reads too, during counterexample minimisation.
         for call in calls.iter() {
             for step in call.op.iter() {
                 if let Step::Read { register, value } = *step {

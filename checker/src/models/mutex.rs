@@ -1,7 +1,7 @@
-//! `mutex`: `acquire` needs it free, `release` needs it held; by which client does not matter.
+//! `mutex`: `acquire` requires a free lock and `release` a held one. Ownership is not tracked.
 //!
-//! An `acquire` that answers false was refused, as that of a try-lock, and shows that the lock was held
-//! at some moment; a `release` that answers false shows that it was free.
+//! An `acquire` that returns false is a failed try-lock, and observes that the lock was held. A
+//! `release` that returns false observes that it was free.
 
 use super::lasting::Lasting;
 use super::shape::unknown_operation;
@@ -15,12 +15,11 @@ pub(crate) struct Mutex {
     held: bool,
 }
 
-/// One operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum MutexOp {
     Acquire,
     Release,
-    /// It found the lock held, or free, and left it so.
+    /// A refused call, which observed the lock's state.
     Found {
         held: bool,
     },

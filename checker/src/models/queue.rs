@@ -1,6 +1,7 @@
-//! `queue`: `enqueue` puts a value at the end, `dequeue` takes the first or finds none.
+//! `queue`: a FIFO queue. `dequeue` returns null if it is empty.
 //!
-//! The module `fifo` judges it. States and steps are there for orders that somebody claims.
+//! [`crate::fifo`] checks it. The states and steps here serve witness replay and stream
+//! checkpoints.
 
 use std::sync::Arc;
 
@@ -10,21 +11,20 @@ use crate::history::{Operation, Outcome};
 use crate::model::{Effect, Model, ModelError, ModelKind};
 use crate::value::Value;
 
-/// The first-in-first-out queue of one key; values are numbered.
+/// The queue of one key, with interned values.
 #[derive(Clone, Debug)]
 pub(crate) struct Queue {
     values: Interner,
     initial: Vec<u32>,
 }
 
-/// One operation with its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum QueueOp {
     Enqueue(u32),
     Dequeue(u32),
     /// A dequeue that found nothing.
     Empty,
-    /// A dequeue whose answer is unknown: it takes the first value, if there is one.
+    /// An indeterminate dequeue: it removes the first value, if any.
     DequeueUnseen,
 }
 
@@ -40,17 +40,17 @@ impl Queue {
         Ok(Queue { values, initial })
     }
 
-    /// How many values have numbers.
+    /// The number of interned values.
     pub(crate) fn values(&self) -> usize {
         self.values.len()
     }
 
-    /// The numbers of the initial content.
+    /// The interned initial contents.
     pub(crate) fn initial_numbers(&self) -> &[u32] {
         &self.initial
     }
 
-    /// The value with this number, in words.
+    /// An interned value, for messages.
     pub(crate) fn value_text(&self, number: u32) -> String {
         self.values.value(number).map_or(String::new(), |value| value.to_string())
     }

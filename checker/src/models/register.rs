@@ -1,8 +1,8 @@
 //! `cas-register`: `read`, `write` and `cas` on one value.
 //!
-//! Absence is the value null: a read answered null observes it, and so does a `cas` that failed
-//! because the key does not exist. A `cas` that failed on its precondition observes that the value
-//! is not the expected one. Every other failure says nothing.
+//! Null represents absence, which a `cas` also observes if it fails with `key-does-not-exist`. A
+//! `cas` that fails its precondition observes that the value differs from the expected one. Other
+//! failures reveal nothing.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -12,27 +12,24 @@ use crate::history::{Failure, Name, Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
 use crate::value::Value;
 
-/// The register of one key; values are numbered.
+/// The register of one key, with interned values.
 #[derive(Clone, Debug)]
 pub(crate) struct Register {
     values: Interner,
     initial: u32,
 }
 
-/// One operation with its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum RegisterOp {
-    /// It saw this value.
     Read(u32),
-    /// It saw some other value.
+    /// A failed cas: the register held another value.
     NotEqual(u32),
-    /// It put this value there.
     Write(u32),
-    /// It put the second value where the first one was.
+    /// The expected and the new value.
     Cas(u32, u32),
 }
 
-/// Stands for all values that no observation names: no observation distinguishes them.
+/// Represents all values that are never observed, and are therefore indistinguishable.
 pub(crate) const UNSEEN: u32 = u32::MAX;
 
 const CAS_SHAPE: &str = "a cas takes a list of two values: [expected, new]";
@@ -44,14 +41,14 @@ impl Register {
         Register { values, initial }
     }
 
-    /// A register that begins with some value that no operation is about.
+    /// A register whose initial value no operation mentions.
     pub(crate) fn nameless() -> Register {
         let mut values = Interner::default();
         let initial = values.reserve();
         Register { values, initial }
     }
 
-    /// The value with this number, if it has one.
+    /// The interned value with this number, if any.
     pub(crate) fn value(&self, number: u32) -> Option<Value> {
         self.values.value(number)
     }
@@ -61,7 +58,7 @@ impl Register {
         self.initial
     }
 
-    /// How many values have numbers.
+    /// The number of interned values.
     pub(crate) fn values(&self) -> usize {
         self.values.len()
     }
@@ -83,14 +80,14 @@ impl Register {
             }
         };
         Ok(match (expected == new, &operation.outcome) {
-            // Nothing changes, so it is as if it had only been read.
+            // A successful cas that changes nothing is a read.
             (true, Outcome::Ok(_)) => Some(RegisterOp::Read(expected)),
             (true, _) => None,
             (false, _) => Some(RegisterOp::Cas(expected, new)),
         })
     }
 
-    /// The value with this number, in words.
+    /// An interned value, for messages.
     pub(crate) fn value_text(&self, number: u32) -> String {
         self.values
             .value(number)
@@ -98,21 +95,20 @@ impl Register {
     }
 }
 
-/// Calls of unknown outcome that nothing but a failed cas could need, as it must have seen some
-/// other value.
+/// Which *interferers* to keep: indeterminate calls whose only remaining use is to explain a failed
+/// cas. Omitting some leaves far fewer open calls, and keeps a `valid` result sound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Helpers {
-    /// They are left out: there are far fewer open calls, and `valid` is still right, as nothing
-    /// says that they happened.
+    /// None.
     LeftOut,
-    /// Those stay whose value was never seen, which are all alike; `valid` is still right.
+    /// Only those whose value is never observed; they are interchangeable.
     Unseen,
-    /// All stay: what is found is exact.
+    /// All, so that a violation is sound too.
     Kept,
 }
 
 impl Register {
-    /// What [`Model::refine`] does, with a choice.
+    /// [`Model::refine`], with a choice of interferers.
     pub(crate) fn refine_for(calls: &mut Vec<Call<RegisterOp>>, initial: u32, helpers: Helpers) {
         limit_usefulness(calls, helpers);
         merge_unseen(calls, initial);
@@ -202,12 +198,12 @@ impl Model for Register {
     }
 }
 
-/// Closes calls of unknown outcome after the last observation that could need them.
+/// Makes each indeterminate call expire after the last observation that can depend on it.
 ///
-/// Take a linearization in which such a call puts value v in place of u. If nothing between it and
-/// the next change agrees with v but not with u, it can be left out. Reads of v and cas from v
-/// do agree with v alone; and a failed cas does whose expected value is u, which for a cas of
-/// unknown outcome is what that cas expects, and for a write may be anything but v.
+/// Suppose that such a call replaces u by v in a linearization. It can be omitted unless a call
+/// before the next write is legal with v but not with u. Those calls are reads of v, cas from v,
+/// and failed cas that expect u. For an indeterminate cas, u is its expected value; for a write, u
+/// is any value but v.
 fn limit_usefulness(calls: &mut Vec<Call<RegisterOp>>, helpers: Helpers) {
     if calls.iter().all(|call| call.required) {
         return;
@@ -216,8 +212,8 @@ fn limit_usefulness(calls: &mut Vec<Call<RegisterOp>>, helpers: Helpers) {
         Helpers::Unseen | Helpers::Kept => FailedCas::gather(calls),
         Helpers::LeftOut => FailedCas::default(),
     };
-    // The last position at which an observation may need each value. Completions count, not
-    // invocations, as an observation takes effect at any time before its completion.
+    // The last completion of an observation of each value. An observation can take effect at any
+    // time up to its completion.
     let mut seen_until: FxHashMap<u32, u32> = FxHashMap::default();
     for call in calls.iter().filter(|call| call.required) {
         if let RegisterOp::Read(value) | RegisterOp::Cas(value, _) = call.op {
@@ -237,7 +233,7 @@ fn limit_usefulness(calls: &mut Vec<Call<RegisterOp>>, helpers: Helpers) {
             None => failed,
         }
     };
-    // A cas of unknown outcome needs its expected value for as long as it may be needed itself.
+    // An indeterminate cas observes its expected value until it expires itself.
     loop {
         let mut changed = false;
         for call in calls.iter().filter(|call| !call.required) {
@@ -265,11 +261,11 @@ fn limit_usefulness(calls: &mut Vec<Call<RegisterOp>>, helpers: Helpers) {
 /// The last completions of failed cas.
 #[derive(Default)]
 struct FailedCas {
-    /// By the value that was not there.
+    /// By expected value.
     last: FxHashMap<u32, u32>,
-    /// The last of all and its value.
+    /// The latest completion overall, and its expected value.
     latest: (u32, u32),
-    /// The last on any other value than that one's.
+    /// The latest completion with a different expected value.
     latest_other: u32,
 }
 
@@ -298,7 +294,7 @@ impl FailedCas {
     }
 }
 
-/// Puts one value for all that no call left observes, so that their writes are equal calls.
+/// Replaces all unobserved values by [`UNOBSERVED`], so that their writes become equal calls.
 fn merge_unseen(calls: &mut [Call<RegisterOp>], initial: u32) {
     let mut seen: FxHashSet<u32> = FxHashSet::default();
     seen.insert(initial);
@@ -328,7 +324,7 @@ impl Lasting for Register {
         self.values.number(init)
     }
 
-    /// A register may begin without a name for its value.
+    /// An anonymous initial value cannot be saved.
     fn is_told(&self, state: &u32) -> bool {
         *state != self.initial || self.value(*state).is_some()
     }

@@ -1,4 +1,5 @@
-//! `set`: `add`, `remove` (was it there?), `contains` and `read` of the whole.
+//! `set`: `add`, `remove` (which may return whether the element was present), `contains` and
+//! `read`.
 
 use std::sync::Arc;
 
@@ -9,31 +10,30 @@ use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
 use crate::value::Value;
 
-/// The set of one key; values are numbered, a state has a bit for each.
+/// The set of one key. A state is a bit set of interned elements.
 #[derive(Clone, Debug)]
 pub(crate) struct Set {
     values: Interner,
     initial: Vec<u32>,
-    /// When each value is put there, and removed.
+    /// The invocations of each element's adds and removals.
     changes: Arc<FutureCalls<(u32, bool)>>,
 }
 
-/// One operation with its answer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SetOp {
     Add(u32),
-    /// It found the value there, or not.
+    /// The element, and whether it was present.
     Remove(u32, bool),
-    /// A removal whose answer is unknown or does not say that.
+    /// A removal that does not reveal whether the element was present.
     RemoveUnseen(u32),
     Contains(u32, bool),
-    /// As a state, but perhaps shorter. `None` is an answer that no set can give, as it names a value
-    /// twice.
+    /// The result as a bit set, possibly shorter than a state. `None` if it has duplicates, which
+    /// is never legal.
     Read(Option<Arc<[u64]>>),
 }
 
 impl SetOp {
-    /// The value that it is on, if it is one.
+    /// The element of a single-element call.
     pub(crate) fn value(&self) -> Option<u32> {
         match self {
             SetOp::Add(value)
@@ -44,7 +44,7 @@ impl SetOp {
         }
     }
 
-    /// The value that a call may change, and whether it is there afterwards.
+    /// The element that a call may change, and whether it is present afterwards.
     pub(crate) fn change(&self) -> Option<(u32, bool)> {
         match self {
             SetOp::Add(value) => Some((*value, true)),
@@ -53,7 +53,7 @@ impl SetOp {
         }
     }
 
-    /// Takes values out of what was read.
+    /// Removes elements from a read's result.
     pub(crate) fn ignore(&mut self, values: &[u32]) {
         if let SetOp::Read(Some(seen)) = self {
             let mut words = seen.to_vec();
@@ -103,7 +103,7 @@ impl Set {
         self.values.value(element).map_or(String::new(), |value| value.to_string())
     }
 
-    /// The state in which these values are there.
+    /// The state with exactly these elements.
     fn holding(&self, values: &[u32]) -> Arc<[u64]> {
         let mut words = vec![0_u64; self.values.len().div_ceil(64)];
         for &value in values {
@@ -118,7 +118,7 @@ pub(crate) fn has(state: &[u64], value: u32) -> bool {
     state.get(value as usize / 64).is_some_and(|word| word >> (value % 64) & 1 == 1)
 }
 
-/// The set of some values, and whether each was named once.
+/// The bit set of `values`, and whether they are distinct.
 fn set_of(values: &[u32]) -> (Arc<[u64]>, bool) {
     let length = values.iter().max().map_or(0, |&last| last as usize / 64 + 1);
     let mut words = vec![0_u64; length];
@@ -166,7 +166,7 @@ impl Model for Set {
             ("remove", Outcome::Unknown) => {
                 Some(SetOp::RemoveUnseen(self.values.number(&operation.input)))
             }
-            // Some clients repeat what they removed.
+            // Some clients return the removed element instead of a boolean.
             ("remove", Outcome::Ok(value))
                 if !matches!(value, Value::Bool(_))
                     && (*value == Value::Null || *value == operation.input) =>
@@ -258,7 +258,8 @@ impl Model for Set {
             }
     }
 
-    /// Each value that is there and should not be, or the other way round, must still change.
+    /// A call is lost if an element differs from its result, and no remaining call can change that
+    /// element.
     fn is_lost<'a>(
         &self,
         call: &Call<SetOp>,
@@ -266,7 +267,7 @@ impl Model for Set {
         now: u32,
         left: impl Iterator<Item = &'a SetOp>,
     ) -> bool {
-        /// More values than this are taken to change.
+        /// With more differences than this, the call is assumed not to be lost.
         const WRONG_MAX: usize = 8;
         let mut wrong = [(0, false); WRONG_MAX];
         let mut count = 0;

@@ -1,4 +1,4 @@
-//! Reading the values of operations, and saying what is wrong with them.
+//! Helpers for encoding operations: errors for malformed values, and value interning.
 
 use rustc_hash::FxHashMap;
 
@@ -16,7 +16,7 @@ pub(super) fn unknown_operation(operation: &Operation, kind: ModelKind) -> Model
     }
 }
 
-/// The invocation's value is wrong.
+/// The input is malformed.
 pub(super) fn wrong_input(operation: &Operation, expected: &'static str) -> ModelError {
     ModelError::WrongShape {
         line: operation.invoked.line,
@@ -41,15 +41,15 @@ pub(super) fn wrong_answer(
     }
 }
 
-/// The items of an answer that tells a collection. One that is not there holds nothing.
+/// The items that a read returned. An absent collection is empty.
 pub(super) fn listed(answer: &Value) -> Option<&[Value]> {
     if *answer == Value::Null { Some(&[]) } else { answer.items() }
 }
 
-/// Values by small numbers, in the order in which they were first seen.
+/// Numbers values densely, in order of first appearance.
 ///
-/// Histories mostly count their values up from nothing, so small integers go by index and only
-/// the rest by hash.
+/// Most histories use small increasing integers, so these are looked up in an array and only other
+/// values are hashed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interner {
     /// The number of each small integer, or `NONE`.
@@ -60,13 +60,13 @@ pub(crate) struct Interner {
 }
 
 const NONE: u32 = u32::MAX;
-/// Integers below this go by index in any case, larger ones if there are not far fewer values.
+/// Integers below this always use the array.
 const SMALL_ALWAYS: usize = 1 << 12;
-/// So many times the number of values, or less, is not far more.
+/// Larger integers use it if they are below this multiple of the number of values.
 const SMALL_A_VALUE: usize = 4;
 
 impl Interner {
-    /// The number of a value. Most are integers that were met before.
+    /// Interns a value. The fast path is a known small integer.
     #[inline]
     pub(crate) fn number(&mut self, value: &Value) -> u32 {
         if let &Value::Int(integer) = value
@@ -118,7 +118,7 @@ impl Interner {
         self.count - 1
     }
 
-    /// The value with a number. It is searched for, as only messages ask.
+    /// The value with this number. A linear scan, since only messages and stream cuts need it.
     pub(crate) fn value(&self, number: u32) -> Option<Value> {
         let small = self.small.iter().position(|&known| known == number && known != NONE);
         if let Some(integer) = small {
@@ -183,7 +183,7 @@ mod tests {
         for (number, value) in values.iter().enumerate() {
             assert_eq!(interner.number(value), number as u32);
         }
-        // The table of small integers grows past one that is kept elsewhere.
+        // The array grows past an integer that is already in the hash map.
         for integer in 0..far {
             interner.number(&Value::Int(integer));
         }

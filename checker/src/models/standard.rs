@@ -1,7 +1,8 @@
-//! One model that is any of the standard ones, so that search, streams and counterexamples are
-//! compiled once for all of them. The register and the counter are left out and have these compiled
-//! for themselves: the one judges most histories, the other has states and operations so small that
-//! telling which model they belong to would take a sixth of the time.
+//! An enum over the built-in models, so that the generic algorithms are compiled once for all of
+//! them.
+//!
+//! Two models are monomorphised separately: the register, because it checks most histories, and the
+//! counter, whose steps are so cheap that dispatch would take a sixth of the time.
 
 use std::mem;
 
@@ -236,7 +237,7 @@ standard!(KvAppend, Log, MultiRegister, Mutex, Queue, Set);
 
 /// An operation of one of the models.
 pub(crate) trait OwnOp {
-    /// Takes it out of the enum.
+    /// Unwraps the enum.
     fn of(op: StandardOp) -> Self;
 }
 
@@ -260,7 +261,7 @@ fn with_op<From, To>(call: &Call<From>, op: To) -> Call<To> {
     Call { op, invoked, until, required, source }
 }
 
-/// A model is only ever given what it made itself.
+/// A model receives only the operations and states that it produced.
 #[cold]
 fn mixed() -> ! {
     unreachable!("an operation or a state of another model")

@@ -1,11 +1,10 @@
-//! Sets of window slots: a few machine words in place, or as many as it takes on the heap.
+//! Bit sets of window slots: inline for small windows, boxed for large ones.
 
-/// A set of small numbers with a fixed number of words.
+/// A bit set of fixed capacity.
 pub(crate) trait Bits: Clone + PartialEq {
-    /// The empty set, of `words` words (which a fixed-size set ignores).
+    /// The empty set. Inline sets ignore `words`.
     fn empty(words: usize) -> Self;
     fn words(&self) -> &[u64];
-    /// The words, to change.
     fn words_mut(&mut self) -> &mut [u64];
 
     fn has(&self, slot: usize) -> bool {

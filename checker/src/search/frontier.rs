@@ -1,4 +1,4 @@
-//! Configurations of the search, and sets of them in which none is better than another.
+//! Configurations as bit sets, and antichains of them under dominance.
 
 use std::hash::Hash;
 
@@ -7,12 +7,11 @@ use rustc_hash::FxHashMap;
 use super::bits::Bits;
 use super::trail::Trail;
 
-/// One way in which the operations so far may have taken effect.
+/// A configuration whose open calls are identified by their window slots.
 ///
-/// An open call is in one of three states. *Todo*: it has not taken effect yet. *Done*: it has.
-/// *Free*: it may be left alone or take effect later, as one likes: either its outcome is unknown,
-/// or there was a moment right before an overwriting call at which it could have taken effect
-/// unseen.
+/// Each open call is *done* (placed), *free*, or else still to be placed. A free call may be placed
+/// later but need not be: it is indeterminate, or it could already have been placed with its effect
+/// hidden.
 #[derive(Clone)]
 pub(crate) struct Config<S, B> {
     pub(crate) state: S,
@@ -22,9 +21,9 @@ pub(crate) struct Config<S, B> {
 }
 
 impl<S, B: Bits> Config<S, B> {
-    /// Whether every future of `other`, which has the same state, is also one of this configuration,
-    /// by name of the calls: a free call is at least as good as a done or a todo one, and for an
-    /// observer done is at least as good as todo.
+    /// Whether this configuration allows every continuation of `other`, which has the same state.
+    /// Slot by slot, free dominates the other two statuses, and a placed observer dominates an
+    /// unplaced one.
     fn covers(&self, other: &Config<S, B>, observers: &B) -> bool {
         let sets = self.done.words().iter().zip(other.done.words());
         let frees = self.free.words().iter().zip(other.free.words());
@@ -40,13 +39,13 @@ impl<S, B: Bits> Config<S, B> {
     }
 }
 
-/// Up to this many configurations are compared one by one; more are indexed by state.
+/// Larger sets are indexed by state instead of scanned.
 const SCAN_MAX: usize = 12;
 
-/// A set of configurations of which none covers another.
+/// A set of configurations in which none covers another.
 #[derive(Clone)]
 pub(crate) struct Antichain<S, B> {
-    /// Covered ones leave a hole, so that indexes stay.
+    /// A removed configuration leaves `None`, so that indexes are stable.
     configs: Vec<Option<Config<S, B>>>,
     live: usize,
     by_state: FxHashMap<S, Vec<u32>>,
@@ -57,18 +56,18 @@ impl<S: Clone + Eq + Hash, B: Bits> Antichain<S, B> {
         Antichain { configs: Vec::new(), live: 0, by_state: FxHashMap::default() }
     }
 
-    /// The set of these configurations, which may cover one another.
+    /// Takes the configurations as given, even if some cover others.
     pub(crate) fn of(configs: impl Iterator<Item = Config<S, B>>) -> Self {
         let configs: Vec<Option<Config<S, B>>> = configs.map(Some).collect();
         Antichain { live: configs.len(), configs, by_state: FxHashMap::default() }
     }
 
-    /// How many configurations it holds.
+    /// The number of configurations.
     pub(crate) fn live(&self) -> usize {
         self.live
     }
 
-    /// How many places there are to look at with [`Antichain::at`].
+    /// The exclusive bound on indexes for [`Antichain::at`].
     pub(crate) fn places(&self) -> usize {
         self.configs.len()
     }
@@ -98,13 +97,12 @@ impl<S: Clone + Eq + Hash, B: Bits> Antichain<S, B> {
         self.configs.drain(..).flatten()
     }
 
-    /// Adds a configuration unless one covers it, and takes out those that it covers.
+    /// Adds a configuration unless it is covered, and removes the ones that it covers.
     pub(crate) fn insert(&mut self, config: Config<S, B>, observers: &B) {
         let place = self.configs.len();
         if place < SCAN_MAX {
-            // Comparing states takes most of the time, so it is done once. What the new configuration
-            // covers is rightly left out even if another one turns out to cover the new one: it covers
-            // the former, too.
+            // State comparisons dominate the cost, so one loop tests both directions. Covering is
+            // transitive, so removals stay valid even if `config` turns out to be covered.
             for hole in &mut self.configs {
                 let Some(known) = hole.as_ref().filter(|known| known.state == config.state) else {
                     continue;

@@ -1,41 +1,47 @@
-//! The search: just-in-time linearization in a window.
+//! The general search: just-in-time linearization.
 //!
-//! The history is read once, event by event. A *configuration* says which state the object may be
-//! in and which of the open calls have taken effect in getting there; the *frontier* is the set of
-//! configurations that explain everything so far. A call is made to take effect only when its
-//! completion demands it ("just in time": G. Lowe, *Testing for linearizability*, 2017, after
-//! J. Wing and C. Gong, *Testing and verifying concurrent objects*, 1993). What was completed is
-//! forgotten, so memory follows concurrency and not the length of the history.
+//! Source: G. Lowe, *Testing for linearizability* (2017), after J. Wing and C. Gong, *Testing and
+//! verifying concurrent objects* (1993). The reductions below are ours.
 //!
-//! It decides exactly: a frontier that runs empty at a completion proves that the prefix up to
-//! there has no linearization, and one that reaches the end proves a linearization. Some
-//! reductions keep the frontier small, each with the reason why it loses nothing:
+//! The search makes one pass over the events. A call is *open* from its invocation to its
+//! completion, and is *placed* (linearized) only when some completion requires it. A
+//! *configuration* is a state plus the set of open calls that are placed; the *frontier* is a set
+//! of configurations.
 //!
-//! - An observer takes effect as soon as the state agrees with it: it changes nothing, so being
-//!   done is never worse.
-//! - When an overwriting call takes effect, every other open call that applies in any state may
-//!   have taken effect right before, unseen. Instead of choosing, it becomes *free*. Many may: they
-//!   fit one after the other into the same unseen moment. The same holds of calls that would leave a
-//!   state as it is ([`crate::model::Model::is_idle`]), or that one call hides
-//!   ([`crate::model::Model::hides`]).
-//! - Of equal open calls the one that must complete first takes effect first, unless it may have
-//!   done so unseen: exchanging the two in any linearization gives another.
-//! - Of two configurations in the same state, one that leaves at least the same choices covers the
-//!   other ([`frontier::Config`]).
-//! - Calls that commute with everything the demanded call depends on can wait
-//!   ([`crate::model::Model::commutes`]).
+//! Invariant: after each event, every frontier configuration results from a linearization of the
+//! prefix, and every linearizable extension of the prefix has a linearization that continues one of
+//! them. An empty frontier therefore proves a violation, and a frontier that reaches the end proves
+//! linearizability.
 //!
-//! - A call of unknown outcome takes effect only right before one that needs it
-//!   ([`crate::model::Model::needs`]): before any other, it can as well take effect later or not at
-//!   all.
-//! - A state from which an open call can never get its answer any more has no future
-//!   ([`crate::model::Model::is_lost`]).
+//! Complexity: linear in the length of the history, and exponential in the number of open calls at
+//! worst. Completed calls are dropped, so the frontier's size depends on the concurrency, not on
+//! the length.
 //!
-//! Most histories that have a linearization have many, so the first search is [`narrow`]: it keeps
-//! only a few configurations.
+//! # Reductions
 //!
-//! A call of unknown outcome stays open, free, until the model says that no later observation can
-//! need it ([`crate::model::Model::refine`]), else to the end.
+//! Each keeps at least one linearization if any exists:
+//!
+//! - An observer (a read-only call) is placed as soon as the state matches. It changes nothing, so
+//!   waiting has no advantage.
+//! - Any open unconditional calls may be placed directly before an overwrite, where their effects
+//!   are *hidden*. Instead of branching on each subset, the search marks them *free*. The same
+//!   applies to calls that are no-ops in the current state ([`Model::is_idle`]) or are masked by
+//!   the placed call ([`Model::hides`]).
+//! - Of equal open calls, the one with the earliest completion is placed first, unless it may be
+//!   hidden. Swapping two equal calls in a linearization gives another linearization.
+//! - A configuration is dropped if another with the same state allows all of its continuations
+//!   ([`frontier::PackedConfig`]).
+//! - Calls that commute with all dependencies of the completing call are postponed
+//!   ([`Model::commutes`]).
+//! - An indeterminate call is placed only directly before a call that depends on it
+//!   ([`Model::needs`]). Otherwise it can equally be placed later, or never.
+//! - A configuration is dropped if some open call can no longer obtain its result
+//!   ([`Model::is_lost`]).
+//!
+//! Linearizable histories usually have many linearizations, so a [`beam`] search runs first.
+//!
+//! An indeterminate call stays open and free to the end, unless [`Model::refine`] shows that no
+//! later observation can depend on it.
 
 mod bits;
 mod frontier;
@@ -50,104 +56,101 @@ use bits::Bits;
 pub(crate) use past::{Moment, Past, Wanted, is_single, past};
 use window::{Job, Outcome, Window};
 
-/// What a search found.
+/// The result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// A linearization exists; its calls in order, if that was asked for.
+    /// A linearization exists. Holds the order of the calls, if requested.
     Valid(Option<Vec<u32>>),
-    /// None does.
+    /// No linearization exists.
     Stuck(Stuck),
 }
 
-/// The completion at which no configuration was left.
+/// The completion at which the frontier became empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stuck {
-    /// The call that could not complete.
+    /// The call that could not be placed.
     pub(crate) call: u32,
     /// The position of its completion: the prefix up to here has no linearization.
     pub(crate) position: u32,
-    /// States that the object may have been in just before, in words; some of them.
+    /// Descriptions of some of the states that were possible just before.
     pub(crate) states: Vec<String>,
-    /// Whether states were left out because of what was observed later. If so, the whole has no
-    /// linearization, but the prefix may have one.
+    /// Whether lookahead pruned any state. If so, the whole history is not linearizable, but the
+    /// prefix may be.
     pub(crate) foresaw: bool,
 }
 
-/// Where a search begins.
+/// The starting point of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Start<S> {
-    /// Calls that were invoked before this position are open.
+    /// Calls invoked before this position are already open.
     pub(crate) at: u32,
-    /// The ways in which all before may have gone.
+    /// The possible configurations at that position.
     pub(crate) ways: Vec<Way<S>>,
 }
 
-/// One way in which the past may have gone. Calls are named by their operations
-/// ([`Call::source`]).
+/// A configuration, independent of any window. Calls are identified by [`Call::source`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Way<S> {
-    /// The state that the object is in.
     pub(crate) state: S,
-    /// The open calls that have taken effect.
+    /// The open calls that are placed.
     pub(crate) done: Vec<u32>,
-    /// The open calls that must happen, and may have done so unseen.
+    /// The open required calls that may have been placed with their effect hidden.
     pub(crate) unseen: Vec<u32>,
 }
 
 impl<S> Start<S> {
-    /// Nothing was before, and this is the state.
+    /// The start of a history, in the given state.
     pub(crate) fn of(state: S) -> Start<S> {
         Start { at: 0, ways: vec![Way { state, done: Vec::new(), unseen: Vec::new() }] }
     }
 }
 
-/// What a search is to do besides deciding.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
-    /// Give the linearization.
+    /// Record the linearization.
     pub(crate) with_order: bool,
-    /// Let the model leave out states that cannot agree with later observations.
+    /// Let the model prune states that contradict later observations.
     pub(crate) foresight: bool,
-    /// Give up, as if stopped, after so many placements.
+    /// Fail with [`Exhausted::Stopped`] after this many placements.
     pub(crate) steps_max: u64,
 }
 
 impl Options {
-    /// To decide, whatever it takes.
+    /// For a verdict: with lookahead, and without a step limit.
     pub(crate) fn decide(with_order: bool) -> Options {
         Options { with_order, foresight: true, steps_max: u64::MAX }
     }
 
-    /// To look for a small part of a history that is known to be inexplicable, within reason.
+    /// For a counterexample: without lookahead, so that the failing prefix is exact.
     pub(crate) fn explain(steps_max: u64) -> Options {
         Options { with_order: false, foresight: false, steps_max }
     }
 }
 
-/// How many equal calls of unknown outcome are open at once at first. One alone would leave no
-/// choice of when to use it; more than a few are next to never needed.
+/// The initial limit on equal indeterminate calls in the window. With one, the search could not
+/// both use a call and keep one for later; more than three are rarely needed.
 const EQUALS_AT_FIRST: usize = 3;
 
-/// What a search leaves out. If it finds a linearization, that is one; if it finds none although
-/// something was left out, it has found nothing.
+/// Bounds that make a pass incomplete. A linearization found within them is valid, but a failure
+/// proves nothing if a bound was hit.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// Of equal calls of unknown outcome, how many are let into the window at once.
+    /// Equal indeterminate calls in the window at once.
     equals: usize,
-    /// Configurations after a completion.
+    /// Configurations kept after a completion.
     kept: usize,
-    /// Configurations that are looked at for one completion.
+    /// Configurations expanded per completion.
     seen: usize,
-    /// Whether calls of unknown outcome take effect only where nothing else helps.
+    /// Place indeterminate calls only if a completion cannot be explained without them.
     sparing: bool,
 }
 
-/// Nothing but equal calls is left out.
+/// Bounds only the number of equal indeterminate calls.
 const ALL_BUT_EQUALS: Limits =
     Limits { equals: EQUALS_AT_FIRST, kept: usize::MAX, seen: usize::MAX, sparing: false };
 const ALL: Limits = Limits { equals: usize::MAX, ..ALL_BUT_EQUALS };
 
-/// Decides whether the calls, in the order of their invocations, have a linearization.
+/// Decides whether `calls`, sorted by invocation, are linearizable.
 pub(crate) fn search<M: Model>(
     model: &M,
     calls: &[Call<M::Op>],
@@ -157,7 +160,7 @@ pub(crate) fn search<M: Model>(
     search_from(model, &Start::of(model.initial()), calls, options, meter)
 }
 
-/// The same from another start than the model's own.
+/// Like [`search`], from `start` instead of the model's initial state.
 pub(crate) fn search_from<M: Model>(
     model: &M,
     start: &Start<M::State>,
@@ -167,7 +170,7 @@ pub(crate) fn search_from<M: Model>(
 ) -> Result<Found, Exhausted> {
     let events = schedule(calls);
     meter.hold(size_of_val(&events[..]) as u64)?;
-    // The code that explains a violation knows that there is no linearization.
+    // A search without lookahead is expected to fail, so the beam would be wasted on it.
     let job = Job { model, calls, start, options, limits: ALL_BUT_EQUALS };
     if options.foresight
         && let Some(found) = search_within(job, &events, true, meter)?
@@ -182,8 +185,7 @@ pub(crate) fn search_from<M: Model>(
     unreachable!("a search that leaves nothing out decides")
 }
 
-/// Searches with as many slots as it takes, within the job's limits or else narrowly. `None` if
-/// that leaves it open.
+/// Runs one kind of pass, enlarging the window as needed. `None` if it is inconclusive.
 fn search_within<M: Model>(
     job: Job<'_, M>,
     events: &[Happening],
@@ -206,16 +208,16 @@ fn search_within<M: Model>(
     }
 }
 
-/// What came of going through the events.
+/// The result of one pass over the events.
 enum Answer {
     Found(Found),
-    /// What was left out may have explained them.
+    /// The pass failed after hitting a limit, which proves nothing.
     Open,
-    /// It takes more slots.
+    /// The window needs more slots.
     TooSmall,
 }
 
-/// Goes through the events once.
+/// One pass within the window's limits.
 fn run<M: Model, B: Bits>(
     mut window: Window<'_, M, B>,
     events: &[Happening],
@@ -232,16 +234,16 @@ fn run<M: Model, B: Bits>(
     Ok(Answer::Found(window.valid()))
 }
 
-/// One event of the window: a call opens or closes.
+/// A call enters or leaves the window.
 #[derive(Clone, Copy, Debug)]
 struct Happening {
     call: u32,
     opens: bool,
 }
 
-/// The events in order.
+/// The window events of `calls`, in order.
 fn schedule<Op>(calls: &[Call<Op>]) -> Vec<Happening> {
-    // Position, then opening, closing by completion, closing for want of use; then the call.
+    // At one position: invocations, then completions, then expiries of indeterminate calls.
     let mut keys: Vec<(u64, u32)> = Vec::with_capacity(calls.len() * 2);
     for (index, call) in calls.iter().enumerate() {
         keys.push((u64::from(call.invoked) << 2, index as u32));

@@ -1,10 +1,9 @@
-//! A search that keeps few configurations, and goes back where those were too few.
+//! Beam search with backtracking, a heuristic first pass of our own.
 //!
-//! It finds a linearization of most histories that have one, in a time that grows little with how
-//! much is concurrent. Now and then it is stuck, as what it needs was left out a little before. Then
-//! it goes back to a copy of the window that it made there and takes more with it until it is past
-//! the place; if that does not help, further back and with still more. Where it gives up, nothing is
-//! known.
+//! It keeps a bounded number of configurations, so its cost per event grows little with the
+//! concurrency. When it gets stuck, it restores an earlier snapshot of the window and widens the
+//! beam until it is past that event; each further failure backtracks and widens again. Any
+//! linearization that it finds is valid. A failure is conclusive only if no limit was hit.
 
 use super::bits::Bits;
 use super::window::{Outcome, Window};
@@ -12,7 +11,7 @@ use super::{Answer, EQUALS_AT_FIRST, Found, Happening, Limits};
 use crate::budget::{Exhausted, Meter};
 use crate::model::Model;
 
-/// What is left out, and how many events to go back when that was too much.
+/// The limits of each stage, and how many events to backtrack when it fails (0: give up).
 const STAGES: [(Limits, usize); 4] = [
     (Limits { equals: EQUALS_AT_FIRST, kept: 64, seen: 64, sparing: true }, 64),
     (Limits { equals: EQUALS_AT_FIRST, kept: 300, seen: 400, sparing: true }, 64),
@@ -20,7 +19,7 @@ const STAGES: [(Limits, usize); 4] = [
     (Limits { equals: EQUALS_AT_FIRST, kept: 4_000, seen: 4_000, sparing: false }, 0),
 ];
 
-/// A copy of the window is made each time that so many events have passed.
+/// Events between snapshots of the window.
 const COPY_EVERY: usize = 32;
 
 pub(super) fn run<M: Model, B: Bits>(
@@ -29,7 +28,7 @@ pub(super) fn run<M: Model, B: Bits>(
     meter: &mut Meter<'_>,
 ) -> Result<Answer, Exhausted> {
     let mut copies: Vec<(usize, Window<'_, M, B>)> = Vec::new();
-    // Where it was stuck, the furthest such place, and what is left out until it is past that.
+    // The next event, the furthest dead end, and the stage that applies until it is passed.
     let (mut at, mut stuck_at, mut stage) = (0, 0, 0);
     while let Some(&event) = events.get(at) {
         if at % COPY_EVERY == 0 && copies.last().is_none_or(|(copied, _)| *copied < at) {
@@ -64,7 +63,7 @@ pub(super) fn run<M: Model, B: Bits>(
     Ok(Answer::Found(window.valid()))
 }
 
-/// Whether a copy is worth keeping: the older they are, the fewer.
+/// Thins out snapshots exponentially with their age.
 fn is_kept(copied: usize, now: usize) -> bool {
     let age = (now - copied) / COPY_EVERY;
     (copied / COPY_EVERY).is_multiple_of((age / 4 + 1).next_power_of_two())

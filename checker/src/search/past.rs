@@ -1,14 +1,13 @@
-//! What needs to be known of the past of a history that is still growing.
+//! Checkpoints of the search, which let a stream discard a prefix of its history.
 //!
-//! The search goes through the calls as far as all that began has ended. The configurations that are
-//! left are all ways in which that may have gone, and whatever comes later can only follow from one
-//! of them: the state, and which of the open calls have taken effect. So they take the place of all
-//! calls that are over. None of them covers another, so they are few: mostly one, and one more for
-//! each state or call of unknown outcome that only a later answer can tell apart.
+//! The search runs up to the horizon, before which every invoked call has completed or is
+//! indeterminate. By the search's invariant, the frontier at any completion summarises the prefix
+//! exactly, so it can replace the settled calls. It is usually one configuration, plus one for each
+//! ambiguity that only a later result can resolve. The cost is capped at [`STEPS_PER_CALL`]
+//! placements per call.
 //!
-//! Nothing is known of the future here, so calls of unknown outcome stay open, and the model must
-//! not have been refined for good: [`crate::model::Model::refine`] may say what it learns from
-//! observations, but the calls that it changes are not used.
+//! The future is unknown here, so indeterminate calls must not expire: the model may be refined
+//! ([`Model::refine`]), but the calls must be the unrefined ones.
 
 use super::bits::Bits;
 use super::window::{Job, Outcome, Window};
@@ -16,36 +15,34 @@ use super::{ALL, ALL_BUT_EQUALS, Happening, Options, Start, Way, schedule};
 use crate::budget::{Exhausted, Meter};
 use crate::model::{Call, Model};
 
-/// What the search found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Past<S> {
-    /// The calls have no linearization, whatever comes.
+    /// The calls are not linearizable, whatever follows.
     None,
-    /// They have one as far as was looked, but no moment was found that tells enough of it.
+    /// The prefix is linearizable, but no completion meets the criteria.
     Many,
-    /// This is the last moment that was found.
+    /// The last suitable checkpoint.
     Known(Moment<S>),
 }
 
-/// A moment at which all that may have been before is known.
+/// The exact frontier after one completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Moment<S> {
-    /// The call whose completion it is.
+    /// The call that completed.
     pub(crate) call: u32,
-    /// The ways in which it may have gone.
     pub(crate) ways: Vec<Way<S>>,
-    /// For each call whether it is over: it has ended, or taken effect in all ways.
+    /// For each call, whether it has completed or is placed in every configuration.
     pub(crate) is_over: Vec<bool>,
 }
 
-/// Placements that are tried for each call, on average, before it is given up.
+/// The mean number of placements per call after which the search gives up.
 const STEPS_A_CALL: u64 = 32;
 
-/// Which moments will do.
+/// The conditions that a checkpoint must meet.
 pub(crate) struct Wanted<'a, S> {
-    /// In how many ways the past may have gone, at most.
+    /// The maximum size of the frontier.
     pub(crate) ways_max: usize,
-    /// Whether a state at a position can be distinguished from all others.
+    /// Whether a state at a position identifies the object's value exactly.
     pub(crate) is_known: &'a dyn Fn(&S, u32) -> bool,
 }
 
@@ -57,15 +54,15 @@ impl<S> Clone for Wanted<'_, S> {
 
 impl<S> Copy for Wanted<'_, S> {}
 
-/// After how many events it is worth to take down another moment.
+/// The minimum number of events between candidates, since each copies the frontier.
 const MOMENTS_APART: usize = 16;
 
-/// Looks for the last moment before `horizon` at which the past is known. All calls that were invoked
-/// before the horizon must have ended, or be of unknown outcome.
+/// Finds a late checkpoint before `horizon`. Every call invoked before the horizon must have
+/// completed or be indeterminate.
 ///
 /// # Errors
 ///
-/// When a budget ended, or it takes too long.
+/// If the budget or the step limit is exhausted first.
 pub(crate) fn past<M: Model>(
     model: &M,
     start: &Start<M::State>,
@@ -83,7 +80,7 @@ pub(crate) fn past<M: Model>(
     let steps_max = STEPS_A_CALL * calls.len() as u64;
     let options = Options { with_order: false, foresight: true, steps_max };
     let job = Job { model, calls, start, options, limits: ALL_BUT_EQUALS };
-    // What is left out might be another past, so there is a second try in which nothing is.
+    // A truncated frontier is no valid checkpoint, so retry without limits.
     let found = match within(job, &events, wanted, meter)? {
         None => within(Job { limits: ALL, ..job }, &events, wanted, meter)?,
         found => found,
@@ -91,7 +88,7 @@ pub(crate) fn past<M: Model>(
     Ok(found.unwrap_or(Past::Many))
 }
 
-/// Goes through the events with as many slots as it takes. `None` if that leaves it open.
+/// Runs a pass, enlarging the window as needed. `None` if it hit a limit.
 fn within<M: Model>(
     job: Job<'_, M>,
     events: &[Happening],
@@ -112,19 +109,18 @@ fn within<M: Model>(
     }
 }
 
-/// What came of going through the events.
+/// The result of one pass over the events.
 enum Answer<S> {
     Past(Past<S>),
-    /// What was left out may have been another past.
+    /// A limit was hit, so the frontier may be incomplete.
     Open,
-    /// It takes more slots.
+    /// The window needs more slots.
     TooSmall,
 }
 
-/// The ways in which the past may have gone, and the open calls that are not over in all of them.
+/// A frontier, and the open calls that are unplaced in some configuration of it.
 type Told<S> = (Vec<Way<S>>, Vec<u32>);
 
-/// Goes through the events.
 fn run<M: Model, B: Bits>(
     mut window: Window<'_, M, B>,
     events: &[Happening],
@@ -139,7 +135,7 @@ fn run<M: Model, B: Bits>(
             Ok(Outcome::Explained) => {}
             Ok(Outcome::Full) => return Ok(Answer::TooSmall),
             Ok(Outcome::Stuck) => return Ok(Answer::Past(Past::None)),
-            // Of what was found before the budget ended nothing is lost.
+            // An earlier checkpoint stays valid when the budget runs out.
             Err(_) if last.is_some() => break,
             Err(exhausted) => return Err(exhausted),
         }
@@ -151,7 +147,7 @@ fn run<M: Model, B: Bits>(
             && window.states().all(|state| (wanted.is_known)(state, until))
         {
             let (ways, later) = window.ways();
-            // A single past is worth more than a somewhat later moment.
+            // Prefer a single state to a slightly later checkpoint with several configurations.
             let keeps = last
                 .as_ref()
                 .is_some_and(|(at, (ways, _))| is_single(ways) && 2 * at >= events.len());
@@ -167,7 +163,7 @@ fn run<M: Model, B: Bits>(
     Ok(Answer::Past(Past::Known(Moment { call: events[place].call, ways, is_over })))
 }
 
-/// Whether all before went in one way, and the state tells all of it.
+/// Whether the frontier is a single state, with no open call placed or hidden.
 pub(crate) fn is_single<S>(ways: &[Way<S>]) -> bool {
     matches!(ways, [only] if only.done.is_empty() && only.unseen.is_empty())
 }

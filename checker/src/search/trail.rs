@@ -1,7 +1,7 @@
-//! The order in which a configuration placed its operations, kept only when someone asks for it.
+//! The order in which a configuration placed its calls, recorded only on request.
 //!
-//! A trail is a linked list that configurations share from the tail on. What all of them share is
-//! never changed, so a fork costs nothing; what only a dead configuration held is freed with it.
+//! A trail is a persistent linked list: configurations share their common prefix, so branching
+//! takes constant time.
 
 use std::rc::Rc;
 
@@ -14,27 +14,28 @@ struct Node {
     earlier: Trail,
 }
 
-/// One entry of a trail: a call by its index.
+/// One entry of a trail. Calls are identified by index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
-    /// It took effect here. Overwriting calls are marked, as hidden ones go right before them.
+    /// The call was placed here. Overwrites are marked because hidden calls go directly before
+    /// them.
     Placed { call: u32, overwrites: bool },
-    /// It took effect earlier, where no call could see it: right before the latest overwriting call
-    /// above or where it was idle, whichever was later.
+    /// The call belongs earlier, at the latest point where its effect was hidden: before an
+    /// overwrite, or at its [`Entry::Idle`].
     Hidden { call: u32 },
-    /// It could take effect here unseen.
+    /// The call could be placed here without a visible effect.
     Idle { call: u32 },
 }
 
 impl Trail {
-    /// What one entry takes, with its counts.
+    /// The size of a node, including its reference counts.
     pub(crate) const ENTRY_BYTES: u64 = size_of::<Node>() as u64 + 16;
 
     pub(crate) fn then(&self, entry: Entry) -> Trail {
         Trail(Some(Rc::new(Node { entry, earlier: self.clone() })))
     }
 
-    /// The calls in the order in which they took effect.
+    /// The calls in linearization order.
     pub(crate) fn order(&self) -> Vec<u32> {
         let mut entries = Vec::new();
         let mut at = self;
@@ -42,9 +43,8 @@ impl Trail {
             entries.push(node.entry);
             at = &node.earlier;
         }
-        // Walking back from the end, hidden calls wait until the overwriting call before them has
-        // been written; they then stand just before it once the whole is reversed. Or they are met
-        // where they were idle.
+        // Walk backwards. A hidden call is emitted at its `Idle` entry or after the next overwrite,
+        // whichever comes first. The final reversal puts it before that overwrite.
         let mut backwards = Vec::with_capacity(entries.len());
         let mut hidden = Vec::new();
         for entry in entries {

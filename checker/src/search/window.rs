@@ -1,4 +1,4 @@
-//! The calls that are open at one moment, and the configurations that explain all before it.
+//! The window: the open calls, each in a slot, and the frontier over them.
 
 mod effect;
 mod equals;
@@ -13,13 +13,13 @@ use super::{Found, Happening, Limits, Options, Start, Stuck, Way};
 use crate::budget::{Exhausted, Meter};
 use crate::model::{Call, Effect, Model};
 
-/// How many calls that are yet to be invoked are asked whether a state has a future for them.
+/// How many upcoming calls the lookahead tests with [`Model::is_lost`].
 const NEXT_ASKED: usize = 3;
 
 /// How many possible states a message shows.
 const STATES_SHOWN_MAX: usize = 4;
 
-/// What a window works on.
+/// The inputs of a pass.
 pub(super) struct Job<'a, M: Model> {
     pub(super) model: &'a M,
     pub(super) calls: &'a [Call<M::Op>],
@@ -36,11 +36,11 @@ impl<M: Model> Clone for Job<'_, M> {
 
 impl<M: Model> Copy for Job<'_, M> {}
 
-/// What came of an event.
+/// The result of processing one event.
 pub(super) enum Outcome {
-    /// Some configuration explains it.
+    /// The frontier is not empty.
     Explained,
-    /// None does, of those that were kept.
+    /// No retained configuration explains the event.
     Stuck,
     /// More calls are open at once than there are slots.
     Full,
@@ -55,49 +55,50 @@ pub(super) struct Window<'a, M: Model, B: Bits> {
     /// The call in each slot (stale where the slot is vacant).
     slots: Vec<u32>,
     vacant: Vec<u32>,
-    /// Open calls that were kept out, as there were enough equal ones.
+    /// Open indeterminate calls without a slot, because enough equal ones have one.
     kept_out: Vec<u32>,
-    /// Open calls of which equal ones were kept out, and of these such as are running short.
+    /// Slots whose call has deferred equals. `running_low` marks the ones that need another
+    /// admitted.
     crowded: B,
     short: B,
     /// Whether a call has closed.
     has_closed: bool,
-    /// Whether anything was left out that may have been of use.
+    /// Whether a limit may have cut off a linearization.
     pub(super) is_limited: bool,
-    /// For each slot, the open equal calls that must take effect before its own.
+    /// For each slot, the equal calls that must be placed first.
     before: Vec<B>,
     open: B,
     observers: B,
     overwriters: B,
-    /// Open calls that need not happen.
+    /// Indeterminate calls.
     optional: B,
-    /// Open calls that must happen and apply in any state.
+    /// Required calls that apply in any state.
     hideable: B,
-    /// Open calls that can need one of unknown outcome.
+    /// Calls that can depend on an indeterminate call ([`Model::can_need`]).
     needy: B,
-    /// Open calls that must happen and whose answer tells of the state.
+    /// Required calls whose result constrains the state.
     told: B,
-    /// Open calls that are taken not to happen, for now.
+    /// Indeterminate calls that the current expansion ignores.
     spared: B,
     words: usize,
-    /// The next calls that will be invoked whose answer tells of the state.
+    /// The next calls to be invoked whose result constrains the state.
     next_told: VecDeque<u32>,
-    /// How many calls were looked at for them.
+    /// How many calls were scanned for `upcoming`.
     looked_at: u32,
     frontier: Antichain<M::State, B>,
-    /// Reused by every completion.
+    /// Scratch sets, reused by every completion.
     seen: Antichain<M::State, B>,
     goals: Antichain<M::State, B>,
     bytes_told: u64,
 }
 
-/// How a call that must complete is brought to take effect.
+/// The expansion of the frontier at one completion.
 struct Reach<S, B> {
-    /// The calls that may play a part.
+    /// The calls that may have to be placed first.
     relevant: B,
-    /// Configurations in which it has not taken effect.
+    /// Configurations in which the completing call is not placed.
     seen: Antichain<S, B>,
-    /// Those in which it has.
+    /// Configurations in which it is.
     goals: Antichain<S, B>,
 }
 
@@ -146,7 +147,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         &self.job.calls[index as usize]
     }
 
-    /// A call opens or closes.
+    /// Processes one event.
     pub(super) fn take(
         &mut self,
         event: Happening,
@@ -165,7 +166,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         Ok(if self.close(event.call, slot, meter)? { Outcome::Explained } else { Outcome::Stuck })
     }
 
-    /// Keeps the next calls that tell of the state in sight when one is invoked.
+    /// Advances `upcoming` past the invoked call.
     fn look_ahead(&mut self, index: u32) {
         if !self.job.options.foresight {
             return;
@@ -183,13 +184,12 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }
     }
 
-    /// Whether a call must happen and its answer tells of the state.
     fn is_told(&self, call: &Call<M::Op>) -> bool {
         let effect = self.job.model.effect(&call.op);
         call.required && matches!(effect, Effect::Observe | Effect::Conditional)
     }
 
-    /// The answer when all events have been explained.
+    /// The result after the last event.
     pub(super) fn valid(&self) -> Found {
         Found::Valid(self.job.options.with_order.then(|| {
             let last = self.frontier.iter().next().expect("a frontier that was not found empty");
@@ -197,18 +197,17 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }))
     }
 
-    /// In how many ways what was may have gone.
+    /// The size of the frontier.
     pub(super) fn live(&self) -> usize {
         self.frontier.live()
     }
 
-    /// The states that the object may be in; one may come several times.
+    /// The frontier's states, possibly with duplicates.
     pub(super) fn states(&self) -> impl Iterator<Item = &M::State> {
         self.frontier.iter().map(|config| &config.state)
     }
 
-    /// All ways in which what was may have gone; and the open calls that may still take effect in
-    /// some of them.
+    /// The frontier, and the open calls that are unplaced in at least one configuration.
     pub(super) fn ways(&self) -> (Vec<Way<M::State>>, Vec<u32>) {
         let mut later = B::empty(self.words);
         for config in self.frontier.iter() {
@@ -236,14 +235,14 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         (ways, later)
     }
 
-    /// The slot of a call; `None` if it was kept out.
+    /// The slot of a call; `None` if it is deferred.
     fn slot_of(&self, index: u32) -> Option<usize> {
         (0..self.words)
             .flat_map(|word| Slots::of(self.open.words()[word], word))
             .find(|&slot| self.slots[slot] == index)
     }
 
-    /// A call is invoked. Returns whether there was a slot for it.
+    /// Admits an invoked call. Returns `false` if the window is full.
     fn open(&mut self, index: u32) -> bool {
         let call = self.call(index);
         let effect = self.job.model.effect(&call.op);
@@ -310,7 +309,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         true
     }
 
-    /// Opens a call that was open where the search begins; its fate up to there is known.
+    /// Admits a call that was already open at the start, with the status recorded there.
     fn open_old(&mut self, index: u32, slot: usize, effect: Effect) -> bool {
         let call = self.call(index);
         match effect {
@@ -323,7 +322,8 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         } else if matches!(effect, Effect::Overwrite | Effect::Blind) {
             self.hideable.insert(slot);
         }
-        // Nothing has closed yet, so the configurations stand as they were given.
+        // No call has closed yet, so the frontier is still in the order of the start's
+        // configurations.
         for (config, way) in self.frontier.iter_mut().zip(&self.job.start.ways) {
             if way.done.contains(&call.source) {
                 config.done.insert(slot);
@@ -337,14 +337,14 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         true
     }
 
-    /// A call completes, or is of no more use. Returns whether a configuration is left.
+    /// Closes a call that completes or expires. Returns whether any configuration survives.
     fn close(&mut self, index: u32, slot: usize, meter: &mut Meter<'_>) -> Result<bool, Exhausted> {
         let mut frontier = mem::replace(&mut self.frontier, Antichain::new());
         let mut goals = mem::replace(&mut self.goals, Antichain::new());
         let mut seen = mem::replace(&mut self.seen, Antichain::new());
         let required = self.call(index).required;
         for config in frontier.drain() {
-            // What may have happened unseen may also happen now, to be seen later.
+            // A call that may be hidden may also be placed now, with a visible effect.
             if config.free.has(slot) && required {
                 seen.insert(config.clone(), &self.observers);
             }
@@ -370,7 +370,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }
         let Reach { mut seen, goals, .. } = reach;
         if goals.live() == 0 {
-            // The reader gets what was possible just before.
+            // Keep the preceding states for the explanation.
             self.frontier = seen;
             return Ok(false);
         }
@@ -384,7 +384,8 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         Ok(true)
     }
 
-    /// Lets calls take effect until the closing one has, all but the spared ones.
+    /// Breadth-first expansion: places calls, other than excluded ones, until the closing call is
+    /// placed.
     fn explore(
         &mut self,
         index: u32,
@@ -434,8 +435,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         Ok(())
     }
 
-    /// Lets go of calls of unknown outcome that have happened in every configuration, and lets
-    /// equal ones in that were kept out.
+    /// Frees the slots of indeterminate calls that are placed in every configuration.
     fn forget_used(&mut self) {
         for word in 0..self.words {
             let mut used = self.optional.words()[word];
@@ -454,7 +454,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }
     }
 
-    /// Takes a configuration in which the closing call has taken effect or needs not.
+    /// Adds a configuration in which the closing call is done or free to the next frontier.
     fn arrive(
         &self,
         mut config: Config<M::State, B>,
@@ -470,7 +470,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         goals.insert(config, &self.observers);
     }
 
-    /// The open calls that the one in `slot` depends on, directly or through others.
+    /// The open calls connected to `slot` by a chain of non-commuting pairs.
     fn relevant_to(&self, slot: usize) -> B {
         if !self.job.model.some_commute() {
             return self.open.clone();
@@ -493,7 +493,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         relevant
     }
 
-    /// A call is open no more; one that was kept out for its sake takes its place.
+    /// Frees a slot, and admits a deferred equal call if there is one.
     fn vacate(&mut self, slot: usize) {
         let is_missed = self.crowded.has(slot);
         self.vacant.push(slot as u32);
@@ -513,22 +513,22 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }
     }
 
-    /// States differ in size from one completion to the next rather than at one, so each is
-    /// counted as large as one of them.
+    /// Reports memory use. The states at one completion are similar in size, so `state` stands for
+    /// all of them.
     fn account(
         &mut self,
         places: usize,
         state: &M::State,
         meter: &mut Meter<'_>,
     ) -> Result<(), Exhausted> {
-        // The events, and the one trail that all configurations share but for its end.
+        // The events, and the trail prefix that all configurations share.
         let each_call = 2 * size_of::<Happening>() as u64
             + if self.job.options.with_order { Trail::ENTRY_BYTES } else { 0 };
         let heap = if self.words > 1 { self.words * 16 } else { 0 };
         let each = (size_of::<Config<M::State, B>>() + heap + 16) as u64;
         let each = each + self.job.model.state_bytes(state);
         let bytes = self.job.calls.len() as u64 * each_call + places as u64 * each;
-        // Telling every byte would cost more than it is worth.
+        // Report in steps of 64 KiB, since the account is shared between threads.
         if bytes.abs_diff(self.bytes_told) > 1 << 16 {
             self.bytes_told = bytes;
             meter.hold(bytes)?;
@@ -536,7 +536,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         Ok(())
     }
 
-    /// The trail of a configuration at the end, with what is still open and had to happen.
+    /// The final trail, including required calls that are still open and free.
     fn finish(&self, config: &Config<M::State, B>) -> Trail {
         let mut trail = config.trail.clone();
         for word in 0..self.words {
@@ -551,7 +551,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         trail
     }
 
-    /// The answer when no configuration explains the completion of a call.
+    /// The result when no configuration explains the completion of `call`.
     pub(super) fn stuck(&self, call: u32) -> Stuck {
         let mut states: Vec<String> = Vec::new();
         for config in self.frontier.iter() {

@@ -1,32 +1,32 @@
-//! Judging a history while it is read or recorded.
+//! Online checking, while a history is read or recorded.
 //!
-//! A [`StreamChecker`] takes events one by one. Each key is judged as it grows, and what is settled
-//! is forgotten, so that memory follows what is in flight and not the length of the history:
+//! A [`StreamChecker`] takes events one at a time. It periodically checks each key's buffered
+//! operations and discards the *settled* ones, which can no longer affect the verdict. Memory then
+//! depends on the operations in flight, not on the length of the history.
 //!
-//! | model | what is forgotten | what stays |
+//! | model | discarded | retained, besides indeterminate operations |
 //! |---|---|---|
-//! | `cas-register`, values all different | values that are over | the others, and what is of unknown outcome |
-//! | `queue`, values all different | values that came and went | the others, and what is of unknown outcome |
-//! | all others, and registers and queues whose values are not all different | all before a moment at which it is known in which ways it may have gone | the states at that moment, and what is of unknown outcome |
+//! | `cas-register` with unique values | values that are certainly overwritten | the other values |
+//! | `queue` with unique values | values that were enqueued and dequeued | the other values |
+//! | all others | the prefix before a checkpoint of the search | the possible states at the checkpoint |
 //!
-//! A state is as large as the object: a set or a log that only grows does so here, too. In which
-//! order equal values entered a queue is mostly known when they have left it, so of such a queue all
-//! is held until it runs empty. An operation
-//! that neither ends nor is recorded as unknown holds back all that comes after it.
+//! The verdict is that of [`crate::check`] on the whole history, except for the rare
+//! [`Exhausted::Forgotten`]. A counterexample may lack discarded operations
+//! ([`Violation::forgotten`]). A stream yields no linearization; use [`crate::linearize`] for that.
 //!
-//! Where many operations of unknown outcome are pending on one key whose values come again, each answer
-//! that only these explain may have come of several, and the ways in which all may have gone multiply.
-//! Where they are too many, everything is held, and judged in one when the key ends; if the budget does
-//! not suffice for that, the key is unknown. So long histories are best made of many keys, each for some hundred operations: of one that rests, little more is held than
-//! its last value and what is of unknown outcome (some hundred bytes), and when the caller says that
-//! it is retired, only its name.
+//! # Limits on memory savings
 //!
-//! The verdict is that of [`crate::check`] on the whole. There is no linearization to be had from a
-//! stream, as the operations that it would name are forgotten; [`crate::linearize`] gives it for a
-//! history that is held.
+//! - A state is as large as the object, so a growing set or log grows here too.
+//! - A queue with duplicate values is usually buffered until it is empty, since the order of equal
+//!   values is unknown until they are dequeued.
+//! - An operation that neither completes nor is recorded as indeterminate pins all later ones.
+//! - Many indeterminate operations on a key with repeated values multiply the possible
+//!   configurations. If there are too many, the key is buffered and checked at its end, and is
+//!   unknown if that exceeds the budget.
 //!
-//! A violation that is found after some of its key's history was forgotten may lack operations
-//! ([`Violation::forgotten`]).
+//! Long histories should therefore use many keys, with a few hundred operations each. An idle key
+//! keeps little more than its last value and its indeterminate operations (a few hundred bytes),
+//! and a retired key only its name.
 
 mod part;
 mod queue;
@@ -50,14 +50,14 @@ use part::Part;
 use register::Past;
 use searched::Searched;
 
-/// Why an event was refused. The text fits after "failed to judge the history: ".
+/// Why an event was rejected. The message can follow "failed to judge the history: ".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
-    /// It does not fit the events before it.
+    /// It is inconsistent with earlier events.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// An operation is none of the model's. It may stand on an earlier line, as operations are
-    /// looked at when some have come together.
+    /// The model cannot encode an operation. Operations are encoded in batches, so it may be on an
+    /// earlier line.
     #[error(transparent)]
     Model(#[from] ModelError),
     /// An operation on a key that was retired.
@@ -74,92 +74,91 @@ pub enum StreamError {
     },
 }
 
-/// Judges events as they come.
+/// An online linearizability checker for the built-in models.
 pub struct StreamChecker<'a> {
     spec: ModelSpec,
     budget: Budget<'a>,
     account: Account,
-    /// The place of each key in use.
+    /// Each live key's index in `live`.
     places: FxHashMap<Option<Value>, u32>,
     live: Vec<LiveKey>,
     vacant: Vec<u32>,
     retired: FxHashSet<Option<Value>>,
-    /// What keys begin with, where that is not what the model's others do.
+    /// Initial states that override the model's, by key.
     beginnings: FxHashMap<Value, Value>,
-    /// What each process did last.
     processes: FxHashMap<i64, Last>,
-    /// How many processes are remembered before those that do nothing are forgotten.
+    /// The size of `processes` at which idle processes are evicted.
     processes_max: usize,
     position: u64,
-    /// The line of the first change that answered something else than it was given.
+    /// See [`StreamChecker::other_answer`].
     other_answer: Option<u64>,
     held_min: [usize; 2],
-    /// Keys that are looked at again when they may rest, each with the position at which it was
-    /// put here.
+    /// Keys to test for idleness, each with the position at which it was queued.
     watched: VecDeque<(u64, u32)>,
     conclusion: Conclusion,
 }
 
-/// What a process did last.
+/// The latest event of a process.
 #[derive(Clone, Copy, Debug)]
 enum Last {
     Open { place: u32, handle: u32 },
     Done { line: u64 },
 }
 
-/// Processes whose last completion is remembered for the sake of a message, beyond the open ones.
+/// How many idle processes are remembered. Their last lines serve only error messages.
 const DONE_MAX: usize = 1 << 16;
 
 /// One key in use.
 struct LiveKey {
     key: Option<Value>,
-    /// Keys are judged in the order of their first appearance, as far as that is known.
+    /// Remaining keys are checked in order of first appearance.
     first_line: u64,
     operations: u64,
-    /// How many of them have ended with an unknown outcome.
+    /// How many of them are indeterminate.
     unknown: u64,
     open: u32,
     retiring: bool,
     part: Part,
     judging: Judging,
-    /// How many operations are held before the next attempt to forget some; fewer if it rests.
+    /// The buffer sizes that trigger the next settling: while the key is active, and when it is
+    /// idle.
     settle_at: usize,
     settle_resting_at: usize,
     /// The position of its last event.
     last_at: u64,
-    /// Whether it is among those that may come to rest.
+    /// Whether it is in [`StreamChecker::watched`].
     is_watched: bool,
     /// The bytes that were reported to the account.
     bytes: u64,
 }
 
-/// What a key takes by itself, whatever is held of it.
+/// The fixed memory of a live key.
 const KEY_BYTES: u64 = (size_of::<LiveKey>() + 2 * size_of::<Option<Value>>()) as u64;
 
-/// How a key is judged.
+/// The state of a key's check.
 enum Judging {
-    /// By its unique values, and by search where they are not.
+    /// Uses the zone algorithm, and the search if values repeat.
     Register(Past),
-    /// By search, or a queue by its unique values.
+    /// Uses the search, or the bad-pattern algorithm for a queue with unique values.
     Searched(Searched),
-    /// It has been; what comes later plays no part.
+    /// The verdict is final; later operations are ignored.
     Decided,
-    /// A budget has ended for it.
+    /// The key is undecided; later operations are ignored.
     GivenUp,
 }
 
-/// Operations of a key that are held before it is tried to forget some: of a register, and of what
-/// is judged by search, which has to tell and take up a whole state each time.
+/// The minimum buffer size that triggers settling: for registers, and for the other models, which
+/// must save and restore a whole state each time.
 const HELD_MIN: [usize; 2] = [512, 4_096];
 
-/// A key rests when no event was about it for so many times the operations that are held of a
-/// register in any case.
+/// A key is idle once this multiple of a register's minimum buffer size has passed in events on
+/// other keys.
 const RESTS_AFTER: u64 = 16;
 
-/// Operations that are held of a key that rests, before it is tried to forget some.
+/// The minimum buffer size that triggers settling of an idle key.
 const HELD_RESTING_MIN: usize = 4;
 
-/// What the keys judged so far add up to.
+/// The combined result of the keys checked so far.
 struct Conclusion {
     stats: Stats,
     violation: Option<Box<Violation>>,
@@ -171,7 +170,7 @@ struct Conclusion {
 }
 
 impl<'a> StreamChecker<'a> {
-    /// A checker that has seen nothing.
+    /// A checker with an empty history.
     pub fn new(spec: ModelSpec, budget: Budget<'a>) -> StreamChecker<'a> {
         StreamChecker {
             spec,
@@ -200,26 +199,26 @@ impl<'a> StreamChecker<'a> {
         }
     }
 
-    /// Sets how many operations of a key are held before it is tried to forget some (512 of a
-    /// register, 4,096 of other models). Fewer take more time and less memory.
+    /// Sets how many operations of a key are buffered before settled ones are discarded. The
+    /// default is 512 for registers and 4,096 for other models. A lower value saves memory and
+    /// costs time.
     #[must_use]
     pub fn holding(mut self, operations: usize) -> StreamChecker<'a> {
         self.held_min = [operations.max(1); 2];
         self
     }
 
-    /// Says what one key begins with, if it is not what all others do. It must be said before the
-    /// key's first event.
+    /// Overrides the initial state of one key. Call it before the key's first event.
     pub fn begins(&mut self, key: Value, init: Value) {
         self.beginnings.insert(key, init);
     }
 
-    /// Takes the next event. What it costs is constant on average.
+    /// Appends an event. Checks are batched, so that each operation is examined twice on average.
     ///
     /// # Errors
     ///
-    /// When it does not fit what was before, or an operation is found that the model does not
-    /// know. After an error of the history the checker is as it was before.
+    /// If the event is inconsistent with earlier ones, its key is retired, or the model cannot
+    /// encode a buffered operation. After a [`StreamError::History`] the checker is unchanged.
     pub fn push(&mut self, event: Event) -> Result<(), StreamError> {
         let point = Point { position: self.position, line: event.line };
         let place = match event.kind {
@@ -241,12 +240,12 @@ impl<'a> StreamChecker<'a> {
         Ok(())
     }
 
-    /// Says that no further operation on a key will be invoked. It is judged as soon as none is
-    /// open.
+    /// Declares that no further operation on `key` will be invoked. The key is checked as soon as
+    /// it has no open operation.
     ///
     /// # Errors
     ///
-    /// When the key has an operation that the model does not know.
+    /// If the model cannot encode one of its operations.
     pub fn retire(&mut self, key: &Option<Value>) -> Result<(), ModelError> {
         self.retired.insert(key.clone());
         if let Some(&place) = self.places.get(key) {
@@ -259,39 +258,38 @@ impl<'a> StreamChecker<'a> {
         Ok(())
     }
 
-    /// The violation found so far, if there is one. What is found last comes to light a few
-    /// hundred operations of its key later, or at the end.
+    /// The violation found so far, if any. Detection lags by up to one buffer of the key's
+    /// operations.
     pub fn violation(&self) -> Option<&Violation> {
         self.conclusion.violation.as_deref()
     }
 
-    /// The line of the first `ok` of a write, put, `cas` or enqueue that answers something else than it
-    /// was given, and more than that it happened. The answer plays no part here: who holds the whole
-    /// history can put it in the place of what was given.
+    /// The line of the first `ok` for which [`Operation::answers_otherwise`] holds. The stream
+    /// ignores such results; a caller with the whole history can substitute them for the inputs.
     pub fn other_answer(&self) -> Option<u64> {
         self.other_answer
     }
 
-    /// Keys that are held: not judged yet.
+    /// The number of keys whose final check is outstanding.
     pub fn live_keys(&self) -> usize {
         self.places.len()
     }
 
-    /// Operations that are held: of all keys, ended or not.
+    /// The number of buffered operations, open or completed, over all keys.
     pub fn operations_held(&self) -> usize {
         self.live.iter().map(|live| live.part.operations().len()).sum()
     }
 
-    /// Bytes that are held, as accounted for the budget.
+    /// The memory that counts towards the budget.
     pub fn bytes_held(&self) -> u64 {
         self.account.held()
     }
 
-    /// Judges what is left.
+    /// Checks the remaining keys and returns the verdict.
     ///
     /// # Errors
     ///
-    /// When a key has an operation that the model does not know.
+    /// If the model cannot encode an operation.
     pub fn finish(mut self) -> Result<Verdict, ModelError> {
         let mut places: Vec<u32> = self.places.values().copied().collect();
         places.sort_by_key(|&place| {
@@ -410,7 +408,7 @@ impl<'a> StreamChecker<'a> {
         place
     }
 
-    /// Forgets of a key what can be forgotten.
+    /// Checks a key's buffer and discards its settled operations.
     fn settle(&mut self, place: u32) -> Result<(), ModelError> {
         let live = &mut self.live[place as usize];
         let mut meter = Meter::new(&self.budget, &self.account);
@@ -429,16 +427,15 @@ impl<'a> StreamChecker<'a> {
         self.tell_bytes(place);
         let held_min = self.held_min();
         let live = &mut self.live[place as usize];
-        // Twice what could not be dropped, so that each operation is looked at twice on average.
+        // Doubling the threshold means that each operation is examined twice on average.
         let twice = 2 * live.part.operations().len();
         live.settle_at = held_min.max(twice);
         live.settle_resting_at = HELD_RESTING_MIN.max(twice);
         Ok(())
     }
 
-    /// Forgets what can be forgotten of keys that rest. Long histories are made of many keys, most
-    /// of which never come to hold as many operations as are held in any case, and a history does
-    /// not say when a key is used for the last time.
+    /// Settles idle keys. Most keys of a long history never fill a buffer, and a history does not
+    /// mark a key's last use.
     fn settle_resting(&mut self) -> Result<(), ModelError> {
         let rests_after = RESTS_AFTER * self.held_min[0] as u64;
         while let Some((_, place)) =
@@ -459,13 +456,13 @@ impl<'a> StreamChecker<'a> {
         Ok(())
     }
 
-    /// Operations of a key that are held in any case.
+    /// The minimum buffer size that triggers settling.
     fn held_min(&self) -> usize {
         let [of_register, of_others] = self.held_min;
         if self.spec.kind == ModelKind::CasRegister { of_register } else { of_others }
     }
 
-    /// Judges a key of which no more will come.
+    /// The final check of a key.
     fn judge(&mut self, place: u32) -> Result<(), ModelError> {
         let live = &mut self.live[place as usize];
         let mut meter = Meter::new(&self.budget, &self.account);
@@ -506,8 +503,8 @@ impl<'a> StreamChecker<'a> {
         live.part.forget(vec![false; live.part.operations().len()]);
     }
 
-    /// Tells the account what a key holds. Where that is too much, the key stays undecided, and
-    /// what is held of it is forgotten.
+    /// Reports a key's memory. If that exceeds the budget, the key is left undecided and its buffer
+    /// is freed.
     fn tell_bytes(&mut self, place: u32) {
         if self.change_bytes(place) <= self.budget.bytes_max {
             return;
@@ -520,7 +517,7 @@ impl<'a> StreamChecker<'a> {
         }
     }
 
-    /// Returns what is held of all keys together.
+    /// Updates the key's share of the account, and returns the total.
     fn change_bytes(&mut self, place: u32) -> u64 {
         let live = &mut self.live[place as usize];
         let state = match &live.judging {
@@ -570,7 +567,7 @@ impl Conclusion {
         *self.stats.methods.entry(method).or_default() += 1;
     }
 
-    /// A violation of one key outranks the unknown of another, and that outranks valid.
+    /// Across keys, a violation outranks unknown, which outranks valid.
     fn verdict(self) -> Verdict {
         let Conclusion { stats, violation, exhausted, decided_keys, undecided, .. } = self;
         let undecided_keys = self.undecided_keys;

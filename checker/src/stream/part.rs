@@ -1,19 +1,18 @@
-//! The operations of one key that are held, and which of them still run.
+//! The buffered operations of one key.
 
 use crate::history::{Operation, Outcome, POSITIONS_MAX, Point};
 use crate::model::{Call, Effect, Model, ModelError};
 
-/// Operations in the order of their invocations. One that runs is known by a handle, which stays
-/// when others are dropped.
+/// Operations sorted by invocation. Each running one has a handle, which stays valid when others
+/// are discarded.
 #[derive(Debug, Default)]
 pub(super) struct Part {
     operations: Vec<Operation>,
-    /// Where each running operation stands, by handle.
+    /// Each running operation's index, by handle.
     running: Vec<Option<u32>>,
     vacant: Vec<u32>,
-    /// Bytes of values outside of the operations themselves.
+    /// The heap memory of the operations' values.
     heap_bytes: u64,
-    /// The last event.
     last: Option<Point>,
 }
 
@@ -27,17 +26,16 @@ impl Part {
         self.last
     }
 
-    /// The position behind the last event.
+    /// The position after the last event.
     fn end(&self) -> u64 {
         self.last.map_or(0, |last| last.position + 1)
     }
 
-    /// Bytes held.
     pub(super) fn bytes(&self) -> u64 {
         (self.operations.capacity() * size_of::<Operation>()) as u64 + self.heap_bytes
     }
 
-    /// Takes an operation that was invoked; returns its handle.
+    /// Appends an invoked operation and returns its handle.
     pub(super) fn invoke(&mut self, operation: Operation) -> u32 {
         let place = Some(self.operations.len() as u32);
         self.heap_bytes += operation.input.heap_bytes();
@@ -55,13 +53,12 @@ impl Part {
         }
     }
 
-    /// The operation that runs under a handle.
     pub(super) fn running(&self, handle: u32) -> &Operation {
         let place = self.running[handle as usize].expect("a handle names what still runs");
         &self.operations[place as usize]
     }
 
-    /// Completes an operation; its handle is used again.
+    /// Completes an operation and frees its handle.
     pub(super) fn complete(&mut self, handle: u32, completed: Point, outcome: Outcome) {
         let place = self.running[handle as usize].take().expect("a handle names what still runs");
         self.vacant.push(handle);
@@ -74,8 +71,9 @@ impl Part {
         operation.outcome = outcome;
     }
 
-    /// The position from which calls are numbered: the first that matters. What was invoked
-    /// before, of unknown outcome, was invoked before all that happens since.
+    /// The origin of the calls' 32-bit positions: the first invocation of an operation that has not
+    /// ended as indeterminate. Earlier indeterminate operations precede all remaining events, so
+    /// they can share position 0.
     fn base(&self) -> u64 {
         let matters = |operation: &&Operation| {
             operation.completed.is_none() || operation.outcome != Outcome::Unknown
@@ -84,39 +82,35 @@ impl Part {
         first.map_or_else(|| self.end(), |operation| operation.invoked.position)
     }
 
-    /// Whether calls can be numbered in 32 bits.
+    /// Whether the relative positions fit in 32 bits.
     pub(super) fn can_be_numbered(&self) -> bool {
         self.end() - self.base() < POSITIONS_MAX
     }
 
-    /// The first invocation of what still runs, or the end.
+    /// The earliest invocation of a running operation, or the end.
     fn horizon(&self) -> u64 {
         let running = self.running.iter().flatten();
         let begun = running.map(|&place| self.operations[place as usize].invoked.position);
         begun.min().unwrap_or_else(|| self.end())
     }
 
-    /// The horizon, numbered as the calls are.
+    /// The horizon as a relative position.
     pub(super) fn horizon_number(&self) -> u32 {
         self.number(self.horizon())
     }
 
-    /// A position, numbered as the calls are.
+    /// Converts an absolute position to a relative one.
     pub(super) fn number(&self, position: u64) -> u32 {
         number(position, self.base())
     }
 
-    /// Where the operation stands that was invoked at a position.
+    /// The index of the operation invoked at an absolute position.
     pub(super) fn place_of(&self, invoked: u64) -> Option<u32> {
         let place = self.operations.binary_search_by_key(&invoked, |op| op.invoked.position);
         place.ok().map(|place| place as u32)
     }
 
-    /// The calls of the operations held.
-    ///
-    /// # Errors
-    ///
-    /// When an operation is none of the model's.
+    /// Encodes the buffered operations.
     pub(super) fn calls<M: Model>(&self, model: &mut M) -> Result<Vec<Call<M::Op>>, ModelError> {
         let mut calls = Vec::with_capacity(self.operations.len());
         for (source, operation) in (0_u32..).zip(&self.operations) {
@@ -138,14 +132,14 @@ impl Part {
         Ok(calls)
     }
 
-    /// Gives back room that is not needed while nothing more comes.
+    /// Frees the spare capacity of an idle key.
     pub(super) fn release(&mut self) {
         move_to_fit(&mut self.operations);
         move_to_fit(&mut self.running);
         move_to_fit(&mut self.vacant);
     }
 
-    /// Drops all operations but these and those that still run.
+    /// Discards the completed operations that are not marked in `keep`.
     pub(super) fn forget(&mut self, mut keep: Vec<bool>) {
         for &place in self.running.iter().flatten() {
             keep[place as usize] = true;
@@ -169,7 +163,7 @@ impl Part {
     }
 }
 
-/// A position counted from the base, which is 1; before it is 0.
+/// Maps `base` to 1, and all earlier positions to 0.
 fn number(position: u64, base: u64) -> u32 {
     let number = (position + 1).saturating_sub(base);
     u32::try_from(number).expect("whoever numbers has asked whether that can be")
@@ -183,9 +177,8 @@ fn heap_bytes(operation: &Operation) -> u64 {
     operation.input.heap_bytes() + answer
 }
 
-/// Moves the items to an allocation of their size. Shrinking the old one in place would leave a few
-/// items in front of a gap that is too small for what the next key holds: with many keys, most of the
-/// memory would be gaps.
+/// Moves the items to a new allocation of their exact size. Shrinking in place would leave gaps too
+/// small for the next key's buffer, and with many keys this fragmentation would dominate memory.
 fn move_to_fit<T>(items: &mut Vec<T>) {
     if items.capacity() > items.len() {
         let mut moved = Vec::with_capacity(items.len());

@@ -1,7 +1,5 @@
-//! A queue whose history is still growing: values that have come and gone are forgotten.
-//!
-//! [`crate::fifo::settle()`] says which, and why nothing is lost. It needs values that are all
-//! different among the operations held.
+//! Online checking of a queue with unique values. [`crate::fifo::settle()`] chooses the operations
+//! to discard.
 
 use super::part::Part;
 use super::settled::Settled;
@@ -10,11 +8,7 @@ use crate::fifo;
 use crate::model::{ModelError, ModelSpec};
 use crate::models::{Lasting, Queue};
 
-/// What can be forgotten of a queue that begins so; `None` while it holds equal values.
-///
-/// # Errors
-///
-/// When an operation is none of a queue's.
+/// Settles a queue's buffer. `None` if the unique-values algorithm cannot decide.
 pub(super) fn settle(spec: &ModelSpec, part: &Part) -> Result<Option<Settled>, ModelError> {
     let mut queue = Queue::new(spec.init.as_ref())?;
     let calls = part.calls(&mut queue)?;
@@ -25,7 +19,7 @@ pub(super) fn settle(spec: &ModelSpec, part: &Part) -> Result<Option<Settled>, M
         fifo::Settled::Over { calls: over, initial: gone } => {
             let left = initial.iter().zip(gone).filter(|(_, gone)| !gone);
             let left = left.map(|(&value, _)| value).collect();
-            // What says nothing is not among the calls, and goes once it has ended.
+            // Completed operations that encode to no call are discarded.
             let mut keep = vec![false; part.operations().len()];
             for (call, is_over) in calls.iter().zip(over) {
                 keep[call.source as usize] = !is_over;

@@ -1,11 +1,9 @@
-//! One register whose history is still growing: what is settled is judged and forgotten.
+//! Online checking of one register.
 //!
-//! Whenever enough operations have come, the calls so far are judged and what stands before the
-//! last cut is dropped ([`crate::unique::settle`] says why nothing is lost). What remains is what
-//! is in flight, a little of what came before it, and operations of unknown outcome. Where a value
-//! is written twice within what is held, or a failed `cas` finds no moment without a search,
-//! nothing more is dropped: the rest is judged in one when the key ends, from the state at the last
-//! cut.
+//! When the buffer fills, [`crate::unique::settle()`] checks it and chooses a cut. The operations
+//! in flight, a few before them, and the indeterminate ones remain. If a value is written twice
+//! within the buffer, the search looks for a checkpoint instead ([`searched`]). A failed `cas` that
+//! the heuristics cannot place pins the buffer until the key's final check.
 
 use rustc_hash::FxHashSet;
 
@@ -22,45 +20,40 @@ use crate::unique::{Begins, Settled, happened, settle};
 use crate::value::Value;
 use crate::verdict::{Method, Violation};
 
-/// What is known of the operations that are forgotten.
+/// The summary of a register's discarded operations.
 #[derive(Clone, Debug)]
 pub(super) struct Past {
     initial: Initial,
-    /// The ways in which they may have gone, unless the initial value tells that.
+    /// The frontier at the last checkpoint, unless `initial` describes it fully.
     ways: Option<Ways>,
-    /// The last event known when something was last forgotten.
+    /// The last event at the time of the latest discard.
     forgot_at: Option<Point>,
-    /// Writes that are taken to have happened unseen before the last cut, by position.
+    /// The spent writes, sorted by invocation.
     spent: Vec<Spent>,
 }
 
-/// A write of unknown outcome that has done its service, by its position. Any other that was
-/// invoked by the deadline may do it instead.
+/// An unobserved indeterminate write that explained a discarded failed cas. Any other such write
+/// invoked by `deadline` can replace it.
 #[derive(Clone, Copy, Debug)]
 struct Spent {
     invoked: u64,
     deadline: u64,
 }
 
-/// What the operations that are held begin with.
+/// The register's value before the buffered operations.
 #[derive(Clone, Debug)]
 enum Initial {
     Value(Value),
-    /// Some value that none of them is about.
+    /// A value that none of them mentions.
     Nameless,
 }
 
 impl Past {
-    /// Nothing is forgotten.
     pub(super) fn none(initial: Value) -> Past {
         Past { initial: Initial::Value(initial), ways: None, forgot_at: None, spent: Vec::new() }
     }
 
-    /// Judges what is held so far and forgets what is settled.
-    ///
-    /// # Errors
-    ///
-    /// When an operation is none of a register's.
+    /// Checks the buffer and discards its settled operations. Returns a verdict if it is final.
     pub(super) fn settle(
         &mut self,
         part: &mut Part,
@@ -107,7 +100,7 @@ impl Past {
                     deadline: operation(last).invoked.position,
                 }));
                 self.spent.sort_unstable_by_key(|spent| spent.invoked);
-                // What says nothing is not among the calls, and goes once it has completed.
+                // Completed operations that encode to no call are discarded.
                 let mut keep = vec![false; part.operations().len()];
                 for (call, forget) in calls.iter().zip(&cut.forget) {
                     keep[call.source as usize] = !forget;
@@ -118,7 +111,7 @@ impl Past {
         }
     }
 
-    /// The same where values are written twice.
+    /// Like [`Self::settle`], for repeated values.
     fn settle_by_search(
         &mut self,
         part: &mut Part,
@@ -144,11 +137,7 @@ impl Past {
         }
     }
 
-    /// Judges all that is held; no more will come.
-    ///
-    /// # Errors
-    ///
-    /// When an operation is none of a register's.
+    /// The final check of the buffer.
     pub(super) fn finish(
         &mut self,
         part: &Part,
@@ -178,11 +167,11 @@ impl Past {
         Ok(self.qualify(verdict))
     }
 
-    /// What a verdict on the operations held says of all.
+    /// Converts a verdict on the buffer into a verdict on the key's whole history.
     fn qualify(&self, mut verdict: KeyVerdict) -> KeyVerdict {
         match &mut verdict {
-            // With other writes spent there may be an order. What unique values contradict, they
-            // do whatever happened unseen.
+            // Spending other writes might have avoided a violation found by search. A violation
+            // found by the zone algorithm does not depend on unobserved writes.
             KeyVerdict::Violation(violation)
                 if violation.method == Method::Search && !self.spent.is_empty() =>
             {
@@ -190,7 +179,7 @@ impl Past {
             }
             KeyVerdict::Violation(violation) => {
                 if violation.method == Method::Search {
-                    // What was known by then may have ruled out another past.
+                    // Events up to the last discard may have ruled out other orders of the prefix.
                     violation.cut = violation.cut.max(self.forgot_at.unwrap_or(violation.cut));
                 }
                 self.admit_forgotten(violation);
@@ -205,13 +194,12 @@ impl Past {
         self.spent.binary_search_by_key(&at, |spent| spent.invoked).is_ok()
     }
 
-    /// Puts others in the place of spent writes whose value was seen since. Returns whether there
-    /// were any for all.
+    /// Replaces each spent write that has since been observed. Returns whether all were replaced.
     fn replace_seen(&mut self, part: &Part, calls: &[Call<RegisterOp>], model: &Register) -> bool {
         if self.spent.is_empty() {
             return true;
         }
-        // A value that is written twice may be the other write's, so none is known to be seen.
+        // With repeated values, an observation does not identify its write.
         let happened = happened(calls, model.values(), model.initial_number());
         let Some(happened) = happened else { return true };
         let missed = missed(calls);
@@ -232,7 +220,7 @@ impl Past {
                 }
             }
         }
-        // The one with the earliest deadline takes the call that was invoked last before it.
+        // Earliest deadline first; each takes the latest write invoked by its deadline.
         seen.sort_unstable_by_key(|spent| spent.deadline);
         for old in seen {
             let fitting = free.partition_point(|&invoked| invoked <= old.deadline);
@@ -245,8 +233,8 @@ impl Past {
         true
     }
 
-    /// Even where nothing that was forgotten plays a part, the violation alone cannot show that: the
-    /// same values may have been there before.
+    /// After any discard, a counterexample is not self-contained: discarded operations may have
+    /// written the same values.
     fn admit_forgotten(&self, violation: &mut Violation) {
         if self.forgot_at.is_some() {
             counterexample::admit_forgotten(violation);
@@ -261,9 +249,8 @@ impl Past {
     }
 }
 
-/// The values that some failed cas did not find. A write of such a value never takes the place of
-/// one that happened unseen and is forgotten: the failed cas would have to agree, and it is not known
-/// any more when it was.
+/// The expected values of failed cas. A write of such a value cannot replace a spent one: its new
+/// position might contradict the failed cas, and the discarded order is no longer known.
 fn missed(calls: &[Call<RegisterOp>]) -> FxHashSet<u32> {
     let missed = calls.iter().filter_map(|call| match call.op {
         RegisterOp::NotEqual(value) => Some(value),

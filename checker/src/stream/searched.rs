@@ -1,13 +1,11 @@
-//! One object of a model that is judged by search, whose history is still growing. (A queue is one
-//! as long as it holds equal values.)
+//! Online checking by search, for all models but registers and queues with unique values.
 //!
-//! Whenever enough operations have come, the search looks for the last moment at which it knows all
-//! ways in which the past may have gone ([`crate::search::past`]). They take the place of all that
-//! led to it. Where there is no such moment, or the search takes too long, everything is held and
-//! tried again when there is twice as much.
+//! When the buffer fills, the search looks for a late checkpoint
+//! ([`crate::search::find_checkpoint`]), whose frontier replaces the operations before it. If it
+//! finds none within its step limit, it tries again when the buffer has doubled.
 //!
-//! Under high concurrency there are too many ways. A model with a [`crate::direct`] algorithm is then
-//! only tested for violations, and held while memory is plentiful.
+//! Under high concurrency the frontier is too large. A model with a [`crate::direct`] algorithm is
+//! then only tested for violations, and buffered while memory is plentiful.
 
 use super::part::Part;
 use super::queue;
@@ -25,33 +23,27 @@ use crate::search::{Found, Options, Past, Start, Wanted, past, search_from};
 use crate::value::Value;
 use crate::verdict::{Method, Violation};
 
-/// What is known of the operations that are forgotten.
+/// The summary of a key's discarded operations.
 #[derive(Clone, Debug)]
 pub(super) struct Searched {
     spec: ModelSpec,
-    /// The ways in which they may have gone, unless the initial state says it.
+    /// The frontier at the last checkpoint, unless the initial state in `spec` describes it fully.
     ways: Option<Ways>,
-    /// The last event that was known when something was forgotten.
+    /// The last event at the time of the latest discard.
     forgot_at: Option<Point>,
 }
 
 impl Searched {
-    /// Nothing is forgotten.
     pub(super) fn none(spec: ModelSpec) -> Searched {
         Searched { spec, ways: None, forgot_at: None }
     }
 
-    /// Bytes held of the state.
     pub(super) fn bytes(&self) -> u64 {
         let init = self.spec.init.as_ref().map_or(0, Value::heap_bytes);
         init + self.ways.as_ref().map_or(0, Ways::bytes)
     }
 
-    /// Judges what is held so far and forgets what is settled.
-    ///
-    /// # Errors
-    ///
-    /// When an operation is none of the model's.
+    /// Checks the buffer and discards its settled operations. Returns a verdict if it is final.
     pub(super) fn settle(
         &mut self,
         part: &mut Part,
@@ -89,11 +81,7 @@ impl Searched {
         }
     }
 
-    /// Judges all that is held; no more will come, or it cannot change the answer.
-    ///
-    /// # Errors
-    ///
-    /// When an operation is none of the model's.
+    /// The final check of the buffer, at the key's end or after a contradiction.
     pub(super) fn finish(
         &self,
         part: &Part,
@@ -103,11 +91,8 @@ impl Searched {
     }
 }
 
-/// Judges what is held of a key that began so, or that held this when something was forgotten.
-///
-/// # Errors
-///
-/// When an operation is none of the model's.
+/// Checks the buffer from `frontier` if there is one, and otherwise from the initial state in
+/// `spec`.
 pub(super) fn finish(
     spec: &ModelSpec,
     part: &Part,
@@ -125,30 +110,30 @@ pub(super) fn finish(
         None => with_model(spec, Finish { part, meter, is_whole: forgot_at.is_none() })??,
     };
     if let (KeyVerdict::Violation(found), Some(forgot_at)) = (&mut verdict, forgot_at) {
-        // What was known by then may have ruled out another past.
+        // Events up to the last discard may have ruled out other orders of the prefix.
         found.cut = found.cut.max(forgot_at);
         counterexample::admit_forgotten(found);
     }
     Ok(verdict)
 }
 
-/// Looks for what can be forgotten.
+/// Searches the buffer for a checkpoint.
 pub(super) struct Settle<'a, 'b, 'c> {
     pub(super) part: &'a Part,
     pub(super) meter: &'b mut Meter<'c>,
-    /// What is known of the past, unless the model begins with it.
+    /// The starting frontier; `None` for the model's initial state.
     pub(super) ways: Option<&'a Ways>,
-    /// Operations that are kept, but have no say.
+    /// Selects operations that are retained but excluded from the search.
     pub(super) is_set_aside: &'a dyn Fn(&Operation) -> bool,
 }
 
-/// In how many ways the past may have gone, at most. Each makes all that follows take longer.
+/// The maximum size of a checkpoint's frontier. Each configuration slows down the later search.
 const WAYS_MAX: usize = 64;
 
-/// Calls, and where a search of them begins.
+/// Calls, and the starting point of their search.
 type Encoded<Op, State> = (Vec<Call<Op>>, Start<State>);
 
-/// The calls that have a say.
+/// Encodes the buffered operations that are not set aside.
 fn encode<M: Lasting>(
     model: &mut M,
     part: &Part,
@@ -178,14 +163,14 @@ impl WithModel for Settle<'_, '_, '_> {
         model.refine(&mut calls.clone());
         let is_known =
             |state: &M::State, position: u32| position < known_until && model.is_told(state);
-        // Queues have a search of their own, which begins with one state.
+        // The queue's own search can start only from a single state.
         let is_queue = model.name() == ModelKind::Queue.name();
         let wanted = Wanted { ways_max: if is_queue { 1 } else { WAYS_MAX }, is_known: &is_known };
         Ok(match past(&model, &start, &calls, horizon, wanted, meter) {
             Ok(Past::None) => Settled::Contradiction,
             Ok(Past::Known(moment)) => match Begins::at(&moment, &calls, &model, part) {
                 Some(begins) => {
-                    // What says nothing is not among the calls, and goes once it has ended.
+                    // Completed operations that encode to no call are discarded.
                     let mut keep: Vec<bool> = part.operations().iter().map(is_set_aside).collect();
                     for (call, is_over) in calls.iter().zip(moment.is_over) {
                         keep[call.source as usize] = !is_over;
@@ -194,7 +179,7 @@ impl WithModel for Settle<'_, '_, '_> {
                 }
                 None => Settled::Kept,
             },
-            // If a budget ended, the end of the key will tell.
+            // The key's final check reports an exhausted budget.
             Ok(Past::Many) | Err(_) => Settled::Kept,
         })
     }
@@ -230,7 +215,7 @@ impl WithModel for HoldWide<'_, '_, '_> {
     }
 }
 
-/// Runs the model's own algorithm from each way: valid if one is, a violation if all are.
+/// Runs the model's own algorithm from each configuration: valid if any is, a violation if all are.
 fn decide_from<M: Direct>(
     model: &M,
     start: &Start<M::State>,
@@ -287,12 +272,12 @@ impl WithModel for Finish<'_, '_, '_> {
     }
 }
 
-/// Judges what is held where the past may have gone in several ways.
+/// The final check of a buffer that starts from a frontier.
 pub(super) struct FinishFrom<'a, 'b, 'c> {
     pub(super) part: &'a Part,
     pub(super) meter: &'b mut Meter<'c>,
     pub(super) ways: &'a Ways,
-    /// Operations that have no say.
+    /// Selects operations that are excluded from the search.
     pub(super) is_set_aside: &'a dyn Fn(&Operation) -> bool,
 }
 

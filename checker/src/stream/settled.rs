@@ -1,13 +1,12 @@
-//! What of a growing history can be forgotten.
+//! The result of settling a key's buffer.
 
 use super::ways::Begins;
 
-/// What can be forgotten.
 pub(super) enum Settled {
-    /// Everything is still needed.
+    /// Nothing can be discarded.
     Kept,
-    /// There is no linearization, whatever comes.
+    /// The history is not linearizable, whatever follows.
     Contradiction,
-    /// What the rest begins with, and which operations it consists of.
+    /// The new initial state, and which operations to retain.
     Forgets { begins: Begins, keep: Vec<bool> },
 }

@@ -1,7 +1,7 @@
-//! The ways in which what is forgotten of a key may have gone, between two looks at it.
+//! A search frontier saved between two checks of a key's buffer.
 //!
-//! Operations and values outlive the numbers that they have in one look: operations are named by the
-//! position of their invocation, states by what an object would begin with.
+//! Call indexes and interned values change between checks. So operations are saved as invocation
+//! positions, and states as plain values.
 
 use super::part::Part;
 use crate::model::Call;
@@ -9,10 +9,10 @@ use crate::models::Lasting;
 use crate::search::{Moment, Start, Way, is_single};
 use crate::value::Value;
 
-/// All ways in which the past may have gone.
+/// The frontier at a checkpoint.
 #[derive(Clone, Debug)]
 pub(super) struct Ways {
-    /// The completion up to which everything is known.
+    /// The position of the checkpoint's completion.
     at: u64,
     ways: Vec<Past>,
 }
@@ -20,23 +20,23 @@ pub(super) struct Ways {
 #[derive(Clone, Debug)]
 struct Past {
     state: Value,
-    /// Operations that are kept and have taken effect.
+    /// Retained operations that are placed.
     done: Vec<u64>,
-    /// Operations that are kept and may have taken effect unseen.
+    /// Retained operations that may have been placed with their effect hidden.
     unseen: Vec<u64>,
 }
 
-/// What the rest of a history begins with.
+/// The state before the retained operations.
 #[derive(Clone, Debug)]
 pub(super) enum Begins {
-    /// One state, and everything that is kept is yet to come.
+    /// A single state, with no retained operation placed.
     With(Value),
-    /// It depends.
+    /// Several configurations, or one with placed operations.
     In(Ways),
 }
 
 impl Begins {
-    /// What was found at a moment; `None` if a state is unknown.
+    /// Saves a checkpoint. `None` if one of its states cannot be expressed as a value.
     pub(super) fn at<M: Lasting>(
         moment: &Moment<M::State>,
         calls: &[Call<M::Op>],
@@ -61,17 +61,12 @@ impl Begins {
 }
 
 impl Ways {
-    /// Bytes held.
     pub(super) fn bytes(&self) -> u64 {
         let of_past = |past: &Past| size_of::<Past>() + 8 * (past.done.len() + past.unseen.len());
         self.ways.iter().map(|past| of_past(past) as u64 + past.state.heap_bytes()).sum()
     }
 
-    /// Where a search of the calls begins that a model makes of the operations held.
-    ///
-    /// # Errors
-    ///
-    /// When an operation is none of the model's.
+    /// Restores the frontier for a search of the buffered operations.
     pub(super) fn start<M: Lasting>(&self, model: &mut M, part: &Part) -> Start<M::State> {
         let source = |position: &u64| part.place_of(*position);
         let way = |past: &Past| Way {
@@ -79,11 +74,11 @@ impl Ways {
             done: past.done.iter().filter_map(source).collect(),
             unseen: past.unseen.iter().filter_map(source).collect(),
         };
-        // Whatever was invoked before all that matters has the number 0.
+        // At least 1, so that calls at relative position 0 count as already open.
         Start { at: part.number(self.at).max(1), ways: self.ways.iter().map(way).collect() }
     }
 
-    /// Gives the values of all states their numbers.
+    /// Interns the values of all states. Call this before encoding the operations.
     pub(super) fn number_values<M: Lasting>(&self, model: &mut M) {
         self.ways.iter().for_each(|past| drop(model.state_of(&past.state)));
     }

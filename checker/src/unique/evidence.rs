@@ -1,9 +1,9 @@
-//! Small sub-histories that show a contradiction between unique writes.
+//! Counterexamples for registers with unique values.
 //!
-//! Each consists of whole blocks, from their heads as far as they are needed, without some of the
-//! reads. Taking other blocks, the end of a block, reads and failed cas out of a linearization
-//! leaves a linearization of the rest: no call left sees any of what was taken out. So where the
-//! sub-history has no linearization, neither has the whole.
+//! A counterexample consists of prefixes of blocks, less some reads. Removing other blocks, block
+//! suffixes, reads and failed cas from a linearization leaves a linearization, because no remaining
+//! call observes a removed write. So if the counterexample is not linearizable, neither is the
+//! history.
 
 use super::{Block, Clusters, NONE, begun, done};
 use crate::models::RegisterOp;
@@ -13,31 +13,32 @@ use crate::models::RegisterOp;
 pub(crate) struct Evidence {
     /// The calls, in the order of their invocations.
     pub(crate) calls: Vec<u32>,
-    /// What is wrong with them.
     pub(crate) fault: Fault,
-    /// The values that it is about.
+    /// The values involved.
     pub(crate) values: Vec<u32>,
-    /// The calls that say it: two cas that took the one value ([`Fault::Fork`]); pairs of which the
-    /// first had completed before the second was invoked ([`Fault::OutOfOrder`], and
-    /// [`Fault::Interleaved`], where the initial value stands for one pair); the failed cas and those
-    /// that saw its value before and after ([`Fault::FailedInVain`]).
+    /// The calls that the explanation names:
+    ///
+    /// - [`Anomaly::Fork`]: the two cas.
+    /// - [`Anomaly::OutOfOrder`], [`Anomaly::Interleaved`]: pairs in which the first call precedes
+    ///   the second in real time. The block of the initial value needs no pair.
+    /// - [`Anomaly::SpuriousCasFailure`]: the failed cas, then the calls that show its expected
+    ///   value before (unless it is the initial value) and after it.
     pub(crate) about: Vec<u32>,
 }
 
-/// What is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The value was seen but never written.
+    /// A value was observed but never written.
     NeverWritten,
-    /// Two cas took the one value.
+    /// Two cas replaced the same value.
     Fork,
-    /// Every value of a circle of cas comes from another one of it.
+    /// Some cas form a cycle, so none of their values has a source.
     Circle,
-    /// Something completed before the invocation of what it depends on.
+    /// A call completed before the invocation of an earlier call of its block.
     OutOfOrder,
-    /// Either value must have come and gone before the other.
+    /// Two blocks are each forced before the other.
     Interleaved,
-    /// A cas failed while its expected value was there all the time.
+    /// A cas failed although its expected value was present throughout.
     FailedInVain,
 }
 
@@ -59,7 +60,7 @@ impl Clusters<'_> {
         Evidence::new(calls, Fault::Fork, vec![value]).about(vec![one, two])
     }
 
-    /// Some needed value is reached from no head, so it lies on a circle or behind one.
+    /// Some value that occurred is reachable from no head, so it is on a cycle or derived from one.
     pub(super) fn circle(&self, blocks: &[Block]) -> Evidence {
         let mut reached = vec![false; self.clusters.len()];
         for block in blocks {
@@ -70,7 +71,7 @@ impl Clusters<'_> {
         let mut start = (0..self.clusters.len() as u32)
             .find(|&value| self.cluster(value).needed && !reached[value as usize])
             .expect("fewer values were reached than are needed");
-        // Going back far enough leads onto the circle.
+        // Following as many predecessors as there are values must end on the cycle.
         for _ in 0..self.clusters.len() {
             if let Some((_, RegisterOp::Cas(expected, _))) = self.writer_op(start) {
                 start = expected;
@@ -91,7 +92,7 @@ impl Clusters<'_> {
         Evidence::new(calls, Fault::Circle, values)
     }
 
-    /// `early` is about `value` and completed before the invocation of something before it.
+    /// `early` is a call on `value` that completed before an earlier call of its block was invoked.
     pub(super) fn out_of_order(&self, head: u32, value: u32, early: u32) -> Evidence {
         let moment = done(self.call(early));
         let mut calls = vec![early];
@@ -108,7 +109,7 @@ impl Clusters<'_> {
                 }
             }
         }
-        // It saw the value before that came.
+        // The read completed before the value's write was invoked.
         let writer = self.cluster(value).writer;
         Evidence::new(calls, Fault::OutOfOrder, values).about(vec![early, writer])
     }
@@ -155,8 +156,8 @@ impl Clusters<'_> {
         Evidence::new(calls, Fault::Interleaved, values).about(about)
     }
 
-    /// Looks for a failed cas whose value was certainly there from before its invocation until
-    /// after its completion.
+    /// Finds a failed cas whose expected value must have been present from its invocation to its
+    /// completion.
     pub(super) fn not_equal_in_vain(&self) -> Option<Evidence> {
         self.calls.iter().enumerate().find_map(|(index, call)| {
             let RegisterOp::NotEqual(value) = call.op else { return None };
@@ -195,10 +196,10 @@ impl Clusters<'_> {
         })
     }
 
-    /// All that it takes for a value to come: its writer, and if that is a cas, what that needs.
+    /// Adds the value's writer and, if that is a cas, the writers of the values before it.
     fn include_makers(&self, value: u32, calls: &mut Vec<u32>) {
         let mut value = value;
-        // A circle ends where it began.
+        // Bounded, because the cas may form a cycle.
         for _ in 0..self.clusters.len() {
             let writer = self.cluster(value).writer;
             if writer == NONE {
@@ -212,7 +213,7 @@ impl Clusters<'_> {
         }
     }
 
-    /// What proves that a value came, if its writer's own outcome does not.
+    /// Adds proof that the value occurred, if its writer is indeterminate.
     fn include_need(&self, value: u32, calls: &mut Vec<u32>) {
         let writer = self.cluster(value).writer;
         if writer != NONE && !self.call(writer).required {
@@ -220,7 +221,8 @@ impl Clusters<'_> {
         }
     }
 
-    /// A call that certainly happened and saw the value, and what lies between.
+    /// Adds a required call that observed the value, directly or through indeterminate cas, and
+    /// those cas.
     fn include_seer(&self, value: u32, calls: &mut Vec<u32>) {
         let mut value = value;
         for _ in 0..self.clusters.len() {

@@ -1,33 +1,38 @@
-//! Registers whose written values are all different: an exact answer in O(n log n).
+//! The zone algorithm for registers with unique values, in O(n log n).
 //!
-//! # When it applies
+//! Source: P. Gibbons and E. Korach, *Testing shared memories* (SIAM J. Comput. 26(4), 1997), for
+//! read/write and read-modify-write registers with a known reads-from relation.
 //!
-//! When no value is written twice (by `write` or `cas`, of whatever outcome short of certain
-//! failure) and the initial value is never written. Then every read says which write it saw, and
-//! every successful `cas` which write it followed.
+//! # Precondition
 //!
-//! # What it decides
+//! No value is written twice by a `write` or `cas` that may have taken effect, and the initial
+//! value is never written. Each read and each successful `cas` then identifies the write that it
+//! saw.
 //!
-//! The calls about one value, or about values joined by successful `cas`, must take effect as one
-//! *block* without a foreign write between. Inside a block the order is forced but for reads of
-//! the same value. Between blocks A and B real time demands A before B if the first completion in
-//! A precedes the last invocation in B. A history is linearizable if and only if every block is
-//! consistent inside and no two blocks demand to precede each other: if there is a cycle among the
-//! blocks, take the block with the earliest first completion; it precedes whatever its
-//! predecessor's predecessor precedes, so it and its predecessor already contradict each other.
-//! Two such blocks are found in linear time, as calls come in the order of their invocations.
-//! Where there are none, sorting the blocks by the earlier of first completion and last invocation
-//! gives a linearization, which is done only where somebody needs it.
+//! # Criterion
 //!
-//! That is the zone criterion of P. Gibbons and E. Korach, *Testing shared memories* (SIAM J.
-//! Comput. 26(4), 1997, section on unique-value read/write registers and read-modify-write),
-//! stated for blocks.
+//! A *cluster* is a value's write and its reads. A *block* is a chain of clusters linked by
+//! successful `cas`. In any linearization a block is contiguous, and its internal order is fixed up
+//! to reads of the same value. Let f(A) be the first completion in block A, and l(A) its last
+//! invocation. Real time forces A before B if f(A) < l(B).
 //!
-//! Outcomes: a call of unknown outcome whose value somebody saw must have happened, and completes
-//! never; one whose value was never seen can be left out. A `cas` that failed and saw another value is
-//! the hard part (deciding is NP-complete in general): if every one fits into the linearization
-//! found, the history is valid; if one lies inside a time during which its value must have been
-//! there, it is not; otherwise this layer does not answer.
+//! The history is linearizable if and only if each block's internal order respects real time, and
+//! no two blocks are each forced before the other. Pairs suffice, because every cycle contains a
+//! 2-cycle. Proof: let A have the least f on the cycle, let B be its predecessor, and C be B's
+//! predecessor. Then f(A) <= f(C) < l(B), so A is also forced before B.
+//!
+//! [`zone`] finds such a pair. If there is none, sorting the blocks by min(f, l) gives a
+//! linearization; it is built only when needed.
+//!
+//! # Indeterminate and failed calls
+//!
+//! An indeterminate call whose value was observed took effect, and has its completion at infinity.
+//! Any other can be omitted.
+//!
+//! A failed `cas` observes that the value differed from the expected one, which makes the problem
+//! NP-complete in general. The history is valid if [`timeline`] and [`repair`] fit all failures
+//! into a linearization. It is invalid if the expected value must have been present throughout some
+//! failure. Otherwise it is left undecided.
 
 mod evidence;
 mod repair;
@@ -44,34 +49,32 @@ pub(crate) use settle::{Begins, Settled, happened, settle};
 pub(crate) use sift::sift;
 use zone::{Zone, contradiction};
 
-/// What this layer says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// The history is linearizable; here are the calls in order, if that was asked for.
+    /// Linearizable. Holds the order of the calls, if requested.
     Valid(Option<Vec<u32>>),
-    /// It is not.
     Violation(Evidence),
-    /// Some value is written twice, or failed cas leave it open: another layer must decide.
+    /// A value is written twice, or failed cas leave the result open.
     Undecided,
 }
 
 const NONE: u32 = u32::MAX;
 
-/// A moment, as the number of events before it, so that 0 is before all of them.
+/// An event's position plus one, so that 0 precedes all events.
 type Moment = u32;
 const NEVER: Moment = u32::MAX;
 
-/// What is known of one value.
+/// The calls on one value.
 #[derive(Clone, Copy)]
 struct Cluster {
-    /// The call that put it there.
+    /// The write or cas that wrote it.
     writer: u32,
-    /// The successful cas that took it away.
+    /// The successful cas that replaced it.
     consumer: u32,
     /// The read that completed first, and the one that was invoked last.
     read_done_first: u32,
     read_begun_last: u32,
-    /// Whether it was certainly there once.
+    /// Whether the register certainly held it at some time.
     needed: bool,
 }
 
@@ -83,10 +86,10 @@ const NOTHING: Cluster = Cluster {
     needed: false,
 };
 
-/// Values joined by cas, which take effect one right after the other.
+/// A chain of values linked by cas, which is contiguous in any linearization.
 #[derive(Clone, Copy)]
 struct Block {
-    /// The value it begins with.
+    /// Its first value.
     head: u32,
     done_first: Moment,
     begun_last: Moment,
@@ -103,8 +106,8 @@ impl Block {
         self.done_first.min(self.begun_last)
     }
 
-    /// Takes in calls that come after all that it holds: by when the first of them completed, and
-    /// which was invoked last. Returns whether real time allows that.
+    /// Appends a group of calls, given its first completion and its last invoked call. Returns
+    /// whether real time allows the group to follow the block so far.
     fn append(&mut self, first_done: Moment, last: u32, last_begun: Moment) -> bool {
         let in_time = first_done >= self.begun_last;
         self.done_first = self.done_first.min(first_done);
@@ -122,7 +125,7 @@ struct Clusters<'a> {
     clusters: Vec<Cluster>,
     has_not_equal: bool,
     has_unknown_cas: bool,
-    /// Calls that must not be taken to have happened unseen; none if empty.
+    /// Indeterminate calls that may not be used to explain a failed cas. Empty if there are none.
     barred: Vec<bool>,
 }
 
@@ -134,7 +137,7 @@ fn done(call: &Call<RegisterOp>) -> Moment {
     if call.required { call.until.saturating_add(1) } else { NEVER }
 }
 
-/// Judges the calls of one register, which must not have been refined.
+/// Checks the unrefined calls of one register.
 pub(crate) fn judge(
     calls: &[Call<RegisterOp>],
     values: usize,
@@ -173,7 +176,7 @@ impl Clusters<'_> {
         &self.clusters[value as usize]
     }
 
-    /// Files writers and reads under their values. Returns whether this layer applies.
+    /// Builds the clusters. Returns whether the values are unique.
     fn gather(&mut self) -> bool {
         let calls = self.calls;
         for (index, call) in calls.iter().enumerate() {
@@ -186,7 +189,7 @@ impl Clusters<'_> {
                     if first == NONE || done(call) < done(&calls[first as usize]) {
                         cluster.read_done_first = index;
                     }
-                    // Calls stand in the order of their invocations.
+                    // Calls are sorted by invocation.
                     cluster.read_begun_last = index;
                 }
                 RegisterOp::NotEqual(_) => self.has_not_equal = true,
@@ -207,8 +210,8 @@ impl Clusters<'_> {
         true
     }
 
-    /// A cas of unknown outcome whose new value was needed has happened, so its expected value
-    /// was there before.
+    /// If the new value of an indeterminate cas occurred, the cas took effect, so its expected
+    /// value occurred too.
     fn spread_need(&mut self) {
         if !self.has_unknown_cas {
             return;
@@ -229,13 +232,13 @@ impl Clusters<'_> {
         }
     }
 
-    /// The writer of a value: whether it must happen, and what it does.
+    /// The writer of a value: whether it is required, and its operation.
     fn writer_op(&self, value: u32) -> Option<(bool, RegisterOp)> {
         let writer = self.cluster(value).writer;
         (writer != NONE).then(|| (self.call(writer).required, self.call(writer).op))
     }
 
-    /// The value that a cas turned this one into.
+    /// The value that replaced this one by cas.
     fn next_of(&self, value: u32) -> Option<u32> {
         let consumer = self.cluster(value).consumer;
         match (consumer != NONE).then(|| self.call(consumer).op) {
@@ -244,7 +247,7 @@ impl Clusters<'_> {
         }
     }
 
-    /// The values of a block, in the order in which they were there.
+    /// The values of a block, in order.
     fn chain(&self, head: u32) -> impl Iterator<Item = u32> + '_ {
         std::iter::successors(Some(head), |&value| self.next_of(value))
     }
@@ -268,7 +271,7 @@ impl Clusters<'_> {
         Ok(Answer::Valid(with_order.then(|| timeline.order(self, &blocks))))
     }
 
-    /// Joins values by the cas that happened.
+    /// Links the clusters by the cas that took effect.
     fn link(&mut self) -> Result<(), Evidence> {
         for value in 0..self.clusters.len() as u32 {
             let cluster = *self.cluster(value);
@@ -307,7 +310,7 @@ impl Clusters<'_> {
                 blocks.push(self.walk(head, &mut reached)?);
             }
         }
-        // Every needed value is reached from some head, and besides them the initial value.
+        // A value that occurred but is reachable from no head depends on a cycle of cas.
         if reached < needed {
             return Err(self.circle(&blocks));
         }
@@ -315,7 +318,7 @@ impl Clusters<'_> {
     }
 
     fn walk(&self, head: u32, reached: &mut usize) -> Result<Block, Evidence> {
-        // The initial value is there before everything.
+        // The initial value precedes every event.
         let done_first = if head == self.initial { 0 } else { NEVER };
         let mut block = Block { head, done_first, begun_last: 0, last: NONE };
         let mut value = head;
@@ -339,7 +342,7 @@ impl Clusters<'_> {
         }
     }
 
-    /// Looks for two blocks that must each precede the other, in whatever order they are given.
+    /// Fails if two blocks are each forced before the other. `blocks` may be in any order.
     fn compare(&self, blocks: &[Block]) -> Result<(), Evidence> {
         match contradiction(blocks.len(), |place| blocks[place as usize].zone()) {
             Some([one, two]) => Err(self.interleaved(&blocks[one as usize], &blocks[two as usize])),

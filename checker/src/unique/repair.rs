@@ -1,28 +1,26 @@
-//! Moves blocks so that failed cas find their moment.
+//! Reorders blocks so that failed cas can be linearized. A heuristic of our own.
 //!
-//! Sorting gives one linearization of many. A failed cas needs a moment at which its value was
-//! not there; where that linearization leaves it none, another block, which real time lets stand
-//! there, is put right behind the value's own; or else a write of unknown outcome that was never seen
-//! the value of, which may have happened just there. This is a heuristic: what it finds is checked,
-//! and when it finds nothing that means nothing.
+//! A failed cas needs an instant at which its expected value is absent. If the sorted order has
+//! none, another block is moved directly after the expected value's block, where real time allows.
+//! Failing that, an unobserved indeterminate write is inserted there. Every new order is validated,
+//! so a success is sound; a failure proves nothing. The number of rounds and of blocks considered
+//! per move is bounded.
 
 use super::timeline::Timeline;
 use super::{Block, Clusters, NEVER, NONE, begun, done};
 use crate::models::RegisterOp;
 
-/// How often the whole is tried again.
 const ROUNDS_MAX: usize = 6;
-/// How many blocks on either side are looked at.
+/// How many blocks on each side are candidates for a move.
 const NEIGHBOURS: usize = 48;
 
-/// Tries to order the blocks so that all failed cas fit. Returns whether it did; the blocks and
-/// the timeline are then a linearization into which they fit.
+/// Returns whether all failed cas fit. If so, `blocks` and `timeline` describe a linearization.
 pub(super) fn repair(
     clusters: &Clusters<'_>,
     blocks: &mut Vec<Block>,
     timeline: &mut Timeline,
 ) -> bool {
-    // Where each block stands, by the value at its head, and the head of each value's block.
+    // The head of each value's block.
     let mut head_of = vec![NONE; clusters.clusters.len()];
     let mut misfits: Vec<u32> = timeline.misfits(clusters).collect();
     if misfits.is_empty() {
@@ -34,7 +32,7 @@ pub(super) fn repair(
         }
     }
     let mut unseen = unseen_writes(clusters);
-    // A block moves once, else two failed cas could send it to and fro.
+    // Each block moves at most once, or two failed cas could move it back and forth.
     let mut settled = vec![false; clusters.clusters.len()];
     for _ in 0..ROUNDS_MAX {
         let moves = plan(clusters, blocks, &head_of, &misfits, &mut unseen, &mut settled);
@@ -52,23 +50,23 @@ pub(super) fn repair(
     false
 }
 
-/// A block that is to stand right behind another one.
+/// Puts a block directly after another.
 struct Move {
     block: Mover,
-    /// By its place.
+    /// The index of the new predecessor.
     behind: usize,
 }
 
-/// The call to move.
+/// The block to move.
 #[derive(Clone, Copy)]
 enum Mover {
-    /// The block at a place.
+    /// The block at this index.
     Placed(usize),
-    /// A block that was left out so far.
+    /// An unobserved write that was not in the order.
     New(Block),
 }
 
-/// Writes of unknown outcome whose value was never seen, the first invoked last.
+/// The usable indeterminate writes of unobserved values, latest invocation first.
 fn unseen_writes(clusters: &Clusters<'_>) -> Vec<Block> {
     let unseen = clusters.calls.iter().enumerate().filter_map(|(index, call)| match call.op {
         RegisterOp::Write(value)
@@ -90,7 +88,7 @@ fn unseen_writes(clusters: &Clusters<'_>) -> Vec<Block> {
     unseen
 }
 
-/// For each failed cas that does not fit, a block to put behind that of its value.
+/// For each failed cas that does not fit, chooses a block to follow its expected value.
 fn plan(
     clusters: &Clusters<'_>,
     blocks: &[Block],
@@ -103,8 +101,7 @@ fn plan(
     for (place, block) in blocks.iter().enumerate() {
         place_of[block.head as usize] = place;
     }
-    // The last invocation among a block and all before it: what comes after must not have
-    // completed by then.
+    // Prefix maxima of the last invocations. No later block may complete a call before them.
     let mut latest = Vec::with_capacity(blocks.len());
     let mut clock = 0;
     for block in blocks {
@@ -116,7 +113,7 @@ fn plan(
     for &misfit in misfits {
         let call = clusters.call(misfit);
         let RegisterOp::NotEqual(value) = call.op else { continue };
-        // Nothing can come between the value and the cas that took it.
+        // No write can separate a value from the cas that replaced it.
         if clusters.next_of(value).is_some() || head_of[value as usize] == NONE {
             continue;
         }
@@ -138,7 +135,7 @@ fn plan(
                 let after = latest[behind].max(first_begun);
                 after < end && fits_behind(blocks, &latest, place, behind)
             })
-            // A value that was never seen is missed by the fewest.
+            // Prefer a block whose value was never observed: fewer calls depend on its position.
             .min_by_key(|&place| {
                 let head = clusters.cluster(blocks[place].head);
                 (head.consumer != NONE, head.read_done_first != NONE)
@@ -152,7 +149,7 @@ fn plan(
                 settled[blocks[place].head as usize] = true;
                 Mover::Placed(place)
             }
-            // Any that was invoked in time will do, as it completes never.
+            // An indeterminate write has no deadline, so any that was invoked in time fits.
             None => match unseen.last().filter(|block| block.begun_last < end) {
                 Some(&block) => {
                     unseen.pop();
@@ -168,20 +165,20 @@ fn plan(
     moves
 }
 
-/// Whether a block may stand right behind another by real time.
+/// Whether real time allows the block at `place` directly after the one at `after_index`.
 fn fits_behind(blocks: &[Block], latest: &[u32], place: usize, behind: usize) -> bool {
     let block = &blocks[place];
     if place < behind {
-        // It goes later: what it passes must not have been invoked after its first completion.
+        // Moving later: no block that it passes may have an invocation after its first completion.
         block.done_first >= latest[behind]
     } else {
-        // It goes earlier: nothing that it passes may have completed before its last invocation.
+        // Moving earlier: no block that it passes may have a completion before its last invocation.
         block.done_first >= latest[behind]
             && blocks[behind + 1..place].iter().all(|passed| passed.done_first >= block.begun_last)
     }
 }
 
-/// The blocks in their new order, as far as the moves agree with one another and with real time.
+/// The blocks after all moves, or unchanged if the result would contradict real time.
 fn apply(blocks: &[Block], moves: &[Move]) -> Vec<Block> {
     let mut leaves = vec![false; blocks.len()];
     let mut arrives: Vec<Option<Block>> = vec![None; blocks.len()];

@@ -1,78 +1,75 @@
-//! What of a history that is still growing can be forgotten.
+//! Garbage collection for the zone algorithm: finds the calls that a stream can discard.
 //!
-//! Some events have been seen, and every call whose answer is still awaited was invoked at the
-//! *horizon* or later; so was every call yet to come. Block A must precede block C if it completed
-//! something before something in C was invoked. A is *over* if it must precede a block that
-//! completed something before the horizon. What is over is forgotten without loss:
+//! The method is ours. One call costs O(n log n) in the buffered calls, plus bounded repairs for
+//! failed `cas`.
 //!
-//! - *Nothing to come touches it.* A call yet to complete on a value of A was invoked after C had
-//!   completed something, so C would have to precede A, too: a violation, whatever the value was.
-//!   So from now on a value that no kept call wrote is an error, and nothing needs to be known of
-//!   it. For the same reason a `cas` that fails on such a value later says nothing; and such a
-//!   value may be written again as if it were new.
-//! - *It asks nothing of what is kept.* No kept block B has to precede A: B would have completed
-//!   something before something in A was invoked, which was before C completed, so B would be over
-//!   as well. So what is over can stand first, in the order in which it was judged, and the whole is
-//!   linearizable if and only if the rest is, from a state that no kept call is about.
+//! Every pending or future call is invoked at or after the *horizon*. Block A is *obsolete* if real
+//! time forces it before a block C that has a completion before the horizon. Discarding A preserves
+//! the verdict:
 //!
-//! Failed `cas` restrict which blocks that are over can go; the first ones in order do
+//! - *No future call can use A.* Such a call is invoked after C's completion, which forces C before
+//!   A: a violation. So observing a value that no retained call wrote is a violation, whether or
+//!   not A had it. A future failed `cas` on a value of A constrains nothing, and the value may be
+//!   written again as if it were new.
+//! - *A does not constrain the retained blocks.* Write f for the first completion and l for the
+//!   last invocation. If B is forced before A, then f(B) < l(A) <= f(C), so B is obsolete as well.
+//!   The obsolete blocks can thus go first. The history is linearizable if and only if the rest is,
+//!   starting from an *anonymous* value that no retained call mentions.
 //!
-//! - if each failed `cas` on their values found its moment among them, or certainly finds one when
-//!   the next block comes, and
-//! - if none on a value that is kept may have found its moment thanks to them: it began when they
-//!   were over, or its value must come after all of them.
+//! Failed `cas` restrict this. A prefix of the obsolete blocks is discarded only if:
 //!
-//! Writes and `cas` of unknown outcome whose value was never seen stay, as it may yet be seen. Where the
-//! order of what is forgotten lets such a write happen unseen, so that a failed `cas` finds its
-//! moment, the caller must not let it happen again; if it is seen later, any other that was invoked
-//! in time takes its place. Only if there is none, what was forgotten may have to be ordered anew.
+//! - each failed `cas` on its values is linearized within it, or certainly can be when the next
+//!   block starts; and
+//! - no failed `cas` on a retained value can depend on it: the `cas` was invoked after the prefix
+//!   became obsolete, or its value is forced after the whole prefix.
 //!
-//! A block of many `cas` is cut inside, if it stands before all others: what completed something
-//! before the horizon makes all values before it in the block unreachable. What is kept begins with
-//! the value at the cut.
+//! Unobserved indeterminate writes and `cas` are retained, since they may yet be observed. If the
+//! discarded order used such a write to explain a failed `cas`, the write is *spent*, and the
+//! caller must not use it again. If it is observed later, any other one that was invoked early
+//! enough replaces it. Only if there is none might the discarded calls need another order.
+//!
+//! A chain of `cas` that is forced before all other blocks is cut internally: a completion before
+//! the horizon makes all earlier values of the chain unreachable. The rest starts with the value at
+//! the cut.
 
 use super::{Block, Clusters, Evidence, Moment, NEVER, NONE, begun, done, repair, timeline};
 use crate::model::Call;
 use crate::models::RegisterOp;
 
-/// Cas of unknown outcome that are taken to have happened unseen at once, at most.
+/// The maximum number of unobserved indeterminate cas that one repair assumes to have taken effect.
 const UNSEEN_CAS_MAX: usize = 64;
 
-/// What became of the calls so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Settled {
-    /// They have no linearization, whatever comes.
+    /// The calls are not linearizable, whatever follows.
     Violation(Evidence),
-    /// A value is written twice among them.
+    /// A value is written twice.
     NotUnique,
-    /// They have one as far as the cut, which may be where it was before.
+    /// The calls up to the cut are linearizable. The cut may discard nothing.
     Cut(Cut),
 }
 
-/// Where the past ends.
+/// The boundary between discarded and retained calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cut {
-    /// For each call whether it can be forgotten.
+    /// For each call, whether to discard it.
     pub(crate) forget: Vec<bool>,
-    /// What the rest begins with.
     pub(crate) begins: Begins,
-    /// The writes that have happened unseen before the cut. Any other of unknown outcome will do
-    /// instead that was invoked no later than the second one.
+    /// Pairs of a spent write and a call. Any indeterminate write invoked no later than that call
+    /// can replace the spent one.
     pub(crate) spent: Vec<(u32, u32)>,
 }
 
-/// The value that is there when the calls that are kept begin.
+/// The register's value before the retained calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Begins {
-    /// As before.
     Unchanged,
-    /// With some value that no kept call is about.
+    /// A value that no retained call mentions.
     Nameless,
-    /// With this value.
     With(u32),
 }
 
-/// For each call of unknown outcome whether it must have happened, as its value was seen.
+/// For each call, whether it certainly took effect. `None` if the values are not unique.
 pub(crate) fn happened(
     calls: &[Call<RegisterOp>],
     values: usize,
@@ -90,9 +87,9 @@ pub(crate) fn happened(
     Some(calls.iter().map(seen).collect())
 }
 
-/// Judges the calls so far, in the order of their invocations, and finds the last cut. Calls that
-/// may still complete count as of unknown outcome; they are *barred*, as are those that happened
-/// before the last cut: they must not be taken to have happened unseen.
+/// Checks the calls so far, sorted by invocation, and finds the latest cut. Pending calls count as
+/// indeterminate. `barred` marks the pending and the spent calls, which may not explain a failed
+/// cas.
 pub(crate) fn settle(
     calls: &[Call<RegisterOp>],
     values: usize,
@@ -111,14 +108,14 @@ pub(crate) fn settle(
     }
 }
 
-/// Failed cas by the value they missed.
+/// Constraints from failed cas, indexed by expected value.
 struct Missed {
-    /// For each value the earliest completion of a failed cas that needs the value to go.
+    /// The earliest completion of a failed cas that requires the value to be overwritten.
     gone_by: Vec<Moment>,
-    /// For each value the first invocation of a failed cas on it that may need the help of others:
-    /// the value may have been there all the time.
+    /// The earliest invocation of a failed cas that may depend on other blocks, because the value
+    /// may have been present throughout it.
     begun_first: Vec<Moment>,
-    /// For each value whether some failed cas on it finds no moment.
+    /// Whether some failed cas on the value does not fit the current order.
     pinned: Vec<bool>,
 }
 
@@ -167,12 +164,12 @@ impl Clusters<'_> {
         Ok(Cut { forget, begins, spent })
     }
 
-    /// Orders the blocks so that failed cas fit, as far as that can be found. Where no write helps,
-    /// a cas of unknown outcome may have happened unseen; these are returned, and their values stand
-    /// in the blocks.
+    /// Reorders the blocks to fit as many failed cas as possible. Where no write helps, an
+    /// unobserved indeterminate cas is assumed to have taken effect. Returns those cas; their
+    /// values are added to the blocks.
     fn repair(&mut self, blocks: &mut Vec<Block>) -> Result<Vec<u32>, Evidence> {
         let mut unseen = Vec::new();
-        // A value that some failed cas missed is put there unseen only if nothing else helps.
+        // Use a write of a value that some failed cas expected only as a last resort.
         let barred = self.barred.clone();
         self.bar_missed();
         loop {
@@ -180,7 +177,7 @@ impl Clusters<'_> {
             if repair::repair(self, blocks, &mut timeline) {
                 return Ok(unseen);
             }
-            // A cas that is only taken to have happened proves nothing.
+            // A violation that rests on an assumed cas would be unsound.
             if unseen.is_empty()
                 && let Some(evidence) = self.not_equal_in_vain()
             {
@@ -214,7 +211,7 @@ impl Clusters<'_> {
         }
     }
 
-    /// Bars writes and cas of values that some failed cas missed.
+    /// Bars the writers of values that some failed cas expected.
     fn bar_missed(&mut self) {
         let mut is_missed = vec![false; self.clusters.len()];
         for call in self.calls {
@@ -229,7 +226,8 @@ impl Clusters<'_> {
         }
     }
 
-    /// A cas of unknown outcome that may have taken away the value that a failed cas missed.
+    /// An indeterminate cas that may have replaced the value that `failed` expected: its index,
+    /// expected value and new value.
     fn unseen_cas(&self, failed: &Call<RegisterOp>) -> Option<(u32, u32, u32)> {
         let RegisterOp::NotEqual(missed) = failed.op else { return None };
         if self.cluster(missed).consumer != NONE {
@@ -249,20 +247,19 @@ impl Clusters<'_> {
         })
     }
 
-    /// Whether anybody saw a value of the block, so that it is more than a write that may have
-    /// happened unseen.
+    /// Whether the block certainly occurred, unlike an unobserved write inserted by a repair.
     fn is_seen(&self, block: &Block) -> bool {
         self.cluster(block.head).needed || block.head == self.initial
     }
 
-    /// Puts the blocks that are over before the others. Returns how many these are, and for each
-    /// block by when it certainly is.
+    /// Moves the obsolete blocks to the front. Returns their number, and the time by which each
+    /// block is obsolete.
     fn put_over_first(&self, blocks: &mut Vec<Block>, horizon: Moment) -> (usize, Vec<Moment>) {
         let mut over = over_by(blocks);
         let (mut first, mut last) = (Vec::new(), Vec::new());
         let mut is_over = false;
         for (block, &over) in blocks.iter().zip(&over) {
-            // A write that happens unseen stays behind the value whose failed cas it serves.
+            // An inserted write stays directly after the value whose failed cas it explains.
             if self.is_seen(block) {
                 is_over = over < horizon;
             }
@@ -276,7 +273,7 @@ impl Clusters<'_> {
             latest = latest.max(block.begun_last);
             fits
         });
-        // Only a write that happens unseen can be in the way.
+        // Only an inserted write can make the new order contradict real time.
         if !in_time {
             return (0, over);
         }
@@ -284,12 +281,12 @@ impl Clusters<'_> {
         (count, over)
     }
 
-    /// How many of the blocks that are over can go without harm to a failed cas.
+    /// The length of the prefix of obsolete blocks that the failed cas allow to be discarded.
     fn first_without(&self, blocks: &[Block], over: &[Moment], missed: &Missed) -> usize {
         let pinned =
             |block: &Block| self.chain(block.head).any(|value| missed.pinned[value as usize]);
         let end = blocks[..over.len()].iter().position(pinned).unwrap_or(over.len());
-        // By when all blocks up to each are over, and the last of their first completions.
+        // Prefix maxima of the obsolescence times and of the first completions.
         let (mut over_up_to, mut done_up_to) = (Vec::with_capacity(end), Vec::with_capacity(end));
         let (mut latest_over, mut latest_done) = (0, 0);
         for (block, over) in blocks[..end].iter().zip(over) {
@@ -300,7 +297,8 @@ impl Clusters<'_> {
             over_up_to.push(latest_over);
             done_up_to.push(latest_done);
         }
-        // Blocks with failed cas: their place, the first such cas, the block's last invocation.
+        // For each block with failed cas: its index, their first invocation, and its last
+        // invocation.
         let with_missed: Vec<(usize, Moment, Moment)> = blocks
             .iter()
             .enumerate()
@@ -320,7 +318,8 @@ impl Clusters<'_> {
                     past = past.min(over_before.max(all_precede));
                 }
             }
-            // Failed cas on the last value are served when the next one comes.
+            // A failed cas on the last discarded value must still be open when the next block has
+            // certainly started.
             while let Some(last) = past.checked_sub(1) {
                 let value = self.chain(blocks[last].head).last().unwrap_or(blocks[last].head);
                 let gone_by = missed.gone_by[value as usize];
@@ -336,7 +335,8 @@ impl Clusters<'_> {
         past
     }
 
-    /// What happened unseen before what is kept, each with the call invoked last up to there.
+    /// The unobserved writes used in the discarded prefix, each with the last invoked call up to
+    /// its position.
     fn spent(&self, blocks: &[Block], gone: &[bool], unseen_cas: &[u32]) -> Vec<(u32, u32)> {
         let Some(last) = blocks.iter().rposition(|block| gone[block.head as usize]) else {
             return Vec::new();
@@ -360,7 +360,8 @@ impl Clusters<'_> {
         spent
     }
 
-    /// The value at which the first block can be cut, if it stands before all others; and its head.
+    /// The head of the block that is forced before all others, and the latest value at which it can
+    /// be cut.
     fn cut_inside(
         &self,
         rest: &[Block],
@@ -379,8 +380,8 @@ impl Clusters<'_> {
         }
         let mut done_behind = NEVER;
         for place in (1..values.len()).rev() {
-            // What is kept knows nothing of the time before the value came, so failed cas on it
-            // must be served by what comes behind it.
+            // The retained calls start with this value, so a failed cas on it must be explained by
+            // a later value.
             let served = |value: u32, done_behind: Moment| {
                 missed.is_none_or(|missed| {
                     let gone_by = missed.gone_by[value as usize];
@@ -401,15 +402,15 @@ impl Clusters<'_> {
         None
     }
 
-    /// Whether a call is forgotten with the values that are gone.
+    /// Whether a call is discarded along with the `gone` values.
     fn forgets(&self, call: &Call<RegisterOp>, gone: &[bool], begins: Begins) -> bool {
         match call.op {
             RegisterOp::Read(value) => gone[value as usize],
             RegisterOp::Write(value) => gone[value as usize],
-            // One of unknown outcome waits for its value to be seen, even if what it expects is
-            // gone, as that may be written again.
+            // An indeterminate cas is retained even if its expected value is discarded, since that
+            // value may be written again.
             RegisterOp::Cas(_, new) => gone[new as usize] || begins == Begins::With(new),
-            // A value that no call may have written by the time it was missed was not there.
+            // A failed cas on a value that nothing has written yet is trivially legal.
             RegisterOp::NotEqual(value) => {
                 gone[value as usize]
                     || begins == Begins::With(value)
@@ -418,7 +419,7 @@ impl Clusters<'_> {
         }
     }
 
-    /// Puts the failed cas into the order of the blocks.
+    /// Collects the constraints of the failed cas under the current order.
     fn missed(&self, blocks: &[Block], over: &[Moment]) -> Missed {
         let count = self.clusters.len();
         let mut missed = Missed {
@@ -448,8 +449,8 @@ impl Clusters<'_> {
         missed
     }
 
-    /// For each value a moment up to which it was certainly not there, and one from which on it
-    /// certainly is no more.
+    /// For each value, a time before which it was certainly absent, and a time by which it was
+    /// certainly overwritten.
     fn certain(&self, blocks: &[Block], over: &[Moment]) -> Vec<(Moment, Moment)> {
         let mut certain = vec![(NEVER, NEVER); self.clusters.len()];
         for (block, &over) in blocks.iter().zip(over) {
@@ -477,13 +478,12 @@ impl Clusters<'_> {
     }
 }
 
-/// For each block the first moment at which another one that it must precede had completed
-/// something.
+/// For each block, the earliest completion in any other block that it is forced before.
 fn over_by(blocks: &[Block]) -> Vec<Moment> {
     let mut by_begun: Vec<(Moment, Moment, u32)> =
         blocks.iter().map(|block| (block.begun_last, block.done_first, block.head)).collect();
     by_begun.sort_unstable();
-    // The two earliest completions among each and those behind it, as one may be the block's own.
+    // The two earliest completions of each suffix, since one may be the block's own.
     let mut earliest = vec![[(NEVER, NONE); 2]; by_begun.len() + 1];
     for (place, &(_, done, head)) in by_begun.iter().enumerate().rev() {
         let [one, two] = earliest[place + 1];

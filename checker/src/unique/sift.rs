@@ -1,11 +1,9 @@
-//! The quick way for registers that are only read and written: one pass that keeps two moments for
-//! each value, and no call.
+//! A fast path of the zone algorithm for registers without cas: one pass, and one zone per value.
 //!
-//! Most of the time that a long history takes goes into memory, so the calls of a key are only
-//! listed where somebody needs them: for a cas, for an order, or to show a contradiction. Without
-//! cas every value is a block of its own, and whatever contradicts real time is about one value or
-//! two. Operations about other values can be left out of a linearization, so those about these
-//! have none either, and are all that needs to be looked at again.
+//! Long histories are limited by memory traffic, so this pass stores no calls. Without cas each
+//! value is its own block, and a violation involves one or two values. The operations on those
+//! values are not linearizable by themselves, so only they are passed on to the full algorithm,
+//! which builds the counterexample.
 
 use super::zone::{Zone, contradiction};
 use super::{NEVER, begun, done};
@@ -13,7 +11,6 @@ use crate::encode::calls_of;
 use crate::history::Operation;
 use crate::models::{Register, RegisterOp};
 
-/// What is known of one value.
 #[derive(Clone, Copy)]
 struct Seen {
     zone: Zone,
@@ -22,15 +19,15 @@ struct Seen {
 
 const UNSEEN: Seen = Seen { zone: Zone { done_first: NEVER, begun_last: 0 }, written: false };
 
-/// Leaves out operations of one register that are not needed to judge it: what remains has a
-/// linearization if and only if all have one. Nothing remains if they have.
+/// A subset of one register's operations that is linearizable if and only if all are. It is empty
+/// if the fast path finds them linearizable.
 pub(crate) fn sift(register: &Register, operations: &[Operation], indexes: Vec<u32>) -> Vec<u32> {
     let suspects = match look(&mut register.clone(), operations, &indexes) {
         Some(suspects) if suspects.is_empty() => return Vec::new(),
         Some(suspects) => suspects,
         None => return indexes,
     };
-    // The values get the same numbers again.
+    // A fresh clone interns the values to the same numbers.
     let mut about_suspects = Vec::new();
     calls_of(operations, &indexes, &mut register.clone()).flatten().for_each(|call| {
         if let RegisterOp::Read(value) | RegisterOp::Write(value) = call.op
@@ -42,16 +39,15 @@ pub(crate) fn sift(register: &Register, operations: &[Operation], indexes: Vec<u
     about_suspects
 }
 
-/// The numbers of values that have no linearization by themselves, none if the whole has one, or
-/// `None` if this way is not open: there are cas, a value was written twice or is the initial one,
-/// or an operation is none of a register's.
+/// The values involved in a violation; empty if there is none. `None` if the fast path does not
+/// apply: there is a cas or an unknown operation, or the values are not unique.
 fn look(register: &mut Register, operations: &[Operation], indexes: &[u32]) -> Option<Vec<u32>> {
     let initial = register.initial_number();
     let mut values = vec![UNSEEN; initial as usize + 1];
-    // The initial value is there before everything.
+    // The initial value precedes every event.
     values[initial as usize] = Seen { zone: Zone { done_first: 0, begun_last: 0 }, written: true };
     let mut read_too_early = None;
-    // Inside the iterator, as in `encode`: this takes half the time.
+    // Internal iteration, as in `encode`, halves the time.
     calls_of(operations, indexes, register).try_for_each(|call| {
         let call = call.ok()?;
         let (value, writes) = match call.op {
@@ -60,7 +56,8 @@ fn look(register: &mut Register, operations: &[Operation], indexes: &[u32]) -> O
             RegisterOp::NotEqual(_) | RegisterOp::Cas(..) => return None,
         };
         if value as usize >= values.len() {
-            // Some have a number and no call: a cas that would have changed nothing leaves none.
+            // Numbers can be skipped: an indeterminate no-op cas interns its value but yields no
+            // call.
             values.resize(value as usize + 1, UNSEEN);
         }
         let seen = &mut values[value as usize];
@@ -69,13 +66,13 @@ fn look(register: &mut Register, operations: &[Operation], indexes: &[u32]) -> O
                 return None;
             }
             seen.written = true;
-            // Only reads were seen before it.
+            // The zone holds only reads so far.
             if seen.zone.done_first < begun(&call) {
                 read_too_early = Some(value);
             }
         }
         seen.zone.done_first = seen.zone.done_first.min(done(&call));
-        // Calls come in the order of their invocations.
+        // Calls are sorted by invocation.
         seen.zone.begun_last = begun(&call);
         Some(())
     })?;

@@ -1,31 +1,33 @@
-//! The linearization that an order of the blocks gives, as moments; and failed cas put into it.
+//! Assigns linearization points for a fixed order of blocks, and fits the failed cas between them.
 //!
-//! A value comes as early as the order allows, but later where a failed cas needs it. Let value i
-//! come at t(i), which real time bounds on both sides. A failed cas on it, from b to d, fits if it
-//! finds another value: b <= t(i), or t(i + 1) < d. Starting with the earliest moments, whenever the
-//! second is out of reach the first must hold, so t(i) is raised to b, and what follows with it.
-//! Moments only ever rise as far as they must. So if any moments suit all failed cas in this order
-//! of the blocks, the ones found do.
+//! Let t(i) be the time at which value i is written; real time bounds it on both sides. A failed
+//! cas on value i with interval [b, d] fits if it can see another value: b <= t(i), or t(i + 1) <
+//! d. Start with the earliest times. Whenever the second condition fails, the first must hold, so
+//! t(i) and its successors are raised to b.
+//!
+//! Invariant: no time exceeds its value in any solution. So this least fixed point is a solution if
+//! the order has one. The method is ours; its work is capped at [`CHECKS_PER_VALUE`] per value.
 
 use super::{Block, Clusters, Moment, NEVER, NONE, begun, done};
 use crate::models::RegisterOp;
 
-/// How often each value is looked at, on average, before some failed cas are given up.
+/// The mean number of visits per value after which the remaining failed cas are given up.
 const CHECKS_PER_VALUE: usize = 16;
 
-/// When each value was there. Several calls may share a moment; they keep their order in it.
+/// The interval during which the register holds each value. Calls that share a time keep their
+/// order.
 #[derive(Clone)]
 pub(super) struct Timeline {
-    /// For each value when it came; `NEVER` if it did not.
+    /// When each value was written; `NEVER` if it was not.
     came: Vec<Moment>,
-    /// For each value when the next one came.
+    /// When each value was overwritten.
     went: Vec<Moment>,
-    /// The last value of each block but the last, and the first of the next, by value.
+    /// Each value's successor.
     followers: Vec<u32>,
 }
 
 impl Timeline {
-    /// With values as early as can be if they cannot be delayed so that all failed cas fit.
+    /// A timeline that fits all failed cas if one is found, and otherwise the earliest one.
     pub(super) fn new(clusters: &Clusters<'_>, blocks: &[Block]) -> Timeline {
         let earliest = Timeline::earliest(clusters, blocks);
         if !clusters.has_not_equal || earliest.misfits(clusters).next().is_none() {
@@ -64,7 +66,7 @@ impl Timeline {
         timeline
     }
 
-    /// Lets values come later where failed cas need it.
+    /// Delays writes where failed cas require it.
     pub(super) fn delayed(&self, clusters: &Clusters<'_>, blocks: &[Block]) -> Timeline {
         let line: Vec<u32> = blocks.iter().flat_map(|block| clusters.chain(block.head)).collect();
         let mut came: Vec<Moment> = line.iter().map(|&value| self.came[value as usize]).collect();
@@ -72,7 +74,7 @@ impl Timeline {
         let missed = Missed::gather(clusters, &line);
 
         let mut to_check: Vec<usize> = (0..line.len()).collect();
-        // Enough for all but histories made to take long, whose failed cas are left as they are.
+        // Only adversarial histories reach this limit; their remaining failed cas stay unplaced.
         let mut checks_left = CHECKS_PER_VALUE * line.len();
         while let Some(place) = to_check.pop()
             && checks_left > 0
@@ -87,7 +89,7 @@ impl Timeline {
             let raised = came[place..].partition_point(|&came| came < moment);
             came[place..place + raised].fill(moment);
             checks_left = checks_left.saturating_sub(raised);
-            // The values before these went later, too.
+            // The predecessors of the delayed values are now overwritten later.
             to_check.extend(place.saturating_sub(1)..(place + raised).saturating_sub(1));
         }
         let mut delayed = self.clone();
@@ -98,7 +100,7 @@ impl Timeline {
         delayed
     }
 
-    /// The failed cas that find no moment at which their value was not there.
+    /// The failed cas during which the expected value is always present.
     pub(super) fn misfits<'a>(
         &'a self,
         clusters: &'a Clusters<'_>,
@@ -111,18 +113,18 @@ impl Timeline {
         })
     }
 
-    /// When a value came; [`NEVER`] if it did not.
+    /// When a value was written; [`NEVER`] if it was not.
     pub(super) fn came_at(&self, value: u32) -> Moment {
         self.came[value as usize]
     }
 
     fn fits(&self, clusters: &Clusters<'_>, value: u32, begun: Moment, done: Moment) -> bool {
         let (came, went) = (self.came[value as usize], self.went[value as usize]);
-        // The initial value has no moment before it came. A value that never came is never there.
+        // No instant precedes the initial value. A value that is never written is always absent.
         came == NEVER || (value != clusters.initial && begun <= came) || went < done
     }
 
-    /// The calls in order.
+    /// The linearization.
     pub(super) fn order(&self, clusters: &Clusters<'_>, blocks: &[Block]) -> Vec<u32> {
         let mut reads: Vec<Vec<u32>> = vec![Vec::new(); clusters.clusters.len()];
         for (index, call) in clusters.calls.iter().enumerate() {
@@ -130,7 +132,7 @@ impl Timeline {
                 reads[value as usize].push(index as u32);
             }
         }
-        // Moment, place within the moment, call. Places leave room for failed cas between.
+        // Time, rank within that time, and call. Odd ranks are left for failed cas.
         let mut placed: Vec<(Moment, u64, u32)> = Vec::new();
         let mut place = 0_u64;
         let mut came_at = vec![0_u64; clusters.clusters.len()];
@@ -154,18 +156,18 @@ impl Timeline {
             let (begun, done) = (begun(call), done(call));
             let (came, went) = (self.came[value as usize], self.went[value as usize]);
             let at = if came != NEVER && value != clusters.initial && begun <= came && came < done {
-                // Right before the value came.
+                // Directly before the value is written.
                 (came, came_at[value as usize] - 1)
             } else if came != NEVER
                 && begun <= went
                 && went < done
                 && !(begun <= came && value != clusters.initial)
             {
-                // Right after the next one came.
+                // Directly after it is overwritten.
                 let follower = self.followers[value as usize];
                 (went, came_at[follower as usize] + 1)
             } else {
-                // The value is not there at all when the cas begins.
+                // The value is absent when the cas is invoked.
                 (begun, u64::MAX)
             };
             placed.push((at.0, at.1, index as u32));
@@ -175,7 +177,7 @@ impl Timeline {
     }
 }
 
-/// The last moment at which each value can come, in the order of the line.
+/// The latest time at which each value of `line` can be written.
 fn latest(clusters: &Clusters<'_>, line: &[u32]) -> Vec<Moment> {
     let mut latest = vec![NEVER; line.len()];
     let mut bound = NEVER;
@@ -191,10 +193,10 @@ fn latest(clusters: &Clusters<'_>, line: &[u32]) -> Vec<Moment> {
     latest
 }
 
-/// When the failed cas on each value of a line began and were done.
+/// The intervals of the failed cas, grouped by their value's index in the order.
 struct Missed {
     by_place: Vec<(u32, Moment, Moment)>,
-    /// Where those of each place begin.
+    /// The offset of each group.
     starts: Vec<u32>,
 }
 

@@ -1,8 +1,11 @@
-//! The times in which blocks must have been there, and whether any two of them exclude each other.
+//! Finds two blocks that real time forces each before the other.
+//!
+//! Zones are from Gibbons and Korach (see the [parent module](super)). The cost is a sort, which is
+//! linear on nearly sorted input, plus a linear scan.
 
 use super::Moment;
 
-/// What real time demands of a block.
+/// The real-time constraints of a block.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Zone {
     /// The first completion of one of its calls.
@@ -12,20 +15,22 @@ pub(super) struct Zone {
 }
 
 impl Zone {
-    /// Whether something of it was completed before something of the other was invoked, so that
-    /// it comes first.
+    /// Whether real time forces this block before the other.
     fn precedes(self, other: Zone) -> bool {
         self.done_first < other.begun_last
     }
 }
 
-/// Two of `count` zones that must each precede the other, by their places; the one whose last
-/// invocation is earlier comes first.
+/// The indexes of two zones that each precede the other, in order of last invocation.
 ///
-/// The zones are gone through in the order of their last invocations. Of the earlier ones, only
-/// those can have to follow this one that were last invoked after its first completion, so the look
-/// back ends with them. No zone is passed by two looks back without a contradiction between the two
-/// that looked, so all of them together take linear time.
+/// Write f for a zone's first completion and l for its last invocation. Zones are visited in order
+/// of l. Zone Z precedes an earlier zone E exactly if f(Z) < l(E). Those zones are a suffix of the
+/// visited ones, and Z scans it backwards for one that also precedes Z.
+///
+/// The scans take linear time in total, because no zone is passed twice. Proof: suppose that Y and
+/// a later Z both scan E. Then f(Y) < l(E) <= l(Z), so Y precedes Z; and f(Z) < l(E) <= l(Y), so Z
+/// precedes Y. Since Y lies between E and Z, the scan of Z returns at Y or sooner, before it
+/// reaches E.
 pub(super) fn contradiction(count: usize, zone: impl Fn(u32) -> Zone) -> Option<[u32; 2]> {
     let mut order: Vec<(Moment, u32)> =
         (0..count as u32).map(|place| (zone(place).begun_last, place)).collect();
@@ -42,8 +47,8 @@ pub(super) fn contradiction(count: usize, zone: impl Fn(u32) -> Zone) -> Option<
     None
 }
 
-/// Sorts what is mostly in order already, as values are that were numbered when they first
-/// appeared: few have to move, and not far.
+/// Insertion sort, with a fallback after a linear number of moves. The input is nearly sorted
+/// because values are numbered by first appearance.
 fn sort_nearly_sorted(order: &mut [(Moment, u32)]) {
     const MOVES_A_PLACE: usize = 8;
     let mut moves_left = order.len() * MOVES_A_PLACE;

@@ -4,7 +4,8 @@ use super::{Attempt, says};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
-/// Whether one of the last two reads is out of reach of the start, or each is of the other.
+/// Whether one of the last two reads is unreachable from the start, or each is unreachable from the
+/// other.
 pub(super) fn is_out_of_bounds(attempt: &Attempt<'_>, start: &Value) -> bool {
     let Some(start) = start.as_int() else { return false };
     let reads = attempt.operations.iter().rev().filter_map(|&op| match &op.outcome {

@@ -1,7 +1,7 @@
-//! The checker agrees with an oracle that tries every order, on many random small histories, and its
-//! methods agree with one another on longer ones.
+//! Differential tests: against the brute-force oracle on small random histories, and between
+//! methods on longer ones.
 //!
-//! `WHITEWATER_HISTORIES` sets how many are tried of each model:
+//! `WHITEWATER_HISTORIES` sets the number of histories per model:
 //! `WHITEWATER_HISTORIES=1000000 cargo test --release -p whitewater-checker --test suite agree_`.
 
 use std::collections::BTreeMap;
@@ -20,15 +20,15 @@ use checker::value::Value;
 use checker::verdict::{Linearization, Method, Verdict};
 use checker::verify::{Opinion, verify_linearization, verify_violation};
 
-/// Every way in which a history is judged: by all methods and by each alone, and both with orders
-/// and without, as there are quicker ways to a mere verdict.
+/// All methods together and each alone, both with and without linearizations: a verdict alone takes
+/// different fast paths.
 fn choices() -> Vec<(Vec<Method>, bool)> {
     let alone = Method::ALL.iter().map(|&method| vec![method]);
     let choices = std::iter::once(Method::ALL.to_vec()).chain(alone);
     choices.flat_map(|methods| [(methods.clone(), true), (methods, false)]).collect()
 }
 
-/// A random small history and the object it is about, and whether it was changed at all.
+/// A small random history, its model, and whether it was mutated.
 fn small(kind: ModelKind, random: &mut Random) -> (ModelSpec, Vec<Event>, bool) {
     let spec = initial(kind, random);
     let shape = Shape {
@@ -50,7 +50,7 @@ fn small(kind: ModelKind, random: &mut Random) -> (ModelSpec, Vec<Event>, bool) 
     (spec, events, mutations > 0)
 }
 
-/// Judges, with the orders of a valid history if they are wanted.
+/// Checks a history, and returns the linearizations if the choice asks for them.
 fn judge(
     history: &History,
     spec: &ModelSpec,
@@ -66,7 +66,7 @@ fn judge(
     (verdict, Some(orders))
 }
 
-/// What is wrong with a verdict, if anything is.
+/// Describes the error in a verdict, if there is one.
 fn wrong(
     history: &History,
     spec: &ModelSpec,
@@ -84,7 +84,7 @@ fn wrong(
                 .map(|mistrust| format!("the verifier: {mistrust}; {orders:?}"))
                 .or_else(|| oracle::order_is_wrong(operations, spec, orders))
         }
-        // A method alone may leave it open; with the search among them all is decided.
+        // Only a choice without the search may leave a history undecided.
         (Verdict::Unknown(unknown), _) => (unknown.exhausted != Exhausted::Methods
             || methods.contains(&Method::Search))
         .then(|| format!("it was left open: {unknown:?}")),
@@ -101,8 +101,8 @@ fn wrong(
     }
 }
 
-/// Random histories of one model against the oracle, with every choice of methods. Both verdicts
-/// must be met often enough for the agreement to mean something.
+/// Compares every choice of methods with the oracle. Both verdicts must be frequent, or the test
+/// would be vacuous.
 fn agree(kind: ModelKind) {
     agree_on(kind, |random| small(kind, random));
 }
@@ -177,8 +177,8 @@ fn agree_counter() {
     agree(ModelKind::Counter);
 }
 
-/// Busy clients, of whose reads some are off by one unit or one element. With `is_complete`, the
-/// history must be decided without the general search.
+/// Saturated clients, with some reads off by one unit or element. With `is_complete`, each history
+/// must be decided without the general search.
 fn agree_on_load(load: Load, is_complete: bool) {
     // Appends do not commute, so the oracle is slower on them.
     let operations = if matches!(load, Load::Log | Load::KvAppend) { 6 } else { 8 };
@@ -244,8 +244,8 @@ fn agree_log() {
     agree(ModelKind::Log);
 }
 
-/// Histories too long for the oracle: the methods must agree with one another, and what they show
-/// must hold. What the search does not decide in its budget is left out.
+/// On histories too long for the oracle, the methods must agree and their evidence must verify.
+/// Results that exhaust the budget are skipped.
 #[test]
 fn agree_on_longer_histories() {
     let (mut compared, mut violations) = (0, 0);
@@ -308,8 +308,7 @@ fn agree_on_longer_histories() {
     assert!(compared > wanted / 2 && violations > 0, "too few to mean something");
 }
 
-/// Histories that take the search long: many additions at once, some of which make up what a read
-/// saw.
+/// A hard history for the search: many concurrent adds, so that each read is a subset-sum problem.
 fn hard(keys: usize) -> Vec<Event> {
     plain(ModelKind::Counter, 4_000, 30, keys, 400)
 }
@@ -336,11 +335,10 @@ fn a_budget_that_ends_is_unknown_and_says_which() {
     }
 }
 
-/// A violation of one key outranks the unknown of another.
 #[test]
 fn violation_outranks_unknown() {
     let mut events = hard(1);
-    // It stands first, so that it is judged even where there is one thread for both.
+    // This key comes first, so that a single thread checks it before the budget runs out.
     for (place, kind, value) in [(0, EventKind::Invoke, Value::Null), (1, EventKind::Ok, 5.into())]
     {
         let event = Event {

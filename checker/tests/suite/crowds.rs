@@ -27,7 +27,7 @@ const LOADS: [(Load, usize); 9] = [
     (Load::KvAppend, 5),
 ];
 
-/// Judges as a whole and as a stream, verifies the answer, and returns whether it is valid.
+/// Checks offline and as a stream, verifies the result, and returns whether it is valid.
 fn is_valid(events: &[Event], kind: ModelKind, holding: usize) -> bool {
     let questions = AtomicUsize::new(0);
     let stop = || questions.fetch_add(1, Ordering::Relaxed) > 1_000;
@@ -96,7 +96,7 @@ fn a_contended_lock_is_decided_within_a_small_budget() {
     }
 }
 
-/// These are too long for the oracle, and concurrent enough for streams to hold them.
+/// These histories are too long for the oracle, and concurrent enough that a stream buffers them.
 #[test]
 fn agree_with_the_search_on_crowds() {
     let mut counts = [0; 2];

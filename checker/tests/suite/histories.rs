@@ -9,7 +9,7 @@ use checker::value::Value;
 use checker::verdict::{Method, Verdict};
 use checker::verify::{verify_linearization, verify_violation};
 
-/// Judges every history that an index names; returns how many there were.
+/// Checks every history in a folder's index, and returns their number.
 fn judge_index(folder: &Path) -> usize {
     let index = std::fs::read_to_string(folder.join("INDEX.tsv")).unwrap();
     let mut wrong = Vec::new();
@@ -41,7 +41,8 @@ fn judge_index(folder: &Path) -> usize {
                 "valid"
             }
             Verdict::Violation(violation) => {
-                // The search was exhaustive where there are too many orders to try again.
+                // `TooWide` is accepted: some counterexamples have too many orders for the
+                // verifier.
                 if let Err(mistrust) = verify_violation(&history, &spec, &violation) {
                     wrong.push(format!("{file}: {mistrust}"));
                 }

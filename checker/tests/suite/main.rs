@@ -1,4 +1,5 @@
-//! The checker judged from outside: against an oracle, and on histories with known verdicts.
+//! Black-box tests of the checker: against a brute-force oracle, and on histories with known
+//! verdicts.
 
 mod agreement;
 mod crowds;

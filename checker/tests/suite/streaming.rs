@@ -1,4 +1,4 @@
-//! Judging while events come gives what judging the whole gives, wherever the caller looks at it.
+//! The stream checker agrees with the offline checker, and its intermediate results are sound.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +15,8 @@ use checker::value::Value;
 use checker::verdict::{Verdict, Violation};
 use checker::verify::verify_violation;
 
-/// What a stream says that holds so many operations before it tries to forget some, where some keys
-/// are retired. What it says before the end must follow from what came until
-/// then.
+/// The verdict of a stream with buffer size `holding` and randomly retired keys. Asserts that a
+/// violation reported early follows from the events so far, and is never withdrawn.
 fn stream(events: &[Event], spec: &ModelSpec, holding: usize, random: &mut Random) -> Verdict {
     let mut stream = StreamChecker::new(spec.clone(), Budget::unlimited()).holding(holding);
     let retires = [0, 50, 100][random.below(3)];
@@ -46,7 +45,8 @@ fn stream(events: &[Event], spec: &ModelSpec, holding: usize, random: &mut Rando
     verdict
 }
 
-/// A violation must follow from the events, by itself if nothing was forgotten.
+/// Asserts that the events contain the violation, and that it is self-contained unless operations
+/// were discarded.
 fn shows(events: &[Event], spec: &ModelSpec, violation: &Violation) {
     let about = || format!("{:?}: {violation:#?}\n{}", spec.init, show(events));
     if !violation.forgotten {
@@ -60,10 +60,9 @@ fn shows(events: &[Event], spec: &ModelSpec, violation: &Violation) {
     );
 }
 
-/// Whether the operations of the violation's key that were invoked up to its cut are not
-/// linearizable: a user who has the file can get a counterexample from it, even where the stream has
-/// forgotten operations. Answers that came after the cut count: a cas that fails later does not
-/// explain anything.
+/// Whether the key's operations invoked up to the cut are not linearizable, so that a user can
+/// obtain a full counterexample from the file. Their completions after the cut are included: a cas
+/// that fails later explains nothing.
 fn holds_up_to_the_cut(events: &[Event], spec: &ModelSpec, violation: &Violation) -> bool {
     let mut open: BTreeSet<i64> = BTreeSet::new();
     let mut up_to: Vec<Event> = Vec::new();
@@ -84,7 +83,8 @@ fn holds_up_to_the_cut(events: &[Event], spec: &ModelSpec, violation: &Violation
     matches!(verdict, Verdict::Violation(_))
 }
 
-/// Whether a history is valid, by a stream and as a whole; `None` if the stream cannot tell.
+/// Asserts that the stream and the offline checker agree, and returns whether the history is valid;
+/// `None` if the stream is undecided.
 fn both_ways(
     seed: u64,
     events: &[Event],
@@ -111,7 +111,7 @@ fn both_ways(
 
 fn agree(kind: ModelKind, operations: usize, unknown: [usize; 3]) {
     let (mut valid, mut invalid, mut undecided) = (0, 0, 0);
-    // Long ones take long.
+    // Long histories are slow, so fewer are tried.
     let share = if operations > 100 { 40 } else { 4 };
     for seed in 0..histories_wanted(2_000) as u64 / share {
         let mut random = Random::new(seed.wrapping_mul(8).wrapping_add(kind as u64) ^ 0x57_e4);
@@ -153,7 +153,7 @@ fn agree_long_streams_of_registers() {
     agree(ModelKind::CasRegister, 60, [0, 10, 30]);
 }
 
-/// Writes that happened unseen before what was forgotten.
+/// Exercises spent writes: unobserved indeterminate writes that explain discarded operations.
 #[test]
 fn agree_streams_of_many_unknown_outcomes() {
     agree(ModelKind::CasRegister, 120, [20, 40, 60]);
@@ -232,8 +232,8 @@ fn a_retired_key_is_forgotten_and_stays_closed() {
     );
 }
 
-/// How many operations a stream holds at most, and how many outcomes are unknown then, of a long
-/// valid history.
+/// Streams a long valid history, and asserts that the buffer never exceeds `limit` of the number of
+/// indeterminate operations so far.
 fn most_held(shape: Shape, random: &mut Random, limit: impl Fn(usize) -> usize) {
     let spec = ModelSpec::natural(shape.kind);
     let events = linearizable(&spec, shape, random);
@@ -248,9 +248,8 @@ fn most_held(shape: Shape, random: &mut Random, limit: impl Fn(usize) -> usize) 
     assert!(matches!(stream.finish().unwrap(), Verdict::Valid(_)), "{shape:?}");
 }
 
-/// What is held of a register follows what is in flight and what has an unknown outcome,
-/// however long the history is: at most 512 operations, 100 for each process, and 3 for each of
-/// unknown outcome.
+/// A register's buffer is independent of the history's length: at most 512 operations, plus 100 per
+/// process and 3 per indeterminate operation.
 #[test]
 fn a_long_stream_is_forgotten_as_it_goes() {
     for seed in 0..histories_wanted(2_000) as u64 / 300 {
@@ -271,8 +270,7 @@ fn a_long_stream_is_forgotten_as_it_goes() {
     }
 }
 
-/// The same for the other models, and for a register whose values come again: at most 4,096
-/// operations, or twice what could not be forgotten.
+/// The other models, and a register with repeated values, buffer at most 4,096 operations.
 #[test]
 fn long_streams_of_all_models_are_forgotten_as_they_go() {
     for (kind, values, unknown) in [
@@ -300,8 +298,7 @@ fn long_streams_of_all_models_are_forgotten_as_they_go() {
     }
 }
 
-/// One key that is used to the end, whose values come again: what pends forever may explain whatever is
-/// read later.
+/// With repeated values on one long-lived key, an indeterminate write may explain any later read.
 #[test]
 fn pending_operations_do_not_keep_a_register_of_few_values_from_being_forgotten() {
     let mut events = plain(ModelKind::CasRegister, 12_000, 5, 0, 5);
@@ -316,7 +313,7 @@ fn pending_operations_do_not_keep_a_register_of_few_values_from_being_forgotten(
     assert!(matches!(stream.finish().unwrap(), Verdict::Valid(_)));
 }
 
-/// Equal values leave open in which order they stand, but a queue that runs empty has one past.
+/// The order of equal values is ambiguous, but an empty queue has only one state.
 #[test]
 fn a_queue_of_equal_values_is_forgotten_when_it_runs_empty() {
     let mut stream = StreamChecker::new(ModelSpec::natural(ModelKind::Queue), Budget::unlimited());
@@ -329,7 +326,7 @@ fn a_queue_of_equal_values_is_forgotten_when_it_runs_empty() {
     };
     for round in 0..3_000 {
         let job = Value::from(round % 3);
-        // Two at once, of the same value, and both are taken out.
+        // Two concurrent enqueues of one value, then two concurrent dequeues.
         for (kind, f, answer) in [
             (EventKind::Invoke, "enqueue", &job),
             (EventKind::Ok, "enqueue", &job),
@@ -343,7 +340,7 @@ fn a_queue_of_equal_values_is_forgotten_when_it_runs_empty() {
     assert!(matches!(stream.finish().unwrap(), Verdict::Valid(_)));
 }
 
-/// A history does not say when a key is used for the last time, and few hold many operations.
+/// A history does not mark a key's last use, and most keys never fill a buffer.
 #[test]
 fn keys_that_rest_are_forgotten_but_for_their_last_value() {
     const KEYS: i64 = 150;
@@ -365,10 +362,10 @@ fn keys_that_rest_are_forgotten_but_for_their_last_value() {
         }
         stream.finish().unwrap()
     };
-    // What was held of the last keys until they rested, and a little of each.
+    // The buffers of keys that are not yet idle, plus a few operations per key.
     let verdict = push_all(Budget::unlimited(), 10_000 + 5 * KEYS as usize);
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
-    // Keys that do not reach the number at which they are looked at count for the budget as well.
+    // Keys whose buffer never fills also count towards the budget.
     match push_all(Budget { should_stop: &|| false, bytes_max: 100_000 }, usize::MAX) {
         Verdict::Unknown(unknown) => {
             assert_eq!(unknown.exhausted, Exhausted::Bytes);

@@ -1,5 +1,5 @@
-//! The independent verifier refuses what is wrong. It is what tests and users trust in the end, so
-//! it is given answers that were tampered with, and made-up counterexamples to valid histories.
+//! The verifier rejects corrupted linearizations and forged counterexamples. Also tests that real
+//! counterexamples are small.
 
 use crate::support::generate::{Shape, initial, linearizable, mutate};
 use crate::support::random::Random;
@@ -25,7 +25,7 @@ fn shape(kind: ModelKind, random: &mut Random) -> Shape {
     }
 }
 
-/// Changes orders in one way.
+/// Applies one random corruption.
 fn tamper(orders: &mut Vec<Linearization>, operations: usize, random: &mut Random) {
     if orders.is_empty() {
         return;
@@ -40,7 +40,7 @@ fn tamper(orders: &mut Vec<Linearization>, operations: usize, random: &mut Rando
         }
         2 if !order.is_empty() => drop(order.remove(at)),
         3 => order.insert(at, random.below(operations) as u32),
-        // One key, two beginnings.
+        // Two orders for one key.
         4 if at > 0 => {
             let rest = order.split_off(at);
             let key = orders[place].key.clone();
@@ -80,8 +80,8 @@ fn orders_that_were_tampered_with() {
     assert!(accepted > 0 && refused > accepted, "{accepted} accepted, {refused} refused");
 }
 
-/// No part of a valid history shows a violation, wherever it is cut and whatever is left out; and
-/// of the parts of others only those do that the oracle agrees with.
+/// The verifier confirms a random part of a history exactly if the oracle does, and never for a
+/// valid history.
 #[test]
 fn counterexamples_that_were_made_up() {
     let (mut confirmed, mut refused) = (0, 0);
@@ -140,11 +140,10 @@ fn counterexamples_that_were_made_up() {
     assert!(confirmed > 0 && refused > confirmed);
 }
 
-/// However long a history is and however often its values come again, few operations show what is
-/// wrong at its end.
+/// A violation at the end of a long history with repeated values has a short counterexample.
 #[test]
 fn counterexamples_of_long_histories_are_short() {
-    // No single operation tells the whole state of several registers, or of most queues.
+    // These models have no anchor: no single operation determines their state.
     let told = |kind: &ModelKind| !matches!(kind, ModelKind::MultiRegister | ModelKind::Queue);
     for kind in ModelKind::ALL.into_iter().filter(told) {
         for seed in 0..6 {
@@ -174,13 +173,13 @@ fn counterexamples_of_long_histories_are_short() {
             };
             let shown = violation.operations.len();
             println!("{kind} {seed}: {shown} operations: {}", violation.why);
-            // Of a lock every operation matters until one is alone.
+            // For a lock, every operation matters back to one that has no concurrent ones.
             assert!(shown <= 40, "{kind} {seed}: {violation:#?}");
         }
     }
 }
 
-/// Of what a counterexample shows, no observer and no last operation can be spared.
+/// In at least 95% of counterexamples, no single operation can be removed.
 #[test]
 fn counterexamples_are_brief() {
     let (mut seen, mut brief) = (0, 0);

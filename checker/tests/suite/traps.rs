@@ -1,5 +1,5 @@
-//! The traps that checkers are known to fall into, each with the smallest history that shows it: by
-//! every method that decides it, in one and as a stream.
+//! Known pitfalls of linearizability checkers, each with a minimal history. All are checked by
+//! every applicable method, offline and as a stream.
 
 use crate::support::build;
 use crate::support::jsonl::value;
@@ -39,7 +39,7 @@ fn events(lines: &str) -> Vec<Event> {
     (1..).zip(lines.trim().lines()).map(event).collect()
 }
 
-/// Judges by each method alone, by all, and as a stream that forgets as early as it can.
+/// Checks with each method alone, with all, and as a stream that discards as early as possible.
 #[track_caller]
 fn judge_from(init: Option<i64>, lines: &str, valid: bool) {
     let spec = ModelSpec { kind: ModelKind::CasRegister, init: init.map(Into::into) };
@@ -91,7 +91,7 @@ fn a_read_of_absence_is_an_observation() {
 
 #[test]
 fn an_unknown_outcome_is_no_failure() {
-    // The write is seen after all, even by a read long after; but what was seen stays.
+    // An indeterminate write may take effect late, but cannot be undone once it is observed.
     valid(
         "0 invoke write 1
          0 info write null
@@ -108,7 +108,7 @@ fn an_unknown_outcome_is_no_failure() {
          1 invoke read null
          1 ok read null",
     );
-    // No completion at all is the same.
+    // A missing completion is equivalent to `info`.
     valid(
         "0 invoke write 1
          1 invoke read null
@@ -203,7 +203,7 @@ fn a_value_that_nobody_wrote() {
 
 #[test]
 fn a_value_that_is_written_twice() {
-    // Two writes of 1 explain what one could not.
+    // The second write of 1 explains the last read.
     valid(
         "0 invoke write 1
          0 ok write 1
@@ -237,7 +237,7 @@ fn the_initial_value_after_a_write() {
                  1 invoke read null
                  1 ok read 0";
     judge_from(Some(0), lines, false);
-    // It may be written again.
+    // Writing the initial value explains the read only if that write comes last.
     let again = format!("0 invoke write 0\n0 ok write 0\n{lines}");
     judge_from(Some(0), &again, false);
     let again = "0 invoke write 1
@@ -251,7 +251,7 @@ fn the_initial_value_after_a_write() {
 
 #[test]
 fn a_failed_cas_observes() {
-    // The write was lost: the value was 1 all the time.
+    // A lost write: the value must have been 1 throughout the cas.
     invalid(
         "0 invoke write 1
          0 ok write 1
@@ -270,7 +270,7 @@ fn a_failed_cas_observes() {
          0 ok write 1
          1 fail cas [1,2] precondition-failed",
     );
-    // That it found no value says more than that it found another one.
+    // `key-does-not-exist` is stronger than `precondition-failed`, which would be legal here.
     invalid(
         "0 invoke write 3
          0 ok write 3
@@ -293,8 +293,8 @@ fn other_failures_say_nothing() {
 
 #[test]
 fn an_open_write_that_an_observation_needs_late() {
-    // The write was given up long before the only read that shows it; and writes that no read
-    // shows may be what a failed cas needs.
+    // An indeterminate write may be observed long after it timed out. Even if it is never read, it
+    // may explain a failed cas.
     let mut between = String::new();
     for number in 10..40 {
         between += &format!(
@@ -308,19 +308,19 @@ fn an_open_write_that_an_observation_needs_late() {
         "0 invoke write 1\n0 info write null\n{between}1 invoke cas [39,2]\n\
          1 fail cas [39,2] precondition-failed"
     ));
-    // Once only, unless it is written again.
+    // It takes effect at most once.
     invalid(&format!(
         "0 invoke write 1\n0 info write null\n1 invoke read null\n1 ok read 1\n{between}\
          1 invoke read null\n1 ok read 1"
     ));
-    // A cas that was given up leads from one such value to the next.
+    // An indeterminate cas may follow an indeterminate write.
     valid(&format!(
         "0 invoke write 1\n0 info write null\n2 invoke cas [1,2]\n2 info cas null\n{between}\
          1 invoke read null\n1 ok read 2"
     ));
 }
 
-/// A completion names the key of its invocation or none, whatever the model and however it is read.
+/// A completion may not name another key than its invocation, in any model, offline or streamed.
 #[test]
 fn a_completion_on_another_key() {
     for kind in ModelKind::ALL {
@@ -344,8 +344,8 @@ fn a_completion_on_another_key() {
     }
 }
 
-/// A write may take effect later than it could, so that a cas fails first although the value is read
-/// by one that ran beside it. Nothing has to be searched for that.
+/// Delaying the write lets the cas fail before a concurrent read sees the value. The zone algorithm
+/// must find this without a search.
 #[test]
 fn a_value_that_comes_as_late_as_a_failed_cas_needs() {
     let lines = r#"
@@ -362,7 +362,7 @@ fn a_value_that_comes_as_late_as_a_failed_cas_needs() {
     let by = [Method::UniqueValues];
     let verdict = checker::check_with(&history, &spec, &by, &Budget::unlimited()).unwrap();
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
-    // Here the read was over before the cas began.
+    // Here the read completes before the cas is invoked.
     invalid(
         r#"
 0 invoke write 1
@@ -377,7 +377,7 @@ fn a_value_that_comes_as_late_as_a_failed_cas_needs() {
     );
 }
 
-/// A cas that failed without a reason is not forgotten with the value that it missed.
+/// A stream must not discard a spurious cas failure along with its expected value.
 #[test]
 fn a_cas_that_failed_in_vain_before_much_that_was_settled() {
     invalid(

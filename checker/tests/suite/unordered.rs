@@ -12,7 +12,7 @@ use checker::model::{ModelKind, ModelSpec};
 use checker::value::Value;
 use checker::verdict::Verdict;
 
-/// Whether what is left can take effect in some order, whatever the order of the values.
+/// Whether the remaining operations have a legal order on a multiset.
 fn explains(operations: &[&Operation], left: &mut [bool], held: &[Value]) -> bool {
     let must = |op: &Operation| matches!(op.outcome, Outcome::Ok(_));
     if operations.iter().zip(&*left).all(|(op, left)| !left || !must(op)) {

@@ -1,4 +1,4 @@
-//! An order that somebody claims decides where it holds, and changes nothing where it does not.
+//! A correct claimed order decides a key, and a wrong one does not change the verdict.
 
 use crate::support::generate::{Shape, initial, linearizable, mutate};
 use crate::support::random::Random;
@@ -35,8 +35,8 @@ fn agree_with_claimed_orders() {
         let mut sink = |linearization| orders.push(linearization);
         let budget = Budget::unlimited();
         let plain = checker::linearize(&history, &spec, &Method::ALL, &budget, &mut sink).unwrap();
-        // A right claim; one with some operations exchanged, left out, or named twice; one that
-        // names what is not there; for a history without an order, just any claim.
+        // Claims are correct, or have swapped, missing, duplicate or out-of-range entries. An
+        // invalid history gets an arbitrary claim.
         let mut claimed: Vec<u32> = orders.iter().flat_map(|found| found.order.clone()).collect();
         if orders.is_empty() {
             claimed = (0..history.operations().len() as u32).collect();
@@ -54,7 +54,8 @@ fn agree_with_claimed_orders() {
                 _ => {}
             }
         }
-        // Some order that real time forbids explains many an invalid history.
+        // Many invalid histories have a legal order that contradicts real time; it must be
+        // rejected.
         let forbidden = if orders.is_empty() { 12 } else { 0 };
         for _ in 0..forbidden {
             for place in (1..claimed.len()).rev() {

@@ -46,25 +46,28 @@ const ATTEMPTS_MAX: usize = 32;
 const CHECKPOINT_LEVELS: usize = 16;
 const CHECKPOINTS_MAX: usize = 128;
 const CHECKPOINT_WIDTH: usize = 64;
-/// The search gives up after so many candidates, plus so many for each call that it has reached.
+/// The limit on candidates: a constant, plus an allowance per call reached.
 const CANDIDATES_MIN: usize = 10_000_000;
 const CANDIDATES_PER_CALL: usize = 2_000;
 
 // Weights, tuned on simulated histories. The unit of cost is the mean duration of a call, and that of
 // distance the mean amount.
-/// For a read of a counter that moves both ways, and so may not return to the value.
+/// The reward for placing a read if the counter moves both ways, since it may not return to that
+/// value.
 const READ_REWARD: f64 = 1.0;
-/// For large adds of a monotonic counter: small ones fit more gaps between reads.
+/// The reward for large adds to a monotonic counter: small ones fit more gaps between reads.
 const AMOUNT_REWARD: f64 = 0.7;
-/// For the distance to an open read, divided by the time left plus [`SLACK_MIN`].
+/// The cost of the distance to an open read, divided by the time left plus [`SLACK_MIN`].
 const DISTANCE_COST: f64 = 0.1;
 const SLACK_MIN: f64 = 0.3;
-/// For the distance between the indeterminate adds placed and the [`Surplus`] within the window.
+/// The cost of the difference between the placed indeterminate adds and the [`Surplus`] within the
+/// window.
 const DRIFT_COST: f64 = 0.5;
 const SURPLUS_WINDOW: f64 = 3.0;
 /// How much more of that distance each attempt allows.
 const DRIFT_PER_ATTEMPT: f64 = 0.5;
-/// After a dead end: for the blocking call, and for the adds that lead towards it.
+/// After a dead end, the rewards for the blocking call and for the adds that lead towards its
+/// result.
 const BLAME_REWARD: f64 = 2.0;
 const BLAME_PULL: f64 = 0.2;
 /// A deterministic perturbation, so that attempts differ.
@@ -167,7 +170,7 @@ struct Prefix {
     /// How many adds of each pool are placed.
     drawn: Vec<u32>,
     drawn_sum: i64,
-    /// Of the set of placed calls. A collision only loses a candidate.
+    /// A hash of the set of placed calls. A collision only loses a candidate.
     hash: u64,
     cost: f64,
     /// The last add, in [`Search::trail`].
@@ -204,7 +207,7 @@ struct Search<'a> {
     direction: i64,
     /// The least result, times the direction, of the reads from each call on.
     ceilings: Vec<i64>,
-    /// What placing each call takes off the cost.
+    /// The reduction in cost for placing each call.
     rewards: Vec<f64>,
     mean_duration: f64,
     mean_amount: f64,
@@ -394,7 +397,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The cost after an add, plus an estimate of what the open reads will cost.
+    /// The cost after an add, plus an estimated cost for the open reads.
     fn rank(&self, prefix: &Prefix, add: u32, sum: i64) -> f64 {
         let noise = (hash(add ^ prefix.hash as u32 ^ self.tried as u32) >> 54) as f64 / 1024.0;
         let cost = prefix.cost + self.cost(prefix, add) + NOISE * noise;

@@ -19,7 +19,7 @@ use crate::counterexample::brief;
 use crate::direct::{Event, Finding, Problem, events};
 use crate::models::CounterOp;
 
-/// Arrays of two are indexed by direction: the counter, and its negation.
+/// Two-element arrays are indexed by direction: the counter, then its negation.
 const SIGNS: [i128; 2] = [1, -1];
 
 /// How many recent reads are tried as the start of a short counterexample.

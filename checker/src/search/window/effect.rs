@@ -1,5 +1,5 @@
-//! What follows when an open call takes effect in a configuration: the state, who takes effect with it or
-//! may do so unseen, and whether that leaves others a future.
+//! Placing a call: the new state, the observers and hidden calls that follow, and lookahead
+//! pruning.
 
 use super::Window;
 use crate::model::{Call, Model};
@@ -8,7 +8,7 @@ use crate::search::frontier::Config;
 use crate::search::trail::Entry;
 
 impl<M: Model, B: Bits> Window<'_, M, B> {
-    /// The configuration after the call in a slot took effect, if it can.
+    /// The configuration after placing the call in `slot`; `None` if that is illegal or pruned.
     pub(super) fn place(
         &mut self,
         config: &Config<M::State, B>,
@@ -64,7 +64,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         Some(next)
     }
 
-    /// Whether some open call, or one of the next, can never get its answer any more.
+    /// Whether an open or upcoming call can no longer obtain its result.
     pub(super) fn loses_any(&self, config: &Config<M::State, B>, now: u32) -> bool {
         let left = |word: usize| {
             self.open.words()[word] & !config.done.words()[word] & !self.spared.words()[word]
@@ -80,7 +80,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
             self.job.model.is_lost(call, &config.state, now, others)
         };
         let is_lost = |call: &Call<M::Op>| {
-            // Next to always the calls in the window are enough to tell.
+            // The calls in the window nearly always settle it, so deferred ones are tried second.
             is_lost(call, &[]) && (self.kept_out.is_empty() || is_lost(call, &self.kept_out))
         };
         let is_told = |word: usize| left(word) & self.told.words()[word];
@@ -89,7 +89,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
             || self.next_told.iter().any(|&next| is_lost(self.call(next)))
     }
 
-    /// Lets open calls go that may take effect unseen where a configuration stands.
+    /// Marks as free the unplaced hideable calls that satisfy the predicate.
     pub(super) fn set_free(
         &self,
         config: &mut Config<M::State, B>,
@@ -111,7 +111,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         }
     }
 
-    /// Whether some open call can need one of unknown outcome right before it.
+    /// Whether an unplaced call can depend on the indeterminate call in `slot`.
     pub(super) fn is_needed(&self, config: &Config<M::State, B>, slot: usize) -> bool {
         let optional = &self.call(self.slots[slot]).op;
         (0..self.words).any(|word| {

@@ -1,9 +1,9 @@
-//! Equal calls: which of them takes effect first, and how many of unknown outcome are in the window.
+//! Symmetry reduction for equal calls.
 //!
-//! Calls of unknown outcome stay open, and the more there are, the longer everything takes. Of equal
-//! ones a few are let in; whenever they run short in some configuration another one follows, so that
-//! nearly always nothing is lost. Where they ran out within one step, that is reported
-//! ([`Window::is_limited`]).
+//! Equal calls are placed in order of completion. Indeterminate calls stay open and slow down every
+//! step, so only a few equal ones get a slot. The rest are deferred, and are admitted when some
+//! configuration runs low. If a configuration runs out within one completion, the pass is marked as
+//! incomplete ([`Window::is_truncated`]).
 
 use std::mem;
 
@@ -13,7 +13,7 @@ use crate::search::bits::{Bits, Slots};
 use crate::search::frontier::Config;
 
 impl<M: Model, B: Bits> Window<'_, M, B> {
-    /// Does something with each open call of unknown outcome that is equal to one.
+    /// Calls `act` with the slot of each indeterminate call equal to `call`.
     pub(super) fn for_equals(&mut self, call: &Call<M::Op>, mut act: impl FnMut(&mut Self, usize)) {
         for word in 0..self.words {
             for slot in Slots::of(self.optional.words()[word], word) {
@@ -24,7 +24,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         }
     }
 
-    /// How many equal calls of unknown outcome are open.
+    /// How many indeterminate calls in the window equal `call`.
     pub(super) fn equals_open(&self, call: &Call<M::Op>) -> usize {
         let mut count = 0;
         for word in 0..self.words {
@@ -35,7 +35,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         count
     }
 
-    /// Finds the open calls equal to a new one, and who goes first.
+    /// Orders a new call relative to the equal open calls.
     pub(super) fn rank_among_equals(&mut self, index: u32, slot: usize) {
         let call = self.call(index);
         for word in 0..self.words {
@@ -48,7 +48,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
                 if equal.op != call.op {
                     continue;
                 }
-                // A call of unknown outcome has no deadline: it can wait for all others.
+                // An indeterminate call has no deadline, so it goes last.
                 let rank =
                     |call: &Call<M::Op>| (!call.required, call.until, call.invoked, call.source);
                 if rank(equal) < rank(call) {
@@ -60,7 +60,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         }
     }
 
-    /// Lets a call in that was kept out and is equal to this one, if there is any.
+    /// Admits one deferred call equal to `like`, if any.
     pub(super) fn let_in(&mut self, like: &Call<M::Op>) {
         let next = self.kept_out.iter().position(|&other| self.call(other).op == like.op);
         let Some(next) = next else { return };
@@ -79,8 +79,7 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         }
     }
 
-    /// Where equal calls of unknown outcome are running short in some configuration, lets another
-    /// one in.
+    /// Admits a deferred call for each slot that is running low.
     pub(super) fn replenish(&mut self) {
         let short = mem::replace(&mut self.short, B::empty(self.words));
         for word in 0..self.words {
@@ -90,8 +89,8 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         }
     }
 
-    /// Looks after an equal call has been used whether there are more. What was kept out might have
-    /// been of use if there are none.
+    /// Counts the unplaced equals of a call that was just placed. If none is left, a deferred one
+    /// might have been needed, so the pass is incomplete.
     pub(super) fn count_left(&mut self, config: &Config<M::State, B>, used: usize) {
         let mut left = 0;
         self.for_equals(self.call(self.slots[used]), |_, slot| {
@@ -103,11 +102,11 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         self.is_limited |= left == 0;
     }
 
-    /// Whether an equal call has to take effect before the one in a slot.
+    /// Whether an equal call must be placed before the one in `slot`.
     pub(super) fn has_to_wait(&self, config: &Config<M::State, B>, slot: usize) -> bool {
-        // One that may have happened unseen is not waited for: a call that tells of what was before
-        // cannot take its place there. put c, append x: "append x, put c, append x" shows cx, and if
-        // the first append had to be the one that is seen, the second would have to be seen as well.
+        // A call that may be hidden imposes no order. Take `append x`, `put c`, `append x`, then a
+        // read of "cx": the first append is hidden and the second is visible. Forcing the first to
+        // be placed visibly before the second would give "cxx".
         (0..self.words).any(|word| {
             let unseen = config.free.words()[word] & !self.optional.words()[word];
             self.before[slot].words()[word] & !config.done.words()[word] & !unseen != 0

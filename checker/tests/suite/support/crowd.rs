@@ -8,14 +8,14 @@ use checker::value::Value;
 
 use super::random::Random;
 
-/// What clients do besides reading the whole object.
+/// The clients' operations, besides reads of the whole object.
 #[derive(Clone, Copy, Debug)]
 pub enum Load {
     /// Amounts in this inclusive range.
     Counter(i64, i64),
     /// Adds of distinct elements.
     GrowOnly,
-    /// These operations on so many elements.
+    /// The operation names, and the number of elements.
     Set(&'static [&'static str], usize),
     /// Appends that do not return their index.
     Log,
@@ -28,9 +28,9 @@ pub struct Crowd {
     pub load: Load,
     pub operations: usize,
     pub clients: usize,
-    /// One operation in so many is a read. So is the last, which runs alone.
+    /// One operation in this many is a read. The last is always a read, and runs alone.
     pub read_every: usize,
-    /// In percent of the other operations. Half of them take effect.
+    /// The percentage of other operations that time out. Half of those take effect.
     pub timeouts: usize,
 }
 

@@ -1,9 +1,9 @@
-//! Random histories: what a correct object would have given, and then perhaps changed.
+//! Random histories of a simulated object, and mutations that may make them invalid.
 //!
-//! An object is simulated: each operation takes effect at a random moment between its invocation
-//! and its completion, so the history is linearizable by construction. Operations are left open,
-//! fail, fail with an observation, or end unknown (having happened or not, at once or later); all
-//! that run may crash at once; several events may share a line.
+//! Each operation takes effect at a random instant of its interval, so histories are linearizable
+//! by construction. Operations may stay open, fail with or without an observation, or be
+//! indeterminate and take effect at once, later or never. All clients may crash together, and
+//! events may share a line.
 
 use checker::history::{Event, EventKind, Failure};
 use checker::model::{ModelKind, ModelSpec};
@@ -11,7 +11,7 @@ use checker::value::Value;
 
 use super::random::Random;
 
-/// How a history is to look.
+/// The parameters of a random history.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     pub kind: ModelKind,
@@ -20,17 +20,17 @@ pub struct Shape {
     /// Values are drawn from this many; 0 means that every written value is new.
     pub values: usize,
     pub keys: usize,
-    /// Operations of unknown outcome, in percent.
+    /// Indeterminate operations, in percent.
     pub unknown: usize,
-    /// Operations that fail for no reason that says anything, in percent.
+    /// Operations that fail without observing the state, in percent.
     pub failed: usize,
-    /// Chance of each step that another operation begins while it can, in percent.
+    /// The chance per step that an idle process invokes an operation, in percent.
     pub overlap: usize,
-    /// Chance of each step that all processes crash at once, in percent.
+    /// The chance per step that all processes crash, in percent.
     pub crash: usize,
 }
 
-/// What the simulated object holds.
+/// The state of the simulated object.
 type State = Vec<Value>;
 
 struct Running {
@@ -38,7 +38,7 @@ struct Running {
     f: &'static str,
     key: Option<Value>,
     input: Value,
-    /// The answer, once it has taken effect.
+    /// The result, once the operation has taken effect.
     answer: Option<Result<Value, Failure>>,
 }
 
@@ -47,14 +47,14 @@ pub struct Simulation<'r> {
     random: &'r mut Random,
     states: Vec<State>,
     running: Vec<Running>,
-    /// Operations of unknown outcome that may still take effect.
+    /// Indeterminate operations that may still take effect.
     lingering: Vec<Running>,
     events: Vec<Event>,
     next_value: i64,
     next_process: i64,
 }
 
-/// An initial state: the natural one, or another that histories of these values can meet.
+/// The default initial state, or a random one whose values also occur in generated histories.
 pub fn initial(kind: ModelKind, random: &mut Random) -> ModelSpec {
     let small = |random: &mut Random| Value::Int(random.below(3) as i64);
     if random.chance(60) {
@@ -75,7 +75,7 @@ pub fn initial(kind: ModelKind, random: &mut Random) -> ModelSpec {
     ModelSpec { kind, init: Some(init) }
 }
 
-/// What an object that begins so holds at first.
+/// The simulated object's initial state.
 fn state_of(spec: &ModelSpec) -> State {
     let natural = match spec.kind {
         ModelKind::CasRegister => Value::Null,
@@ -120,7 +120,7 @@ pub fn linearizable(spec: &ModelSpec, shape: Shape, random: &mut Random) -> Vec<
     };
     simulation.run();
     let mut events = simulation.events;
-    // Some files hold several events a line; order is the order of the events.
+    // Some files have several events per line; the order of the events is what counts.
     if random.chance(20) {
         let mut line = 0;
         for event in &mut events {
@@ -199,7 +199,7 @@ impl Simulation<'_> {
         self.running.push(running);
     }
 
-    /// Ends an operation; returns the process that goes on.
+    /// Completes an operation, and returns the client's next process id.
     fn complete(&mut self, mut running: Running, left: usize) -> i64 {
         let process = running.process;
         if self.random.chance(self.shape.unknown) {
@@ -225,9 +225,9 @@ impl Simulation<'_> {
         process
     }
 
-    /// The outcome of an operation stays unknown; returns the process that goes on.
+    /// Makes an operation indeterminate, and returns the client's next process id.
     fn lose(&mut self, running: Running, left: usize) -> i64 {
-        // Nothing at all is as good as `info` if the process does nothing more.
+        // The `info` may be omitted if no further operation follows.
         if left > 0 || self.random.chance(70) {
             self.event(&running, EventKind::Info, "timed out".into(), None);
         }
@@ -258,7 +258,7 @@ impl Simulation<'_> {
                 0..40 => ("read", Value::Null),
                 40..70 => ("write", self.value()),
                 _ => {
-                    // Mostly from a value that may be there.
+                    // Usually expect the current value, so that the cas can succeed.
                     let expected = if self.random.chance(70) {
                         self.states[key][0].clone()
                     } else if self.shape.values == 0 {
@@ -353,11 +353,11 @@ impl Simulation<'_> {
                 state[0] = Value::text(&whole);
                 Ok(input.clone())
             }
-            // A lock that is not in the right state refuses.
+            // A lock refuses an acquire while held, and a release while free.
             "acquire" | "release" => {
                 let held = state[0] == true.into();
                 if held == (running.f == "acquire") {
-                    // Some say so in an answer.
+                    // A refusal is either `ok` with false, or a failure.
                     let is_told = self.random.chance(50);
                     running.answer = Some(match is_told {
                         true => Ok(false.into()),
@@ -415,13 +415,13 @@ impl Simulation<'_> {
     }
 }
 
-/// Changes one thing, so that the history may not be linearizable any more. It stays well-formed.
+/// Applies one random mutation. The history stays well-formed, but may no longer be linearizable.
 pub fn mutate(events: &mut Vec<Event>, random: &mut Random) {
     if events.is_empty() {
         return;
     }
     match random.below(4) {
-        // An answer from elsewhere.
+        // Copy the result of another operation.
         0 | 1 => {
             let answers: Vec<(usize, Value)> = events
                 .iter()
@@ -443,7 +443,7 @@ pub fn mutate(events: &mut Vec<Event>, random: &mut Random) {
                 .collect();
             events[place].value = same_kind[random.below(same_kind.len())].clone();
         }
-        // A completion earlier or later, over the events of other processes.
+        // Move an event past events of other processes.
         2 => {
             let place = random.below(events.len());
             let to = random.below(events.len());
@@ -455,7 +455,7 @@ pub fn mutate(events: &mut Vec<Event>, random: &mut Random) {
                 events.insert(to, event);
             }
         }
-        // Another outcome.
+        // Change an outcome.
         _ => {
             let ends: Vec<usize> = (0..events.len())
                 .filter(|&place| events[place].kind != EventKind::Invoke)
@@ -478,7 +478,7 @@ pub fn mutate(events: &mut Vec<Event>, random: &mut Random) {
             }
         }
     }
-    // Lines never decrease, wherever an event went.
+    // Keep the line numbers sorted.
     let mut lines: Vec<u64> = events.iter().map(|event| event.line).collect();
     lines.sort_unstable();
     for (event, line) in events.iter_mut().zip(lines) {
@@ -486,12 +486,13 @@ pub fn mutate(events: &mut Vec<Event>, random: &mut Random) {
     }
 }
 
-/// Whether the operation's answer is no more than that it happened.
+/// Whether the operation's result is a plain acknowledgement.
 fn acknowledges(event: &Event) -> bool {
     matches!(&*event.f, "write" | "put" | "append" | "acquire" | "release" | "add" | "enqueue")
 }
 
-/// Transactions answer the steps they were given; answers of another shape would be malformed.
+/// The steps of a transaction without its read results. Only results of equal shape may be
+/// exchanged.
 fn shape_of(value: &Value) -> Vec<String> {
     let Some(steps) = value.as_list() else { return Vec::new() };
     steps

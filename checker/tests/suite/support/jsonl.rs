@@ -1,4 +1,4 @@
-//! A plain reader of JSON Lines histories for tests. The real one lives in `results`.
+//! A minimal reader of JSON Lines histories. The production reader is in `results`.
 
 use std::path::Path;
 

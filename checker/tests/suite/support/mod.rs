@@ -1,4 +1,4 @@
-//! What the tests of the checker share: an oracle, and a maker of random histories.
+//! Shared test support: the oracle and the history generators.
 
 pub mod crowd;
 pub mod generate;
@@ -14,19 +14,19 @@ pub fn build(events: &[Event]) -> History {
     try_build(events).expect("generated histories are well-formed")
 }
 
-/// The history of events that may contradict each other.
+/// The history, or `None` if the events are malformed.
 pub fn try_build(events: &[Event]) -> Option<History> {
     let mut builder = HistoryBuilder::new();
     events.iter().try_for_each(|event| builder.push(event.clone())).ok()?;
     Some(builder.finish())
 }
 
-/// How many random histories a test tries: what `WHITEWATER_HISTORIES` says, or a few.
+/// The number of random histories per test: `WHITEWATER_HISTORIES`, or else `few`.
 pub fn histories_wanted(few: usize) -> usize {
     std::env::var("WHITEWATER_HISTORIES").ok().and_then(|text| text.parse().ok()).unwrap_or(few)
 }
 
-/// A valid history in which everything is known; values are drawn from so many, or if 0 always new.
+/// A valid history without indeterminate operations, over `values` distinct values (0: all unique).
 pub fn plain(
     kind: ModelKind,
     operations: usize,
@@ -49,7 +49,7 @@ pub fn plain(
     generate::linearizable(&ModelSpec::natural(kind), shape, &mut random::Random::new(7))
 }
 
-/// Events as a reader likes to see them.
+/// Formats events for a failure message.
 pub fn show(events: &[Event]) -> String {
     events
         .iter()

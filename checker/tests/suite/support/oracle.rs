@@ -1,20 +1,19 @@
-//! The oracle: tries every order.
+//! The brute-force oracle: it tries every order.
 //!
-//! It shares no code with the crate but the history types: values are compared as they are, states
-//! are plain lists, and nothing is remembered between orders.
+//! It shares only the history types with the crate. Values are not interned, states are plain
+//! lists, and nothing is memoised.
 
 use checker::history::{Failure, Operation, Outcome};
 use checker::model::{ModelKind, ModelSpec};
 use checker::value::Value;
 use checker::verdict::{Linearization, Violation};
 
-/// Whether some order explains the operations of every key.
+/// Whether every key is linearizable.
 pub fn linearizable(operations: &[Operation], spec: &ModelSpec) -> bool {
     linearizable_until(operations, spec, u64::MAX)
 }
 
-/// Whether some order explains the operations of every key that completed up to a position; those
-/// that completed later may take part.
+/// Whether every key is linearizable if operations that complete after `cut` are optional.
 pub fn linearizable_until(operations: &[Operation], spec: &ModelSpec, cut: u64) -> bool {
     if spec.kind == ModelKind::MultiRegister {
         return key_linearizable(&operations.iter().collect::<Vec<_>>(), spec, cut);
@@ -28,14 +27,13 @@ pub fn linearizable_until(operations: &[Operation], spec: &ModelSpec, cut: u64) 
     })
 }
 
-/// Why a counterexample shows nothing, if it does not: it is no part of the history, or what was
-/// left out of it could have mattered, or some order explains it.
+/// The flaw in a counterexample, if any: it is not part of the history, omits a relevant operation,
+/// or is linearizable.
 ///
-/// What may be left out: what began after the cut, what changes nothing, and what is on a value that
-/// no operation of the counterexample is about. In a register any nameless value may be there in its
-/// place at any moment, which is the most that it could have brought about; in a queue no
-/// operation misses it, and in a set none asks for it. A dequeue whose answer is not known may be left out
-/// if every value in question is known to have been dequeued as often as it came.
+/// An operation may be omitted if it is invoked after the cut, is read-only, or concerns a value
+/// that the counterexample does not mention. For a register, omitted writes are over-approximated
+/// by an anonymous value that may appear at any time. An indeterminate dequeue may be omitted if
+/// every copy of each mentioned value has a known dequeue.
 pub fn shows_nothing(
     operations: &[Operation],
     spec: &ModelSpec,
@@ -49,7 +47,7 @@ pub fn shows_nothing(
     if let Some(foreign) = shown.iter().find(|op| !operations.contains(op)) {
         return Some(format!("{foreign} is not in the history"));
     }
-    // An operation that tells the whole state makes all irrelevant that had completed before it.
+    // Operations that completed before the anchor began are irrelevant.
     let teller = match violation.since {
         None => None,
         Some(begun) => {
@@ -93,7 +91,7 @@ pub fn shows_nothing(
         }
         left_out.push(op);
     }
-    // Content on which an operation was left out goes with it.
+    // Drop the initial values that an omitted operation may have dequeued.
     let mut state = initial(spec);
     if spec.kind == ModelKind::Queue {
         state.retain(|value| {
@@ -101,7 +99,7 @@ pub fn shows_nothing(
             is_shown || left_out.iter().all(|op| queued(op).is_some_and(|other| other != value))
         });
     }
-    // Values on which operations were left out are taken out of all that was read.
+    // Remove the elements of omitted operations from all reads.
     let mut shown = shown.clone();
     let mut teller = teller.map(|(op, state)| (op.clone(), state));
     if spec.kind == ModelKind::Set {
@@ -124,7 +122,7 @@ pub fn shows_nothing(
         return explore(&shown, &mut vec![true; shown.len()], &state, rules)
             .then(|| "some order explains it".to_owned());
     };
-    // Whatever ran beside it came before it or after it: all choices are tried.
+    // Try every subset of the operations concurrent with the anchor as the ones that follow it.
     let done = teller.completed.unwrap();
     let later = shown.iter().filter(|op| op.invoked > done);
     let beside: Vec<&Operation> = shown
@@ -143,7 +141,7 @@ pub fn shows_nothing(
         .then(|| "some order explains it".to_owned())
 }
 
-/// The state right after an operation, where that is known whatever was before.
+/// The state after an operation that determines it.
 fn told_state(op: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
     let seen = match &op.outcome {
         Outcome::Ok(seen) => seen,
@@ -156,13 +154,13 @@ fn told_state(op: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
         ("get", _) => Some(vec![if *seen == Value::Null { "".into() } else { seen.clone() }]),
         ("write" | "put", _) => Some(vec![op.input.clone()]),
         ("cas", _) => Some(vec![op.input.as_list().unwrap()[1].clone()]),
-        // One that was refused found the lock as it would have left it.
+        // A refusal implies the same state as a success.
         ("acquire" | "release", _) => Some(vec![(&*op.f == "acquire").into()]),
         _ => None,
     }
 }
 
-/// Whether an operation did not happen, or changed nothing whatever the state was.
+/// Whether an operation failed or is read-only.
 fn leaves_all_as_it_was(op: &Operation, kind: ModelKind) -> bool {
     let answer = match &op.outcome {
         Outcome::Failed(_) => return true,
@@ -186,7 +184,7 @@ fn leaves_all_as_it_was(op: &Operation, kind: ModelKind) -> bool {
     }
 }
 
-/// The value that an operation on a queue is on, if that is known.
+/// The value that a queue operation enqueues or dequeues, if known.
 fn queued(op: &Operation) -> Option<&Value> {
     match (&*op.f, &op.outcome) {
         ("enqueue", Outcome::Ok(_) | Outcome::Unknown) => Some(&op.input),
@@ -195,7 +193,7 @@ fn queued(op: &Operation) -> Option<&Value> {
     }
 }
 
-/// Whether a value came more often than it is known to have been dequeued.
+/// Whether a value has more enqueues than known dequeues.
 fn may_be_taken_unseen(
     value: &Value,
     operations: &[Operation],
@@ -210,7 +208,7 @@ fn may_be_taken_unseen(
     came > count("dequeue")
 }
 
-/// Whether an operation on a register can tell a value from others, or puts it there.
+/// Whether a register operation writes `value` or compares with it.
 fn is_about(op: &Operation, value: &Value) -> bool {
     match (&*op.f, &op.outcome) {
         ("read", Outcome::Ok(seen)) => seen == value,
@@ -224,8 +222,7 @@ fn is_about(op: &Operation, value: &Value) -> bool {
     }
 }
 
-/// Why orders are no linearization, if they are none. Nothing is clever here: real time is compared
-/// pair by pair.
+/// The flaw in the linearizations, if any. Real time is compared pair by pair.
 pub fn order_is_wrong(
     operations: &[Operation],
     spec: &ModelSpec,
@@ -282,13 +279,13 @@ fn key_linearizable(operations: &[&Operation], spec: &ModelSpec, cut: u64) -> bo
 #[derive(Clone, Copy)]
 struct Rules {
     kind: ModelKind,
-    /// What completed later need not happen.
+    /// Operations that complete after this position are optional.
     cut: u64,
-    /// Whether a value that no operation is about may be there at any moment.
+    /// Whether an anonymous value may be written at any time.
     nameless: bool,
 }
 
-/// Whether what is left can take effect, in some order, from `state`.
+/// Whether the remaining operations have a legal order from `state`.
 fn explore(operations: &[&Operation], left: &mut [bool], state: &[Value], rules: Rules) -> bool {
     let must = |op: &Operation| {
         op.outcome != Outcome::Unknown
@@ -347,13 +344,13 @@ fn initial(spec: &ModelSpec) -> Vec<Value> {
     }
 }
 
-/// The state after an operation, or `None` where it does not fit.
+/// The state after an operation, or `None` if its result is impossible.
 fn apply(state: &[Value], op: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
     let answer = match &op.outcome {
         Outcome::Ok(value) => Some(value),
         _ => None,
     };
-    // An unknown answer agrees with everything.
+    // An indeterminate operation has no result to contradict.
     let agrees = |value: &Value| answer.is_none_or(|answer| answer == value);
     let same = Some(state.to_vec());
     if let Outcome::Failed(failure) = &op.outcome {

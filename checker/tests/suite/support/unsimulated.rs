@@ -1,5 +1,5 @@
-//! Histories of which no object is simulated: they turn on one rare thing, and are valid now and
-//! then.
+//! Random histories without a simulated object. Each generator targets one rare case, and only some
+//! of its histories are valid.
 
 use checker::history::{Event, EventKind, Failure};
 use checker::model::{ModelKind, ModelSpec};
@@ -7,15 +7,15 @@ use checker::value::Value;
 
 use super::random::Random;
 
-/// An operation: its name, its value, how it ends and what it saw if it fails.
+/// An operation's name, value, kind of completion, and failure.
 type Operation = (&'static str, Value, EventKind, Option<Failure>);
 
-/// How much runs at once.
+/// The degree of concurrency.
 #[derive(Clone, Copy)]
 struct Overlap {
-    /// Operations at most.
+    /// The maximum number of open operations.
     most: usize,
-    /// The chance of each step that one of them ends, in percent.
+    /// The chance per step that one completes, in percent.
     ends: usize,
 }
 
@@ -57,9 +57,8 @@ fn interleave(
     events
 }
 
-/// A register whose cas mostly fail although their value was there a moment ago, and whose writes
-/// mostly have an unknown outcome. Whether one of these happened unseen, and was not needed before,
-/// decides next to everything.
+/// A register with many indeterminate writes, and many cas that fail on a recent value. The verdict
+/// mostly depends on whether enough unobserved writes can explain the failures.
 pub fn failed_cas(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Event>) {
     let mut newest = 0;
     let events = interleave(operations, Overlap::SOME, random, |random| {
@@ -79,8 +78,8 @@ pub fn failed_cas(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Eve
     (ModelSpec { kind: ModelKind::CasRegister, init: Some(0.into()) }, events)
 }
 
-/// A queue whose dequeues mostly leave out values, or find nothing, which can only be if others whose
-/// answers are not known took them. In half of them values come again.
+/// A queue whose dequeues often skip values or return nothing, which only indeterminate dequeues
+/// can explain. Half of the histories repeat values.
 pub fn unseen_dequeues(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Event>) {
     let (mut first, mut newest) = (0, 0);
     let values = [i64::MAX, 3][random.below(2)];
@@ -107,8 +106,8 @@ pub fn unseen_dequeues(operations: usize, random: &mut Random) -> (ModelSpec, Ve
     (ModelSpec::natural(ModelKind::Queue), events)
 }
 
-/// What a history is made of, by weights that differ from one to the next: each thing is at times
-/// missing and at times nearly all there is (A. Groce et al., *Swarm testing*, ISSTA 2012).
+/// Weights of the operation kinds, drawn per history, so that each kind is sometimes absent and
+/// sometimes dominant (A. Groce et al., *Swarm testing*, ISSTA 2012).
 struct Mix<const N: usize>([usize; N]);
 
 impl<const N: usize> Mix<N> {
@@ -129,8 +128,8 @@ impl<const N: usize> Mix<N> {
     }
 }
 
-/// A register with any mix of writes, cas that failed and saw another value, and unknown outcomes,
-/// some of which are seen late; operations run for long or hardly at once.
+/// A register with a random mix of writes, failed cas and indeterminate operations, at a random
+/// concurrency.
 pub fn mixed_cas(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Event>) {
     let mut newest = 0;
     let mix = Mix::<7>::new(random);
@@ -158,8 +157,8 @@ pub fn mixed_cas(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Even
     (ModelSpec { kind: ModelKind::CasRegister, init: Some(0.into()) }, events)
 }
 
-/// A queue of different values with any mix of dequeues that found one, nothing, failed, or whose
-/// answers are not known.
+/// A queue of unique values with a random mix of successful, empty, failed and indeterminate
+/// dequeues.
 pub fn mixed_dequeues(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Event>) {
     let (mut first, mut newest) = (0, 0);
     let mix = Mix::<6>::new(random);
