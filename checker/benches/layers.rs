@@ -20,7 +20,7 @@ use checker::stream::StreamChecker;
 use checker::verdict::{Method, Verdict};
 use checker::verify::{verify_linearization, verify_violation};
 
-use crowd::{Crowd, Load, spoil_last_read};
+use crowd::{Crowd, Load, corrupt_last_read};
 use generate::{Shape, initial, linearizable, mutate};
 use random::Random;
 
@@ -152,7 +152,7 @@ fn crowds() {
                     ));
                 },
             );
-            spoil_last_read(&mut events);
+            corrupt_last_read(&mut events);
         }
     }
 }

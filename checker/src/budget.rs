@@ -64,46 +64,46 @@ pub(crate) struct Meter<'a> {
     budget: &'a Budget<'a>,
     account: &'a Account,
     /// Bytes that are held until the meter is dropped.
-    lasting: u64,
+    permanent: u64,
     held: u64,
-    until_asked: u32,
+    until_poll: u32,
 }
 
 /// Steps between polls of the callback. A step costs well under a microsecond.
-const STEPS_PER_QUESTION: u32 = 2_048;
+const STEPS_PER_POLL: u32 = 2_048;
 
 impl<'a> Meter<'a> {
     pub(crate) fn new(budget: &'a Budget<'a>, account: &'a Account) -> Meter<'a> {
-        Meter { budget, account, lasting: 0, held: 0, until_asked: 0 }
+        Meter { budget, account, permanent: 0, held: 0, until_poll: 0 }
     }
 
     /// Counts one step of work.
     pub(crate) fn step(&mut self) -> Result<(), Exhausted> {
-        if self.until_asked == 0 {
-            self.until_asked = STEPS_PER_QUESTION;
+        if self.until_poll == 0 {
+            self.until_poll = STEPS_PER_POLL;
             if (self.budget.should_stop)() {
                 return Err(Exhausted::Stopped);
             }
         }
-        self.until_asked -= 1;
+        self.until_poll -= 1;
         Ok(())
     }
 
     /// Whether the total is below both `bytes` and a quarter of the budget.
-    pub(crate) fn holds_little(&self, bytes: u64) -> bool {
+    pub(crate) fn is_below(&self, bytes: u64) -> bool {
         self.account.held() < bytes.min(self.budget.bytes_max / 4)
     }
 
     /// Adds bytes that are held until the meter is dropped.
     pub(crate) fn keep(&mut self, bytes: u64) -> Result<(), Exhausted> {
-        let before = self.held - self.lasting;
-        self.lasting += bytes;
+        let before = self.held - self.permanent;
+        self.permanent += bytes;
         self.hold(before)
     }
 
     /// Sets the current working memory, which is in addition to the bytes from [`Meter::keep`].
     pub(crate) fn hold(&mut self, bytes: u64) -> Result<(), Exhausted> {
-        let bytes = self.lasting + bytes;
+        let bytes = self.permanent + bytes;
         let held = self.account.change(self.held, bytes);
         self.held = bytes;
         if held > self.budget.bytes_max { Err(Exhausted::Bytes) } else { Ok(()) }
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_shared_between_parts_and_given_back() {
+    fn meters_share_the_byte_limit_and_release_on_drop() {
         let budget = Budget { should_stop: &|| false, bytes_max: 100 };
         let account = Account::default();
         let mut first = Meter::new(&budget, &account);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_callback_is_asked_at_once() {
+    fn the_first_step_polls_the_callback() {
         let budget = Budget { should_stop: &|| true, bytes_max: u64::MAX };
         let account = Account::default();
         assert_eq!(Meter::new(&budget, &account).step(), Err(Exhausted::Stopped));

@@ -13,9 +13,9 @@ use crate::encode::encode;
 use crate::history::{History, Operation, Outcome};
 use crate::minimize::Reduction;
 use crate::model::{Call, Model, ModelError, ModelKind, ModelSpec};
-use crate::models::{self, Helpers, Lasting, OwnOp, QueueOp, RegisterOp, Standard, convert};
-use crate::search::{Found, Options, search};
-use crate::unique::{self, Answer};
+use crate::models::{self, Interferers, OwnOp, QueueOp, RegisterOp, Resumable, Standard, convert};
+use crate::search::{Options, SearchResult, search};
+use crate::unique::{self, Decision};
 use crate::value::Value;
 use crate::verdict::{
     KEYS_NAMED_MAX, Linearization, Method, Stats, Undecided, Unknown, Verdict, Violation,
@@ -68,7 +68,7 @@ pub fn check_with(
     methods: &[Method],
     budget: &Budget<'_>,
 ) -> Result<Verdict, ModelError> {
-    model.judge(Job { history, methods, budget, ranks: None, sink: None, sift: None })
+    model.judge(Job { history, methods, budget, ranks: None, sink: None, prefilter: None })
 }
 
 /// Like [`check_with`], and passes each valid key's linearization to `sink` as soon as it is found,
@@ -86,7 +86,7 @@ pub fn linearize(
 ) -> Result<Verdict, ModelError> {
     let sink = Mutex::new(sink);
     let give = |found| sink.lock().unwrap_or_else(PoisonError::into_inner)(found);
-    model.judge(Job { history, methods, budget, ranks: None, sink: Some(&give), sift: None })
+    model.judge(Job { history, methods, budget, ranks: None, sink: Some(&give), prefilter: None })
 }
 
 /// Like [`check`], but first replays an order that the caller proposes, such as the apply order
@@ -113,7 +113,7 @@ pub fn check_witnessed(
         }
     }
     let ranks = Some(&ranks[..]);
-    model.judge(Job { history, methods: &Method::ALL, budget, ranks, sink: None, sift: None })
+    model.judge(Job { history, methods: &Method::ALL, budget, ranks, sink: None, prefilter: None })
 }
 
 /// The arguments of one check.
@@ -126,19 +126,19 @@ pub struct Job<'a> {
     ranks: Option<&'a [u32]>,
     /// Receives the linearizations.
     sink: Option<&'a (dyn Fn(Linearization) + Sync)>,
-    sift: Option<&'a Sift<'a>>,
+    prefilter: Option<&'a Prefilter<'a>>,
 }
 
 /// Reduces a key's operations, given by index, to a subset that is linearizable if and only if all
 /// are.
-type Sift<'a> = dyn Fn(&[Operation], Vec<u32>) -> Vec<u32> + Sync + 'a;
+type Prefilter<'a> = dyn Fn(&[Operation], Vec<u32>) -> Vec<u32> + Sync + 'a;
 
 /// A closure that is generic over the built-in model.
 pub(crate) trait WithModel {
     type Output;
 
     /// `judge` checks one key of `model`.
-    fn run<M: Lasting + Direct>(self, model: M, judge: JudgeKey<M>) -> Self::Output;
+    fn run<M: Resumable + Direct>(self, model: M, judge: JudgeKey<M>) -> Self::Output;
 }
 
 /// Instantiates a built-in model and runs `work` with it.
@@ -169,7 +169,7 @@ pub(crate) fn with_model<W: WithModel>(spec: &ModelSpec, work: W) -> Result<W::O
 impl WithModel for Job<'_> {
     type Output = Result<Verdict, ModelError>;
 
-    fn run<M: Lasting + Direct>(self, model: M, judge: JudgeKey<M>) -> Self::Output {
+    fn run<M: Resumable + Direct>(self, model: M, judge: JudgeKey<M>) -> Self::Output {
         self.judge_keys(&model, judge)
     }
 }
@@ -192,8 +192,9 @@ impl Job<'_> {
             && only_a_verdict
         {
             let register = models::Register::new(spec.init.as_ref().unwrap_or(&Value::Null));
-            let sift = |operations: &[_], indexes| unique::sift(&register, operations, indexes);
-            return with_model(spec, Job { sift: Some(&sift), ..self })?;
+            let prefilter =
+                |operations: &[_], indexes| unique::prefilter(&register, operations, indexes);
+            return with_model(spec, Job { prefilter: Some(&prefilter), ..self })?;
         }
         with_model(spec, self)?
     }
@@ -206,8 +207,8 @@ impl Job<'_> {
             let operations = self.history.operations();
             let count = indexes.len() as u64;
             let mut model = model.clone();
-            let indexes = match self.sift {
-                Some(sift) => sift(operations, indexes),
+            let indexes = match self.prefilter {
+                Some(prefilter) => prefilter(operations, indexes),
                 None => indexes,
             };
             let mut verdict = encode(operations, &indexes, &mut model).map(|calls| {
@@ -219,7 +220,7 @@ impl Job<'_> {
                     return KeyVerdict::Valid(Method::Witness, Some(order));
                 }
                 let with_order = self.sink.is_some();
-                let key = Key { operations, model, calls, with_order, is_whole: true };
+                let key = Key { operations, model, calls, with_order, has_full_history: true };
                 judge(key, self.methods, &mut meter).unwrap_or_else(KeyVerdict::Unknown)
             });
             if let (Some(sink), Ok(KeyVerdict::Valid(_, order))) = (self.sink, &mut verdict)
@@ -264,7 +265,7 @@ pub(crate) struct Key<'a, M: Model> {
     pub(crate) calls: Vec<Call<M::Op>>,
     pub(crate) with_order: bool,
     /// Whether no earlier operation of the key was discarded.
-    pub(crate) is_whole: bool,
+    pub(crate) has_full_history: bool,
 }
 
 pub(crate) type JudgeKey<M> =
@@ -298,8 +299,8 @@ fn split<M: Model>(history: &History, model: &M) -> Vec<(Option<Value>, Vec<u32>
 /// Estimates the memory of a key's calls and of the tables that the fast algorithms build from
 /// them.
 pub(crate) fn bytes_of<Op>(calls: &[Call<Op>]) -> u64 {
-    const TABLES_A_CALL: u64 = 64;
-    size_of_val(calls) as u64 + calls.len() as u64 * TABLES_A_CALL
+    const TABLE_BYTES_PER_CALL: u64 = 64;
+    size_of_val(calls) as u64 + calls.len() as u64 * TABLE_BYTES_PER_CALL
 }
 
 /// Tries the unique-values algorithm, then the search.
@@ -312,15 +313,15 @@ pub(crate) fn judge_register(
         meter.step()?;
         let Key { operations, ref model, ref calls, with_order, .. } = key;
         match unique::judge(calls, model.values(), model.initial_number(), with_order) {
-            Answer::Valid(order) => {
+            Decision::Valid(order) => {
                 let order = order.map(|order| sources(calls, &order));
                 return Ok(KeyVerdict::Valid(Method::UniqueValues, order));
             }
-            Answer::Violation(evidence) => {
+            Decision::Violation(evidence) => {
                 let violation = counterexample::of_evidence(operations, calls, &evidence, model);
                 return Ok(KeyVerdict::Violation(Box::new(violation)));
             }
-            Answer::Undecided => {}
+            Decision::Undecided => {}
         }
     }
     if methods.contains(&Method::Search)
@@ -329,11 +330,11 @@ pub(crate) fn judge_register(
     {
         // Keeping all interferers leaves many calls open to the end, and few histories need them. A
         // linearization without them is still valid.
-        for helpers in [Helpers::LeftOut, Helpers::Unseen] {
+        for interferers in [Interferers::Omitted, Interferers::Unobserved] {
             let mut calls = key.calls.clone();
-            models::Register::refine_for(&mut calls, key.model.initial_number(), helpers);
+            models::Register::refine_for(&mut calls, key.model.initial_number(), interferers);
             let options = Options::decide(key.with_order);
-            if let Found::Valid(order) = search(&key.model, &calls, options, meter)? {
+            if let SearchResult::Valid(order) = search(&key.model, &calls, options, meter)? {
                 let order = order.map(|order| sources(&calls, &order));
                 return Ok(KeyVerdict::Valid(Method::Search, order));
             }
@@ -355,15 +356,15 @@ fn judge_queue(
     if methods.contains(&Method::UniqueValues) {
         meter.step()?;
         match fifo::judge(calls, values, initial) {
-            fifo::Answer::Valid(order) => {
+            fifo::Decision::Valid(order) => {
                 let order = with_order.then(|| sources(calls, &order));
                 return Ok(KeyVerdict::Valid(Method::UniqueValues, order));
             }
-            fifo::Answer::Violation(evidence) => {
+            fifo::Decision::Violation(evidence) => {
                 let violation = counterexample::of_queue(operations, calls, &evidence, model);
                 return Ok(KeyVerdict::Violation(Box::new(violation)));
             }
-            fifo::Answer::Undecided => {}
+            fifo::Decision::Undecided => {}
         }
     }
     if !methods.contains(&Method::Search) {
@@ -406,14 +407,14 @@ fn decide_or_search<M: Direct>(
 ) -> Result<KeyVerdict, Exhausted> {
     if methods.contains(&Method::UniqueValues) {
         meter.step()?;
-        let Key { operations, ref model, ref calls, with_order, is_whole } = key;
-        let problem = Problem { operations, calls, is_whole, violations_only: false };
+        let Key { operations, ref model, ref calls, with_order, has_full_history } = key;
+        let problem = Problem { operations, calls, has_full_history, violations_only: false };
         match model.decide(&model.initial(), problem, meter)? {
-            direct::Answer::Valid(method, order) => {
+            direct::Decision::Valid(method, order) => {
                 return Ok(KeyVerdict::Valid(method, with_order.then(|| sources(calls, &order))));
             }
-            direct::Answer::Violation(violation) => return Ok(KeyVerdict::Violation(violation)),
-            direct::Answer::Undecided => {}
+            direct::Decision::Violation(violation) => return Ok(KeyVerdict::Violation(violation)),
+            direct::Decision::Undecided => {}
         }
     }
     search_key(key, methods, reduction, meter)
@@ -439,21 +440,21 @@ fn search_key<M: Model>(
     if !methods.contains(&Method::Search) {
         return Err(Exhausted::Methods);
     }
-    let Key { operations, model: unrefined, calls: all, with_order, is_whole } = key;
+    let Key { operations, model: unrefined, calls: all, with_order, has_full_history } = key;
     let (mut model, mut calls) = (unrefined.clone(), all.clone());
     model.refine(&mut calls);
     let options = Options::decide(with_order);
     let mut stuck = match search(&model, &calls, options, meter)? {
-        Found::Valid(order) => {
+        SearchResult::Valid(order) => {
             let order = order.map(|order| sources(&calls, &order));
             return Ok(KeyVerdict::Valid(Method::Search, order));
         }
-        Found::Stuck(stuck) => stuck,
+        SearchResult::Stuck(stuck) => stuck,
     };
-    if stuck.foresaw {
+    if stuck.used_lookahead {
         stuck = match search(&model, &calls, Options::explain(EXPLAIN_STEPS_MAX), meter) {
-            Ok(Found::Stuck(stuck)) => stuck,
-            Ok(Found::Valid(_)) => panic!("foresight refused a history that has a linearization"),
+            Ok(SearchResult::Stuck(stuck)) => stuck,
+            Ok(SearchResult::Valid(_)) => panic!("lookahead rejected a linearizable history"),
             Err(_) => {
                 let violation = counterexample::of_all(operations, &all);
                 return Ok(KeyVerdict::Violation(Box::new(violation)));
@@ -461,7 +462,13 @@ fn search_key<M: Model>(
         };
     }
     Ok(KeyVerdict::Violation(explain(
-        operations, &unrefined, &all, stuck, reduction, is_whole, meter,
+        operations,
+        &unrefined,
+        &all,
+        stuck,
+        reduction,
+        has_full_history,
+        meter,
     )))
 }
 
@@ -498,7 +505,7 @@ fn combine(history: &History, judged: Vec<Judged>) -> Result<Verdict, ModelError
                 *stats.methods.entry(found.method).or_default() += 1;
                 found.key = about.key;
                 violation = Some(match violation {
-                    Some(known) => first_of(known, found),
+                    Some(known) => earlier_of(known, found),
                     None => found,
                 });
             }
@@ -541,6 +548,6 @@ fn combine(history: &History, judged: Vec<Judged>) -> Result<Verdict, ModelError
 }
 
 /// The violation with the earlier cut.
-pub(crate) fn first_of(one: Box<Violation>, two: Box<Violation>) -> Box<Violation> {
+pub(crate) fn earlier_of(one: Box<Violation>, two: Box<Violation>) -> Box<Violation> {
     if two.cut.line < one.cut.line { two } else { one }
 }

@@ -9,7 +9,7 @@ use crate::minimize::{Minimal, Reduction, minimize};
 use crate::model::{Call, Model};
 use crate::models::{Queue, QueueOp, Register, RegisterOp};
 use crate::search::Stuck;
-use crate::unique::{Evidence, Fault};
+use crate::unique::{Anomaly, Evidence};
 use crate::value::Value;
 use crate::verdict::{Method, Stats, Violation};
 
@@ -104,21 +104,21 @@ pub(crate) fn of_queue(
     let values: Vec<String> =
         evidence.values.iter().map(|&value| queue.value_text(value)).collect();
     let value = values.join(", ");
-    let why = match evidence.fault {
-        fifo::Fault::NeverEnqueued => {
+    let why = match evidence.anomaly {
+        fifo::Anomaly::NeverEnqueued => {
             format!("the value {value} was dequeued, but nothing enqueued it")
         }
-        fifo::Fault::DequeuedTwice => {
+        fifo::Anomaly::DequeuedTwice => {
             format!("the value {value} was dequeued twice, but came only once")
         }
-        fifo::Fault::DequeuedBefore => {
+        fifo::Anomaly::DequeuedBefore => {
             format!("the value {value} was dequeued before its enqueue was invoked")
         }
-        fifo::Fault::Overtaken => format!(
+        fifo::Anomaly::Overtaken => format!(
             "the value {} came before {}, which was dequeued first (or alone)",
             values[0], values[1]
         ),
-        fifo::Fault::NeverEmpty => format!(
+        fifo::Anomaly::NeverEmpty => format!(
             "a dequeue found nothing, but at each moment of it one of the values {value} had come \
              and not gone"
         ),
@@ -160,7 +160,7 @@ pub(crate) fn of_queue_part(
 }
 
 /// Marks a violation that was found after a stream had discarded operations.
-pub(crate) fn admit_forgotten(violation: &mut Violation) {
+pub(crate) fn mark_forgotten(violation: &mut Violation) {
     if violation.forgotten {
         return;
     }
@@ -205,8 +205,8 @@ pub(crate) fn of_evidence(
     };
     let text = |value: u32| describe(register.value_text(value));
     let left_by = |call: u32| text(number_left_by(call));
-    let why = match evidence.fault {
-        Fault::NeverWritten => {
+    let why = match evidence.anomaly {
+        Anomaly::NeverWritten => {
             let initial = describe(register.value_text(register.initial_number()));
             let put = |operation: &Operation| match (&*operation.f, operation.input.as_list()) {
                 ("write", _) => Some(operation.input.clone()),
@@ -240,15 +240,15 @@ pub(crate) fn of_evidence(
                 ),
             }
         }
-        Fault::Fork => format!(
+        Anomaly::Fork => format!(
             "{} both found the value {value} and replaced it, but it came only once",
-            named(&evidence.about)
+            named(&evidence.cited)
         ),
-        Fault::Circle => {
+        Anomaly::Cycle => {
             format!("each of the values {value} can only have come out of another one of them")
         }
-        Fault::OutOfOrder => {
-            let order = ended_before(&evidence.about);
+        Anomaly::OutOfOrder => {
+            let order = ended_before(&evidence.cited);
             match &values[..] {
                 [later, earlier] => {
                     format!(
@@ -258,9 +258,9 @@ pub(crate) fn of_evidence(
                 _ => format!("{order}, which alone brought the value {value}"),
             }
         }
-        Fault::Interleaved => {
+        Anomaly::Interleaved => {
             let pairs: Vec<String> = evidence
-                .about
+                .cited
                 .chunks(2)
                 .map(|pair| match pair {
                     [one, two] => format!(
@@ -280,8 +280,8 @@ pub(crate) fn of_evidence(
                 _ => String::new(),
             };
             // Each pair orders one block before the other. A block may have several values.
-            let about: Vec<u32> = evidence.about.iter().map(|&it| number_left_by(it)).collect();
-            let blocks = match about[..] {
+            let cited: Vec<u32> = evidence.cited.iter().map(|&it| number_left_by(it)).collect();
+            let blocks = match cited[..] {
                 [first, other_last, other_first, last] => {
                     vec![[first, last], [other_first, other_last]]
                 }
@@ -302,10 +302,10 @@ pub(crate) fn of_evidence(
             let links: String = blocks.into_iter().filter_map(link).collect();
             format!("{initial}{}{links}; each value came only once", pairs.join("; but "))
         }
-        Fault::FailedInVain => format!(
+        Anomaly::SpuriousCasFailure => format!(
             "{} failed because the value was not {value}, but it was there all the time: {}",
-            named(&evidence.about[..1]),
-            match evidence.about[1..] {
+            named(&evidence.cited[..1]),
+            match evidence.cited[1..] {
                 [last] =>
                     format!("the register began with it, and {} saw it later", named(&[last])),
                 [first, last] => format!(
@@ -350,14 +350,14 @@ pub(crate) fn explain<M: Model>(
     calls: &[Call<M::Op>],
     mut stuck: Stuck,
     reduction: &Reduction<M::Op>,
-    is_whole: bool,
+    has_full_history: bool,
     meter: &mut Meter<'_>,
 ) -> Box<Violation> {
     // Refinement may have removed calls, which shifts their indexes.
     stuck.call =
         calls.iter().position(|call| call.until == stuck.position).map_or(0, |at| at as u32);
-    let minimal = minimize(model, calls, stuck, reduction, is_whole, meter);
-    Box::new(of_stuck(operations, calls, &minimal, reduction.words))
+    let minimal = minimize(model, calls, stuck, reduction, has_full_history, meter);
+    Box::new(of_stuck(operations, calls, &minimal, reduction.description))
 }
 
 fn select<Op>(operations: &[Operation], calls: &[Call<Op>], chosen: &[u32]) -> Vec<Operation> {

@@ -213,13 +213,13 @@ impl History {
     pub fn from_operations(operations: Vec<Operation>) -> History {
         assert!(
             operations.is_sorted_by_key(|operation| operation.invoked.position),
-            "operations of a history stand in the order of their invocations"
+            "operations must be sorted by invocation"
         );
         let last = operations.iter().filter_map(|operation| operation.completed).max();
         let last = operations.last().map(|operation| operation.invoked).max(last);
         assert!(
             last.is_none_or(|last| last.position < POSITIONS_MAX),
-            "positions of a history fit 32 bits"
+            "positions must fit in 32 bits"
         );
         let has_keys = operations.iter().any(|operation| operation.key.is_some());
         History { operations, has_keys }
@@ -248,7 +248,7 @@ pub enum HistoryError {
     #[error(
         "line {line}: process {process} completes {f} ({kind}) without an open invocation{last}",
         kind = .kind.name(),
-        last = last_line_words(*.last_line)
+        last = last_line_note(*.last_line)
     )]
     NotInvoked {
         /// The completion's line.
@@ -305,7 +305,7 @@ pub enum HistoryError {
     },
 }
 
-fn last_line_words(line: Option<u64>) -> String {
+fn last_line_note(line: Option<u64>) -> String {
     line.map_or(String::new(), |line| format!(" (its last operation ended on line {line})"))
 }
 
@@ -314,12 +314,12 @@ fn last_line_words(line: Option<u64>) -> String {
 pub struct HistoryBuilder {
     operations: Vec<Operation>,
     has_keys: bool,
-    processes: FxHashMap<i64, Last>,
+    processes: FxHashMap<i64, ProcessState>,
     next_position: u64,
 }
 
 #[derive(Debug)]
-enum Last {
+enum ProcessState {
     Open { index: usize },
     Done { line: u64 },
 }
@@ -356,15 +356,15 @@ impl HistoryBuilder {
     fn invoke(&mut self, event: Event, invoked: Point) -> Result<(), HistoryError> {
         let Event { line, process, f, key, value, .. } = event;
         match self.processes.get(&process) {
-            Some(Last::Open { index }) => {
+            Some(ProcessState::Open { index }) => {
                 let open_line = self.operations[*index].invoked.line;
                 return Err(HistoryError::TwoAtOnce { line, open_line, process, f });
             }
             // Jepsen never reuses a process after an `info`, but doing so is harmless: an
             // indeterminate operation is concurrent with all later ones anyway.
-            Some(Last::Done { .. }) | None => {}
+            Some(ProcessState::Done { .. }) | None => {}
         }
-        self.processes.insert(process, Last::Open { index: self.operations.len() });
+        self.processes.insert(process, ProcessState::Open { index: self.operations.len() });
         self.has_keys |= key.is_some();
         self.operations.push(Operation {
             process,
@@ -381,10 +381,10 @@ impl HistoryBuilder {
     fn complete(&mut self, event: Event, completed: Point) -> Result<(), HistoryError> {
         let (line, process) = (event.line, event.process);
         let index = match self.processes.get(&process) {
-            Some(Last::Open { index }) => *index,
+            Some(ProcessState::Open { index }) => *index,
             last => {
                 let last_line = match last {
-                    Some(Last::Done { line }) => Some(*line),
+                    Some(ProcessState::Done { line }) => Some(*line),
                     _ => None,
                 };
                 let Event { kind, f, .. } = event;
@@ -394,7 +394,7 @@ impl HistoryBuilder {
         let operation = &mut self.operations[index];
         operation.outcome = operation.outcome_by(event)?;
         operation.completed = Some(completed);
-        self.processes.insert(process, Last::Done { line });
+        self.processes.insert(process, ProcessState::Done { line });
         Ok(())
     }
 }
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn completions_find_their_invocations() {
+    fn completions_are_paired_with_invocations() {
         let history = build(&[
             event(1, 0, EventKind::Invoke, "read", Value::Null),
             event(2, 1, EventKind::Invoke, "write", 5.into()),
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn events_that_cannot_be_are_refused_with_both_lines() {
+    fn malformed_events_are_rejected_with_both_lines() {
         let cases: &[(&[Event], &str)] = &[
             (
                 &[

@@ -127,6 +127,7 @@
 
 pub mod budget;
 mod check;
+mod compat;
 mod counterexample;
 mod direct;
 mod encode;

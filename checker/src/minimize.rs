@@ -17,8 +17,8 @@ use rustc_hash::FxHashSet;
 
 use crate::budget::{Exhausted, Meter};
 use crate::model::{Call, Effect, Model};
-use crate::models::{RegisterOp, SetOp, StandardOp, UNSEEN};
-use crate::search::{Found, Options, Start, Stuck, Way, search_from};
+use crate::models::{RegisterOp, SetOp, StandardOp, UNOBSERVED};
+use crate::search::{Configuration, Options, SearchResult, Start, Stuck, search_from};
 
 /// The limits on placements per trial, and on calls over all trials.
 const STEPS_MAX: u64 = 1_000_000;
@@ -42,9 +42,9 @@ pub(crate) struct Reduction<Op> {
     stand_ins: fn(&[Call<Op>]) -> Vec<Call<Op>>,
     /// Makes the retained calls ignore the effects of the dropped operations. Returns operations
     /// that remove those effects from a state.
-    blind: fn(&mut [Call<Op>], &[&Op]) -> Vec<Op>,
+    mask: fn(&mut [Call<Op>], &[&Op]) -> Vec<Op>,
     /// Describes the dropped calls, as a predicate of "the omitted operations".
-    pub(crate) words: &'static str,
+    pub(crate) description: &'static str,
 }
 
 impl<Op> Reduction<Op> {
@@ -54,8 +54,8 @@ impl<Op> Reduction<Op> {
             around: |_, kept, _| kept.to_vec(),
             classes: |_, _| Vec::new(),
             stand_ins: |_| Vec::new(),
-            blind: |_, _| Vec::new(),
-            words: "",
+            mask: |_, _| Vec::new(),
+            description: "",
         }
     }
 }
@@ -66,8 +66,8 @@ impl Reduction<RegisterOp> {
             around,
             classes,
             stand_ins,
-            blind: |_, _| Vec::new(),
-            words: "put values there that none of these is about, which are taken to be there whenever \
+            mask: |_, _| Vec::new(),
+            description: "put values there that none of these is about, which are taken to be there whenever \
                     that helps",
         }
     }
@@ -93,7 +93,7 @@ impl Reduction<StandardOp> {
                     .map(|class| class.iter().map(|&(_, call)| call).collect())
                     .collect()
             },
-            blind: |calls, left_out| {
+            mask: |calls, left_out| {
                 let mut gone: Vec<u32> = left_out.iter().filter_map(|op| value(op)).collect();
                 gone.sort_unstable();
                 gone.dedup();
@@ -102,9 +102,9 @@ impl Reduction<StandardOp> {
                         op.ignore(&gone);
                     }
                 }
-                gone.into_iter().map(SetOp::RemoveUnseen).map(StandardOp::Set).collect()
+                gone.into_iter().map(SetOp::RemoveUnknown).map(StandardOp::Set).collect()
             },
-            words: "are on values that none of these is on, which do not count in what is read",
+            description: "are on values that none of these is on, which do not count in what is read",
             ..Reduction::none()
         }
     }
@@ -127,43 +127,43 @@ pub(crate) fn minimize<M: Model>(
     calls: &[Call<M::Op>],
     stuck: Stuck,
     reduction: &Reduction<M::Op>,
-    is_whole: bool,
+    has_full_history: bool,
     meter: &mut Meter<'_>,
 ) -> Minimal {
     let all = 0..calls.len() as u32;
     let kept = all.filter(|&call| calls[call as usize].invoked <= stuck.position).collect();
-    let mut work = Work {
+    let mut minimizer = Minimizer {
         model,
         calls,
         reduction,
-        is_whole,
+        has_full_history,
         kept,
         stuck,
         since: None,
         left_out: false,
-        steps_left: CALLS_TRIED_MAX,
+        calls_left: CALLS_TRIED_MAX,
     };
     // If the budget runs out here, the counterexample is only longer.
-    let _ = work.reduce(meter);
-    let Work { kept, stuck, since, left_out: values_left_out, .. } = work;
+    let _ = minimizer.reduce(meter);
+    let Minimizer { kept, stuck, since, left_out: values_left_out, .. } = minimizer;
     Minimal { kept, stuck, since, values_left_out }
 }
 
-struct Work<'a, M: Model> {
+struct Minimizer<'a, M: Model> {
     model: &'a M,
     calls: &'a [Call<M::Op>],
     reduction: &'a Reduction<M::Op>,
     /// Whether no call concurrent with these was discarded. An anchor is sound only then.
-    is_whole: bool,
+    has_full_history: bool,
     kept: Vec<u32>,
     stuck: Stuck,
     /// The anchor.
     since: Option<u32>,
     left_out: bool,
-    steps_left: u64,
+    calls_left: u64,
 }
 
-impl<M: Model> Work<'_, M> {
+impl<M: Model> Minimizer<'_, M> {
     fn call(&self, index: u32) -> &Call<M::Op> {
         &self.calls[index as usize]
     }
@@ -173,8 +173,8 @@ impl<M: Model> Work<'_, M> {
     }
 
     fn reduce(&mut self, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
-        if self.is_whole {
-            self.begin_late(meter)?;
+        if self.has_full_history {
+            self.find_anchor(meter)?;
         }
         for window in WINDOWS {
             if self.kept.len() <= window {
@@ -204,8 +204,10 @@ impl<M: Model> Work<'_, M> {
                 let gone: FxHashSet<u32> = some.iter().flatten().copied().collect();
                 let rest: Vec<u32> =
                     self.kept.iter().copied().filter(|call| !gone.contains(call)).collect();
-                let begins = self.since.is_some_and(|since| gone.contains(&since));
-                if begins || rest.len() < self.kept.len() && !self.try_keeping(rest, true, meter)? {
+                let drops_anchor = self.since.is_some_and(|since| gone.contains(&since));
+                if drops_anchor
+                    || rest.len() < self.kept.len() && !self.try_keeping(rest, true, meter)?
+                {
                     needed.extend_from_slice(some);
                 }
             }
@@ -219,26 +221,26 @@ impl<M: Model> Work<'_, M> {
 
     /// Finds a late anchor from which the rest still fails: exponential search backwards, then
     /// bisection.
-    fn begin_late(&mut self, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
-        let tells = |call: &Call<M::Op>| {
+    fn find_anchor(&mut self, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
+        let is_anchor = |call: &Call<M::Op>| {
             call.required
                 && call.until < self.stuck.position
                 && self.model.state_after(&call.op).is_some()
         };
         let all = self.kept.clone();
-        let mut telling: Vec<u32> =
-            all.iter().copied().filter(|&call| tells(self.call(call))).collect();
-        telling.sort_unstable_by_key(|&call| self.call(call).until);
-        let (mut too_late, mut back) = (telling.len(), 1);
+        let mut anchors: Vec<u32> =
+            all.iter().copied().filter(|&call| is_anchor(self.call(call))).collect();
+        anchors.sort_unstable_by_key(|&call| self.call(call).until);
+        let (mut too_late, mut back) = (anchors.len(), 1);
         while too_late > 0 {
             let mut found = too_late.saturating_sub(back);
-            if !self.try_since(telling[found], &all, meter)? {
+            if !self.try_anchor(anchors[found], &all, meter)? {
                 (too_late, back) = (found, back * 2);
                 continue;
             }
             while found + 1 < too_late {
                 let middle = (found + too_late) / 2;
-                if self.try_since(telling[middle], &all, meter)? {
+                if self.try_anchor(anchors[middle], &all, meter)? {
                     found = middle;
                 } else {
                     too_late = middle;
@@ -250,7 +252,7 @@ impl<M: Model> Work<'_, M> {
     }
 
     /// Adopts `since` as the anchor if the calls from there on still fail.
-    fn try_since(
+    fn try_anchor(
         &mut self,
         since: u32,
         all: &[u32],
@@ -260,20 +262,20 @@ impl<M: Model> Work<'_, M> {
         if done >= self.stuck.position {
             return Ok(false);
         }
-        let plays_a_part = |&index: &u32| {
+        let is_relevant = |&index: &u32| {
             let call = self.call(index);
             index == since
                 || call.invoked <= self.stuck.position
                     && !(call.required && call.until < begun)
                     && !(call.invoked < done && self.observes(index))
         };
-        let rest = all.iter().copied().filter(plays_a_part).collect();
+        let rest = all.iter().copied().filter(is_relevant).collect();
         let before = self.since.replace(since);
-        let is_less = self.try_keeping(rest, false, meter);
-        if !matches!(is_less, Ok(true)) {
+        let is_adopted = self.try_keeping(rest, false, meter);
+        if !matches!(is_adopted, Ok(true)) {
             self.since = before;
         }
-        is_less
+        is_adopted
     }
 
     /// Drops observers in chunks of decreasing size.
@@ -320,7 +322,7 @@ impl<M: Model> Work<'_, M> {
         let since = self.since.map(|since| self.call(since).clone());
         let mut chosen: Vec<Call<M::Op>> = Vec::with_capacity(rest.len());
         // Calls concurrent with the anchor may have been placed before it.
-        let mut unseen = Vec::new();
+        let mut hidden = Vec::new();
         for (place, &index) in (0_u32..).zip(&rest) {
             let call = self.call(index);
             let late = call.until > cut;
@@ -331,7 +333,7 @@ impl<M: Model> Work<'_, M> {
             let (until, required) =
                 if late { (u32::MAX, false) } else { (call.until, call.required) };
             if early && required {
-                unseen.push(place);
+                hidden.push(place);
             }
             // Calls concurrent with the anchor are open when the search starts.
             let invoked = if early { 0 } else { call.invoked };
@@ -340,31 +342,34 @@ impl<M: Model> Work<'_, M> {
         let mut clearing = Vec::new();
         if left_out {
             let kept: FxHashSet<u32> = rest.iter().copied().collect();
-            let is_over = |call: &Call<M::Op>| {
+            let precedes_anchor = |call: &Call<M::Op>| {
                 since.as_ref().is_some_and(|since| call.required && call.until < since.invoked)
             };
             let gone = (0_u32..).zip(self.calls).filter(|(index, call)| {
                 call.invoked <= cut
                     && !kept.contains(index)
                     && !self.observes(*index)
-                    && !is_over(call)
+                    && !precedes_anchor(call)
             });
             let gone: Vec<&M::Op> = gone.map(|(_, call)| &call.op).collect();
-            clearing = (self.reduction.blind)(&mut chosen, &gone);
+            clearing = (self.reduction.mask)(&mut chosen, &gone);
         }
         let mut tried = if left_out { (self.reduction.stand_ins)(&chosen) } else { Vec::new() };
         tried.extend(chosen);
         let mut model = self.model.clone();
         model.refine(&mut tried);
         let options = Options::explain(STEPS_MAX);
-        self.steps_left =
-            self.steps_left.checked_sub(tried.len() as u64).ok_or(Exhausted::Stopped)?;
+        self.calls_left =
+            self.calls_left.checked_sub(tried.len() as u64).ok_or(Exhausted::Stopped)?;
         let state = since.as_ref().and_then(|since| self.model.state_after(&since.op));
         let state = state.unwrap_or_else(|| model.initial());
         let cleared = clearing.iter().try_fold(state.clone(), |state, op| model.step(&state, op));
-        let way = Way { state: cleared.unwrap_or(state), done: Vec::new(), unseen };
-        let start = Start { at: since.map_or(0, |since| since.until), ways: vec![way] };
-        let Found::Stuck(stuck) = search_from(&model, &start, &tried, options, meter)? else {
+        let configuration =
+            Configuration { state: cleared.unwrap_or(state), done: Vec::new(), hidden };
+        let start =
+            Start { at: since.map_or(0, |since| since.until), configurations: vec![configuration] };
+        let SearchResult::Stuck(stuck) = search_from(&model, &start, &tried, options, meter)?
+        else {
             return Ok(false);
         };
         let culprit = rest[tried[stuck.call as usize].source as usize];
@@ -387,24 +392,24 @@ fn values_of(op: RegisterOp) -> (Vec<u32>, Option<u32>) {
 
 fn around(calls: &[Call<RegisterOp>], kept: &[u32], wanted: &[u32]) -> Vec<u32> {
     let near: FxHashSet<u32> = wanted.iter().copied().collect();
-    let mut about: FxHashSet<u32> = FxHashSet::default();
-    about.extend(wanted.iter().flat_map(|&call| values_of(calls[call as usize].op).0));
-    let remains = |about: &FxHashSet<u32>, call: u32| match values_of(calls[call as usize].op) {
-        (_, Some(new)) => about.contains(&new),
+    let mut mentioned: FxHashSet<u32> = FxHashSet::default();
+    mentioned.extend(wanted.iter().flat_map(|&call| values_of(calls[call as usize].op).0));
+    let remains = |mentioned: &FxHashSet<u32>, call: u32| match values_of(calls[call as usize].op) {
+        (_, Some(new)) => mentioned.contains(&new),
         (_, None) => near.contains(&call),
     };
     loop {
-        let before = about.len();
+        let before = mentioned.len();
         for &call in kept {
-            if remains(&about, call) {
-                about.extend(values_of(calls[call as usize].op).0);
+            if remains(&mentioned, call) {
+                mentioned.extend(values_of(calls[call as usize].op).0);
             }
         }
-        if about.len() == before {
+        if mentioned.len() == before {
             break;
         }
     }
-    kept.iter().copied().filter(|&call| remains(&about, call)).collect()
+    kept.iter().copied().filter(|&call| remains(&mentioned, call)).collect()
 }
 
 fn classes(calls: &[Call<RegisterOp>], kept: &[u32]) -> Vec<Vec<u32>> {
@@ -441,12 +446,12 @@ fn classes(calls: &[Call<RegisterOp>], kept: &[u32]) -> Vec<Vec<u32>> {
 fn stand_ins(kept: &[Call<RegisterOp>]) -> Vec<Call<RegisterOp>> {
     // Only a failed cas can depend on an anonymous write, and on at most one.
     let failed = kept.iter().filter(|call| matches!(call.op, RegisterOp::NotEqual(_))).count();
-    let nameless = Call {
-        op: RegisterOp::Write(UNSEEN),
+    let anonymous = Call {
+        op: RegisterOp::Write(UNOBSERVED),
         invoked: 0,
         until: u32::MAX,
         required: false,
         source: u32::MAX,
     };
-    vec![nameless; failed]
+    vec![anonymous; failed]
 }

@@ -78,14 +78,14 @@ mod tests {
     use crate::model::ModelKind;
 
     #[test]
-    fn the_operations_of_all_models_take_a_byte() {
+    fn built_in_operations_are_known_names() {
         for operation in ModelKind::ALL.into_iter().flat_map(ModelKind::operations) {
             assert!(KNOWN.contains(&operation), "{operation}");
         }
     }
 
     #[test]
-    fn a_name_is_its_text() {
+    fn names_round_trip_and_compare_by_text() {
         for text in KNOWN.iter().copied().chain(["", "frobnicate", "readx"]) {
             assert_eq!(&*Name::from(text), text);
             assert_eq!(Name::from(text), Name::from(text));

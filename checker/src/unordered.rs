@@ -64,17 +64,19 @@ impl JudgedBy for UnorderedQueue {
         for (key, of_key) in keys {
             let mut found = judge(&of_key, initial)?;
             let mut method = Method::UniqueValues;
-            if found == Found::Open && !of_key.iter().any(|operation| is_unseen(operation)) {
+            if found == KeyResult::Undecided
+                && !of_key.iter().any(|operation| is_unknown_dequeue(operation))
+            {
                 method = Method::Search;
                 let history = History::from_operations(of_key.iter().copied().cloned().collect());
                 let bag = Bag { initial: initial.to_vec() };
                 match check(&history, &bag, job.budget())? {
-                    Verdict::Valid(_) => found = Found::Valid,
-                    Verdict::Violation(violation) => found = Found::Violation(violation),
+                    Verdict::Valid(_) => found = KeyResult::Valid,
+                    Verdict::Violation(violation) => found = KeyResult::Violation(violation),
                     Verdict::Unknown(unknown) => exhausted = unknown.exhausted,
                 }
             }
-            if found == Found::Open {
+            if found == KeyResult::Undecided {
                 let unknown = of_key.iter().filter(|op| op.outcome == Outcome::Unknown).count();
                 let operations = of_key.len() as u64;
                 let (key, unknown) = (key.clone(), unknown as u64);
@@ -83,7 +85,7 @@ impl JudgedBy for UnorderedQueue {
             }
             stats.keys += 1;
             *stats.methods.entry(method).or_default() += 1;
-            if let Found::Violation(mut violation) = found
+            if let KeyResult::Violation(mut violation) = found
                 && first.as_ref().is_none_or(|known| violation.cut < known.cut)
             {
                 violation.key = key.clone();
@@ -110,34 +112,34 @@ impl JudgedBy for UnorderedQueue {
 }
 
 /// Whether this is an indeterminate dequeue.
-fn is_unseen(operation: &Operation) -> bool {
-    matches!(role(operation), Ok(Some(Does::TakeUnseen)))
+fn is_unknown_dequeue(operation: &Operation) -> bool {
+    matches!(role(operation), Ok(Some(Role::UnknownDequeue)))
 }
 
 /// The result of the sweep over one key.
 #[derive(Debug, PartialEq)]
-enum Found {
+enum KeyResult {
     Valid,
     Violation(Box<Violation>),
-    Open,
+    Undecided,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Does<'a> {
-    Put(&'a Value),
-    Take(&'a Value),
-    FindNothing,
+enum Role<'a> {
+    Enqueue(&'a Value),
+    Dequeue(&'a Value),
+    EmptyDequeue,
     /// An indeterminate dequeue.
-    TakeUnseen,
+    UnknownDequeue,
 }
 
-fn role(operation: &Operation) -> Result<Option<Does<'_>>, ModelError> {
+fn role(operation: &Operation) -> Result<Option<Role<'_>>, ModelError> {
     Ok(match (&*operation.f, &operation.outcome) {
         ("enqueue" | "dequeue", Outcome::Failed(_)) => None,
-        ("enqueue", _) => Some(Does::Put(&operation.input)),
-        ("dequeue", Outcome::Ok(Value::Null)) => Some(Does::FindNothing),
-        ("dequeue", Outcome::Ok(value)) => Some(Does::Take(value)),
-        ("dequeue", Outcome::Unknown) => Some(Does::TakeUnseen),
+        ("enqueue", _) => Some(Role::Enqueue(&operation.input)),
+        ("dequeue", Outcome::Ok(Value::Null)) => Some(Role::EmptyDequeue),
+        ("dequeue", Outcome::Ok(value)) => Some(Role::Dequeue(value)),
+        ("dequeue", Outcome::Unknown) => Some(Role::UnknownDequeue),
         (f, _) => {
             return Err(ModelError::UnknownOperation {
                 line: operation.invoked.line,
@@ -152,47 +154,55 @@ fn role(operation: &Operation) -> Result<Option<Does<'_>>, ModelError> {
 /// The operations on one value so far.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
-    puts_begun: i64,
-    puts_done: i64,
-    takes_begun: i64,
-    takes_done: i64,
+    enqueues_invoked: i64,
+    enqueues_completed: i64,
+    dequeues_invoked: i64,
+    dequeues_completed: i64,
     /// Possible enqueues minus known dequeues, over the whole history.
     spare: i64,
     /// The start of the current period of activity on the value, and the enqueues invoked before
     /// it.
     since: Option<Point>,
-    puts_before: i64,
+    enqueues_before: i64,
 }
 
 impl Counts {
     /// How many copies must be present, unless indeterminate dequeues removed them.
-    fn there(self) -> i64 {
-        (self.puts_done - self.takes_begun).max(0)
+    fn present(self) -> i64 {
+        (self.enqueues_completed - self.dequeues_invoked).max(0)
     }
 
     /// Whether a copy must be present because a later dequeue returns it.
-    fn bars(self) -> bool {
-        self.there() > self.spare.max(0)
+    fn is_pinned(self) -> bool {
+        self.present() > self.spare.max(0)
     }
 
     /// Whether the current period has more than one enqueue.
-    fn is_crowded(self) -> bool {
-        self.puts_begun - self.puts_before > 1
+    fn has_duplicates(self) -> bool {
+        self.enqueues_invoked - self.enqueues_before > 1
     }
 
     /// Whether all operations have completed and no copy is left.
-    fn is_over(self) -> bool {
-        let Counts { puts_begun, puts_done, takes_begun, takes_done, .. } = self;
-        puts_begun == puts_done && puts_done == takes_begun && takes_begun == takes_done
+    fn is_quiescent(self) -> bool {
+        let Counts {
+            enqueues_invoked,
+            enqueues_completed,
+            dequeues_invoked,
+            dequeues_completed,
+            ..
+        } = self;
+        enqueues_invoked == enqueues_completed
+            && enqueues_completed == dequeues_invoked
+            && dequeues_invoked == dequeues_completed
     }
 }
 
-fn judge(operations: &[&Operation], initial: &[Value]) -> Result<Found, ModelError> {
+fn judge(operations: &[&Operation], initial: &[Value]) -> Result<KeyResult, ModelError> {
     let mut counts: FxHashMap<&Value, Counts> = FxHashMap::default();
     for value in initial {
         let of_value = counts.entry(value).or_default();
-        of_value.puts_begun += 1;
-        of_value.puts_done += 1;
+        of_value.enqueues_invoked += 1;
+        of_value.enqueues_completed += 1;
         of_value.spare += 1;
         of_value.since = Some(Point { position: 0, line: 0 });
     }
@@ -201,9 +211,9 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<Found, ModelErr
     for (place, operation) in operations.iter().enumerate() {
         match role(operation)? {
             None => continue,
-            Some(Does::Put(value)) => counts.entry(value).or_default().spare += 1,
-            Some(Does::Take(value)) => counts.entry(value).or_default().spare -= 1,
-            Some(Does::FindNothing | Does::TakeUnseen) => {}
+            Some(Role::Enqueue(value)) => counts.entry(value).or_default().spare += 1,
+            Some(Role::Dequeue(value)) => counts.entry(value).or_default().spare -= 1,
+            Some(Role::EmptyDequeue | Role::UnknownDequeue) => {}
         }
         events.push((operation.invoked, false, place));
         if let (Some(completed), true) =
@@ -213,58 +223,63 @@ fn judge(operations: &[&Operation], initial: &[Value]) -> Result<Found, ModelErr
         }
     }
     events.sort_unstable();
-    let has_unseen = operations.iter().any(|operation| is_unseen(operation));
-    let mut there: i64 = counts.values().map(|of_value| of_value.there()).sum();
-    let mut barring = counts.values().filter(|of_value| of_value.bars()).count() as i64;
-    let mut unseen = 0;
+    let has_unknown_dequeue = operations.iter().any(|operation| is_unknown_dequeue(operation));
+    let mut present: i64 = counts.values().map(|of_value| of_value.present()).sum();
+    let mut pinned = counts.values().filter(|of_value| of_value.is_pinned()).count() as i64;
+    let mut unknown_dequeues = 0;
     // The last event after which the queue may have been empty.
-    let mut last_clear = None;
-    let (mut crowded, mut empty) = (Vec::new(), Vec::new());
+    let mut last_empty = None;
+    let (mut duplicate_periods, mut empty) = (Vec::new(), Vec::new());
     for &(at, completes, place) in &events {
         let operation = operations[place];
-        let Some(does) = role(operation)? else { continue };
-        if let Does::Put(value) | Does::Take(value) = does {
+        let Some(kind) = role(operation)? else { continue };
+        if let Role::Enqueue(value) | Role::Dequeue(value) = kind {
             let of_value = counts.entry(value).or_default();
             let before = *of_value;
             of_value.since.get_or_insert(at);
-            *(match (does, completes) {
-                (Does::Put(_), false) => &mut of_value.puts_begun,
-                (Does::Put(_), true) => &mut of_value.puts_done,
-                (_, false) => &mut of_value.takes_begun,
-                (_, true) => &mut of_value.takes_done,
+            *(match (kind, completes) {
+                (Role::Enqueue(_), false) => &mut of_value.enqueues_invoked,
+                (Role::Enqueue(_), true) => &mut of_value.enqueues_completed,
+                (_, false) => &mut of_value.dequeues_invoked,
+                (_, true) => &mut of_value.dequeues_completed,
             }) += 1;
-            if of_value.takes_done > of_value.puts_begun {
-                return Ok(Found::Violation(Box::new(never_came(
+            if of_value.dequeues_completed > of_value.enqueues_invoked {
+                return Ok(KeyResult::Violation(Box::new(unmatched_dequeue(
                     operations, operation, value, at,
                 ))));
             }
-            there += of_value.there() - before.there();
-            barring += i64::from(of_value.bars()) - i64::from(before.bars());
-            if of_value.is_over() && !has_unseen {
-                if of_value.is_crowded() {
-                    crowded.extend(of_value.since.map(|since| (since, at)));
+            present += of_value.present() - before.present();
+            pinned += i64::from(of_value.is_pinned()) - i64::from(before.is_pinned());
+            if of_value.is_quiescent() && !has_unknown_dequeue {
+                if of_value.has_duplicates() {
+                    duplicate_periods.extend(of_value.since.map(|since| (since, at)));
                 }
-                (of_value.since, of_value.puts_before) = (None, of_value.puts_begun);
+                (of_value.since, of_value.enqueues_before) = (None, of_value.enqueues_invoked);
             }
         }
-        unseen += i64::from(matches!(does, Does::TakeUnseen));
-        if let (Does::FindNothing, true) = (does, completes) {
-            if last_clear.is_none_or(|clear| clear < operation.invoked) {
+        unknown_dequeues += i64::from(matches!(kind, Role::UnknownDequeue));
+        if let (Role::EmptyDequeue, true) = (kind, completes) {
+            if last_empty.is_none_or(|clear| clear < operation.invoked) {
                 let violation = never_empty(operations, operation, at);
-                return Ok(Found::Violation(Box::new(violation)));
+                return Ok(KeyResult::Violation(Box::new(violation)));
             }
             empty.push((operation.invoked, at));
         }
-        if barring == 0 && there <= unseen {
-            last_clear = Some(at);
+        if pinned == 0 && present <= unknown_dequeues {
+            last_empty = Some(at);
         }
     }
     let end = events.last().map(|(at, ..)| *at);
-    let left = counts.values().filter(|of_value| of_value.is_crowded());
+    let left = counts.values().filter(|of_value| of_value.has_duplicates());
     // The initial contents precede every event.
     let start = Point { position: 0, line: 0 };
-    crowded.extend(left.filter_map(|of_value| Some((of_value.since.unwrap_or(start), end?))));
-    Ok(if overlap(&mut crowded, &empty) { Found::Open } else { Found::Valid })
+    duplicate_periods
+        .extend(left.filter_map(|of_value| Some((of_value.since.unwrap_or(start), end?))));
+    Ok(if overlap(&mut duplicate_periods, &empty) {
+        KeyResult::Undecided
+    } else {
+        KeyResult::Valid
+    })
 }
 
 /// Whether an interval of one list intersects an interval of the other.
@@ -295,18 +310,23 @@ fn violation(operations: Vec<Operation>, cut: Point, why: String, implies: &str)
     }
 }
 
-fn never_came(operations: &[&Operation], take: &Operation, value: &Value, cut: Point) -> Violation {
+fn unmatched_dequeue(
+    operations: &[&Operation],
+    take: &Operation,
+    value: &Value,
+    cut: Point,
+) -> Violation {
     let on_value = |operation: &&&Operation| {
         operation.invoked < cut
-            && matches!(role(operation), Ok(Some(Does::Put(other) | Does::Take(other))) if other == value)
+            && matches!(role(operation), Ok(Some(Role::Enqueue(other) | Role::Dequeue(other))) if other == value)
     };
     let shown: Vec<Operation> =
         operations.iter().filter(on_value).map(|operation| (*operation).clone()).collect();
     let why = match shown.iter().filter(|operation| &*operation.f == "enqueue").count() {
         0 => format!("the value {value} was dequeued, but nothing had enqueued it"),
-        came => format!(
-            "{take}: the value {value} was dequeued more often than it came, which was {came} {}",
-            if came == 1 { "time" } else { "times" }
+        enqueues => format!(
+            "{take}: the value {value} was dequeued more often than it came, which was {enqueues} {}",
+            if enqueues == 1 { "time" } else { "times" }
         ),
     };
     let implies = "these are all operations on the value up to then, and values do not depend on \
@@ -314,24 +334,28 @@ fn never_came(operations: &[&Operation], take: &Operation, value: &Value, cut: P
     violation(shown, cut, why, implies)
 }
 
-fn never_empty(operations: &[&Operation], found_nothing: &Operation, cut: Point) -> Violation {
+fn never_empty(operations: &[&Operation], empty_dequeue: &Operation, cut: Point) -> Violation {
     /// The maximum number of operations on remaining values that are shown.
     const SHOWN_MAX: usize = 8;
     // Enqueues that completed before the empty dequeue did, minus dequeues invoked before it.
     let mut left: FxHashMap<&Value, i64> = FxHashMap::default();
     for operation in operations {
         match role(operation) {
-            Ok(Some(Does::Put(value))) if operation.completed.is_some_and(|done| done < cut) => {
+            Ok(Some(Role::Enqueue(value)))
+                if operation.completed.is_some_and(|done| done < cut) =>
+            {
                 *left.entry(value).or_default() += 1;
             }
-            Ok(Some(Does::Take(value))) if operation.invoked < found_nothing.invoked => {
+            Ok(Some(Role::Dequeue(value))) if operation.invoked < empty_dequeue.invoked => {
                 *left.entry(value).or_default() -= 1;
             }
             _ => {}
         }
     }
     let on_value = |operation: &&&Operation| match role(operation) {
-        Ok(Some(Does::Put(value) | Does::Take(value))) => left.get(value).is_some_and(|it| *it > 0),
+        Ok(Some(Role::Enqueue(value) | Role::Dequeue(value))) => {
+            left.get(value).is_some_and(|it| *it > 0)
+        }
         _ => false,
     };
     let mut shown: Vec<Operation> = operations
@@ -340,10 +364,10 @@ fn never_empty(operations: &[&Operation], found_nothing: &Operation, cut: Point)
         .take(SHOWN_MAX)
         .map(|operation| (*operation).clone())
         .collect();
-    shown.push(found_nothing.clone());
+    shown.push(empty_dequeue.clone());
     shown.sort_by_key(|operation| operation.invoked);
     let why = format!(
-        "{found_nothing}: it found nothing, but at each moment of it something had come and not gone"
+        "{empty_dequeue}: it found nothing, but at each moment of it something had come and not gone"
     );
     violation(shown, cut, why, "what was put there before, and not taken, was there")
 }

@@ -31,7 +31,7 @@ pub enum Value {
 const SET_MARK: &str = "#{}";
 
 /// Words that clients record for an absent value, in lower case and without separators.
-const WORDS_FOR_NOTHING: [&str; 14] = [
+const ABSENCE_WORDS: [&str; 14] = [
     "absent",
     "empty",
     "emptyqueue",
@@ -137,7 +137,7 @@ impl Value {
             Value::Bool(truth) => !truth,
             Value::Text(text) | Value::Other(text) if text.len() <= WORD_BYTES_MAX => {
                 let word: String = text.chars().filter(|c| c.is_alphanumeric()).collect();
-                WORDS_FOR_NOTHING.contains(&&*word.to_lowercase())
+                ABSENCE_WORDS.contains(&&*word.to_lowercase())
             }
             _ => false,
         }
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_are_equal_whatever_their_order_and_are_no_lists() {
+    fn sets_ignore_order_and_differ_from_lists() {
         let set = |items: &[i64]| Value::set(items.iter().copied().map(Value::Int));
         assert_eq!(set(&[1, 2]), set(&[2, 1]));
         assert_ne!(set(&[1, 2]), Value::list([1.into(), 2.into()]));
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn what_acts_on_a_terminal_is_escaped() {
+    fn control_characters_are_escaped() {
         let text = "\u{1b}[2J\u{7f}\u{9b}\u{202e}é";
         assert_eq!(Value::text(text).to_string(), "\"\\u001b[2J\\u007f\\u009b\\u202eé\"");
     }

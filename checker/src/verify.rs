@@ -15,9 +15,11 @@ use crate::value::Value;
 use crate::verdict::{Linearization, Violation};
 use replay::Replay;
 
+pub use crate::compat::verify::{Mistrust, Opinion};
+
 /// The result of verifying a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Opinion {
+pub enum Verification {
     /// It is not linearizable.
     Confirmed,
     /// It omits nothing relevant, but has too many orders to search.
@@ -26,27 +28,27 @@ pub enum Opinion {
 
 /// A disagreement with the checker. Each indicates a bug in the checker.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Mistrust {
+pub enum VerifyError {
     /// The order names an operation twice, or one that is not in the history.
-    #[error("the order has no place for operation {0}, or two")]
+    #[error("operation {0} is repeated or out of place in the order")]
     NotOnce(u32),
     /// An operation that happened is missing.
-    #[error("{0} happened, but the order leaves it out")]
+    #[error("{0} took effect, but is missing from the order")]
     LeftOut(String),
     /// The order contradicts real time.
-    #[error("{0} stands too late in the order: it had completed before an earlier one began")]
+    #[error("{0} is ordered after an operation that it precedes in real time")]
     TooLate(String),
     /// A result is impossible at its place in the order.
-    #[error("{0} does not fit the state that the order puts it in")]
+    #[error("{0} has an impossible result at its place in the order")]
     DoesNotFit(String),
     /// The counterexample is not a part of the history.
     #[error("{0} is in the counterexample, but not in the history")]
     Foreign(String),
     /// The anchor ([`Violation::since`]) does not determine the state.
-    #[error("the counterexample begins with the state at line {0}, which no operation of it tells")]
+    #[error("the counterexample starts at line {0}, where no operation determines the state")]
     TellsNothing(u64),
     /// The counterexample omits an operation that may be relevant.
-    #[error("{0} may have played a part, but the counterexample leaves it out")]
+    #[error("{0} may be relevant, but is missing from the counterexample")]
     MayMatter(String),
     /// The counterexample is linearizable.
     #[error("the counterexample has a linearization")]
@@ -62,33 +64,39 @@ pub fn verify_linearization(
     history: &History,
     spec: &ModelSpec,
     orders: &[Linearization],
-) -> Result<(), Mistrust> {
+) -> Result<(), VerifyError> {
     let operations = history.operations();
     let mut placed = vec![false; operations.len()];
     let mut keys = HashSet::new();
     for Linearization { key, order } in orders.iter().filter(|one| !one.order.is_empty()) {
         let mut replay = Replay::new(spec);
-        let mut begun_last = 0;
+        let mut last_invocation = 0;
         for &index in order {
             let fresh = placed.get_mut(index as usize).filter(|placed| !**placed);
-            *fresh.ok_or(Mistrust::NotOnce(index))? = true;
+            *fresh.ok_or(VerifyError::NotOnce(index))? = true;
             let operation = &operations[index as usize];
             let done = operation.completed.filter(|_| operation.outcome != Outcome::Unknown);
-            if done.is_some_and(|point| point.position < begun_last) {
-                return Err(Mistrust::TooLate(operation.to_string()));
+            if done.is_some_and(|point| point.position < last_invocation) {
+                return Err(VerifyError::TooLate(operation.to_string()));
             }
-            begun_last = begun_last.max(operation.invoked.position);
-            replay.apply(operation).ok_or_else(|| Mistrust::DoesNotFit(operation.to_string()))?;
+            last_invocation = last_invocation.max(operation.invoked.position);
+            replay
+                .apply(operation)
+                .ok_or_else(|| VerifyError::DoesNotFit(operation.to_string()))?;
         }
         // A second order for one key would restart from the initial state.
         let split = spec.kind != ModelKind::MultiRegister;
         let foreign = |&index: &u32| split && operations[index as usize].key != *key;
         if order.iter().any(foreign) || !keys.insert(key) {
-            return Err(Mistrust::NotOnce(order[0]));
+            return Err(VerifyError::NotOnce(order[0]));
         }
     }
-    match operations.iter().zip(placed).find(|(operation, placed)| !placed && says(operation)) {
-        Some((operation, _)) => Err(Mistrust::LeftOut(operation.to_string())),
+    match operations
+        .iter()
+        .zip(placed)
+        .find(|(operation, placed)| !placed && is_required(operation))
+    {
+        Some((operation, _)) => Err(VerifyError::LeftOut(operation.to_string())),
         None => Ok(()),
     }
 }
@@ -102,30 +110,30 @@ pub fn verify_violation(
     history: &History,
     spec: &ModelSpec,
     violation: &Violation,
-) -> Result<Opinion, Mistrust> {
+) -> Result<Verification, VerifyError> {
     let chosen: HashMap<u64, &Operation> =
         violation.operations.iter().map(|op| (op.invoked.position, op)).collect();
     let known: HashMap<u64, &Operation> =
         history.operations().iter().map(|op| (op.invoked.position, op)).collect();
     for (position, operation) in &chosen {
         if known.get(position) != Some(operation) {
-            return Err(Mistrust::Foreign(operation.to_string()));
+            return Err(VerifyError::Foreign(operation.to_string()));
         }
     }
     // Operations that completed before the anchor began are irrelevant.
     let since = match violation.since {
         None => None,
         Some(point) => {
-            let teller = chosen.get(&point.position).copied();
-            let done = teller.and_then(|op| op.completed).filter(|done| *done <= violation.cut);
-            let told = teller.and_then(|op| state_after(op, spec.kind));
-            let (Some(done), Some(state)) = (done, told) else {
-                return Err(Mistrust::TellsNothing(point.line));
+            let anchor = chosen.get(&point.position).copied();
+            let done = anchor.and_then(|op| op.completed).filter(|done| *done <= violation.cut);
+            let anchor_state = anchor.and_then(|op| state_after(op, spec.kind));
+            let (Some(done), Some(state)) = (done, anchor_state) else {
+                return Err(VerifyError::TellsNothing(point.line));
             };
             Some((point, done, state))
         }
     };
-    let is_over = |operation: &Operation| {
+    let precedes_anchor = |operation: &Operation| {
         let done = operation.completed.filter(|_| operation.outcome != Outcome::Unknown);
         since.as_ref().is_some_and(|(begun, ..)| done.is_some_and(|done| done < *begun))
     };
@@ -140,12 +148,12 @@ pub fn verify_violation(
     let mut ignored = HashSet::new();
     let elements: HashSet<&Value> =
         violation.operations.iter().filter(|op| &*op.f != "read").map(|op| &op.input).collect();
-    let about: HashSet<&Value> = violation.operations.iter().flat_map(values_of).collect();
+    let mentioned: HashSet<&Value> = violation.operations.iter().flat_map(values_of).collect();
     for operation in history.operations() {
         let of_key = spec.kind == ModelKind::MultiRegister || operation.key == violation.key;
         let early = operation.invoked.position < violation.cut.position;
         let is_shown = chosen.contains_key(&operation.invoked.position);
-        if !of_key || !early || is_shown || is_over(operation) {
+        if !of_key || !early || is_shown || precedes_anchor(operation) {
             continue;
         }
         let Some(put) = changes(operation, spec.kind) else { continue };
@@ -157,43 +165,43 @@ pub fn verify_violation(
             ignored.insert(put.clone());
             continue;
         }
-        if !register || about.contains(put) {
-            return Err(Mistrust::MayMatter(operation.to_string()));
+        if !register || mentioned.contains(put) {
+            return Err(VerifyError::MayMatter(operation.to_string()));
         }
         left_out = true;
     }
-    let plays_a_part = |op: &&Operation| {
-        let is_teller = since.as_ref().is_some_and(|(begun, ..)| op.invoked == *begun);
-        says_anything(op) && !is_teller && !is_over(op)
+    let is_relevant = |op: &&Operation| {
+        let is_anchor = since.as_ref().is_some_and(|(begun, ..)| op.invoked == *begun);
+        may_take_part(op) && !is_anchor && !precedes_anchor(op)
     };
-    let mut attempt = Attempt {
-        operations: violation.operations.iter().filter(plays_a_part).collect(),
+    let mut search = Search {
+        operations: violation.operations.iter().filter(is_relevant).collect(),
         kind: spec.kind,
         since: since.as_ref().map(|(_, done, _)| done.position),
         cut: violation.cut.position,
-        nameless: register && left_out,
+        anonymous: register && left_out,
         ignored,
         seen: HashSet::new(),
         steps_left: STEPS_MAX,
     };
-    let left = vec![true; attempt.operations.len()];
+    let left = vec![true; search.operations.len()];
     let mut state = initial(spec);
     // Drop the initial values of a queue that an omitted operation may have dequeued.
     state.retain(|value| {
         violation.operations.iter().any(|op| queued(op) == Some(value))
             || !others.iter().any(|other| other.is_none_or(|other| other == value))
     });
-    if let Some((.., told)) = since {
-        state = told;
+    if let Some((.., anchor_state)) = since {
+        state = anchor_state;
     }
-    state.retain(|value| !attempt.ignored.contains(value));
-    if spec.kind == ModelKind::Counter && counter::is_out_of_bounds(&attempt, &state[0]) {
-        return Ok(Opinion::Confirmed);
+    state.retain(|value| !search.ignored.contains(value));
+    if spec.kind == ModelKind::Counter && counter::is_out_of_bounds(&search, &state[0]) {
+        return Ok(Verification::Confirmed);
     }
-    match attempt.explains(left, state) {
-        Some(true) => Err(Mistrust::Linearizable),
-        Some(false) => Ok(Opinion::Confirmed),
-        None => Ok(Opinion::TooWide),
+    match search.is_linearizable(left, state) {
+        Some(true) => Err(VerifyError::Linearizable),
+        Some(false) => Ok(Verification::Confirmed),
+        None => Ok(Verification::TooWide),
     }
 }
 
@@ -203,27 +211,27 @@ const STEPS_MAX: u32 = 400_000;
 const BYTES_MAX: usize = 256 << 20;
 
 /// Represents every value that the counterexample does not mention. No parser produces it.
-fn nameless() -> Value {
+fn anonymous() -> Value {
     Value::Other("\0".into())
 }
 
-struct Attempt<'a> {
+struct Search<'a> {
     operations: Vec<&'a Operation>,
     kind: ModelKind,
     /// The anchor's completion. Operations invoked earlier are optional, since they may precede the
     /// anchor.
     since: Option<u64>,
     cut: u64,
-    nameless: bool,
+    anonymous: bool,
     /// Set elements that are ignored in reads.
     ignored: HashSet<Value>,
     seen: HashSet<(Vec<bool>, Vec<Value>)>,
     steps_left: u32,
 }
 
-impl Attempt<'_> {
-    fn must(&self, operation: &Operation) -> bool {
-        says(operation)
+impl Search<'_> {
+    fn must_place(&self, operation: &Operation) -> bool {
+        is_required(operation)
             && operation.completed.is_some_and(|point| point.position <= self.cut)
             && self.since.is_none_or(|since| operation.invoked.position > since)
     }
@@ -248,7 +256,7 @@ impl Attempt<'_> {
     }
 
     /// Whether the remaining operations have a legal order. `None` if a limit is exceeded.
-    fn explains(&mut self, left: Vec<bool>, state: Vec<Value>) -> Option<bool> {
+    fn is_linearizable(&mut self, left: Vec<bool>, state: Vec<Value>) -> Option<bool> {
         let mut stack = vec![(left, state)];
         let mut bytes_left = BYTES_MAX;
         while let Some((left, state)) = stack.pop() {
@@ -257,11 +265,11 @@ impl Attempt<'_> {
             }
             self.steps_left = self.steps_left.checked_sub(1)?;
             let waiting = || self.operations.iter().zip(&left).filter(|(_, left)| **left);
-            if !waiting().any(|(operation, _)| self.must(operation)) {
+            if !waiting().any(|(operation, _)| self.must_place(operation)) {
                 return Some(true);
             }
             let first_done = waiting()
-                .filter(|(operation, _)| self.must(operation))
+                .filter(|(operation, _)| self.must_place(operation))
                 .filter_map(|(operation, _)| operation.completed)
                 .min()?;
             for (place, operation) in self.operations.iter().enumerate() {
@@ -278,14 +286,14 @@ impl Attempt<'_> {
                     // Optional operations that precede this one in real time can no longer be
                     // placed.
                     for (left, other) in left.iter_mut().zip(&self.operations) {
-                        *left &= !says(other)
+                        *left &= !is_required(other)
                             || other.completed.is_none_or(|done| done > operation.invoked);
                     }
                     stack.push((left, after));
                 }
             }
-            if self.nameless {
-                stack.push((left, vec![nameless()]));
+            if self.anonymous {
+                stack.push((left, vec![anonymous()]));
             }
         }
         Some(false)
@@ -316,7 +324,7 @@ fn state_after(operation: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
 
 /// Whether an operation must be linearized: it succeeded, or is a `cas` whose failure observed the
 /// state.
-fn says(operation: &Operation) -> bool {
+fn is_required(operation: &Operation) -> bool {
     match &operation.outcome {
         Outcome::Ok(_) => true,
         Outcome::Failed(failure) => failure.is_some() && &*operation.f == "cas",
@@ -324,8 +332,8 @@ fn says(operation: &Operation) -> bool {
     }
 }
 
-fn says_anything(operation: &Operation) -> bool {
-    says(operation) || operation.outcome == Outcome::Unknown
+fn may_take_part(operation: &Operation) -> bool {
+    is_required(operation) || operation.outcome == Outcome::Unknown
 }
 
 /// The items that a read returned. An absent collection is empty.

@@ -32,45 +32,45 @@ pub(crate) fn order_from<M: Model>(
     let mut is_placed = vec![false; calls.len()];
     let changing: Vec<u32> = claimed.iter().copied().filter(|&index| !observes(index)).collect();
     // For each gap, the earliest completion among the claimed calls after it.
-    let mut done_behind = vec![u32::MAX; changing.len() + 1];
+    let mut later_deadline = vec![u32::MAX; changing.len() + 1];
     for (gap, &index) in changing.iter().enumerate().rev() {
-        done_behind[gap] = done_behind[gap + 1].min(done(call(index)));
+        later_deadline[gap] = later_deadline[gap + 1].min(deadline(call(index)));
     }
     let mut waiting: Vec<u32> =
         (0..calls.len() as u32).filter(|&index| observes(index) && call(index).required).collect();
     // Reversed, so that `pop` yields the earliest invocation.
     waiting.reverse();
     let mut ready: Vec<u32> = Vec::new();
-    let mut begun_last = 0;
+    let mut last_invocation = 0;
     let mut order = Vec::with_capacity(calls.len());
-    for (gap, &done_behind) in done_behind.iter().enumerate() {
+    for (gap, &later_deadline) in later_deadline.iter().enumerate() {
         // An observer may enter this gap unless a later claimed call precedes it in real time.
         while let Some(&index) = waiting.last()
-            && call(index).invoked < done_behind
+            && call(index).invoked < later_deadline
         {
             ready.push(index);
             waiting.pop();
         }
         // `ready` is sorted by invocation, so one pass suffices. An observer that must wait blocks
         // all observers invoked after its completion.
-        let mut kept_back = u32::MAX;
+        let mut blocked_after = u32::MAX;
         ready.retain(|&index| {
-            let fits =
-                call(index).invoked <= kept_back && model.step(&state, &call(index).op).is_some();
+            let fits = call(index).invoked <= blocked_after
+                && model.step(&state, &call(index).op).is_some();
             if fits {
                 order.push(index);
                 is_placed[index as usize] = true;
-                begun_last = begun_last.max(call(index).invoked);
+                last_invocation = last_invocation.max(call(index).invoked);
             } else {
-                kept_back = kept_back.min(done(call(index)));
+                blocked_after = blocked_after.min(deadline(call(index)));
             }
             !fits
         });
         let Some(&index) = changing.get(gap) else { break };
         let next = call(index);
-        begun_last = begun_last.max(next.invoked);
-        let late = done(next) < begun_last
-            || ready.iter().any(|&index| done(call(index)) < begun_last)
+        last_invocation = last_invocation.max(next.invoked);
+        let late = deadline(next) < last_invocation
+            || ready.iter().any(|&index| deadline(call(index)) < last_invocation)
             || std::mem::replace(&mut is_placed[index as usize], true);
         if late {
             return None;
@@ -83,6 +83,6 @@ pub(crate) fn order_from<M: Model>(
 }
 
 /// The position by which a call must have taken effect.
-fn done<Op>(call: &Call<Op>) -> u32 {
+fn deadline<Op>(call: &Call<Op>) -> u32 {
     if call.required { call.until } else { u32::MAX }
 }

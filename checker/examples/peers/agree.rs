@@ -13,7 +13,7 @@ use crate::generate::{Shape, initial, linearizable, mutate};
 use crate::random::Random;
 
 /// The number of budget polls after which a history counts as undecided.
-const QUESTIONS_MAX: usize = 400;
+const POLLS_MAX: usize = 400;
 
 /// Writes histories of 10 to 200 operations to standard output. Each has a header line with its
 /// number, model, initial state and this checker's verdict.
@@ -30,8 +30,8 @@ pub fn write_histories(
         for event in &events {
             builder.push(event.clone())?;
         }
-        let asked = AtomicUsize::new(0);
-        let stop = || asked.fetch_add(1, Ordering::Relaxed) > QUESTIONS_MAX;
+        let polls = AtomicUsize::new(0);
+        let stop = || polls.fetch_add(1, Ordering::Relaxed) > POLLS_MAX;
         let budget = Budget { should_stop: &stop, bytes_max: 1 << 30 };
         let verdict = match checker::check(&builder.finish(), &spec, &budget)? {
             Verdict::Valid(_) => "valid",

@@ -146,16 +146,17 @@ impl Simulation {
                 left -= 1;
                 continue;
             }
-            let patience = if matches!(self.shape.unknown, Unknown::PiledUp(_)) { 400 } else { 4 };
-            if !self.lingering.is_empty() && self.random.below(patience) == 0 {
+            let mean_delay =
+                if matches!(self.shape.unknown, Unknown::PiledUp(_)) { 400 } else { 4 };
+            if !self.lingering.is_empty() && self.random.below(mean_delay) == 0 {
                 let place = self.random.below(self.lingering.len());
                 let mut late = self.lingering.swap_remove(place);
                 self.take_effect(&mut late);
             }
             let place = self.random.below(self.running.len());
             let mut running = self.running.swap_remove(place);
-            let gives_up = running.lost && self.random.below(2) == 0;
-            if running.answer.is_none() && !gives_up {
+            let times_out = running.lost && self.random.below(2) == 0;
+            if running.answer.is_none() && !times_out {
                 self.take_effect(&mut running);
                 self.running.push(running);
             } else {

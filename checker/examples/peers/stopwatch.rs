@@ -7,23 +7,23 @@ use rustix::time::{ClockId, clock_gettime};
 /// Measures wall-clock and CPU time.
 pub struct Stopwatch {
     begun: Instant,
-    worked: Duration,
+    cpu_time: Duration,
 }
 
 impl Stopwatch {
     pub fn start() -> Stopwatch {
-        Stopwatch { begun: Instant::now(), worked: worked() }
+        Stopwatch { begun: Instant::now(), cpu_time: cpu_time() }
     }
 
     /// The lesser of wall-clock time and the CPU time of all threads, which excludes waiting for a
     /// CPU.
     pub fn elapsed(&self) -> Duration {
-        self.begun.elapsed().min(worked() - self.worked)
+        self.begun.elapsed().min(cpu_time() - self.cpu_time)
     }
 }
 
 /// The CPU time of all threads of this process.
-fn worked() -> Duration {
+fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use rustc_hash::FxHashMap;
 
 use crate::model::Call;
-use crate::models::{KvAppend, KvOp, Lasting};
+use crate::models::{KvAppend, KvOp, Resumable};
 use crate::value::Value;
 use crate::witness;
 

@@ -33,8 +33,8 @@ pub(crate) trait Direct: Model {
         _initial: &Self::State,
         _problem: Problem<'_, Self::Op>,
         _meter: &mut Meter<'_>,
-    ) -> Result<Answer, Exhausted> {
-        Ok(Answer::Undecided)
+    ) -> Result<Decision, Exhausted> {
+        Ok(Decision::Undecided)
     }
 }
 
@@ -44,12 +44,12 @@ pub(crate) struct Problem<'a, Op> {
     /// Not refined, in the order of their invocations.
     pub(crate) calls: &'a [Call<Op>],
     /// Whether no earlier operation was forgotten.
-    pub(crate) is_whole: bool,
+    pub(crate) has_full_history: bool,
     /// Whether a valid history may be left undecided to save time.
     pub(crate) violations_only: bool,
 }
 
-pub(crate) enum Answer {
+pub(crate) enum Decision {
     /// A linearization, as indexes into the calls.
     Valid(Method, Vec<u32>),
     Violation(Box<Violation>),
@@ -64,7 +64,7 @@ impl Direct for Counter {
         initial: &i128,
         problem: Problem<'_, Self::Op>,
         meter: &mut Meter<'_>,
-    ) -> Result<Answer, Exhausted> {
+    ) -> Result<Decision, Exhausted> {
         counter::decide(*initial, &problem, meter)
     }
 }
@@ -75,18 +75,18 @@ impl Direct for Standard {
         initial: &StandardState,
         problem: Problem<'_, Self::Op>,
         meter: &mut Meter<'_>,
-    ) -> Result<Answer, Exhausted> {
+    ) -> Result<Decision, Exhausted> {
         match (self, initial) {
             (Standard::Set(set), StandardState::Set(initial)) => {
-                let Problem { operations, calls, is_whole, violations_only } = problem;
+                let Problem { operations, calls, has_full_history, violations_only } = problem;
                 let calls = &convert(calls.to_vec(), OwnOp::of);
-                let problem = Problem { operations, calls, is_whole, violations_only };
+                let problem = Problem { operations, calls, has_full_history, violations_only };
                 set::decide(set, initial, &problem, meter)
             }
             (Standard::Log(_) | Standard::KvAppend(_) | Standard::Mutex(_), _) => {
                 shrink::decide(self, initial, &problem, meter)
             }
-            _ => Ok(Answer::Undecided),
+            _ => Ok(Decision::Undecided),
         }
     }
 }
@@ -168,14 +168,14 @@ impl<Op> Problem<'_, Op> {
     }
 
     /// `omitted` says why calls before the cut may be left out, after "operations not shown".
-    fn violation(&self, finding: Finding, method: Method, omitted: &str) -> Answer {
+    fn violation(&self, finding: Finding, method: Method, omitted: &str) -> Decision {
         let Finding { shown, culprit, since, why } = finding;
         let culprit = self.operation(culprit);
         let cut = culprit.completed.unwrap_or(culprit.invoked);
         let earlier = since.map_or(String::new(), |since| {
             format!(", or completed before {}, which determines the state", self.name(since))
         });
-        Answer::Violation(Box::new(Violation {
+        Decision::Violation(Box::new(Violation {
             key: None,
             operations: shown.iter().map(|&call| self.operation(call).clone()).collect(),
             cut,

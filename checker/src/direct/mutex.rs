@@ -24,8 +24,8 @@ pub(super) fn order(mut held: bool, calls: &[Call<MutexOp>]) -> Option<Vec<u32>>
             _ if completes => {}
             MutexOp::Acquire => transitions[0].push(Reverse((until, call))),
             MutexOp::Release => transitions[1].push(Reverse((until, call))),
-            MutexOp::Found { held: seen } if seen != held => waiting.push(call),
-            MutexOp::Found { .. } => {
+            MutexOp::Refused { held: seen } if seen != held => waiting.push(call),
+            MutexOp::Refused { .. } => {
                 is_placed[call as usize] = true;
                 order.push(call);
             }

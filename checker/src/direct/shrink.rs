@@ -5,13 +5,13 @@
 //! test.
 
 use super::kv_append::{self, Failure};
-use super::{Answer, Finding, Problem, is_wide, log, mutex};
+use super::{Decision, Finding, Problem, is_wide, log, mutex};
 use crate::budget::{Exhausted, Meter};
 use crate::counterexample::explain;
 use crate::minimize::Reduction;
 use crate::model::{Call, Effect, Model};
 use crate::models::{OwnOp, Standard, StandardOp, StandardState, convert};
-use crate::search::{Found, Options, search};
+use crate::search::{Options, SearchResult, search};
 use crate::verdict::Method;
 
 /// The steps that the general search gets for each call.
@@ -25,23 +25,24 @@ pub(super) fn decide(
     initial: &StandardState,
     problem: &Problem<'_, StandardOp>,
     meter: &mut Meter<'_>,
-) -> Result<Answer, Exhausted> {
+) -> Result<Decision, Exhausted> {
     let method =
         if matches!(model, Standard::Mutex(_)) { Method::Search } else { Method::UniqueValues };
     match order(model, initial, problem.calls.to_vec()) {
-        Ok(order) => return Ok(Answer::Valid(method, order)),
-        Err(Failure::Ambiguous) => return Ok(Answer::Undecided),
+        Ok(order) => return Ok(Decision::Valid(method, order)),
+        Err(Failure::Ambiguous) => return Ok(Decision::Undecided),
         Err(Failure::Refuted) => {}
     }
-    let &Problem { operations, calls, is_whole, .. } = problem;
+    let &Problem { operations, calls, has_full_history, .. } = problem;
     if !is_wide(calls) && *initial == model.initial() {
         let (mut refined, mut searched) = (model.clone(), calls.to_vec());
         refined.refine(&mut searched);
         let options = Options::explain(EXPLAIN_STEPS_PER_CALL * calls.len() as u64);
-        if let Ok(Found::Stuck(stuck)) = search(&refined, &searched, options, meter) {
+        if let Ok(SearchResult::Stuck(stuck)) = search(&refined, &searched, options, meter) {
             let none = Reduction::none();
-            let violation = explain(operations, model, calls, stuck, &none, is_whole, meter);
-            return Ok(Answer::Violation(violation));
+            let violation =
+                explain(operations, model, calls, stuck, &none, has_full_history, meter);
+            return Ok(Decision::Violation(violation));
         }
     }
     let mut ends: Vec<u32> =
@@ -143,7 +144,7 @@ impl Shrink<'_> {
         let anchors: Vec<u32> =
             ends[..high].iter().copied().filter(|&call| is_lock || self.observes(call)).collect();
         let mut back = 1;
-        while self.problem.is_whole && back <= anchors.len() {
+        while self.problem.has_full_history && back <= anchors.len() {
             let since = anchors[anchors.len() - back];
             if self.model.state_after(&self.problem.call(since).op).is_some()
                 && self.try_part(Part { since: Some(since), ..self.part.clone() }, meter)?

@@ -44,7 +44,7 @@ pub(crate) use settle::{Settled, settle};
 pub(crate) use shrink::{Part, shrink};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Decision {
     /// Linearizable, in this order.
     Valid(Vec<u32>),
     Violation(Evidence),
@@ -58,13 +58,13 @@ pub(crate) enum Answer {
 pub(crate) struct Evidence {
     /// The calls, in the order of their invocations.
     pub(crate) calls: Vec<u32>,
-    pub(crate) fault: Fault,
+    pub(crate) anomaly: Anomaly,
     /// The values involved.
     pub(crate) values: Vec<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum Anomaly {
     /// The value was dequeued, but never enqueued.
     NeverEnqueued,
     /// It was dequeued twice.
@@ -80,8 +80,8 @@ pub(crate) enum Fault {
 const NONE: u32 = u32::MAX;
 
 /// A point in time. The initial contents are enqueued sequentially before all calls.
-type Moment = u64;
-const NEVER: Moment = u64::MAX;
+type Time = u64;
+const NEVER: Time = u64::MAX;
 
 /// An enqueued value and its two calls.
 #[derive(Clone, Copy, Debug)]
@@ -90,22 +90,22 @@ struct Item {
     /// `NONE` for an initial value, or for a value that was never dequeued.
     enqueue: u32,
     dequeue: u32,
-    enqueue_begun: Moment,
-    enqueue_done: Moment,
+    enqueue_invoked: Time,
+    enqueue_completed: Time,
     /// `NEVER` if it was not dequeued.
-    dequeue_begun: Moment,
-    dequeue_done: Moment,
+    dequeue_invoked: Time,
+    dequeue_completed: Time,
 }
 
 impl Item {
     /// The first completion: by then the value has certainly been enqueued.
-    fn first(&self) -> Moment {
-        self.enqueue_done.min(self.dequeue_done)
+    fn first(&self) -> Time {
+        self.enqueue_completed.min(self.dequeue_completed)
     }
 
     /// The last invocation: until then the value has certainly not been dequeued.
-    fn last(&self) -> Moment {
-        self.enqueue_begun.max(self.dequeue_begun)
+    fn last(&self) -> Time {
+        self.enqueue_invoked.max(self.dequeue_invoked)
     }
 }
 
@@ -113,32 +113,32 @@ impl Item {
 #[derive(Clone, Copy, Debug)]
 struct Empty {
     call: u32,
-    begun: Moment,
-    done: Moment,
+    invoked_at: Time,
+    completed_at: Time,
     /// The first time at or after its invocation that no value covers.
-    at: Moment,
+    at: Time,
 }
 
 /// Checks the unrefined calls of one queue.
-pub(crate) fn judge(calls: &[Call<QueueOp>], values: usize, initial: &[u32]) -> Answer {
+pub(crate) fn judge(calls: &[Call<QueueOp>], values: usize, initial: &[u32]) -> Decision {
     let clock = Clock { initial: initial.len() as u64 };
-    let (mut items, empties, unseen) = match gather(calls, values, initial, clock) {
+    let (mut items, empties, unknown) = match gather(calls, values, initial, clock) {
         Ok(gathered) => gathered,
-        Err(None) => return Answer::Undecided,
-        Err(Some(evidence)) => return Answer::Violation(evidence),
+        Err(None) => return Decision::Undecided,
+        Err(Some(evidence)) => return Decision::Violation(evidence),
     };
-    let some_unseen = !unseen.is_empty();
-    if some_unseen {
-        take_unseen(&mut items, &empties, &unseen, calls, clock);
+    let has_unknown = !unknown.is_empty();
+    if has_unknown {
+        assign_unknown_dequeues(&mut items, &empties, &unknown, calls, clock);
     }
     match conclude(items, empties) {
         Ok(order) => match order.filter(|order| replays(calls, initial, order)) {
-            Some(order) => Answer::Valid(order),
-            None => Answer::Undecided,
+            Some(order) => Decision::Valid(order),
+            None => Decision::Undecided,
         },
         // Another assignment of the indeterminate dequeues might avoid the pattern.
-        Err(evidence) if some_unseen && !evidence.all_dequeued(calls) => Answer::Undecided,
-        Err(evidence) => Answer::Violation(evidence),
+        Err(evidence) if has_unknown && !evidence.all_dequeued(calls) => Decision::Undecided,
+        Err(evidence) => Decision::Violation(evidence),
     }
 }
 
@@ -150,15 +150,15 @@ struct Clock {
 
 impl Clock {
     /// The time of an invocation at `position`.
-    fn moment(self, position: u32) -> Moment {
+    fn time(self, position: u32) -> Time {
         2 * (u64::from(position) + self.initial) + 2
     }
 
-    fn begun(self, call: &Call<QueueOp>) -> Moment {
-        self.moment(call.invoked)
+    fn invoked_at(self, call: &Call<QueueOp>) -> Time {
+        self.time(call.invoked)
     }
 
-    fn done(self, call: &Call<QueueOp>) -> Moment {
+    fn completed_at(self, call: &Call<QueueOp>) -> Time {
         if call.required { 2 * (u64::from(call.until) + self.initial) + 3 } else { NEVER }
     }
 }
@@ -174,18 +174,19 @@ fn gather(
 ) -> Result<Gathered, Option<Evidence>> {
     let mut items: Vec<Option<Item>> = vec![None; values];
     let mut empties = Vec::new();
-    let mut unseen = Vec::new();
+    let mut unknown = Vec::new();
     let fresh = |value| Item {
         value,
         enqueue: NONE,
         dequeue: NONE,
-        enqueue_begun: 0,
-        enqueue_done: 0,
-        dequeue_begun: NEVER,
-        dequeue_done: NEVER,
+        enqueue_invoked: 0,
+        enqueue_completed: 0,
+        dequeue_invoked: NEVER,
+        dequeue_completed: NEVER,
     };
     for (place, &value) in (0_u64..).zip(initial) {
-        let item = Item { enqueue_begun: 2 * place, enqueue_done: 2 * place + 1, ..fresh(value) };
+        let item =
+            Item { enqueue_invoked: 2 * place, enqueue_completed: 2 * place + 1, ..fresh(value) };
         if items[value as usize].replace(item).is_some() {
             return Err(None);
         }
@@ -194,8 +195,8 @@ fn gather(
         let QueueOp::Enqueue(value) = call.op else { continue };
         let item = Item {
             enqueue: index,
-            enqueue_begun: clock.begun(call),
-            enqueue_done: clock.done(call),
+            enqueue_invoked: clock.invoked_at(call),
+            enqueue_completed: clock.completed_at(call),
             ..fresh(value)
         };
         if items[value as usize].replace(item).is_some() {
@@ -205,88 +206,89 @@ fn gather(
     for (index, call) in (0_u32..).zip(calls) {
         match call.op {
             QueueOp::Enqueue(_) => {}
-            QueueOp::DequeueUnseen => unseen.push(index),
+            QueueOp::DequeueUnknown => unknown.push(index),
             QueueOp::Empty => {
-                let (begun, done) = (clock.begun(call), clock.done(call));
-                empties.push(Empty { call: index, begun, done, at: begun });
+                let (invoked_at, completed_at) = (clock.invoked_at(call), clock.completed_at(call));
+                empties.push(Empty { call: index, invoked_at, completed_at, at: invoked_at });
             }
             QueueOp::Dequeue(value) => {
                 let Some(item) = &mut items[value as usize] else {
-                    return Err(Some(Evidence::about(value, calls, Fault::NeverEnqueued)));
+                    return Err(Some(Evidence::about(value, calls, Anomaly::NeverEnqueued)));
                 };
                 if item.dequeue != NONE {
-                    return Err(Some(Evidence::about(value, calls, Fault::DequeuedTwice)));
+                    return Err(Some(Evidence::about(value, calls, Anomaly::DequeuedTwice)));
                 }
                 item.dequeue = index;
-                item.dequeue_begun = clock.begun(call);
-                item.dequeue_done = clock.done(call);
+                item.dequeue_invoked = clock.invoked_at(call);
+                item.dequeue_completed = clock.completed_at(call);
             }
         }
     }
     let mut items: Vec<Item> = items.into_iter().flatten().collect();
-    items.retain(|item| item.enqueue_done != NEVER || item.dequeue != NONE);
-    Ok((items, empties, unseen))
+    items.retain(|item| item.enqueue_completed != NEVER || item.dequeue != NONE);
+    Ok((items, empties, unknown))
 }
 
 /// Assigns indeterminate dequeues, in invocation order, to the values that must have been removed
 /// but have no known dequeue.
-fn take_unseen(
+fn assign_unknown_dequeues(
     items: &mut [Item],
     empties: &[Empty],
-    unseen: &[u32],
+    unknown: &[u32],
     calls: &[Call<QueueOp>],
     clock: Clock,
 ) {
     // Suffix minima of deadlines: a value must be removed before the completion of a later value's
     // dequeue, or of a later empty dequeue.
-    let mut due: Vec<(Moment, Moment)> = items
+    let mut deadline: Vec<(Time, Time)> = items
         .iter()
         .filter(|item| item.dequeue != NONE)
-        .map(|item| (item.enqueue_begun, item.dequeue_done))
-        .chain(empties.iter().map(|empty| (empty.begun, empty.done)))
+        .map(|item| (item.enqueue_invoked, item.dequeue_completed))
+        .chain(empties.iter().map(|empty| (empty.invoked_at, empty.completed_at)))
         .collect();
-    due.sort_unstable();
-    for place in (1..due.len()).rev() {
-        due[place - 1].1 = due[place - 1].1.min(due[place].1);
+    deadline.sort_unstable();
+    for place in (1..deadline.len()).rev() {
+        deadline[place - 1].1 = deadline[place - 1].1.min(deadline[place].1);
     }
-    let mut blocking: Vec<(Moment, usize)> = Vec::new();
+    let mut blocking: Vec<(Time, usize)> = Vec::new();
     for (place, item) in items.iter().enumerate().filter(|(_, item)| item.dequeue == NONE) {
-        let later = due.partition_point(|(begun, _)| *begun <= item.enqueue_done);
-        if let Some((_, done)) = due.get(later) {
-            blocking.push((*done, place));
+        let later =
+            deadline.partition_point(|(invoked_at, _)| *invoked_at <= item.enqueue_completed);
+        if let Some((_, completed_at)) = deadline.get(later) {
+            blocking.push((*completed_at, place));
         }
     }
     blocking.sort_unstable();
-    for (&(_, place), &index) in blocking.iter().zip(unseen) {
+    for (&(_, place), &index) in blocking.iter().zip(unknown) {
         items[place].dequeue = index;
-        items[place].dequeue_begun = clock.begun(&calls[index as usize]);
+        items[place].dequeue_invoked = clock.invoked_at(&calls[index as usize]);
     }
 }
 
 /// Finds a bad pattern, or else tries to build a linearization.
 fn conclude(items: Vec<Item>, mut empties: Vec<Empty>) -> Result<Option<Vec<u32>>, Evidence> {
-    if let Some(item) = items.iter().find(|item| item.dequeue_done < item.enqueue_begun) {
-        return Err(Evidence::of(&[*item], None, Fault::DequeuedBefore));
+    if let Some(item) = items.iter().find(|item| item.dequeue_completed < item.enqueue_invoked) {
+        return Err(Evidence::of(&[*item], None, Anomaly::DequeuedBefore));
     }
     if let Some((ahead, behind)) = overtaken(&items) {
-        return Err(Evidence::of(&[ahead, behind], None, Fault::Overtaken));
+        return Err(Evidence::of(&[ahead, behind], None, Anomaly::Overtaken));
     }
     let mut by_first: Vec<Item> = items.clone();
     by_first.retain(|item| item.first() < item.last());
     by_first.sort_unstable_by_key(Item::first);
-    empties.sort_unstable_by_key(|empty| empty.begun);
+    empties.sort_unstable_by_key(|empty| empty.invoked_at);
     let mut next = 0;
     let mut covered = 0;
     for empty in &mut empties {
-        covered = covered.max(empty.begun);
+        covered = covered.max(empty.invoked_at);
         while let Some(item) = by_first.get(next).filter(|item| item.first() < covered) {
             covered = covered.max(item.last());
             next += 1;
         }
         empty.at = covered;
-        if covered > empty.done {
+        if covered > empty.completed_at {
             let cover = cover(&by_first, empty);
-            return Err(Evidence::of(&cover, Some(empty.call), Fault::NeverEmpty));
+            return Err(Evidence::of(&cover, Some(empty.call), Anomaly::NeverEmpty));
         }
     }
     Ok(order::order(&items, &empties))
@@ -294,19 +296,22 @@ fn conclude(items: Vec<Item>, mut empties: Vec<Empty>) -> Result<Option<Vec<u32>
 
 /// Two values of which the first was enqueued before the second, and dequeued after it or never.
 fn overtaken(items: &[Item]) -> Option<(Item, Item)> {
-    let mut by_done: Vec<&Item> = items.iter().collect();
-    by_done.sort_unstable_by_key(|item| item.enqueue_done);
-    let mut by_begun: Vec<&Item> = items.iter().filter(|item| item.dequeue != NONE).collect();
-    by_begun.sort_unstable_by_key(|item| item.enqueue_begun);
-    let mut ahead = by_done.into_iter().peekable();
+    let mut by_completion: Vec<&Item> = items.iter().collect();
+    by_completion.sort_unstable_by_key(|item| item.enqueue_completed);
+    let mut by_invocation: Vec<&Item> = items.iter().filter(|item| item.dequeue != NONE).collect();
+    by_invocation.sort_unstable_by_key(|item| item.enqueue_invoked);
+    let mut ahead = by_completion.into_iter().peekable();
     let mut latest: Option<&Item> = None;
-    for behind in by_begun {
-        while let Some(item) = ahead.next_if(|item| item.enqueue_done < behind.enqueue_begun) {
-            if latest.is_none_or(|latest| latest.dequeue_begun < item.dequeue_begun) {
+    for behind in by_invocation {
+        while let Some(item) = ahead.next_if(|item| item.enqueue_completed < behind.enqueue_invoked)
+        {
+            if latest.is_none_or(|latest| latest.dequeue_invoked < item.dequeue_invoked) {
                 latest = Some(item);
             }
         }
-        if let Some(latest) = latest.filter(|latest| latest.dequeue_begun > behind.dequeue_done) {
+        if let Some(latest) =
+            latest.filter(|latest| latest.dequeue_invoked > behind.dequeue_completed)
+        {
             return Some((*latest, *behind));
         }
     }
@@ -316,8 +321,8 @@ fn overtaken(items: &[Item]) -> Option<(Item, Item)> {
 /// A greedy cover of an empty dequeue's interval by values.
 fn cover(by_first: &[Item], empty: &Empty) -> Vec<Item> {
     let mut cover = Vec::new();
-    let mut covered = empty.begun;
-    while covered <= empty.done {
+    let mut covered = empty.invoked_at;
+    while covered <= empty.completed_at {
         let reaching = by_first.iter().take_while(|item| item.first() < covered);
         match reaching.max_by_key(|item| item.last()) {
             Some(item) if item.last() > covered => {
@@ -338,19 +343,19 @@ impl Evidence {
         self.values.iter().all(|&value| dequeues(value))
     }
 
-    fn about(value: u32, calls: &[Call<QueueOp>], fault: Fault) -> Evidence {
+    fn about(value: u32, calls: &[Call<QueueOp>], anomaly: Anomaly) -> Evidence {
         let ops = [QueueOp::Enqueue(value), QueueOp::Dequeue(value)];
         let of_value = (0_u32..).zip(calls).filter(|(_, call)| ops.contains(&call.op));
         let calls = of_value.map(|(index, _)| index).collect();
-        Evidence { calls, fault, values: vec![value] }
+        Evidence { calls, anomaly, values: vec![value] }
     }
 
-    fn of(items: &[Item], empty: Option<u32>, fault: Fault) -> Evidence {
+    fn of(items: &[Item], empty: Option<u32>, anomaly: Anomaly) -> Evidence {
         let mut calls: Vec<u32> =
             items.iter().flat_map(|item| [item.enqueue, item.dequeue]).chain(empty).collect();
         calls.retain(|&call| call != NONE);
         calls.sort_unstable();
-        Evidence { calls, fault, values: items.iter().map(|item| item.value).collect() }
+        Evidence { calls, anomaly, values: items.iter().map(|item| item.value).collect() }
     }
 }
 
@@ -358,15 +363,15 @@ impl Evidence {
 pub(crate) fn replays(calls: &[Call<QueueOp>], initial: &[u32], order: &[u32]) -> bool {
     let mut queue: std::collections::VecDeque<u32> = initial.iter().copied().collect();
     let mut placed = vec![false; calls.len()];
-    let mut begun_last = 0;
+    let mut last_invocation = 0;
     for &index in order {
         let call = &calls[index as usize];
         if std::mem::replace(&mut placed[index as usize], true)
-            || call.required && call.until < begun_last
+            || call.required && call.until < last_invocation
         {
             return false;
         }
-        begun_last = begun_last.max(call.invoked);
+        last_invocation = last_invocation.max(call.invoked);
         let fits = match call.op {
             QueueOp::Enqueue(value) => {
                 queue.push_back(value);
@@ -374,7 +379,7 @@ pub(crate) fn replays(calls: &[Call<QueueOp>], initial: &[u32], order: &[u32]) -
             }
             QueueOp::Dequeue(value) => queue.pop_front() == Some(value),
             QueueOp::Empty => queue.is_empty(),
-            QueueOp::DequeueUnseen => {
+            QueueOp::DequeueUnknown => {
                 queue.pop_front();
                 true
             }

@@ -8,22 +8,22 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use super::{Empty, Item, Moment, NEVER, NONE};
+use super::{Empty, Item, NEVER, NONE, Time};
 
 /// An order of the items' calls and the empty dequeues, which must be sorted by time. `None` if
 /// none is found.
 pub(super) fn order(items: &[Item], empties: &[Empty]) -> Option<Vec<u32>> {
-    let mut at: Vec<Moment> = empties.iter().map(|empty| empty.at).collect();
+    let mut at: Vec<Time> = empties.iter().map(|empty| empty.at).collect();
     at.dedup();
-    let mut stretches: Vec<Vec<Item>> = vec![Vec::new(); at.len() + 1];
+    let mut segments: Vec<Vec<Item>> = vec![Vec::new(); at.len() + 1];
     for item in items {
-        stretches[at.partition_point(|&at| at <= item.first())].push(*item);
+        segments[at.partition_point(|&at| at <= item.first())].push(*item);
     }
     let mut steps = Vec::new();
     let mut row = Vec::new();
     let mut empty = empties.iter().peekable();
-    for (place, stretch) in stretches.iter().enumerate() {
-        row_of(stretch, &mut row)?;
+    for (place, segment) in segments.iter().enumerate() {
+        row_of(segment, &mut row)?;
         while let Some(empty) = empty.next_if(|empty| at.get(place) == Some(&empty.at)) {
             steps.push((row.len(), empty));
         }
@@ -32,47 +32,47 @@ pub(super) fn order(items: &[Item], empties: &[Empty]) -> Option<Vec<u32>> {
 }
 
 /// Sorts a segment's items topologically, and appends them to `row`.
-fn row_of(stretch: &[Item], row: &mut Vec<Item>) -> Option<()> {
+fn row_of(segment: &[Item], row: &mut Vec<Item>) -> Option<()> {
     let begins = row.len();
     // Nothing is dequeued before it was enqueued.
-    let enqueued_by = |item: &Item| item.enqueue_done.min(item.dequeue_done);
-    let dequeued_from = |item: &Item| item.dequeue_begun.max(item.enqueue_begun);
-    let mut gone = vec![false; stretch.len()];
-    let heap = |key: &dyn Fn(&Item) -> Moment| -> BinaryHeap<Reverse<(Moment, usize)>> {
-        stretch.iter().enumerate().map(|(place, item)| Reverse((key(item), place))).collect()
+    let enqueued_by = |item: &Item| item.enqueue_completed.min(item.dequeue_completed);
+    let dequeued_from = |item: &Item| item.dequeue_invoked.max(item.enqueue_invoked);
+    let mut gone = vec![false; segment.len()];
+    let heap = |key: &dyn Fn(&Item) -> Time| -> BinaryHeap<Reverse<(Time, usize)>> {
+        segment.iter().enumerate().map(|(place, item)| Reverse((key(item), place))).collect()
     };
     let mut enqueued = heap(&enqueued_by);
-    let mut dequeued = heap(&|item| item.dequeue_done);
-    let mut waiting = heap(&|item| item.enqueue_begun);
-    let mut ready: BinaryHeap<Reverse<(Moment, usize)>> = BinaryHeap::new();
-    let first = |heap: &mut BinaryHeap<Reverse<(Moment, usize)>>, gone: &[bool]| {
+    let mut dequeued = heap(&|item| item.dequeue_completed);
+    let mut waiting = heap(&|item| item.enqueue_invoked);
+    let mut ready: BinaryHeap<Reverse<(Time, usize)>> = BinaryHeap::new();
+    let first = |heap: &mut BinaryHeap<Reverse<(Time, usize)>>, gone: &[bool]| {
         while heap.peek().is_some_and(|Reverse((_, place))| gone[*place]) {
             heap.pop();
         }
-        heap.peek().map_or(NEVER, |Reverse((moment, _))| *moment)
+        heap.peek().map_or(NEVER, |Reverse((time, _))| *time)
     };
-    while row.len() - begins < stretch.len() {
+    while row.len() - begins < segment.len() {
         let (enqueued_first, dequeued_first) =
             (first(&mut enqueued, &gone), first(&mut dequeued, &gone));
-        while let Some(&Reverse((begun, place))) = waiting.peek()
-            && begun <= enqueued_first
+        while let Some(&Reverse((invoked_at, place))) = waiting.peek()
+            && invoked_at <= enqueued_first
         {
             waiting.pop();
-            ready.push(Reverse((dequeued_from(&stretch[place]), place)));
+            ready.push(Reverse((dequeued_from(&segment[place]), place)));
         }
-        let Reverse((begun, place)) = ready.pop()?;
-        if begun > dequeued_first {
+        let Reverse((invoked_at, place)) = ready.pop()?;
+        if invoked_at > dequeued_first {
             return None;
         }
         gone[place] = true;
-        row.push(stretch[place]);
+        row.push(segment[place]);
     }
     Some(())
 }
 
 /// A call with a deadline, by its index in the row or among the empty dequeues.
 #[derive(Clone, Copy)]
-enum Due {
+enum DueCall {
     Enqueue(usize),
     Dequeue(usize),
     Empty(usize),
@@ -80,25 +80,25 @@ enum Due {
 
 /// Places each call when its own completion, or that of a call ordered after it, requires it.
 fn place_calls(row: &[Item], empties: &[(usize, &Empty)]) -> Option<Vec<u32>> {
-    let mut due: Vec<(Moment, Due)> = Vec::new();
+    let mut deadline: Vec<(Time, DueCall)> = Vec::new();
     for (place, item) in row.iter().enumerate() {
-        if item.enqueue_done != NEVER && item.enqueue != NONE {
-            due.push((item.enqueue_done, Due::Enqueue(place)));
+        if item.enqueue_completed != NEVER && item.enqueue != NONE {
+            deadline.push((item.enqueue_completed, DueCall::Enqueue(place)));
         }
         if item.dequeue != NONE {
-            due.push((item.dequeue_done, Due::Dequeue(place)));
+            deadline.push((item.dequeue_completed, DueCall::Dequeue(place)));
         }
     }
     for (place, (_, empty)) in empties.iter().enumerate() {
-        due.push((empty.done, Due::Empty(place)));
+        deadline.push((empty.completed_at, DueCall::Empty(place)));
     }
-    due.sort_unstable_by_key(|(moment, _)| *moment);
+    deadline.sort_unstable_by_key(|(time, _)| *time);
     let mut placing = Placing { row, empties, enqueued: 0, dequeued: 0, emptied: 0, order: vec![] };
-    for (_, due) in due {
-        match due {
-            Due::Enqueue(place) => placing.enqueue(place),
-            Due::Dequeue(place) => placing.dequeue(place),
-            Due::Empty(place) => placing.find_empty(place),
+    for (_, deadline) in deadline {
+        match deadline {
+            DueCall::Enqueue(place) => placing.enqueue(place),
+            DueCall::Dequeue(place) => placing.dequeue(place),
+            DueCall::Empty(place) => placing.find_empty(place),
         }
     }
     Some(placing.order)

@@ -34,7 +34,7 @@
 use rustc_hash::FxHashSet;
 
 use super::waiting::{Entry, Waiting};
-use super::{Clock, Moment, NEVER, NONE};
+use super::{Clock, NEVER, NONE, Time};
 use crate::budget::{Exhausted, Meter};
 use crate::model::Call;
 use crate::models::QueueOp;
@@ -56,7 +56,7 @@ enum Step {
     /// A value is enqueued and dequeued.
     Pass { enqueue: u32, dequeue: u32 },
     /// A value is enqueued, and removed by an indeterminate dequeue.
-    PassUnseen { enqueue: u32 },
+    PassUnknown { enqueue: u32 },
     /// An empty dequeue.
     FindEmpty { empty: u32 },
 }
@@ -68,12 +68,12 @@ struct Row {
     dequeues: Waiting,
     empties: Waiting,
     /// Indeterminate dequeues; the first `unknown_placed` are placed.
-    unseen: Vec<Entry>,
-    unseen_placed: usize,
+    unknown: Vec<Entry>,
+    unknown_placed: usize,
     /// Each step, with the previous `last_invocation` for backtracking.
-    steps: Vec<(Step, Moment)>,
+    steps: Vec<(Step, Time)>,
     /// The last invocation of any placed call.
-    begun_last: Moment,
+    last_invocation: Time,
 }
 
 /// A backtracking point.
@@ -89,21 +89,26 @@ impl Row {
     fn new(calls: &[Call<QueueOp>], values: usize, initial: &[u32]) -> Row {
         let clock = Clock { initial: initial.len() as u64 };
         let (mut enqueues, mut dequeues) = (Vec::new(), Vec::new());
-        let (mut empties, mut unseen) = (Vec::new(), Vec::new());
+        let (mut empties, mut unknown) = (Vec::new(), Vec::new());
         for (place, &value) in (0_u64..).zip(initial) {
-            enqueues.push(Entry { value, begun: 2 * place, done: 2 * place + 1, call: NONE });
+            enqueues.push(Entry {
+                value,
+                invoked_at: 2 * place,
+                completed_at: 2 * place + 1,
+                call: NONE,
+            });
         }
         for (index, call) in (0_u32..).zip(calls) {
             let (line, value) = match call.op {
                 QueueOp::Enqueue(value) => (&mut enqueues, value),
                 QueueOp::Dequeue(value) => (&mut dequeues, value),
                 QueueOp::Empty => (&mut empties, 0),
-                QueueOp::DequeueUnseen => (&mut unseen, 0),
+                QueueOp::DequeueUnknown => (&mut unknown, 0),
             };
             line.push(Entry {
                 value,
-                begun: clock.begun(call),
-                done: clock.done(call),
+                invoked_at: clock.invoked_at(call),
+                completed_at: clock.completed_at(call),
                 call: index,
             });
         }
@@ -111,22 +116,22 @@ impl Row {
             enqueues: Waiting::new(enqueues, values),
             dequeues: Waiting::new(dequeues, values),
             empties: Waiting::new(empties, 1),
-            unseen,
-            unseen_placed: 0,
+            unknown,
+            unknown_placed: 0,
             steps: Vec::new(),
-            begun_last: 0,
+            last_invocation: 0,
         }
     }
 
     /// Returns whether all required dequeues can be placed.
     fn complete(&mut self, meter: &mut Meter<'_>) -> Result<bool, Exhausted> {
         let mut choices: Vec<Choice> = Vec::new();
-        let mut led_nowhere: FxHashSet<Vec<u32>> = FxHashSet::default();
+        let mut dead_ends: FxHashSet<Vec<u32>> = FxHashSet::default();
         let mut bytes = 0;
         loop {
             meter.step()?;
             self.find_empty();
-            if self.dequeues.due() == NEVER && self.empties.due() == NEVER {
+            if self.dequeues.deadline() == NEVER && self.empties.deadline() == NEVER {
                 return Ok(true);
             }
             let mut untried = Vec::new();
@@ -135,7 +140,7 @@ impl Row {
                 continue;
             }
             let signature = self.signature();
-            if !led_nowhere.contains(&signature) {
+            if !dead_ends.contains(&signature) {
                 bytes += 64 + 4 * signature.len() as u64;
                 choices.push(Choice { steps: self.steps.len(), untried, signature });
                 meter.hold(bytes)?;
@@ -144,31 +149,31 @@ impl Row {
             let step = loop {
                 let Some(choice) = choices.last_mut() else { return Ok(false) };
                 while self.steps.len() > choice.steps {
-                    self.take_back();
+                    self.undo();
                 }
                 if let Some(step) = choice.untried.pop() {
                     break step;
                 }
-                led_nowhere.extend(choices.pop().map(|choice| choice.signature));
+                dead_ends.extend(choices.pop().map(|choice| choice.signature));
             };
             self.take(step);
         }
     }
 
     /// A step that needs no branching. If there is none, adds the candidates to `alternatives`.
-    fn next(&self, perhaps: &mut Vec<Step>) -> Option<Step> {
-        let in_time = self.dequeues.due().min(self.empties.due());
-        let enqueued_by = self.enqueues.due();
-        let first_empty = self.empties.first_begun();
-        let first_empty = first_empty.map_or(NEVER, |empty| self.empties.entry(empty).begun);
-        let mut choices: Vec<(Moment, Step)> = Vec::new();
+    fn next(&self, alternatives: &mut Vec<Step>) -> Option<Step> {
+        let in_time = self.dequeues.deadline().min(self.empties.deadline());
+        let enqueued_by = self.enqueues.deadline();
+        let first_empty = self.empties.first_invoked();
+        let first_empty = first_empty.map_or(NEVER, |empty| self.empties.entry(empty).invoked_at);
+        let mut choices: Vec<(Time, Step)> = Vec::new();
         let mut values: Vec<u32> = Vec::new();
         for waiting in self.dequeues.iter() {
-            let Entry { value, begun, done, .. } = *self.dequeues.entry(waiting);
-            if begun > in_time {
+            let Entry { value, invoked_at, completed_at, .. } = *self.dequeues.entry(waiting);
+            if invoked_at > in_time {
                 break;
             }
-            if done == NEVER || values.contains(&value) {
+            if completed_at == NEVER || values.contains(&value) {
                 continue;
             }
             values.push(value);
@@ -179,30 +184,30 @@ impl Row {
                 continue;
             };
             let step = Step::Pass { enqueue: enqueue.index, dequeue: dequeue.index };
-            let begun = self.dequeues.entry(dequeue.index).begun;
-            let keeps_none_back =
-                begun < first_empty || begun < self.enqueues.due_besides(enqueue.index);
-            if dequeue.for_good && enqueue.for_good && keeps_none_back {
+            let invoked_at = self.dequeues.entry(dequeue.index).invoked_at;
+            let blocks_nothing = invoked_at < first_empty
+                || invoked_at < self.enqueues.deadline_besides(enqueue.index);
+            if dequeue.is_final && enqueue.is_final && blocks_nothing {
                 return Some(step);
             }
-            choices.push((self.dequeues.entry(dequeue.index).done, step));
+            choices.push((self.dequeues.entry(dequeue.index).completed_at, step));
         }
-        choices.sort_unstable_by_key(|(done, _)| std::cmp::Reverse(*done));
-        perhaps.extend(self.remove_first_due(in_time));
-        perhaps.extend(choices.into_iter().map(|(_, step)| step));
+        choices.sort_unstable_by_key(|(completed_at, _)| std::cmp::Reverse(*completed_at));
+        alternatives.extend(self.remove_blocker(in_time));
+        alternatives.extend(choices.into_iter().map(|(_, step)| step));
         None
     }
 
     /// A step that removes the blocking value with an optional dequeue.
-    fn remove_first_due(&self, in_time: Moment) -> Option<Step> {
-        let enqueue = self.enqueues.first_due()?;
-        let Entry { value, begun, .. } = *self.enqueues.entry(enqueue);
-        if begun > in_time {
+    fn remove_blocker(&self, in_time: Time) -> Option<Step> {
+        let enqueue = self.enqueues.most_urgent()?;
+        let Entry { value, invoked_at, .. } = *self.enqueues.entry(enqueue);
+        if invoked_at > in_time {
             return None;
         }
         let dequeue = self.dequeues.of_value(value).find(|&dequeue| {
             let entry = self.dequeues.entry(dequeue);
-            entry.done == NEVER && entry.begun < in_time
+            entry.completed_at == NEVER && entry.invoked_at < in_time
         });
         if let Some(dequeue) = dequeue {
             return Some(Step::Pass { enqueue, dequeue });
@@ -210,20 +215,20 @@ impl Row {
         let must_go = self
             .dequeues
             .of_value(value)
-            .filter(|&dequeue| self.dequeues.entry(dequeue).done != NEVER)
+            .filter(|&dequeue| self.dequeues.entry(dequeue).completed_at != NEVER)
             .count();
-        let unseen = self.unseen.get(self.unseen_placed)?;
-        (unseen.begun < in_time && self.enqueues.of_value(value).count() > must_go)
-            .then_some(Step::PassUnseen { enqueue })
+        let unknown = self.unknown.get(self.unknown_placed)?;
+        (unknown.invoked_at < in_time && self.enqueues.of_value(value).count() > must_go)
+            .then_some(Step::PassUnknown { enqueue })
     }
 
     /// Places all enabled empty dequeues.
     fn find_empty(&mut self) {
-        while let Some(empty) = self.empties.first_begun() {
-            let begun = self.empties.entry(empty).begun;
-            if begun > self.dequeues.due()
-                || begun > self.empties.due()
-                || begun.max(self.begun_last) > self.enqueues.due()
+        while let Some(empty) = self.empties.first_invoked() {
+            let invoked_at = self.empties.entry(empty).invoked_at;
+            if invoked_at > self.dequeues.deadline()
+                || invoked_at > self.empties.deadline()
+                || invoked_at.max(self.last_invocation) > self.enqueues.deadline()
             {
                 break;
             }
@@ -232,49 +237,51 @@ impl Row {
     }
 
     fn take(&mut self, step: Step) {
-        self.steps.push((step, self.begun_last));
+        self.steps.push((step, self.last_invocation));
         let mut place = |line: &mut Waiting, index: u32| {
             line.place(index);
-            self.begun_last = self.begun_last.max(line.entry(index).begun);
+            self.last_invocation = self.last_invocation.max(line.entry(index).invoked_at);
         };
         match step {
             Step::Pass { enqueue, dequeue } => {
                 place(&mut self.enqueues, enqueue);
                 place(&mut self.dequeues, dequeue);
             }
-            Step::PassUnseen { enqueue } => {
+            Step::PassUnknown { enqueue } => {
                 place(&mut self.enqueues, enqueue);
-                self.begun_last = self.begun_last.max(self.unseen[self.unseen_placed].begun);
-                self.unseen_placed += 1;
+                self.last_invocation =
+                    self.last_invocation.max(self.unknown[self.unknown_placed].invoked_at);
+                self.unknown_placed += 1;
             }
             Step::FindEmpty { empty } => place(&mut self.empties, empty),
         }
     }
 
-    fn take_back(&mut self) {
-        let Some((step, begun_last)) = self.steps.pop() else { return };
-        self.begun_last = begun_last;
+    fn undo(&mut self) {
+        let Some((step, last_invocation)) = self.steps.pop() else { return };
+        self.last_invocation = last_invocation;
         match step {
             Step::Pass { enqueue, dequeue } => {
-                self.dequeues.displace(dequeue);
-                self.enqueues.displace(enqueue);
+                self.dequeues.unplace(dequeue);
+                self.enqueues.unplace(enqueue);
             }
-            Step::PassUnseen { enqueue } => {
-                self.unseen_placed -= 1;
-                self.enqueues.displace(enqueue);
+            Step::PassUnknown { enqueue } => {
+                self.unknown_placed -= 1;
+                self.enqueues.unplace(enqueue);
             }
-            Step::FindEmpty { empty } => self.empties.displace(empty),
+            Step::FindEmpty { empty } => self.empties.unplace(empty),
         }
     }
 
     /// A memoisation key for the set of placed calls. It lists only the unplaced calls invoked
     /// before the next deadline, since no later call is placed.
     fn signature(&self) -> Vec<u32> {
-        let mut signature = vec![self.unseen_placed as u32];
+        let mut signature = vec![self.unknown_placed as u32];
         for line in [&self.enqueues, &self.dequeues, &self.empties] {
-            let due = line.due();
-            signature.push(line.first_due().unwrap_or(NONE));
-            signature.extend(line.iter().take_while(|&index| line.entry(index).begun < due));
+            let deadline = line.deadline();
+            signature.push(line.most_urgent().unwrap_or(NONE));
+            signature
+                .extend(line.iter().take_while(|&index| line.entry(index).invoked_at < deadline));
             signature.push(NONE);
         }
         signature
@@ -285,75 +292,75 @@ impl Row {
     fn order(&self) -> Vec<u32> {
         let mut order = Vec::new();
         // The calls since the last empty dequeue, with their linearization points.
-        let mut stretch: Vec<(Moment, u32)> = Vec::new();
-        let mut close = |stretch: &mut Vec<(Moment, u32)>| {
-            stretch.sort_by_key(|(moment, _)| *moment);
-            order.extend(stretch.drain(..).map(|(_, call)| call).filter(|&call| call != NONE));
+        let mut segment: Vec<(Time, u32)> = Vec::new();
+        let mut close = |segment: &mut Vec<(Time, u32)>| {
+            segment.sort_by_key(|(time, _)| *time);
+            order.extend(segment.drain(..).map(|(_, call)| call).filter(|&call| call != NONE));
         };
         let (mut enqueued, mut dequeued) = (0, 0);
-        let mut unseen = self.unseen.iter();
+        let mut unknown = self.unknown.iter();
         for &(step, _) in &self.steps {
             let (enqueue, dequeue) = match step {
                 Step::Pass { enqueue, dequeue } => (enqueue, Some(self.dequeues.entry(dequeue))),
-                Step::PassUnseen { enqueue } => (enqueue, unseen.next()),
+                Step::PassUnknown { enqueue } => (enqueue, unknown.next()),
                 Step::FindEmpty { empty } => {
                     let empty = self.empties.entry(empty);
-                    let now = enqueued.max(dequeued).max(empty.begun);
+                    let now = enqueued.max(dequeued).max(empty.invoked_at);
                     (enqueued, dequeued) = (now, now);
-                    close(&mut stretch);
-                    stretch.push((now, empty.call));
-                    close(&mut stretch);
+                    close(&mut segment);
+                    segment.push((now, empty.call));
+                    close(&mut segment);
                     continue;
                 }
             };
             let enqueue = self.enqueues.entry(enqueue);
-            enqueued = enqueued.max(enqueue.begun);
-            stretch.push((enqueued, enqueue.call));
+            enqueued = enqueued.max(enqueue.invoked_at);
+            segment.push((enqueued, enqueue.call));
             if let Some(dequeue) = dequeue {
-                dequeued = dequeued.max(enqueued).max(dequeue.begun);
-                stretch.push((dequeued, dequeue.call));
+                dequeued = dequeued.max(enqueued).max(dequeue.invoked_at);
+                segment.push((dequeued, dequeue.call));
             }
         }
         for left in self.enqueues.iter().map(|left| self.enqueues.entry(left)) {
-            if left.done != NEVER {
-                enqueued = enqueued.max(left.begun);
-                stretch.push((enqueued, left.call));
+            if left.completed_at != NEVER {
+                enqueued = enqueued.max(left.invoked_at);
+                segment.push((enqueued, left.call));
             }
         }
-        close(&mut stretch);
+        close(&mut segment);
         order
     }
 }
 
 /// The call chosen among equal ones.
-struct First {
+struct EarliestEqual {
     index: u32,
     /// Whether it remains the first to complete when more of them are enabled.
-    for_good: bool,
+    is_final: bool,
 }
 
 /// Of the calls on `value` invoked by `in_time`, the one that completes first.
-fn first_of_equals(line: &Waiting, value: u32, in_time: Moment) -> Option<First> {
+fn first_of_equals(line: &Waiting, value: u32, in_time: Time) -> Option<EarliestEqual> {
     let mut first: Option<u32> = None;
     for index in line.of_value(value) {
         let entry = line.entry(index);
         let Some(known) = first else {
-            if entry.begun > in_time {
+            if entry.invoked_at > in_time {
                 return None;
             }
             first = Some(index);
             continue;
         };
-        let known_done = line.entry(known).done;
-        if entry.begun > known_done {
+        let known_done = line.entry(known).completed_at;
+        if entry.invoked_at > known_done {
             break;
         }
-        if entry.done < known_done {
-            if entry.begun > in_time {
-                return Some(First { index: known, for_good: false });
+        if entry.completed_at < known_done {
+            if entry.invoked_at > in_time {
+                return Some(EarliestEqual { index: known, is_final: false });
             }
             first = Some(index);
         }
     }
-    first.map(|index| First { index, for_good: true })
+    first.map(|index| EarliestEqual { index, is_final: true })
 }

@@ -19,7 +19,7 @@
 //!
 //! The method is ours. It costs O(n log n), plus O(n) per round of a fixed-point iteration.
 
-use super::{Clock, Empty, Item, Moment, NEVER, NONE, conclude, gather, take_unseen};
+use super::{Clock, Empty, Item, NEVER, NONE, Time, assign_unknown_dequeues, conclude, gather};
 use crate::model::Call;
 use crate::models::QueueOp;
 
@@ -30,7 +30,7 @@ pub(crate) enum Settled {
     /// The calls are not linearizable, whatever follows.
     Contradiction,
     /// For each call and each initial value, whether to discard it.
-    Over { calls: Vec<bool>, initial: Vec<bool> },
+    Discard { calls: Vec<bool>, initial: Vec<bool> },
 }
 
 /// Checks the calls so far, sorted by invocation, and finds those to discard. Pending calls count
@@ -42,49 +42,51 @@ pub(crate) fn settle(
     horizon: u32,
 ) -> Settled {
     let clock = Clock { initial: initial.len() as u64 };
-    let horizon = clock.moment(horizon);
-    let (mut items, empties, unseen) = match gather(calls, values, initial, clock) {
+    let horizon = clock.time(horizon);
+    let (mut items, empties, unknown) = match gather(calls, values, initial, clock) {
         Ok(gathered) => gathered,
         Err(None) => return Settled::Undecided,
         Err(Some(_)) => return Settled::Contradiction,
     };
-    take_unseen(&mut items, &empties, &unseen, calls, clock);
+    assign_unknown_dequeues(&mut items, &empties, &unknown, calls, clock);
     match conclude(items.clone(), empties.clone()) {
         Ok(Some(_)) => {}
         Ok(None) => return Settled::Undecided,
-        Err(evidence) if !unseen.is_empty() && !evidence.all_dequeued(calls) => {
+        Err(evidence) if !unknown.is_empty() && !evidence.all_dequeued(calls) => {
             return Settled::Undecided;
         }
         Err(_) => return Settled::Contradiction,
     }
 
-    let due = Due::of(&items, &empties);
+    let deadline = Deadlines::of(&items, &empties);
     let is_gone = |item: &Item| match item.dequeue {
         NONE => false,
-        _ if item.dequeue_done != NEVER => item.dequeue_done < horizon,
+        _ if item.dequeue_completed != NEVER => item.dequeue_completed < horizon,
         // The dequeue is indeterminate, but later calls prove that the value was removed.
-        _ => item.dequeue_begun < horizon && due.by(item) < horizon,
+        _ => item.dequeue_invoked < horizon && deadline.by(item) < horizon,
     };
-    let keeps = |there_since: Moment| {
-        let is_settled = move |empty: &Empty| empty.done < horizon && empty.begun <= there_since;
+    let keeps = |queued_since: Time| {
+        let is_settled =
+            move |empty: &Empty| empty.completed_at < horizon && empty.invoked_at <= queued_since;
         let kept_empty = empties.iter().filter(|empty| !is_settled(empty));
-        let covers_from = kept_empty.map(|empty| empty.begun).min().unwrap_or(NEVER);
-        let is_over = move |item: &Item| {
-            is_gone(item) && item.enqueue_begun <= there_since && item.last() < covers_from
+        let covers_from = kept_empty.map(|empty| empty.invoked_at).min().unwrap_or(NEVER);
+        let is_obsolete = move |item: &Item| {
+            is_gone(item) && item.enqueue_invoked <= queued_since && item.last() < covers_from
         };
-        (is_settled, is_over)
+        (is_settled, is_obsolete)
     };
     // The earliest enqueue completion of a retained value without a known dequeue. The calls that
     // prove its removal must be retained with it, which may retain further values.
-    let mut there_since = NEVER;
-    let (is_settled, is_over) = loop {
-        let (is_settled, is_over) = keeps(there_since);
-        let there = items.iter().filter(|item| item.dequeue_done == NEVER && !is_over(item));
-        let since = there.map(|item| item.enqueue_done).min().unwrap_or(NEVER);
-        if since >= there_since {
-            break (is_settled, is_over);
+    let mut queued_since = NEVER;
+    let (is_settled, is_obsolete) = loop {
+        let (is_settled, is_obsolete) = keeps(queued_since);
+        let there =
+            items.iter().filter(|item| item.dequeue_completed == NEVER && !is_obsolete(item));
+        let since = there.map(|item| item.enqueue_completed).min().unwrap_or(NEVER);
+        if since >= queued_since {
+            break (is_settled, is_obsolete);
         }
-        there_since = since;
+        queued_since = since;
     };
 
     let mut over = vec![false; calls.len()];
@@ -92,7 +94,7 @@ pub(crate) fn settle(
     for empty in empties.iter().filter(|empty| is_settled(empty)) {
         over[empty.call as usize] = true;
     }
-    for item in items.iter().filter(|item| is_over(item)) {
+    for item in items.iter().filter(|item| is_obsolete(item)) {
         over[item.dequeue as usize] = true;
         match item.enqueue {
             NONE => {
@@ -102,33 +104,34 @@ pub(crate) fn settle(
             enqueue => over[enqueue as usize] = true,
         }
     }
-    Settled::Over { calls: over, initial: gone }
+    Settled::Discard { calls: over, initial: gone }
 }
 
 /// Deadlines for the removal of values.
-struct Due {
+struct Deadlines {
     /// Sorted invocations of dequeued values' enqueues and of empty dequeues. Each has the earliest
     /// time by which all values enqueued before it must be removed.
-    since: Vec<(Moment, Moment)>,
+    since: Vec<(Time, Time)>,
 }
 
-impl Due {
-    fn of(items: &[Item], empties: &[Empty]) -> Due {
-        let dequeued = items.iter().filter(|item| item.dequeue_done != NEVER);
-        let mut since: Vec<(Moment, Moment)> = dequeued
-            .map(|item| (item.enqueue_begun, item.dequeue_done))
-            .chain(empties.iter().map(|empty| (empty.begun, empty.done)))
+impl Deadlines {
+    fn of(items: &[Item], empties: &[Empty]) -> Deadlines {
+        let dequeued = items.iter().filter(|item| item.dequeue_completed != NEVER);
+        let mut since: Vec<(Time, Time)> = dequeued
+            .map(|item| (item.enqueue_invoked, item.dequeue_completed))
+            .chain(empties.iter().map(|empty| (empty.invoked_at, empty.completed_at)))
             .collect();
         since.sort_unstable();
         for place in (1..since.len()).rev() {
             since[place - 1].1 = since[place - 1].1.min(since[place].1);
         }
-        Due { since }
+        Deadlines { since }
     }
 
     /// The time by which this value must be removed.
-    fn by(&self, item: &Item) -> Moment {
-        let later = self.since.partition_point(|(begun, _)| *begun <= item.enqueue_done);
-        self.since.get(later).map_or(NEVER, |(_, done)| *done)
+    fn by(&self, item: &Item) -> Time {
+        let later =
+            self.since.partition_point(|(invoked_at, _)| *invoked_at <= item.enqueue_completed);
+        self.since.get(later).map_or(NEVER, |(_, completed_at)| *completed_at)
     }
 }

@@ -60,11 +60,11 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    fn is_there(&self, call: &Call<QueueOp>) -> bool {
+    fn is_retained(&self, call: &Call<QueueOp>) -> bool {
         match call.op {
             QueueOp::Enqueue(value) | QueueOp::Dequeue(value) => !self.gone[value as usize],
             QueueOp::Empty => self.empties,
-            QueueOp::DequeueUnseen => true,
+            QueueOp::DequeueUnknown => true,
         }
     }
 
@@ -73,7 +73,7 @@ impl Trial<'_> {
         let mut left = Vec::new();
         for call in self.calls.iter().take_while(|call| call.invoked < cut) {
             let late = call.until > cut;
-            if !self.is_there(call) || late && call.op == QueueOp::Empty {
+            if !self.is_retained(call) || late && call.op == QueueOp::Empty {
                 continue;
             }
             left.push(if late {
@@ -112,11 +112,11 @@ impl Trial<'_> {
     fn kept(&self, cut: u32) -> Vec<u32> {
         let mut kept: Vec<u32> = (0..self.calls.len() as u32)
             .take_while(|&call| self.calls[call as usize].invoked < cut)
-            .filter(|&call| self.is_there(&self.calls[call as usize]))
+            .filter(|&call| self.is_retained(&self.calls[call as usize]))
             .collect();
         let all: Vec<u32> = (0..self.calls.len() as u32).collect();
         if self.all_are_taken(&kept, cut) && self.all_are_taken(&all, u32::MAX) {
-            kept.retain(|&call| self.calls[call as usize].op != QueueOp::DequeueUnseen);
+            kept.retain(|&call| self.calls[call as usize].op != QueueOp::DequeueUnknown);
         }
         kept
     }
@@ -132,7 +132,7 @@ impl Trial<'_> {
             match call.op {
                 QueueOp::Enqueue(value) => left_over[value as usize] += 1,
                 QueueOp::Dequeue(value) if call.until <= cut => left_over[value as usize] -= 1,
-                QueueOp::Dequeue(_) | QueueOp::Empty | QueueOp::DequeueUnseen => {}
+                QueueOp::Dequeue(_) | QueueOp::Empty | QueueOp::DequeueUnknown => {}
             }
         }
         left_over.iter().zip(&self.gone).all(|(&count, &gone)| gone || count <= 0)

@@ -1,14 +1,14 @@
 //! The unplaced calls of the queue search, with fast removal and undo.
 
-use super::{Moment, NEVER};
+use super::{NEVER, Time};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
     /// The enqueued or dequeued value; 0 if there is none.
     pub(super) value: u32,
-    pub(super) begun: Moment,
+    pub(super) invoked_at: Time,
     /// `NEVER` for an optional call.
-    pub(super) done: Moment,
+    pub(super) completed_at: Time,
     /// The call's index; `NONE` for an initial value.
     pub(super) call: u32,
 }
@@ -22,7 +22,7 @@ pub(super) struct Waiting {
     placed: Vec<bool>,
     /// The entries sorted by completion, each entry's rank there, and the length of the placed
     /// prefix.
-    by_done: Vec<u32>,
+    by_completion: Vec<u32>,
     rank: Vec<u32>,
     first: usize,
 }
@@ -30,11 +30,11 @@ pub(super) struct Waiting {
 impl Waiting {
     /// `values` is the number of interned values.
     pub(super) fn new(mut entries: Vec<Entry>, values: usize) -> Waiting {
-        entries.sort_by_key(|entry| entry.begun);
-        let mut by_done: Vec<u32> = (0..entries.len() as u32).collect();
-        by_done.sort_by_key(|&entry| entries[entry as usize].done);
+        entries.sort_by_key(|entry| entry.invoked_at);
+        let mut by_completion: Vec<u32> = (0..entries.len() as u32).collect();
+        by_completion.sort_by_key(|&entry| entries[entry as usize].completed_at);
         let mut rank = vec![0; entries.len()];
-        for (place, &entry) in (0_u32..).zip(&by_done) {
+        for (place, &entry) in (0_u32..).zip(&by_completion) {
             rank[entry as usize] = place;
         }
         Waiting {
@@ -42,7 +42,7 @@ impl Waiting {
             by_value: Links::new(entries.iter().map(|entry| entry.value), values),
             placed: vec![false; entries.len()],
             entries,
-            by_done,
+            by_completion,
             rank,
             first: 0,
         }
@@ -53,10 +53,10 @@ impl Waiting {
     }
 
     pub(super) fn place(&mut self, index: u32) {
-        self.all.take_out(index);
-        self.by_value.take_out(index);
+        self.all.unlink(index);
+        self.by_value.unlink(index);
         self.placed[index as usize] = true;
-        while let Some(&next) = self.by_done.get(self.first)
+        while let Some(&next) = self.by_completion.get(self.first)
             && self.placed[next as usize]
         {
             self.first += 1;
@@ -64,32 +64,36 @@ impl Waiting {
     }
 
     /// Undoes [`Waiting::place`]. Calls must be in LIFO order.
-    pub(super) fn displace(&mut self, index: u32) {
-        self.all.put_back(index);
-        self.by_value.put_back(index);
+    pub(super) fn unplace(&mut self, index: u32) {
+        self.all.relink(index);
+        self.by_value.relink(index);
         self.placed[index as usize] = false;
         self.first = self.first.min(self.rank[index as usize] as usize);
     }
 
     /// The waiting required entry with the earliest completion.
-    pub(super) fn first_due(&self) -> Option<u32> {
-        self.by_done.get(self.first).copied().filter(|&index| self.entry(index).done != NEVER)
+    pub(super) fn most_urgent(&self) -> Option<u32> {
+        self.by_completion
+            .get(self.first)
+            .copied()
+            .filter(|&index| self.entry(index).completed_at != NEVER)
     }
 
     /// The earliest completion of a waiting entry.
-    pub(super) fn due(&self) -> Moment {
-        self.first_due().map_or(NEVER, |index| self.entry(index).done)
+    pub(super) fn deadline(&self) -> Time {
+        self.most_urgent().map_or(NEVER, |index| self.entry(index).completed_at)
     }
 
     /// The earliest completion of a waiting entry other than `index`.
-    pub(super) fn due_besides(&self, index: u32) -> Moment {
-        let mut later = self.by_done[self.first..].iter().map(|&other| (other, self.entry(other)));
+    pub(super) fn deadline_besides(&self, index: u32) -> Time {
+        let mut later =
+            self.by_completion[self.first..].iter().map(|&other| (other, self.entry(other)));
         let next = later.find(|&(other, _)| other != index && !self.placed[other as usize]);
-        next.map_or(NEVER, |(_, entry)| entry.done)
+        next.map_or(NEVER, |(_, entry)| entry.completed_at)
     }
 
     /// The waiting entry with the earliest invocation.
-    pub(super) fn first_begun(&self) -> Option<u32> {
+    pub(super) fn first_invoked(&self) -> Option<u32> {
         self.iter().next()
     }
 
@@ -131,13 +135,13 @@ impl Links {
         Links { next, before, entries }
     }
 
-    fn take_out(&mut self, index: u32) {
+    fn unlink(&mut self, index: u32) {
         let (next, before) = (self.next[index as usize], self.before[index as usize]);
         self.next[before as usize] = next;
         self.before[next as usize] = before;
     }
 
-    fn put_back(&mut self, index: u32) {
+    fn relink(&mut self, index: u32) {
         let (next, before) = (self.next[index as usize], self.before[index as usize]);
         self.next[before as usize] = index;
         self.before[next as usize] = index;

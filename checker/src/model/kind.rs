@@ -172,7 +172,7 @@ pub enum ModelError {
         expected: &'static str,
     },
     /// The initial state has the wrong shape.
-    #[error("the initial state {found} is none of {model}: {expected}")]
+    #[error("the initial state {found} is invalid for {model}: {expected}")]
     WrongInit {
         /// The model's name.
         model: &'static str,

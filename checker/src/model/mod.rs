@@ -1,15 +1,15 @@
-//! The sequential objects that histories are judged against.
+//! Sequential specifications over untyped [`Operation`]s.
 //!
-//! A [`Model`] says which operations there are, what each does to a state and what it may answer.
-//! The standard models are named by [`ModelKind`]; a user's own needs nothing but an
-//! implementation of the trait, and is judged as they are, with [`crate::check`]:
+//! [`ModelKind`] names the built-in models. For your own, [`crate::typed`] is the simplest
+//! interface. Implement [`Model`] instead to check a [`History`](crate::history::History), to obtain
+//! linearizations, or to give the search more hints:
 //!
 //! ```
 //! use checker::history::{Operation, Outcome};
 //! use checker::model::{Effect, Model, ModelError};
 //! use checker::value::Value;
 //!
-//! /// A register that remembers the largest number it was ever given.
+//! /// A register that holds the maximum of its inputs.
 //! #[derive(Clone)]
 //! struct MaxRegister;
 //!
@@ -36,18 +36,18 @@
 //!             let wrong = || ModelError::WrongShape {
 //!                 line: operation.invoked.line,
 //!                 f: operation.f.to_string(),
-//!                 what: "is about",
+//!                 what: "has the value",
 //!                 found: value.clone(),
 //!                 expected: "an integer is needed",
 //!             };
 //!             value.as_int().ok_or_else(wrong)
 //!         };
 //!         Ok(match (&*operation.f, &operation.outcome) {
-//!             // It did not happen, and says nothing of the state.
+//!             // A failed operation constrains nothing.
 //!             (_, Outcome::Failed(_)) => None,
 //!             ("raise", _) => Some(Op::Raise(number(&operation.input)?)),
 //!             ("read", Outcome::Ok(value)) => Some(Op::Read(number(value)?)),
-//!             // A read whose result is unknown says nothing either.
+//!             // Neither does an indeterminate read.
 //!             ("read", Outcome::Unknown) => None,
 //!             (f, _) => {
 //!                 return Err(ModelError::UnknownOperation {
@@ -78,7 +78,7 @@
 //! # use checker::budget::Budget;
 //! # use checker::history::{Event, EventKind, HistoryBuilder};
 //! # use checker::verdict::{Method, Verdict};
-//! // To get the order in which the operations took effect, pass a sink for it.
+//! // `linearize` passes the linearization to a sink.
 //! let judge = |seen: i64| {
 //!     let mut builder = HistoryBuilder::new();
 //!     for (line, process, kind, f, value) in [

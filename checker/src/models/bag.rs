@@ -15,9 +15,9 @@ pub(crate) struct Bag {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BagOp {
-    Put(Value),
-    Take(Value),
-    FindNothing,
+    Enqueue(Value),
+    Dequeue(Value),
+    Empty,
 }
 
 impl Model for Bag {
@@ -38,9 +38,9 @@ impl Model for Bag {
     fn encode(&mut self, operation: &Operation) -> Result<Option<BagOp>, ModelError> {
         Ok(match (&*operation.f, &operation.outcome) {
             ("enqueue" | "dequeue", Outcome::Failed(_)) => None,
-            ("enqueue", _) => Some(BagOp::Put(operation.input.clone())),
-            ("dequeue", Outcome::Ok(Value::Null)) => Some(BagOp::FindNothing),
-            ("dequeue", Outcome::Ok(value)) => Some(BagOp::Take(value.clone())),
+            ("enqueue", _) => Some(BagOp::Enqueue(operation.input.clone())),
+            ("dequeue", Outcome::Ok(Value::Null)) => Some(BagOp::Empty),
+            ("dequeue", Outcome::Ok(value)) => Some(BagOp::Dequeue(value.clone())),
             _ => return Err(unknown_operation(operation, ModelKind::Queue)),
         })
     }
@@ -48,25 +48,25 @@ impl Model for Bag {
     fn step(&self, state: &Vec<Value>, op: &BagOp) -> Option<Vec<Value>> {
         let mut state = state.clone();
         match op {
-            BagOp::Put(value) => {
+            BagOp::Enqueue(value) => {
                 let place = state.partition_point(|other| other < value);
                 state.insert(place, value.clone());
             }
-            BagOp::Take(value) => {
+            BagOp::Dequeue(value) => {
                 let place = state.binary_search(value).ok()?;
                 state.remove(place);
             }
-            BagOp::FindNothing if state.is_empty() => {}
-            BagOp::FindNothing => return None,
+            BagOp::Empty if state.is_empty() => {}
+            BagOp::Empty => return None,
         }
         Some(state)
     }
 
     fn effect(&self, op: &BagOp) -> Effect {
         match op {
-            BagOp::Put(_) => Effect::Blind,
-            BagOp::Take(_) => Effect::Conditional,
-            BagOp::FindNothing => Effect::Observe,
+            BagOp::Enqueue(_) => Effect::Blind,
+            BagOp::Dequeue(_) => Effect::Conditional,
+            BagOp::Empty => Effect::Observe,
         }
     }
 
@@ -76,11 +76,12 @@ impl Model for Bag {
 
     fn commutes(&self, one: &BagOp, other: &BagOp) -> bool {
         match (one, other) {
-            (BagOp::Put(_), BagOp::Put(_)) | (BagOp::FindNothing, BagOp::FindNothing) => true,
-            (BagOp::Put(one) | BagOp::Take(one), BagOp::Put(other) | BagOp::Take(other)) => {
-                one != other
-            }
-            (BagOp::FindNothing, _) | (_, BagOp::FindNothing) => false,
+            (BagOp::Enqueue(_), BagOp::Enqueue(_)) | (BagOp::Empty, BagOp::Empty) => true,
+            (
+                BagOp::Enqueue(one) | BagOp::Dequeue(one),
+                BagOp::Enqueue(other) | BagOp::Dequeue(other),
+            ) => one != other,
+            (BagOp::Empty, _) | (_, BagOp::Empty) => false,
         }
     }
 

@@ -1,6 +1,6 @@
 //! `counter`: `add` and `read`. An absent counter reads as 0.
 
-use super::lasting::Lasting;
+use super::resumable::Resumable;
 use super::shape::{unknown_operation, wrong_answer, wrong_input};
 use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
@@ -176,7 +176,7 @@ impl Model for Counter {
     }
 }
 
-impl Lasting for Counter {
+impl Resumable for Counter {
     fn as_initial(&self, state: &i128) -> Option<Value> {
         i64::try_from(*state).ok().map(Value::Int)
     }

@@ -17,13 +17,13 @@ impl<K: Eq + Hash> Default for FutureCalls<K> {
 
 impl<K: Eq + Hash> FutureCalls<K> {
     /// Calls must be added in the order of their invocations.
-    pub(super) fn add(&mut self, brings: K, invoked: u32) {
-        self.invocations.entry(brings).or_default().push(invoked);
+    pub(super) fn add(&mut self, effect: K, invoked: u32) {
+        self.invocations.entry(effect).or_default().push(invoked);
     }
 
     /// Whether a call with this effect is invoked strictly between `now` and `until`.
-    pub(super) fn any(&self, brings: &K, now: u32, until: u32) -> bool {
-        let Some(invocations) = self.invocations.get(brings) else { return false };
+    pub(super) fn any(&self, effect: &K, now: u32, until: u32) -> bool {
+        let Some(invocations) = self.invocations.get(effect) else { return false };
         let next = invocations.partition_point(|&invoked| invoked <= now);
         invocations.get(next).is_some_and(|&invoked| invoked < until)
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::lasting::Lasting;
+use super::resumable::Resumable;
 use super::shape::{unknown_operation, wrong_answer, wrong_input};
 use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
@@ -18,7 +18,7 @@ use crate::value::Value;
 #[derive(Clone, Debug)]
 pub(crate) struct KvAppend {
     initial: Arc<str>,
-    seen: Beginnings,
+    seen: Trie,
     /// Calls that change the string, by invocation.
     changes: Arc<[(u32, KvOp)]>,
 }
@@ -34,17 +34,17 @@ pub(crate) enum KvOp {
 /// The trie's root.
 const EMPTY: u32 = 0;
 /// Any string that is not a prefix of an observed one.
-const UNSEEN: u32 = u32::MAX;
+const UNOBSERVED: u32 = u32::MAX;
 
 /// A trie with one byte per edge.
 #[derive(Clone, Debug)]
-struct Beginnings {
+struct Trie {
     /// Each node's parent and edge label. The root's entry is unused.
     from: Vec<(u32, u8)>,
     to: FxHashMap<(u32, u8), u32>,
 }
 
-impl Beginnings {
+impl Trie {
     fn add(&mut self, text: &str) -> u32 {
         text.bytes().fold(EMPTY, |place, byte| {
             let next = self.from.len() as u32;
@@ -60,19 +60,19 @@ impl Beginnings {
         for byte in text.bytes() {
             match self.to.get(&(place, byte)) {
                 Some(&next) => place = next,
-                None => return UNSEEN,
+                None => return UNOBSERVED,
             }
         }
         place
     }
 
     /// Whether `prefix` is the node `place` or one of its ancestors.
-    fn begins_with(&self, mut place: u32, beginning: u32) -> bool {
+    fn begins_with(&self, mut place: u32, prefix: u32) -> bool {
         // A node's number is greater than its parent's.
-        while place > beginning {
+        while place > prefix {
             place = self.from[place as usize].0;
         }
-        place == beginning
+        place == prefix
     }
 
     fn text(&self, mut place: u32) -> String {
@@ -100,7 +100,7 @@ impl KvAppend {
                 });
             }
         };
-        let seen = Beginnings { from: vec![(EMPTY, 0)], to: FxHashMap::default() };
+        let seen = Trie { from: vec![(EMPTY, 0)], to: FxHashMap::default() };
         Ok(KvAppend { initial, seen, changes: Arc::new([]) })
     }
 
@@ -145,7 +145,7 @@ impl Model for KvAppend {
         match op {
             KvOp::Get(place) => (state == place).then_some(*state),
             KvOp::Put(text) => Some(self.seen.follow(EMPTY, text)),
-            KvOp::Append(text) if *state == UNSEEN && !text.is_empty() => Some(UNSEEN),
+            KvOp::Append(text) if *state == UNOBSERVED && !text.is_empty() => Some(UNOBSERVED),
             KvOp::Append(text) => Some(self.seen.follow(*state, text)),
         }
     }
@@ -180,7 +180,7 @@ impl Model for KvAppend {
         let after = self.step(state, optional).filter(|after| after != state);
         after.is_some_and(|after| match other {
             KvOp::Get(place) => self.seen.begins_with(*place, after),
-            KvOp::Append(_) => self.step(&after, other) != Some(UNSEEN),
+            KvOp::Append(_) => self.step(&after, other) != Some(UNOBSERVED),
             KvOp::Put(_) => false,
         })
     }
@@ -237,24 +237,24 @@ impl Model for KvAppend {
     }
 
     fn describe(&self, state: &u32) -> String {
-        if *state == UNSEEN {
+        if *state == UNOBSERVED {
             return "a string that no get saw".to_owned();
         }
         Value::text(&self.seen.text(*state)).to_string()
     }
 }
 
-impl Lasting for KvAppend {
+impl Resumable for KvAppend {
     fn as_initial(&self, state: &u32) -> Option<Value> {
-        (*state != UNSEEN).then(|| Value::text(&self.seen.text(*state)))
+        (*state != UNOBSERVED).then(|| Value::text(&self.seen.text(*state)))
     }
 
     fn state_of(&mut self, init: &Value) -> u32 {
         self.seen.follow(EMPTY, init.as_text().unwrap_or_default())
     }
 
-    fn is_told(&self, state: &u32) -> bool {
-        *state != UNSEEN
+    fn is_exact(&self, state: &u32) -> bool {
+        *state != UNOBSERVED
     }
 
     /// The unobserved state cannot be saved, since a future `get` might return one of its strings.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::chain::{Chain, hash_of};
-use super::lasting::Lasting;
+use super::resumable::Resumable;
 use super::shape::{Interner, initial_list, listed, unknown_operation, wrong_answer};
 use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
@@ -166,7 +166,7 @@ impl Model for Log {
     }
 }
 
-impl Lasting for Log {
+impl Resumable for Log {
     fn as_initial(&self, state: &Chain) -> Option<Value> {
         let values = self.values.values();
         let mut items: Vec<Value> =

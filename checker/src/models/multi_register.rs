@@ -7,7 +7,7 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 use super::future_calls::FutureCalls;
-use super::lasting::Lasting;
+use super::resumable::Resumable;
 use super::shape::{Interner, unknown_operation, wrong_answer, wrong_input};
 use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
@@ -327,7 +327,7 @@ impl Model for MultiRegister {
     }
 }
 
-impl Lasting for MultiRegister {
+impl Resumable for MultiRegister {
     fn as_initial(&self, state: &Arc<[u32]>) -> Option<Value> {
         let (registers, values) = (self.registers.values(), self.values.values());
         let pairs = registers.iter().zip(state.iter()).filter(|(_, value)| **value != self.absent);

@@ -3,7 +3,7 @@
 //! An `acquire` that returns false is a failed try-lock, and observes that the lock was held. A
 //! `release` that returns false observes that it was free.
 
-use super::lasting::Lasting;
+use super::resumable::Resumable;
 use super::shape::unknown_operation;
 use crate::history::{Operation, Outcome};
 use crate::model::{Effect, Model, ModelError, ModelKind};
@@ -20,7 +20,7 @@ pub(crate) enum MutexOp {
     Acquire,
     Release,
     /// A refused call, which observed the lock's state.
-    Found {
+    Refused {
         held: bool,
     },
 }
@@ -65,7 +65,7 @@ impl Model for Mutex {
         Ok(match operation.outcome {
             Outcome::Failed(_) => None,
             Outcome::Ok(Value::Bool(false)) => {
-                Some(MutexOp::Found { held: op == MutexOp::Acquire })
+                Some(MutexOp::Refused { held: op == MutexOp::Acquire })
             }
             Outcome::Ok(_) | Outcome::Unknown => Some(op),
         })
@@ -75,7 +75,7 @@ impl Model for Mutex {
         match op {
             MutexOp::Acquire => (!held).then_some(true),
             MutexOp::Release => held.then_some(false),
-            MutexOp::Found { held: seen } => (held == seen).then_some(*held),
+            MutexOp::Refused { held: seen } => (held == seen).then_some(*held),
         }
     }
 
@@ -83,14 +83,14 @@ impl Model for Mutex {
         Some(match op {
             MutexOp::Acquire => true,
             MutexOp::Release => false,
-            MutexOp::Found { held } => *held,
+            MutexOp::Refused { held } => *held,
         })
     }
 
     fn effect(&self, op: &MutexOp) -> Effect {
         match op {
             MutexOp::Acquire | MutexOp::Release => Effect::Conditional,
-            MutexOp::Found { .. } => Effect::Observe,
+            MutexOp::Refused { .. } => Effect::Observe,
         }
     }
 
@@ -99,7 +99,7 @@ impl Model for Mutex {
     }
 }
 
-impl Lasting for Mutex {
+impl Resumable for Mutex {
     fn as_initial(&self, held: &bool) -> Option<Value> {
         Some(Value::Bool(*held))
     }

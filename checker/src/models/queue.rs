@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::lasting::Lasting;
+use super::resumable::Resumable;
 use super::shape::{Interner, initial_list, unknown_operation};
 use crate::history::{Operation, Outcome};
 use crate::model::{Effect, Model, ModelError, ModelKind};
@@ -25,7 +25,7 @@ pub(crate) enum QueueOp {
     /// A dequeue that found nothing.
     Empty,
     /// An indeterminate dequeue: it removes the first value, if any.
-    DequeueUnseen,
+    DequeueUnknown,
 }
 
 impl Queue {
@@ -72,7 +72,7 @@ impl Model for Queue {
         Ok(match (&*operation.f, &operation.outcome) {
             ("enqueue" | "dequeue", Outcome::Failed(_)) => None,
             ("enqueue", _) => Some(QueueOp::Enqueue(self.values.number(&operation.input))),
-            ("dequeue", Outcome::Unknown) => Some(QueueOp::DequeueUnseen),
+            ("dequeue", Outcome::Unknown) => Some(QueueOp::DequeueUnknown),
             ("dequeue", Outcome::Ok(Value::Null)) => Some(QueueOp::Empty),
             ("dequeue", Outcome::Ok(value)) => Some(QueueOp::Dequeue(self.values.number(value))),
             _ => return Err(unknown_operation(operation, ModelKind::Queue)),
@@ -87,7 +87,7 @@ impl Model for Queue {
                 _ => None,
             },
             QueueOp::Empty => state.is_empty().then(|| state.clone()),
-            QueueOp::DequeueUnseen => {
+            QueueOp::DequeueUnknown => {
                 Some(state.split_first().map_or_else(|| state.clone(), |(_, rest)| rest.into()))
             }
         }
@@ -95,7 +95,7 @@ impl Model for Queue {
 
     fn effect(&self, op: &QueueOp) -> Effect {
         match op {
-            QueueOp::Enqueue(_) | QueueOp::DequeueUnseen => Effect::Blind,
+            QueueOp::Enqueue(_) | QueueOp::DequeueUnknown => Effect::Blind,
             QueueOp::Dequeue(_) => Effect::Conditional,
             QueueOp::Empty => Effect::Observe,
         }
@@ -125,7 +125,7 @@ impl Model for Queue {
     }
 }
 
-impl Lasting for Queue {
+impl Resumable for Queue {
     fn as_initial(&self, state: &Arc<[u32]>) -> Option<Value> {
         let values = self.values.values();
         let items = state.iter().map(|&item| values[item as usize].clone());

@@ -6,7 +6,7 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::lasting::Lasting;
+use super::resumable::Resumable;
 use super::shape::{Interner, unknown_operation, wrong_input};
 use crate::history::{Failure, Name, Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
@@ -30,7 +30,7 @@ pub(crate) enum RegisterOp {
 }
 
 /// Represents all values that are never observed, and are therefore indistinguishable.
-pub(crate) const UNSEEN: u32 = u32::MAX;
+pub(crate) const UNOBSERVED: u32 = u32::MAX;
 
 const CAS_SHAPE: &str = "a cas takes a list of two values: [expected, new]";
 
@@ -42,7 +42,7 @@ impl Register {
     }
 
     /// A register whose initial value no operation mentions.
-    pub(crate) fn nameless() -> Register {
+    pub(crate) fn anonymous() -> Register {
         let mut values = Interner::default();
         let initial = values.reserve();
         Register { values, initial }
@@ -98,20 +98,24 @@ impl Register {
 /// Which *interferers* to keep: indeterminate calls whose only remaining use is to explain a failed
 /// cas. Omitting some leaves far fewer open calls, and keeps a `valid` result sound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Helpers {
+pub(crate) enum Interferers {
     /// None.
-    LeftOut,
+    Omitted,
     /// Only those whose value is never observed; they are interchangeable.
-    Unseen,
+    Unobserved,
     /// All, so that a violation is sound too.
-    Kept,
+    All,
 }
 
 impl Register {
     /// [`Model::refine`], with a choice of interferers.
-    pub(crate) fn refine_for(calls: &mut Vec<Call<RegisterOp>>, initial: u32, helpers: Helpers) {
-        limit_usefulness(calls, helpers);
-        merge_unseen(calls, initial);
+    pub(crate) fn refine_for(
+        calls: &mut Vec<Call<RegisterOp>>,
+        initial: u32,
+        interferers: Interferers,
+    ) {
+        expire_indeterminate(calls, interferers);
+        merge_unobserved(calls, initial);
     }
 }
 
@@ -190,7 +194,7 @@ impl Model for Register {
     }
 
     fn refine(&mut self, calls: &mut Vec<Call<RegisterOp>>) {
-        Register::refine_for(calls, self.initial, Helpers::Kept);
+        Register::refine_for(calls, self.initial, Interferers::All);
     }
 
     fn describe(&self, state: &u32) -> String {
@@ -204,13 +208,13 @@ impl Model for Register {
 /// before the next write is legal with v but not with u. Those calls are reads of v, cas from v,
 /// and failed cas that expect u. For an indeterminate cas, u is its expected value; for a write, u
 /// is any value but v.
-fn limit_usefulness(calls: &mut Vec<Call<RegisterOp>>, helpers: Helpers) {
+fn expire_indeterminate(calls: &mut Vec<Call<RegisterOp>>, interferers: Interferers) {
     if calls.iter().all(|call| call.required) {
         return;
     }
-    let failed = match helpers {
-        Helpers::Unseen | Helpers::Kept => FailedCas::gather(calls),
-        Helpers::LeftOut => FailedCas::default(),
+    let failed = match interferers {
+        Interferers::Unobserved | Interferers::All => FailedCas::gather(calls),
+        Interferers::Omitted => FailedCas::default(),
     };
     // The last completion of an observation of each value. An observation can take effect at any
     // time up to its completion.
@@ -228,7 +232,7 @@ fn limit_usefulness(calls: &mut Vec<Call<RegisterOp>>, helpers: Helpers) {
             RegisterOp::Read(_) | RegisterOp::NotEqual(_) => return 0,
         };
         match seen_until.get(&value) {
-            Some(&seen) if helpers == Helpers::Unseen => seen,
+            Some(&seen) if interferers == Interferers::Unobserved => seen,
             Some(&seen) => seen.max(failed),
             None => failed,
         }
@@ -295,7 +299,7 @@ impl FailedCas {
 }
 
 /// Replaces all unobserved values by [`UNOBSERVED`], so that their writes become equal calls.
-fn merge_unseen(calls: &mut [Call<RegisterOp>], initial: u32) {
+fn merge_unobserved(calls: &mut [Call<RegisterOp>], initial: u32) {
     let mut seen: FxHashSet<u32> = FxHashSet::default();
     seen.insert(initial);
     for call in calls.iter() {
@@ -310,12 +314,12 @@ fn merge_unseen(calls: &mut [Call<RegisterOp>], initial: u32) {
         if let RegisterOp::Write(value) | RegisterOp::Cas(_, value) = &mut call.op
             && !seen.contains(value)
         {
-            *value = UNSEEN;
+            *value = UNOBSERVED;
         }
     }
 }
 
-impl Lasting for Register {
+impl Resumable for Register {
     fn as_initial(&self, state: &u32) -> Option<Value> {
         self.value(*state)
     }
@@ -325,7 +329,7 @@ impl Lasting for Register {
     }
 
     /// An anonymous initial value cannot be saved.
-    fn is_told(&self, state: &u32) -> bool {
+    fn is_exact(&self, state: &u32) -> bool {
         *state != self.initial || self.value(*state).is_some()
     }
 }

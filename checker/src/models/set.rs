@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::future_calls::FutureCalls;
-use super::lasting::Lasting;
+use super::resumable::Resumable;
 use super::shape::{Interner, listed, unknown_operation, wrong_answer};
 use crate::history::{Operation, Outcome};
 use crate::model::{Call, Effect, Model, ModelError, ModelKind};
@@ -25,7 +25,7 @@ pub(crate) enum SetOp {
     /// The element, and whether it was present.
     Remove(u32, bool),
     /// A removal that does not reveal whether the element was present.
-    RemoveUnseen(u32),
+    RemoveUnknown(u32),
     Contains(u32, bool),
     /// The result as a bit set, possibly shorter than a state. `None` if it has duplicates, which
     /// is never legal.
@@ -38,7 +38,7 @@ impl SetOp {
         match self {
             SetOp::Add(value)
             | SetOp::Remove(value, _)
-            | SetOp::RemoveUnseen(value)
+            | SetOp::RemoveUnknown(value)
             | SetOp::Contains(value, _) => Some(*value),
             SetOp::Read(_) => None,
         }
@@ -48,7 +48,7 @@ impl SetOp {
     pub(crate) fn change(&self) -> Option<(u32, bool)> {
         match self {
             SetOp::Add(value) => Some((*value, true)),
-            SetOp::Remove(value, true) | SetOp::RemoveUnseen(value) => Some((*value, false)),
+            SetOp::Remove(value, true) | SetOp::RemoveUnknown(value) => Some((*value, false)),
             SetOp::Remove(_, false) | SetOp::Contains(..) | SetOp::Read(_) => None,
         }
     }
@@ -131,8 +131,8 @@ fn set_of(values: &[u32]) -> (Arc<[u64]>, bool) {
     (words.into(), once)
 }
 
-fn with(state: &Arc<[u64]>, value: u32, there: bool) -> Arc<[u64]> {
-    if has(state, value) == there {
+fn with(state: &Arc<[u64]>, value: u32, present: bool) -> Arc<[u64]> {
+    if has(state, value) == present {
         return state.clone();
     }
     let mut changed: Arc<[u64]> = state[..].into();
@@ -164,22 +164,22 @@ impl Model for Set {
             | ("contains" | "read", Outcome::Unknown) => None,
             ("add", _) => Some(SetOp::Add(self.values.number(&operation.input))),
             ("remove", Outcome::Unknown) => {
-                Some(SetOp::RemoveUnseen(self.values.number(&operation.input)))
+                Some(SetOp::RemoveUnknown(self.values.number(&operation.input)))
             }
             // Some clients return the removed element instead of a boolean.
             ("remove", Outcome::Ok(value))
                 if !matches!(value, Value::Bool(_))
                     && (*value == Value::Null || *value == operation.input) =>
             {
-                Some(SetOp::RemoveUnseen(self.values.number(&operation.input)))
+                Some(SetOp::RemoveUnknown(self.values.number(&operation.input)))
             }
             ("remove", Outcome::Ok(value)) => {
-                let there = truth(value, "a remove answers whether the value was there")?;
-                Some(SetOp::Remove(self.values.number(&operation.input), there))
+                let present = truth(value, "a remove answers whether the value was there")?;
+                Some(SetOp::Remove(self.values.number(&operation.input), present))
             }
             ("contains", Outcome::Ok(value)) => {
-                let there = truth(value, "a contains answers true or false")?;
-                Some(SetOp::Contains(self.values.number(&operation.input), there))
+                let present = truth(value, "a contains answers true or false")?;
+                Some(SetOp::Contains(self.values.number(&operation.input), present))
             }
             ("read", Outcome::Ok(value)) => {
                 let items = listed(value)
@@ -195,11 +195,13 @@ impl Model for Set {
     fn step(&self, state: &Arc<[u64]>, op: &SetOp) -> Option<Arc<[u64]>> {
         match op {
             SetOp::Add(value) => Some(with(state, *value, true)),
-            SetOp::Remove(value, there) => {
-                (has(state, *value) == *there).then(|| with(state, *value, false))
+            SetOp::Remove(value, present) => {
+                (has(state, *value) == *present).then(|| with(state, *value, false))
             }
-            SetOp::RemoveUnseen(value) => Some(with(state, *value, false)),
-            SetOp::Contains(value, there) => (has(state, *value) == *there).then(|| state.clone()),
+            SetOp::RemoveUnknown(value) => Some(with(state, *value, false)),
+            SetOp::Contains(value, present) => {
+                (has(state, *value) == *present).then(|| state.clone())
+            }
             SetOp::Read(None) => None,
             SetOp::Read(Some(seen)) => {
                 let (shown, rest) = state.split_at(seen.len());
@@ -217,7 +219,7 @@ impl Model for Set {
 
     fn effect(&self, op: &SetOp) -> Effect {
         match op {
-            SetOp::Add(_) | SetOp::RemoveUnseen(_) => Effect::Blind,
+            SetOp::Add(_) | SetOp::RemoveUnknown(_) => Effect::Blind,
             SetOp::Remove(_, true) => Effect::Conditional,
             // A removal that found nothing changed nothing.
             SetOp::Remove(_, false) | SetOp::Contains(..) | SetOp::Read(_) => Effect::Observe,
@@ -243,18 +245,18 @@ impl Model for Set {
     }
 
     fn can_need(&self, other: &SetOp) -> bool {
-        !matches!(other, SetOp::Add(_) | SetOp::RemoveUnseen(_))
+        !matches!(other, SetOp::Add(_) | SetOp::RemoveUnknown(_))
     }
 
     fn needs(&self, other: &SetOp, state: &Arc<[u64]>, optional: &SetOp) -> bool {
-        let Some((value, there)) = optional.change() else { return false };
-        has(state, value) != there
+        let Some((value, present)) = optional.change() else { return false };
+        has(state, value) != present
             && match other {
                 SetOp::Remove(about, found) | SetOp::Contains(about, found) => {
-                    (*about, *found) == (value, there)
+                    (*about, *found) == (value, present)
                 }
-                SetOp::Read(Some(seen)) => has(seen, value) == there,
-                SetOp::Add(_) | SetOp::RemoveUnseen(_) | SetOp::Read(None) => false,
+                SetOp::Read(Some(seen)) => has(seen, value) == present,
+                SetOp::Add(_) | SetOp::RemoveUnknown(_) | SetOp::Read(None) => false,
             }
     }
 
@@ -279,8 +281,8 @@ impl Model for Set {
                 }
             }
             SetOp::Read(Some(seen)) => {
-                for (word, &there) in state.iter().enumerate() {
-                    let mut differ = there ^ seen.get(word).copied().unwrap_or(0);
+                for (word, &present) in state.iter().enumerate() {
+                    let mut differ = present ^ seen.get(word).copied().unwrap_or(0);
                     while differ != 0 {
                         if count == WRONG_MAX {
                             return false;
@@ -292,20 +294,20 @@ impl Model for Set {
                     }
                 }
             }
-            SetOp::Add(_) | SetOp::RemoveUnseen(_) | SetOp::Read(None) => return false,
+            SetOp::Add(_) | SetOp::RemoveUnknown(_) | SetOp::Read(None) => return false,
         }
-        let mut mended = [false; WRONG_MAX];
+        let mut is_fixable = [false; WRONG_MAX];
         if count > 0 {
             for change in left.filter_map(SetOp::change) {
                 if let Some(place) = wrong[..count].iter().position(|wrong| *wrong == change) {
-                    mended[place] = true;
+                    is_fixable[place] = true;
                 }
             }
         }
         wrong[..count]
             .iter()
-            .zip(mended)
-            .any(|(wrong, mended)| !mended && !self.changes.any(wrong, now, call.until))
+            .zip(is_fixable)
+            .any(|(wrong, is_fixable)| !is_fixable && !self.changes.any(wrong, now, call.until))
     }
 
     fn refine(&mut self, calls: &mut Vec<Call<SetOp>>) {
@@ -324,9 +326,9 @@ impl Model for Set {
 
     fn describe(&self, state: &Arc<[u64]>) -> String {
         const ITEMS_SHOWN: usize = 8;
-        let there = (0..self.values.len() as u32).filter(|&value| has(state, value));
+        let present = (0..self.values.len() as u32).filter(|&value| has(state, value));
         let mut text = "{".to_owned();
-        for (place, item) in there.enumerate() {
+        for (place, item) in present.enumerate() {
             if place > 0 {
                 text.push(',');
             }
@@ -341,11 +343,11 @@ impl Model for Set {
     }
 }
 
-impl Lasting for Set {
+impl Resumable for Set {
     fn as_initial(&self, state: &Arc<[u64]>) -> Option<Value> {
         let values = (0_u32..).zip(self.values.values());
-        let there = values.filter(|(number, _)| has(state, *number));
-        Some(Value::list(there.map(|(_, value)| value).collect::<Vec<_>>()))
+        let present = values.filter(|(number, _)| has(state, *number));
+        Some(Value::list(present.map(|(_, value)| value).collect::<Vec<_>>()))
     }
 
     fn state_of(&mut self, init: &Value) -> Arc<[u64]> {

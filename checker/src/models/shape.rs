@@ -63,7 +63,7 @@ const NONE: u32 = u32::MAX;
 /// Integers below this always use the array.
 const SMALL_ALWAYS: usize = 1 << 12;
 /// Larger integers use it if they are below this multiple of the number of values.
-const SMALL_A_VALUE: usize = 4;
+const SMALL_PER_VALUE: usize = 4;
 
 impl Interner {
     /// Interns a value. The fast path is a known small integer.
@@ -96,7 +96,7 @@ impl Interner {
         let number = self.next();
         let index = usize::try_from(integer).unwrap_or(usize::MAX);
         if index >= self.small.len() {
-            let small_end = SMALL_ALWAYS.max(SMALL_A_VALUE * self.count as usize);
+            let small_end = SMALL_ALWAYS.max(SMALL_PER_VALUE * self.count as usize);
             if index >= small_end {
                 self.integers.insert(integer, number);
                 return number;
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_given_once_wherever_they_are_kept() {
+    fn numbers_are_stable_in_every_table() {
         let mut interner = Interner::default();
         let far = SMALL_ALWAYS as i64 * 2;
         let values: Vec<Value> = [0, 5, -1, far, i64::MAX]

@@ -6,7 +6,7 @@
 
 use std::mem;
 
-use super::{KvAppend, Lasting, Log, MultiRegister, Mutex, Queue, Set};
+use super::{KvAppend, Log, MultiRegister, Mutex, Queue, Resumable, Set};
 use crate::history::Operation;
 use crate::model::{Call, Effect, Model, ModelError};
 use crate::value::Value;
@@ -201,7 +201,7 @@ macro_rules! standard {
             }
         }
 
-        impl Lasting for Standard {
+        impl Resumable for Standard {
             fn as_initial(&self, state: &StandardState) -> Option<Value> {
                 match (self, state) {
                     $((Self::$kind(model), StandardState::$kind(state)) => model.as_initial(state),)*
@@ -215,9 +215,9 @@ macro_rules! standard {
                 }
             }
 
-            fn is_told(&self, state: &StandardState) -> bool {
+            fn is_exact(&self, state: &StandardState) -> bool {
                 match (self, state) {
-                    $((Self::$kind(model), StandardState::$kind(state)) => model.is_told(state),)*
+                    $((Self::$kind(model), StandardState::$kind(state)) => model.is_exact(state),)*
                     _ => mixed(),
                 }
             }

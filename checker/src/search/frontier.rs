@@ -13,18 +13,18 @@ use super::trail::Trail;
 /// later but need not be: it is indeterminate, or it could already have been placed with its effect
 /// hidden.
 #[derive(Clone)]
-pub(crate) struct Config<S, B> {
+pub(crate) struct PackedConfig<S, B> {
     pub(crate) state: S,
     pub(crate) done: B,
     pub(crate) free: B,
     pub(crate) trail: Trail,
 }
 
-impl<S, B: Bits> Config<S, B> {
+impl<S, B: Bits> PackedConfig<S, B> {
     /// Whether this configuration allows every continuation of `other`, which has the same state.
     /// Slot by slot, free dominates the other two statuses, and a placed observer dominates an
     /// unplaced one.
-    fn covers(&self, other: &Config<S, B>, observers: &B) -> bool {
+    fn covers(&self, other: &PackedConfig<S, B>, observers: &B) -> bool {
         let sets = self.done.words().iter().zip(other.done.words());
         let frees = self.free.words().iter().zip(other.free.words());
         for (((done, other_done), (free, other_free)), observer) in
@@ -46,7 +46,7 @@ const SCAN_MAX: usize = 12;
 #[derive(Clone)]
 pub(crate) struct Antichain<S, B> {
     /// A removed configuration leaves `None`, so that indexes are stable.
-    configs: Vec<Option<Config<S, B>>>,
+    configs: Vec<Option<PackedConfig<S, B>>>,
     live: usize,
     by_state: FxHashMap<S, Vec<u32>>,
 }
@@ -57,8 +57,8 @@ impl<S: Clone + Eq + Hash, B: Bits> Antichain<S, B> {
     }
 
     /// Takes the configurations as given, even if some cover others.
-    pub(crate) fn of(configs: impl Iterator<Item = Config<S, B>>) -> Self {
-        let configs: Vec<Option<Config<S, B>>> = configs.map(Some).collect();
+    pub(crate) fn of(configs: impl Iterator<Item = PackedConfig<S, B>>) -> Self {
+        let configs: Vec<Option<PackedConfig<S, B>>> = configs.map(Some).collect();
         Antichain { live: configs.len(), configs, by_state: FxHashMap::default() }
     }
 
@@ -72,15 +72,15 @@ impl<S: Clone + Eq + Hash, B: Bits> Antichain<S, B> {
         self.configs.len()
     }
 
-    pub(crate) fn at(&self, place: usize) -> Option<&Config<S, B>> {
+    pub(crate) fn at(&self, place: usize) -> Option<&PackedConfig<S, B>> {
         self.configs[place].as_ref()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Config<S, B>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &PackedConfig<S, B>> {
         self.configs.iter().flatten()
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Config<S, B>> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut PackedConfig<S, B>> {
         self.configs.iter_mut().flatten()
     }
 
@@ -91,14 +91,14 @@ impl<S: Clone + Eq + Hash, B: Bits> Antichain<S, B> {
     }
 
     /// Empties the set into an iterator.
-    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Config<S, B>> + '_ {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = PackedConfig<S, B>> + '_ {
         self.by_state.clear();
         self.live = 0;
         self.configs.drain(..).flatten()
     }
 
     /// Adds a configuration unless it is covered, and removes the ones that it covers.
-    pub(crate) fn insert(&mut self, config: Config<S, B>, observers: &B) {
+    pub(crate) fn insert(&mut self, config: PackedConfig<S, B>, observers: &B) {
         let place = self.configs.len();
         if place < SCAN_MAX {
             // State comparisons dominate the cost, so one loop tests both directions. Covering is

@@ -43,22 +43,24 @@
 //! An indeterminate call stays open and free to the end, unless [`Model::refine`] shows that no
 //! later observation can depend on it.
 
+mod beam;
 mod bits;
+mod checkpoint;
 mod frontier;
-mod narrow;
-mod past;
 mod trail;
 mod window;
 
 use crate::budget::{Exhausted, Meter};
 use crate::model::{Call, Model};
 use bits::Bits;
-pub(crate) use past::{Moment, Past, Wanted, is_single, past};
-use window::{Job, Outcome, Window};
+pub(crate) use checkpoint::{
+    Checkpoint, CheckpointCriteria, CheckpointResult, find_checkpoint, is_single,
+};
+use window::{EventResult, Task, Window};
 
 /// The result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum SearchResult {
     /// A linearization exists. Holds the order of the calls, if requested.
     Valid(Option<Vec<u32>>),
     /// No linearization exists.
@@ -76,7 +78,7 @@ pub(crate) struct Stuck {
     pub(crate) states: Vec<String>,
     /// Whether lookahead pruned any state. If so, the whole history is not linearizable, but the
     /// prefix may be.
-    pub(crate) foresaw: bool,
+    pub(crate) used_lookahead: bool,
 }
 
 /// The starting point of a search.
@@ -85,23 +87,26 @@ pub(crate) struct Start<S> {
     /// Calls invoked before this position are already open.
     pub(crate) at: u32,
     /// The possible configurations at that position.
-    pub(crate) ways: Vec<Way<S>>,
+    pub(crate) configurations: Vec<Configuration<S>>,
 }
 
 /// A configuration, independent of any window. Calls are identified by [`Call::source`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Way<S> {
+pub(crate) struct Configuration<S> {
     pub(crate) state: S,
     /// The open calls that are placed.
     pub(crate) done: Vec<u32>,
     /// The open required calls that may have been placed with their effect hidden.
-    pub(crate) unseen: Vec<u32>,
+    pub(crate) hidden: Vec<u32>,
 }
 
 impl<S> Start<S> {
     /// The start of a history, in the given state.
     pub(crate) fn of(state: S) -> Start<S> {
-        Start { at: 0, ways: vec![Way { state, done: Vec::new(), unseen: Vec::new() }] }
+        Start {
+            at: 0,
+            configurations: vec![Configuration { state, done: Vec::new(), hidden: Vec::new() }],
+        }
     }
 }
 
@@ -110,7 +115,7 @@ pub(crate) struct Options {
     /// Record the linearization.
     pub(crate) with_order: bool,
     /// Let the model prune states that contradict later observations.
-    pub(crate) foresight: bool,
+    pub(crate) lookahead: bool,
     /// Fail with [`Exhausted::Stopped`] after this many placements.
     pub(crate) steps_max: u64,
 }
@@ -118,18 +123,18 @@ pub(crate) struct Options {
 impl Options {
     /// For a verdict: with lookahead, and without a step limit.
     pub(crate) fn decide(with_order: bool) -> Options {
-        Options { with_order, foresight: true, steps_max: u64::MAX }
+        Options { with_order, lookahead: true, steps_max: u64::MAX }
     }
 
     /// For a counterexample: without lookahead, so that the failing prefix is exact.
     pub(crate) fn explain(steps_max: u64) -> Options {
-        Options { with_order: false, foresight: false, steps_max }
+        Options { with_order: false, lookahead: false, steps_max }
     }
 }
 
 /// The initial limit on equal indeterminate calls in the window. With one, the search could not
 /// both use a call and keep one for later; more than three are rarely needed.
-const EQUALS_AT_FIRST: usize = 3;
+const EQUALS_INITIAL: usize = 3;
 
 /// Bounds that make a pass incomplete. A linearization found within them is valid, but a failure
 /// proves nothing if a bound was hit.
@@ -140,15 +145,15 @@ struct Limits {
     /// Configurations kept after a completion.
     kept: usize,
     /// Configurations expanded per completion.
-    seen: usize,
+    expanded: usize,
     /// Place indeterminate calls only if a completion cannot be explained without them.
-    sparing: bool,
+    optional_last: bool,
 }
 
 /// Bounds only the number of equal indeterminate calls.
-const ALL_BUT_EQUALS: Limits =
-    Limits { equals: EQUALS_AT_FIRST, kept: usize::MAX, seen: usize::MAX, sparing: false };
-const ALL: Limits = Limits { equals: usize::MAX, ..ALL_BUT_EQUALS };
+const FEW_EQUALS: Limits =
+    Limits { equals: EQUALS_INITIAL, kept: usize::MAX, expanded: usize::MAX, optional_last: false };
+const UNLIMITED: Limits = Limits { equals: usize::MAX, ..FEW_EQUALS };
 
 /// Decides whether `calls`, sorted by invocation, are linearizable.
 pub(crate) fn search<M: Model>(
@@ -156,7 +161,7 @@ pub(crate) fn search<M: Model>(
     calls: &[Call<M::Op>],
     options: Options,
     meter: &mut Meter<'_>,
-) -> Result<Found, Exhausted> {
+) -> Result<SearchResult, Exhausted> {
     search_from(model, &Start::of(model.initial()), calls, options, meter)
 }
 
@@ -167,82 +172,84 @@ pub(crate) fn search_from<M: Model>(
     calls: &[Call<M::Op>],
     options: Options,
     meter: &mut Meter<'_>,
-) -> Result<Found, Exhausted> {
+) -> Result<SearchResult, Exhausted> {
     let events = schedule(calls);
     meter.hold(size_of_val(&events[..]) as u64)?;
     // A search without lookahead is expected to fail, so the beam would be wasted on it.
-    let job = Job { model, calls, start, options, limits: ALL_BUT_EQUALS };
-    if options.foresight
-        && let Some(found) = search_within(job, &events, true, meter)?
+    let task = Task { model, calls, start, options, limits: FEW_EQUALS };
+    if options.lookahead
+        && let Some(found) = search_within(task, &events, true, meter)?
     {
         return Ok(found);
     }
-    for limits in [ALL_BUT_EQUALS, ALL] {
-        if let Some(found) = search_within(Job { limits, ..job }, &events, false, meter)? {
+    for limits in [FEW_EQUALS, UNLIMITED] {
+        if let Some(found) = search_within(Task { limits, ..task }, &events, false, meter)? {
             return Ok(found);
         }
     }
-    unreachable!("a search that leaves nothing out decides")
+    unreachable!("a search without limits is conclusive")
 }
 
 /// Runs one kind of pass, enlarging the window as needed. `None` if it is inconclusive.
 fn search_within<M: Model>(
-    job: Job<'_, M>,
-    events: &[Happening],
-    narrowly: bool,
+    task: Task<'_, M>,
+    events: &[WindowEvent],
+    use_beam: bool,
     meter: &mut Meter<'_>,
-) -> Result<Option<Found>, Exhausted> {
+) -> Result<Option<SearchResult>, Exhausted> {
     let mut words = 1;
     loop {
-        let answer = match (words, narrowly) {
-            (1, true) => narrow::run(Window::<M, [u64; 1]>::new(job, words), events, meter)?,
-            (1, _) => run(Window::<M, [u64; 1]>::new(job, words), events, meter)?,
-            (_, true) => narrow::run(Window::<M, Box<[u64]>>::new(job, words), events, meter)?,
-            _ => run(Window::<M, Box<[u64]>>::new(job, words), events, meter)?,
+        let answer = match (words, use_beam) {
+            (1, true) => beam::run(Window::<M, [u64; 1]>::new(task, words), events, meter)?,
+            (1, _) => run(Window::<M, [u64; 1]>::new(task, words), events, meter)?,
+            (_, true) => beam::run(Window::<M, Box<[u64]>>::new(task, words), events, meter)?,
+            _ => run(Window::<M, Box<[u64]>>::new(task, words), events, meter)?,
         };
         match answer {
-            Answer::Found(found) => return Ok(Some(found)),
-            Answer::Open => return Ok(None),
-            Answer::TooSmall => words *= 4,
+            PassResult::Finished(found) => return Ok(Some(found)),
+            PassResult::Inconclusive => return Ok(None),
+            PassResult::WindowFull => words *= 4,
         }
     }
 }
 
 /// The result of one pass over the events.
-enum Answer {
-    Found(Found),
+enum PassResult {
+    Finished(SearchResult),
     /// The pass failed after hitting a limit, which proves nothing.
-    Open,
+    Inconclusive,
     /// The window needs more slots.
-    TooSmall,
+    WindowFull,
 }
 
 /// One pass within the window's limits.
 fn run<M: Model, B: Bits>(
     mut window: Window<'_, M, B>,
-    events: &[Happening],
+    events: &[WindowEvent],
     meter: &mut Meter<'_>,
-) -> Result<Answer, Exhausted> {
+) -> Result<PassResult, Exhausted> {
     for event in events {
         match window.take(*event, meter)? {
-            Outcome::Explained => {}
-            Outcome::Full => return Ok(Answer::TooSmall),
-            Outcome::Stuck if window.is_limited => return Ok(Answer::Open),
-            Outcome::Stuck => return Ok(Answer::Found(Found::Stuck(window.stuck(event.call)))),
+            EventResult::Explained => {}
+            EventResult::Full => return Ok(PassResult::WindowFull),
+            EventResult::Stuck if window.is_truncated => return Ok(PassResult::Inconclusive),
+            EventResult::Stuck => {
+                return Ok(PassResult::Finished(SearchResult::Stuck(window.stuck(event.call))));
+            }
         }
     }
-    Ok(Answer::Found(window.valid()))
+    Ok(PassResult::Finished(window.valid()))
 }
 
 /// A call enters or leaves the window.
 #[derive(Clone, Copy, Debug)]
-struct Happening {
+struct WindowEvent {
     call: u32,
     opens: bool,
 }
 
 /// The window events of `calls`, in order.
-fn schedule<Op>(calls: &[Call<Op>]) -> Vec<Happening> {
+fn schedule<Op>(calls: &[Call<Op>]) -> Vec<WindowEvent> {
     // At one position: invocations, then completions, then expiries of indeterminate calls.
     let mut keys: Vec<(u64, u32)> = Vec::with_capacity(calls.len() * 2);
     for (index, call) in calls.iter().enumerate() {
@@ -253,5 +260,5 @@ fn schedule<Op>(calls: &[Call<Op>]) -> Vec<Happening> {
         }
     }
     keys.sort_unstable();
-    keys.into_iter().map(|(key, call)| Happening { call, opens: key & 1 == 0 }).collect()
+    keys.into_iter().map(|(key, call)| WindowEvent { call, opens: key & 1 == 0 }).collect()
 }

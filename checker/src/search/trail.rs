@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hidden_calls_stand_before_the_overwrite_that_hid_them() {
+    fn hidden_calls_precede_the_overwrite() {
         let trail = Trail::default()
             .then(Entry::Placed { call: 1, overwrites: true })
             .then(Entry::Placed { call: 2, overwrites: false })
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_calls_stand_where_they_were_idle() {
+    fn hidden_calls_are_placed_where_they_were_no_ops() {
         let trail = Trail::default()
             .then(Entry::Placed { call: 1, overwrites: false })
             .then(Entry::Idle { call: 7 })

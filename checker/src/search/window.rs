@@ -7,20 +7,20 @@ use std::collections::VecDeque;
 use std::mem;
 
 use super::bits::{Bits, Slots};
-use super::frontier::{Antichain, Config};
+use super::frontier::{Antichain, PackedConfig};
 use super::trail::{Entry, Trail};
-use super::{Found, Happening, Limits, Options, Start, Stuck, Way};
+use super::{Configuration, Limits, Options, SearchResult, Start, Stuck, WindowEvent};
 use crate::budget::{Exhausted, Meter};
 use crate::model::{Call, Effect, Model};
 
 /// How many upcoming calls the lookahead tests with [`Model::is_lost`].
-const NEXT_ASKED: usize = 3;
+const LOOKAHEAD_CALLS: usize = 3;
 
 /// How many possible states a message shows.
 const STATES_SHOWN_MAX: usize = 4;
 
 /// The inputs of a pass.
-pub(super) struct Job<'a, M: Model> {
+pub(super) struct Task<'a, M: Model> {
     pub(super) model: &'a M,
     pub(super) calls: &'a [Call<M::Op>],
     pub(super) start: &'a Start<M::State>,
@@ -28,16 +28,16 @@ pub(super) struct Job<'a, M: Model> {
     pub(super) limits: Limits,
 }
 
-impl<M: Model> Clone for Job<'_, M> {
+impl<M: Model> Clone for Task<'_, M> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<M: Model> Copy for Job<'_, M> {}
+impl<M: Model> Copy for Task<'_, M> {}
 
 /// The result of processing one event.
-pub(super) enum Outcome {
+pub(super) enum EventResult {
     /// The frontier is not empty.
     Explained,
     /// No retained configuration explains the event.
@@ -49,22 +49,22 @@ pub(super) enum Outcome {
 /// The open calls and the frontier over them.
 #[derive(Clone)]
 pub(super) struct Window<'a, M: Model, B: Bits> {
-    pub(super) job: Job<'a, M>,
-    foresaw: bool,
+    pub(super) task: Task<'a, M>,
+    used_lookahead: bool,
     steps_left: u64,
     /// The call in each slot (stale where the slot is vacant).
     slots: Vec<u32>,
     vacant: Vec<u32>,
     /// Open indeterminate calls without a slot, because enough equal ones have one.
-    kept_out: Vec<u32>,
+    deferred: Vec<u32>,
     /// Slots whose call has deferred equals. `running_low` marks the ones that need another
     /// admitted.
-    crowded: B,
-    short: B,
+    has_deferred: B,
+    running_low: B,
     /// Whether a call has closed.
     has_closed: bool,
     /// Whether a limit may have cut off a linearization.
-    pub(super) is_limited: bool,
+    pub(super) is_truncated: bool,
     /// For each slot, the equal calls that must be placed first.
     before: Vec<B>,
     open: B,
@@ -75,124 +75,132 @@ pub(super) struct Window<'a, M: Model, B: Bits> {
     /// Required calls that apply in any state.
     hideable: B,
     /// Calls that can depend on an indeterminate call ([`Model::can_need`]).
-    needy: B,
+    dependents: B,
     /// Required calls whose result constrains the state.
-    told: B,
+    constraining: B,
     /// Indeterminate calls that the current expansion ignores.
-    spared: B,
+    excluded: B,
     words: usize,
     /// The next calls to be invoked whose result constrains the state.
-    next_told: VecDeque<u32>,
+    upcoming: VecDeque<u32>,
     /// How many calls were scanned for `upcoming`.
-    looked_at: u32,
+    scanned: u32,
     frontier: Antichain<M::State, B>,
     /// Scratch sets, reused by every completion.
-    seen: Antichain<M::State, B>,
+    visited: Antichain<M::State, B>,
     goals: Antichain<M::State, B>,
-    bytes_told: u64,
+    bytes_reported: u64,
 }
 
 /// The expansion of the frontier at one completion.
-struct Reach<S, B> {
+struct Expansion<S, B> {
     /// The calls that may have to be placed first.
     relevant: B,
     /// Configurations in which the completing call is not placed.
-    seen: Antichain<S, B>,
+    visited: Antichain<S, B>,
     /// Configurations in which it is.
     goals: Antichain<S, B>,
 }
 
 impl<'a, M: Model, B: Bits> Window<'a, M, B> {
-    pub(super) fn new(job: Job<'a, M>, words: usize) -> Self {
+    pub(super) fn new(task: Task<'a, M>, words: usize) -> Self {
         let none = B::empty(words);
-        let config = |way: &Way<M::State>| Config {
-            state: way.state.clone(),
+        let config = |configuration: &Configuration<M::State>| PackedConfig {
+            state: configuration.state.clone(),
             done: none.clone(),
             free: none.clone(),
             trail: Trail::default(),
         };
-        let frontier = Antichain::of(job.start.ways.iter().map(config));
+        let frontier = Antichain::of(task.start.configurations.iter().map(config));
         let slots = words as u32 * 64;
         Window {
-            job,
-            foresaw: false,
-            steps_left: job.options.steps_max,
+            task,
+            used_lookahead: false,
+            steps_left: task.options.steps_max,
             slots: vec![u32::MAX; slots as usize],
             vacant: (0..slots).rev().collect(),
-            kept_out: Vec::new(),
-            crowded: none.clone(),
-            short: none.clone(),
+            deferred: Vec::new(),
+            has_deferred: none.clone(),
+            running_low: none.clone(),
             has_closed: false,
-            is_limited: false,
+            is_truncated: false,
             before: vec![none.clone(); slots as usize],
             open: none.clone(),
             observers: none.clone(),
             overwriters: none.clone(),
             optional: none.clone(),
-            needy: none.clone(),
-            told: none.clone(),
-            spared: none.clone(),
+            dependents: none.clone(),
+            constraining: none.clone(),
+            excluded: none.clone(),
             hideable: none,
             words,
-            looked_at: 0,
-            next_told: VecDeque::new(),
+            scanned: 0,
+            upcoming: VecDeque::new(),
             frontier,
-            seen: Antichain::new(),
+            visited: Antichain::new(),
             goals: Antichain::new(),
-            bytes_told: 0,
+            bytes_reported: 0,
         }
     }
 
     fn call(&self, index: u32) -> &'a Call<M::Op> {
-        &self.job.calls[index as usize]
+        &self.task.calls[index as usize]
     }
 
     /// Processes one event.
     pub(super) fn take(
         &mut self,
-        event: Happening,
+        event: WindowEvent,
         meter: &mut Meter<'_>,
-    ) -> Result<Outcome, Exhausted> {
+    ) -> Result<EventResult, Exhausted> {
         meter.step()?;
         if event.opens {
             self.look_ahead(event.call);
-            return Ok(if self.open(event.call) { Outcome::Explained } else { Outcome::Full });
+            return Ok(if self.open(event.call) {
+                EventResult::Explained
+            } else {
+                EventResult::Full
+            });
         }
         self.has_closed = true;
         let Some(slot) = self.slot_of(event.call) else {
-            self.kept_out.retain(|&call| call != event.call);
-            return Ok(Outcome::Explained);
+            self.deferred.retain(|&call| call != event.call);
+            return Ok(EventResult::Explained);
         };
-        Ok(if self.close(event.call, slot, meter)? { Outcome::Explained } else { Outcome::Stuck })
+        Ok(if self.close(event.call, slot, meter)? {
+            EventResult::Explained
+        } else {
+            EventResult::Stuck
+        })
     }
 
     /// Advances `upcoming` past the invoked call.
     fn look_ahead(&mut self, index: u32) {
-        if !self.job.options.foresight {
+        if !self.task.options.lookahead {
             return;
         }
-        if self.next_told.front() == Some(&index) {
-            self.next_told.pop_front();
+        if self.upcoming.front() == Some(&index) {
+            self.upcoming.pop_front();
         }
-        while self.next_told.len() < NEXT_ASKED
-            && let Some(next) = self.job.calls.get(self.looked_at as usize)
+        while self.upcoming.len() < LOOKAHEAD_CALLS
+            && let Some(next) = self.task.calls.get(self.scanned as usize)
         {
-            if self.looked_at > index && self.is_told(next) {
-                self.next_told.push_back(self.looked_at);
+            if self.scanned > index && self.constrains_state(next) {
+                self.upcoming.push_back(self.scanned);
             }
-            self.looked_at += 1;
+            self.scanned += 1;
         }
     }
 
-    fn is_told(&self, call: &Call<M::Op>) -> bool {
-        let effect = self.job.model.effect(&call.op);
+    fn constrains_state(&self, call: &Call<M::Op>) -> bool {
+        let effect = self.task.model.effect(&call.op);
         call.required && matches!(effect, Effect::Observe | Effect::Conditional)
     }
 
     /// The result after the last event.
-    pub(super) fn valid(&self) -> Found {
-        Found::Valid(self.job.options.with_order.then(|| {
-            let last = self.frontier.iter().next().expect("a frontier that was not found empty");
+    pub(super) fn valid(&self) -> SearchResult {
+        SearchResult::Valid(self.task.options.with_order.then(|| {
+            let last = self.frontier.iter().next().expect("the frontier is not empty");
             self.finish(last).order()
         }))
     }
@@ -208,11 +216,11 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
     }
 
     /// The frontier, and the open calls that are unplaced in at least one configuration.
-    pub(super) fn ways(&self) -> (Vec<Way<M::State>>, Vec<u32>) {
-        let mut later = B::empty(self.words);
+    pub(super) fn configurations(&self) -> (Vec<Configuration<M::State>>, Vec<u32>) {
+        let mut unplaced = B::empty(self.words);
         for config in self.frontier.iter() {
             for word in 0..self.words {
-                later.words_mut()[word] |= self.open.words()[word] & !config.done.words()[word];
+                unplaced.words_mut()[word] |= self.open.words()[word] & !config.done.words()[word];
             }
         }
         let calls = |some: &dyn Fn(usize) -> u64| -> Vec<u32> {
@@ -222,17 +230,17 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         let sources = |some: &dyn Fn(usize) -> u64| -> Vec<u32> {
             calls(some).into_iter().map(|call| self.call(call).source).collect()
         };
-        let way = |config: &Config<M::State, B>| Way {
+        let configuration = |config: &PackedConfig<M::State, B>| Configuration {
             state: config.state.clone(),
-            done: sources(&|word| config.done.words()[word] & later.words()[word]),
-            unseen: sources(&|word| {
-                config.free.words()[word] & later.words()[word] & !self.optional.words()[word]
+            done: sources(&|word| config.done.words()[word] & unplaced.words()[word]),
+            hidden: sources(&|word| {
+                config.free.words()[word] & unplaced.words()[word] & !self.optional.words()[word]
             }),
         };
-        let ways = self.frontier.iter().map(way).collect();
-        let mut later = calls(&|word| later.words()[word]);
-        later.extend(&self.kept_out);
-        (ways, later)
+        let configurations = self.frontier.iter().map(configuration).collect();
+        let mut unplaced = calls(&|word| unplaced.words()[word]);
+        unplaced.extend(&self.deferred);
+        (configurations, unplaced)
     }
 
     /// The slot of a call; `None` if it is deferred.
@@ -245,34 +253,40 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
     /// Admits an invoked call. Returns `false` if the window is full.
     fn open(&mut self, index: u32) -> bool {
         let call = self.call(index);
-        let effect = self.job.model.effect(&call.op);
-        let is_old = call.invoked < self.job.start.at && !self.has_closed;
-        let is_used = || self.job.start.ways.iter().any(|way| way.done.contains(&call.source));
+        let effect = self.task.model.effect(&call.op);
+        let is_from_start = call.invoked < self.task.start.at && !self.has_closed;
+        let is_used = || {
+            self.task
+                .start
+                .configurations
+                .iter()
+                .any(|configuration| configuration.done.contains(&call.source))
+        };
         if !call.required
-            && self.equals_open(call) >= self.job.limits.equals
-            && !(is_old && is_used())
+            && self.equals_open(call) >= self.task.limits.equals
+            && !(is_from_start && is_used())
         {
-            self.kept_out.push(index);
-            self.for_equals(call, |window, slot| window.crowded.insert(slot));
+            self.deferred.push(index);
+            self.for_equals(call, |window, slot| window.has_deferred.insert(slot));
             return true;
         }
         let Some(slot) = self.vacant.pop() else { return false };
         let slot = slot as usize;
         self.slots[slot] = index;
         self.open.insert(slot);
-        if self.job.model.can_need(&call.op) {
-            self.needy.insert(slot);
+        if self.task.model.can_need(&call.op) {
+            self.dependents.insert(slot);
         }
-        if self.is_told(call) {
-            self.told.insert(slot);
+        if self.constrains_state(call) {
+            self.constraining.insert(slot);
         }
         self.before[slot] = B::empty(self.words);
-        if is_old {
-            return self.open_old(index, slot, effect);
+        if is_from_start {
+            return self.open_from_start(index, slot, effect);
         }
         if effect == Effect::Observe {
             self.observers.insert(slot);
-            let Job { model, options, .. } = self.job;
+            let Task { model, options, .. } = self.task;
             for config in self.frontier.iter_mut() {
                 if model.step(&config.state, &call.op).is_some() {
                     config.done.insert(slot);
@@ -289,7 +303,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }
         if call.required && effect != Effect::Conditional {
             self.hideable.insert(slot);
-            let Job { model, options, .. } = self.job;
+            let Task { model, options, .. } = self.task;
             for config in self.frontier.iter_mut() {
                 if model.is_idle(&call.op, &config.state) {
                     config.free.insert(slot);
@@ -310,7 +324,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
     }
 
     /// Admits a call that was already open at the start, with the status recorded there.
-    fn open_old(&mut self, index: u32, slot: usize, effect: Effect) -> bool {
+    fn open_from_start(&mut self, index: u32, slot: usize, effect: Effect) -> bool {
         let call = self.call(index);
         match effect {
             Effect::Observe => self.observers.insert(slot),
@@ -324,10 +338,11 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }
         // No call has closed yet, so the frontier is still in the order of the start's
         // configurations.
-        for (config, way) in self.frontier.iter_mut().zip(&self.job.start.ways) {
-            if way.done.contains(&call.source) {
+        for (config, configuration) in self.frontier.iter_mut().zip(&self.task.start.configurations)
+        {
+            if configuration.done.contains(&call.source) {
                 config.done.insert(slot);
-            } else if !call.required || way.unseen.contains(&call.source) {
+            } else if !call.required || configuration.hidden.contains(&call.source) {
                 config.free.insert(slot);
             }
         }
@@ -341,45 +356,45 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
     fn close(&mut self, index: u32, slot: usize, meter: &mut Meter<'_>) -> Result<bool, Exhausted> {
         let mut frontier = mem::replace(&mut self.frontier, Antichain::new());
         let mut goals = mem::replace(&mut self.goals, Antichain::new());
-        let mut seen = mem::replace(&mut self.seen, Antichain::new());
+        let mut visited = mem::replace(&mut self.visited, Antichain::new());
         let required = self.call(index).required;
         for config in frontier.drain() {
             // A call that may be hidden may also be placed now, with a visible effect.
             if config.free.has(slot) && required {
-                seen.insert(config.clone(), &self.observers);
+                visited.insert(config.clone(), &self.observers);
             }
             if config.done.has(slot) || config.free.has(slot) {
-                self.arrive(config, index, slot, &mut goals);
+                self.add_goal(config, index, slot, &mut goals);
             } else {
-                seen.insert(config, &self.observers);
+                visited.insert(config, &self.observers);
             }
         }
         let none = B::empty(self.words);
-        let relevant = if seen.live() > 0 { self.relevant_to(slot) } else { none.clone() };
-        let mut reach = Reach { relevant, seen, goals };
-        if self.job.limits.sparing {
-            self.spared = self.optional.clone();
+        let relevant = if visited.live() > 0 { self.relevant_to(slot) } else { none.clone() };
+        let mut expansion = Expansion { relevant, visited, goals };
+        if self.task.limits.optional_last {
+            self.excluded = self.optional.clone();
         }
-        self.explore(index, slot, &mut reach, meter)?;
-        if mem::replace(&mut self.spared, none).words().iter().any(|&word| word != 0) {
-            if reach.goals.live() == 0 {
-                self.explore(index, slot, &mut reach, meter)?;
+        self.explore(index, slot, &mut expansion, meter)?;
+        if mem::replace(&mut self.excluded, none).words().iter().any(|&word| word != 0) {
+            if expansion.goals.live() == 0 {
+                self.explore(index, slot, &mut expansion, meter)?;
             } else {
-                self.is_limited = true;
+                self.is_truncated = true;
             }
         }
-        let Reach { mut seen, goals, .. } = reach;
+        let Expansion { mut visited, goals, .. } = expansion;
         if goals.live() == 0 {
             // Keep the preceding states for the explanation.
-            self.frontier = seen;
+            self.frontier = visited;
             return Ok(false);
         }
-        seen.clear();
-        self.seen = seen;
+        visited.clear();
+        self.visited = visited;
         self.frontier = goals;
         self.goals = frontier;
         self.vacate(slot);
-        self.forget_used();
+        self.release_placed();
         self.replenish();
         Ok(true)
     }
@@ -390,23 +405,23 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         &mut self,
         index: u32,
         slot: usize,
-        reach: &mut Reach<M::State, B>,
+        expansion: &mut Expansion<M::State, B>,
         meter: &mut Meter<'_>,
     ) -> Result<(), Exhausted> {
-        let Reach { relevant, seen, goals } = reach;
-        let Limits { kept, seen: seen_max, .. } = self.job.limits;
+        let Expansion { relevant, visited, goals } = expansion;
+        let Limits { kept, expanded: expanded_max, .. } = self.task.limits;
         let mut place = 0;
-        while place < seen.places() {
-            if goals.live() >= kept || place >= seen_max {
-                self.is_limited = true;
+        while place < visited.places() {
+            if goals.live() >= kept || place >= expanded_max {
+                self.is_truncated = true;
                 break;
             }
-            if let Some(config) = seen.at(place).cloned() {
+            if let Some(config) = visited.at(place).cloned() {
                 for word in 0..self.words {
                     let candidates = relevant.words()[word]
                         & !self.observers.words()[word]
                         & !config.done.words()[word]
-                        & !self.spared.words()[word];
+                        & !self.excluded.words()[word];
                     for candidate in Slots::of(candidates, word) {
                         if self.has_to_wait(&config, candidate) {
                             continue;
@@ -419,16 +434,16 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
                         }
                         let Some(next) = self.place(&config, candidate, index) else { continue };
                         if next.done.has(slot) {
-                            self.arrive(next, index, slot, goals);
+                            self.add_goal(next, index, slot, goals);
                             continue;
                         }
                         if next.free.has(slot) && !config.free.has(slot) {
-                            self.arrive(next.clone(), index, slot, goals);
+                            self.add_goal(next.clone(), index, slot, goals);
                         }
-                        seen.insert(next, &self.observers);
+                        visited.insert(next, &self.observers);
                     }
                 }
-                self.account(seen.places() + goals.places(), &config.state, meter)?;
+                self.account(visited.places() + goals.places(), &config.state, meter)?;
             }
             place += 1;
         }
@@ -436,7 +451,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
     }
 
     /// Frees the slots of indeterminate calls that are placed in every configuration.
-    fn forget_used(&mut self) {
+    fn release_placed(&mut self) {
         for word in 0..self.words {
             let mut used = self.optional.words()[word];
             for config in self.frontier.iter() {
@@ -455,14 +470,14 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
     }
 
     /// Adds a configuration in which the closing call is done or free to the next frontier.
-    fn arrive(
+    fn add_goal(
         &self,
-        mut config: Config<M::State, B>,
+        mut config: PackedConfig<M::State, B>,
         index: u32,
         slot: usize,
         goals: &mut Antichain<M::State, B>,
     ) {
-        if self.job.options.with_order && config.free.has(slot) && self.call(index).required {
+        if self.task.options.with_order && config.free.has(slot) && self.call(index).required {
             config.trail = config.trail.then(Entry::Hidden { call: index });
         }
         config.done.remove(slot);
@@ -472,7 +487,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
 
     /// The open calls connected to `slot` by a chain of non-commuting pairs.
     fn relevant_to(&self, slot: usize) -> B {
-        if !self.job.model.some_commute() {
+        if !self.task.model.some_commute() {
             return self.open.clone();
         }
         let mut relevant = B::empty(self.words);
@@ -483,7 +498,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
             for word in 0..self.words {
                 let rest = self.open.words()[word] & !relevant.words()[word];
                 for other in Slots::of(rest, word) {
-                    if !self.job.model.commutes(op, &self.call(self.slots[other]).op) {
+                    if !self.task.model.commutes(op, &self.call(self.slots[other]).op) {
                         relevant.insert(other);
                         queue.push(other);
                     }
@@ -495,21 +510,21 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
 
     /// Frees a slot, and admits a deferred equal call if there is one.
     fn vacate(&mut self, slot: usize) {
-        let is_missed = self.crowded.has(slot);
+        let had_deferred = self.has_deferred.has(slot);
         self.vacant.push(slot as u32);
         self.optional.remove(slot);
-        self.crowded.remove(slot);
+        self.has_deferred.remove(slot);
         self.open.remove(slot);
         self.observers.remove(slot);
         self.overwriters.remove(slot);
         self.hideable.remove(slot);
-        self.needy.remove(slot);
-        self.told.remove(slot);
+        self.dependents.remove(slot);
+        self.constraining.remove(slot);
         for before in &mut self.before {
             before.remove(slot);
         }
-        if is_missed {
-            self.let_in(self.call(self.slots[slot]));
+        if had_deferred {
+            self.admit_deferred(self.call(self.slots[slot]));
         }
     }
 
@@ -522,22 +537,22 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         meter: &mut Meter<'_>,
     ) -> Result<(), Exhausted> {
         // The events, and the trail prefix that all configurations share.
-        let each_call = 2 * size_of::<Happening>() as u64
-            + if self.job.options.with_order { Trail::ENTRY_BYTES } else { 0 };
+        let each_call = 2 * size_of::<WindowEvent>() as u64
+            + if self.task.options.with_order { Trail::ENTRY_BYTES } else { 0 };
         let heap = if self.words > 1 { self.words * 16 } else { 0 };
-        let each = (size_of::<Config<M::State, B>>() + heap + 16) as u64;
-        let each = each + self.job.model.state_bytes(state);
-        let bytes = self.job.calls.len() as u64 * each_call + places as u64 * each;
+        let each = (size_of::<PackedConfig<M::State, B>>() + heap + 16) as u64;
+        let each = each + self.task.model.state_bytes(state);
+        let bytes = self.task.calls.len() as u64 * each_call + places as u64 * each;
         // Report in steps of 64 KiB, since the account is shared between threads.
-        if bytes.abs_diff(self.bytes_told) > 1 << 16 {
-            self.bytes_told = bytes;
+        if bytes.abs_diff(self.bytes_reported) > 1 << 16 {
+            self.bytes_reported = bytes;
             meter.hold(bytes)?;
         }
         Ok(())
     }
 
     /// The final trail, including required calls that are still open and free.
-    fn finish(&self, config: &Config<M::State, B>) -> Trail {
+    fn finish(&self, config: &PackedConfig<M::State, B>) -> Trail {
         let mut trail = config.trail.clone();
         for word in 0..self.words {
             let free = config.free.words()[word] & self.open.words()[word];
@@ -555,7 +570,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
     pub(super) fn stuck(&self, call: u32) -> Stuck {
         let mut states: Vec<String> = Vec::new();
         for config in self.frontier.iter() {
-            let state = self.job.model.describe(&config.state);
+            let state = self.task.model.describe(&config.state);
             if !states.contains(&state) {
                 if states.len() == STATES_SHOWN_MAX {
                     states.push("…".to_owned());
@@ -564,6 +579,6 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
                 states.push(state);
             }
         }
-        Stuck { call, position: self.call(call).until, states, foresaw: self.foresaw }
+        Stuck { call, position: self.call(call).until, states, used_lookahead: self.used_lookahead }
     }
 }

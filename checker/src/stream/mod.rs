@@ -28,12 +28,12 @@
 //! keeps little more than its last value and its indeterminate operations (a few hundred bytes),
 //! and a retired key only its name.
 
-mod part;
+mod buffer;
+mod frontier;
 mod queue;
 mod register;
 mod searched;
 mod settled;
-mod ways;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -41,14 +41,14 @@ use std::mem;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::budget::{Account, Budget, Exhausted, Meter};
-use crate::check::{KeyVerdict, first_of};
+use crate::check::{KeyVerdict, earlier_of};
 use crate::history::{Event, EventKind, HistoryError, Operation, Outcome, Point};
 use crate::model::{ModelError, ModelKind, ModelSpec};
 use crate::value::Value;
 use crate::verdict::{KEYS_NAMED_MAX, Method, Stats, Undecided, Unknown, Verdict, Violation};
-use part::Part;
-use register::Past;
-use searched::Searched;
+use buffer::Buffer;
+use register::RegisterStream;
+use searched::SearchStream;
 
 /// Why an event was rejected. The message can follow "failed to judge the history: ".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,14 +85,14 @@ pub struct StreamChecker<'a> {
     vacant: Vec<u32>,
     retired: FxHashSet<Option<Value>>,
     /// Initial states that override the model's, by key.
-    beginnings: FxHashMap<Value, Value>,
-    processes: FxHashMap<i64, Last>,
+    initial_states: FxHashMap<Value, Value>,
+    processes: FxHashMap<i64, ProcessState>,
     /// The size of `processes` at which idle processes are evicted.
     processes_max: usize,
     position: u64,
     /// See [`StreamChecker::other_answer`].
     other_answer: Option<u64>,
-    held_min: [usize; 2],
+    buffer_min: [usize; 2],
     /// Keys to test for idleness, each with the position at which it was queued.
     watched: VecDeque<(u64, u32)>,
     conclusion: Conclusion,
@@ -100,7 +100,7 @@ pub struct StreamChecker<'a> {
 
 /// The latest event of a process.
 #[derive(Clone, Copy, Debug)]
-enum Last {
+enum ProcessState {
     Open { place: u32, handle: u32 },
     Done { line: u64 },
 }
@@ -118,12 +118,12 @@ struct LiveKey {
     unknown: u64,
     open: u32,
     retiring: bool,
-    part: Part,
-    judging: Judging,
+    buffer: Buffer,
+    status: KeyState,
     /// The buffer sizes that trigger the next settling: while the key is active, and when it is
     /// idle.
     settle_at: usize,
-    settle_resting_at: usize,
+    settle_idle_at: usize,
     /// The position of its last event.
     last_at: u64,
     /// Whether it is in [`StreamChecker::watched`].
@@ -136,27 +136,27 @@ struct LiveKey {
 const KEY_BYTES: u64 = (size_of::<LiveKey>() + 2 * size_of::<Option<Value>>()) as u64;
 
 /// The state of a key's check.
-enum Judging {
+enum KeyState {
     /// Uses the zone algorithm, and the search if values repeat.
-    Register(Past),
+    Register(RegisterStream),
     /// Uses the search, or the bad-pattern algorithm for a queue with unique values.
-    Searched(Searched),
+    SearchStream(SearchStream),
     /// The verdict is final; later operations are ignored.
     Decided,
     /// The key is undecided; later operations are ignored.
-    GivenUp,
+    Abandoned,
 }
 
 /// The minimum buffer size that triggers settling: for registers, and for the other models, which
 /// must save and restore a whole state each time.
-const HELD_MIN: [usize; 2] = [512, 4_096];
+const BUFFER_MIN: [usize; 2] = [512, 4_096];
 
 /// A key is idle once this multiple of a register's minimum buffer size has passed in events on
 /// other keys.
-const RESTS_AFTER: u64 = 16;
+const IDLE_AFTER: u64 = 16;
 
 /// The minimum buffer size that triggers settling of an idle key.
-const HELD_RESTING_MIN: usize = 4;
+const BUFFER_IDLE_MIN: usize = 4;
 
 /// The combined result of the keys checked so far.
 struct Conclusion {
@@ -180,12 +180,12 @@ impl<'a> StreamChecker<'a> {
             live: Vec::new(),
             vacant: Vec::new(),
             retired: FxHashSet::default(),
-            beginnings: FxHashMap::default(),
+            initial_states: FxHashMap::default(),
             processes: FxHashMap::default(),
             processes_max: DONE_MAX,
             position: 0,
             other_answer: None,
-            held_min: HELD_MIN,
+            buffer_min: BUFFER_MIN,
             watched: VecDeque::new(),
             conclusion: Conclusion {
                 stats: Stats { operations: 0, keys: 0, methods: BTreeMap::new() },
@@ -204,13 +204,13 @@ impl<'a> StreamChecker<'a> {
     /// costs time.
     #[must_use]
     pub fn holding(mut self, operations: usize) -> StreamChecker<'a> {
-        self.held_min = [operations.max(1); 2];
+        self.buffer_min = [operations.max(1); 2];
         self
     }
 
     /// Overrides the initial state of one key. Call it before the key's first event.
     pub fn begins(&mut self, key: Value, init: Value) {
-        self.beginnings.insert(key, init);
+        self.initial_states.insert(key, init);
     }
 
     /// Appends an event. Checks are batched, so that each operation is examined twice on average.
@@ -233,10 +233,10 @@ impl<'a> StreamChecker<'a> {
         }
         if live.retiring && live.open == 0 {
             self.judge(place)?;
-        } else if live.part.operations().len() >= live.settle_at {
+        } else if live.buffer.operations().len() >= live.settle_at {
             self.settle(place)?;
         }
-        self.settle_resting()?;
+        self.settle_idle()?;
         Ok(())
     }
 
@@ -277,7 +277,7 @@ impl<'a> StreamChecker<'a> {
 
     /// The number of buffered operations, open or completed, over all keys.
     pub fn operations_held(&self) -> usize {
-        self.live.iter().map(|live| live.part.operations().len()).sum()
+        self.live.iter().map(|live| live.buffer.operations().len()).sum()
     }
 
     /// The memory that counts towards the budget.
@@ -304,8 +304,8 @@ impl<'a> StreamChecker<'a> {
 
     fn invoke(&mut self, event: Event, invoked: Point) -> Result<u32, StreamError> {
         let Event { line, process, f, key: named, value, .. } = event;
-        if let Some(Last::Open { place, handle }) = self.processes.get(&process) {
-            let open_line = self.live[*place as usize].part.running(*handle).invoked.line;
+        if let Some(ProcessState::Open { place, handle }) = self.processes.get(&process) {
+            let open_line = self.live[*place as usize].buffer.running(*handle).invoked.line;
             return Err(HistoryError::TwoAtOnce { line, open_line, process, f }.into());
         }
         let key = named.clone().filter(|_| self.spec.kind != ModelKind::MultiRegister);
@@ -326,7 +326,7 @@ impl<'a> StreamChecker<'a> {
         }
         live.operations += 1;
         live.open += 1;
-        let handle = live.part.invoke(Operation {
+        let handle = live.buffer.invoke(Operation {
             process,
             f,
             key: named,
@@ -336,21 +336,21 @@ impl<'a> StreamChecker<'a> {
             completed: None,
         });
         if self.processes.len() >= self.processes_max {
-            self.processes.retain(|_, last| matches!(last, Last::Open { .. }));
+            self.processes.retain(|_, last| matches!(last, ProcessState::Open { .. }));
             self.processes_max = DONE_MAX + 2 * self.processes.len();
         }
-        self.processes.insert(process, Last::Open { place, handle });
+        self.processes.insert(process, ProcessState::Open { place, handle });
         Ok(place)
     }
 
     fn complete(&mut self, event: Event, completed: Point) -> Result<u32, StreamError> {
         let last = self.processes.get_mut(&event.process);
         let (place, handle) = match last {
-            Some(Last::Open { place, handle }) => (*place, *handle),
+            Some(ProcessState::Open { place, handle }) => (*place, *handle),
             _ => {
                 let last_line = last.and_then(|last| match last {
-                    Last::Done { line } => Some(*line),
-                    Last::Open { .. } => None,
+                    ProcessState::Done { line } => Some(*line),
+                    ProcessState::Open { .. } => None,
                 });
                 let Event { line, process, f, kind, .. } = event;
                 return Err(HistoryError::NotInvoked { line, process, f, kind, last_line }.into());
@@ -358,24 +358,26 @@ impl<'a> StreamChecker<'a> {
         };
         let live = &mut self.live[place as usize];
         let (line, process) = (event.line, event.process);
-        let running = live.part.running(handle);
+        let running = live.buffer.running(handle);
         let outcome = running.outcome_by(event)?;
         if self.other_answer.is_none() && running.answers_otherwise(&outcome) {
             self.other_answer = Some(line);
         }
-        self.processes.insert(process, Last::Done { line });
+        self.processes.insert(process, ProcessState::Done { line });
         live.open -= 1;
         live.unknown += u64::from(outcome == Outcome::Unknown);
-        live.part.complete(handle, completed, outcome);
+        live.buffer.complete(handle, completed, outcome);
         Ok(place)
     }
 
     fn add_key(&mut self, key: Option<Value>, first_line: u64) -> u32 {
-        let own = key.as_ref().and_then(|key| self.beginnings.get(key));
+        let own = key.as_ref().and_then(|key| self.initial_states.get(key));
         let init = own.or(self.spec.init.as_ref()).cloned();
-        let judging = match self.spec.kind {
-            ModelKind::CasRegister => Judging::Register(Past::none(init.unwrap_or(Value::Null))),
-            kind => Judging::Searched(Searched::none(ModelSpec { kind, init })),
+        let status = match self.spec.kind {
+            ModelKind::CasRegister => {
+                KeyState::Register(RegisterStream::new(init.unwrap_or(Value::Null)))
+            }
+            kind => KeyState::SearchStream(SearchStream::new(ModelSpec { kind, init })),
         };
         let live = LiveKey {
             key: key.clone(),
@@ -384,10 +386,10 @@ impl<'a> StreamChecker<'a> {
             unknown: 0,
             open: 0,
             retiring: false,
-            part: Part::default(),
-            judging,
-            settle_at: self.held_min(),
-            settle_resting_at: HELD_RESTING_MIN,
+            buffer: Buffer::default(),
+            status,
+            settle_at: self.buffer_min(),
+            settle_idle_at: BUFFER_IDLE_MIN,
             last_at: self.position,
             is_watched: false,
             bytes: 0,
@@ -412,11 +414,11 @@ impl<'a> StreamChecker<'a> {
     fn settle(&mut self, place: u32) -> Result<(), ModelError> {
         let live = &mut self.live[place as usize];
         let mut meter = Meter::new(&self.budget, &self.account);
-        let found = match &mut live.judging {
-            Judging::Register(past) => past.settle(&mut live.part, &mut meter)?,
-            Judging::Searched(past) => past.settle(&mut live.part, &mut meter)?,
-            Judging::Decided | Judging::GivenUp => {
-                live.part.forget(vec![false; live.part.operations().len()]);
+        let found = match &mut live.status {
+            KeyState::Register(checker) => checker.settle(&mut live.buffer, &mut meter)?,
+            KeyState::SearchStream(checker) => checker.settle(&mut live.buffer, &mut meter)?,
+            KeyState::Decided | KeyState::Abandoned => {
+                live.buffer.forget(vec![false; live.buffer.operations().len()]);
                 None
             }
         };
@@ -424,41 +426,41 @@ impl<'a> StreamChecker<'a> {
         if let Some(verdict) = found {
             self.decide(place, verdict);
         }
-        self.tell_bytes(place);
-        let held_min = self.held_min();
+        self.report_bytes(place);
+        let buffer_min = self.buffer_min();
         let live = &mut self.live[place as usize];
         // Doubling the threshold means that each operation is examined twice on average.
-        let twice = 2 * live.part.operations().len();
-        live.settle_at = held_min.max(twice);
-        live.settle_resting_at = HELD_RESTING_MIN.max(twice);
+        let twice = 2 * live.buffer.operations().len();
+        live.settle_at = buffer_min.max(twice);
+        live.settle_idle_at = BUFFER_IDLE_MIN.max(twice);
         Ok(())
     }
 
     /// Settles idle keys. Most keys of a long history never fill a buffer, and a history does not
     /// mark a key's last use.
-    fn settle_resting(&mut self) -> Result<(), ModelError> {
-        let rests_after = RESTS_AFTER * self.held_min[0] as u64;
+    fn settle_idle(&mut self) -> Result<(), ModelError> {
+        let idle_after = IDLE_AFTER * self.buffer_min[0] as u64;
         while let Some((_, place)) =
-            self.watched.pop_front_if(|(since, _)| *since + rests_after <= self.position)
+            self.watched.pop_front_if(|(since, _)| *since + idle_after <= self.position)
         {
             let live = &mut self.live[place as usize];
-            if live.last_at + rests_after > self.position {
+            if live.last_at + idle_after > self.position {
                 self.watched.push_back((self.position, place));
                 continue;
             }
             live.is_watched = false;
-            if live.part.operations().len() >= live.settle_resting_at {
+            if live.buffer.operations().len() >= live.settle_idle_at {
                 self.settle(place)?;
-                self.live[place as usize].part.release();
+                self.live[place as usize].buffer.release();
             }
-            self.tell_bytes(place);
+            self.report_bytes(place);
         }
         Ok(())
     }
 
     /// The minimum buffer size that triggers settling.
-    fn held_min(&self) -> usize {
-        let [of_register, of_others] = self.held_min;
+    fn buffer_min(&self) -> usize {
+        let [of_register, of_others] = self.buffer_min;
         if self.spec.kind == ModelKind::CasRegister { of_register } else { of_others }
     }
 
@@ -466,10 +468,10 @@ impl<'a> StreamChecker<'a> {
     fn judge(&mut self, place: u32) -> Result<(), ModelError> {
         let live = &mut self.live[place as usize];
         let mut meter = Meter::new(&self.budget, &self.account);
-        let verdict = match &mut live.judging {
-            Judging::Register(past) => Some(past.finish(&live.part, &mut meter)?),
-            Judging::Searched(past) => Some(past.finish(&live.part, &mut meter)?),
-            Judging::Decided | Judging::GivenUp => None,
+        let verdict = match &mut live.status {
+            KeyState::Register(checker) => Some(checker.finish(&live.buffer, &mut meter)?),
+            KeyState::SearchStream(checker) => Some(checker.finish(&live.buffer, &mut meter)?),
+            KeyState::Decided | KeyState::Abandoned => None,
         };
         drop(meter);
         if let Some(verdict) = verdict {
@@ -478,10 +480,10 @@ impl<'a> StreamChecker<'a> {
         let live = &mut self.live[place as usize];
         self.account.change(live.bytes + KEY_BYTES, 0);
         live.bytes = 0;
-        live.part = Part::default();
-        let judging = mem::replace(&mut live.judging, Judging::Decided);
-        match judging {
-            Judging::GivenUp => self.conclusion.leave_open(Undecided {
+        live.buffer = Buffer::default();
+        let status = mem::replace(&mut live.status, KeyState::Decided);
+        match status {
+            KeyState::Abandoned => self.conclusion.add_undecided(Undecided {
                 key: live.key.clone(),
                 operations: live.operations,
                 unknown: live.unknown + u64::from(live.open),
@@ -495,24 +497,24 @@ impl<'a> StreamChecker<'a> {
 
     fn decide(&mut self, place: u32, verdict: KeyVerdict) {
         let live = &mut self.live[place as usize];
-        live.judging = match verdict {
-            KeyVerdict::Unknown(_) => Judging::GivenUp,
-            KeyVerdict::Valid(..) | KeyVerdict::Violation(_) => Judging::Decided,
+        live.status = match verdict {
+            KeyVerdict::Unknown(_) => KeyState::Abandoned,
+            KeyVerdict::Valid(..) | KeyVerdict::Violation(_) => KeyState::Decided,
         };
         self.conclusion.add(live.key.clone(), verdict);
-        live.part.forget(vec![false; live.part.operations().len()]);
+        live.buffer.forget(vec![false; live.buffer.operations().len()]);
     }
 
     /// Reports a key's memory. If that exceeds the budget, the key is left undecided and its buffer
     /// is freed.
-    fn tell_bytes(&mut self, place: u32) {
+    fn report_bytes(&mut self, place: u32) {
         if self.change_bytes(place) <= self.budget.bytes_max {
             return;
         }
-        let judging = &self.live[place as usize].judging;
-        if !matches!(judging, Judging::Decided | Judging::GivenUp) {
+        let status = &self.live[place as usize].status;
+        if !matches!(status, KeyState::Decided | KeyState::Abandoned) {
             self.decide(place, KeyVerdict::Unknown(Exhausted::Bytes));
-            self.live[place as usize].part.release();
+            self.live[place as usize].buffer.release();
             self.change_bytes(place);
         }
     }
@@ -520,11 +522,11 @@ impl<'a> StreamChecker<'a> {
     /// Updates the key's share of the account, and returns the total.
     fn change_bytes(&mut self, place: u32) -> u64 {
         let live = &mut self.live[place as usize];
-        let state = match &live.judging {
-            Judging::Searched(past) => past.bytes(),
-            Judging::Register(_) | Judging::Decided | Judging::GivenUp => 0,
+        let state = match &live.status {
+            KeyState::SearchStream(checker) => checker.bytes(),
+            KeyState::Register(_) | KeyState::Decided | KeyState::Abandoned => 0,
         };
-        let bytes = live.part.bytes() + state;
+        let bytes = live.buffer.bytes() + state;
         let held = self.account.change(live.bytes, bytes);
         live.bytes = bytes;
         held
@@ -544,7 +546,7 @@ impl Conclusion {
                 self.count(found.method);
                 found.key = key;
                 self.violation = Some(match self.violation.take() {
-                    Some(known) => first_of(known, found),
+                    Some(known) => earlier_of(known, found),
                     None => found,
                 });
             }
@@ -554,7 +556,7 @@ impl Conclusion {
         }
     }
 
-    fn leave_open(&mut self, key: Undecided) {
+    fn add_undecided(&mut self, key: Undecided) {
         self.undecided_keys += 1;
         self.undecided_operations += key.operations;
         if self.undecided.len() < KEYS_NAMED_MAX {

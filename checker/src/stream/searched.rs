@@ -7,75 +7,82 @@
 //! Under high concurrency the frontier is too large. A model with a [`crate::direct`] algorithm is
 //! then only tested for violations, and buffered while memory is plentiful.
 
-use super::part::Part;
+use super::buffer::Buffer;
+use super::frontier::{SavedFrontier, SavedStart};
 use super::queue;
 use super::settled::Settled;
-use super::ways::{Begins, Ways};
 use crate::budget::{Exhausted, Meter};
 use crate::check::{JudgeKey, Key, KeyVerdict, WithModel, bytes_of, with_model};
 use crate::counterexample;
-use crate::direct::{self, Answer, Direct, Problem};
+use crate::direct::{self, Decision, Direct, Problem};
 use crate::history::{Operation, Point};
 use crate::minimize::Minimal;
 use crate::model::{Call, ModelError, ModelKind, ModelSpec};
-use crate::models::Lasting;
-use crate::search::{Found, Options, Past, Start, Wanted, past, search_from};
+use crate::models::Resumable;
+use crate::search::{
+    CheckpointCriteria, CheckpointResult, Options, SearchResult, Start, find_checkpoint,
+    search_from,
+};
 use crate::value::Value;
 use crate::verdict::{Method, Violation};
 
 /// The summary of a key's discarded operations.
 #[derive(Clone, Debug)]
-pub(super) struct Searched {
+pub(super) struct SearchStream {
     spec: ModelSpec,
     /// The frontier at the last checkpoint, unless the initial state in `spec` describes it fully.
-    ways: Option<Ways>,
+    frontier: Option<SavedFrontier>,
     /// The last event at the time of the latest discard.
     forgot_at: Option<Point>,
 }
 
-impl Searched {
-    pub(super) fn none(spec: ModelSpec) -> Searched {
-        Searched { spec, ways: None, forgot_at: None }
+impl SearchStream {
+    pub(super) fn new(spec: ModelSpec) -> SearchStream {
+        SearchStream { spec, frontier: None, forgot_at: None }
     }
 
     pub(super) fn bytes(&self) -> u64 {
         let init = self.spec.init.as_ref().map_or(0, Value::heap_bytes);
-        init + self.ways.as_ref().map_or(0, Ways::bytes)
+        init + self.frontier.as_ref().map_or(0, SavedFrontier::bytes)
     }
 
     /// Checks the buffer and discards its settled operations. Returns a verdict if it is final.
     pub(super) fn settle(
         &mut self,
-        part: &mut Part,
+        buffer: &mut Buffer,
         meter: &mut Meter<'_>,
     ) -> Result<Option<KeyVerdict>, ModelError> {
-        if !part.can_be_numbered() {
+        if !buffer.positions_fit() {
             return Ok(None);
         }
         let by_values = match self.spec.kind {
-            ModelKind::Queue => queue::settle(&self.spec, part)?,
-            kind if direct::covers(kind) && meter.holds_little(WIDE_BYTES_MAX) => {
-                with_model(&self.spec, HoldWide { part, meter, ways: self.ways.as_ref() })??
-            }
+            ModelKind::Queue => queue::settle(&self.spec, buffer)?,
+            kind if direct::covers(kind) && meter.is_below(WIDE_BYTES_MAX) => with_model(
+                &self.spec,
+                HoldWide { buffer, meter, frontier: self.frontier.as_ref() },
+            )??,
             _ => None,
         };
         let settled = match by_values {
             Some(settled) => settled,
             None => {
-                let ways = self.ways.as_ref();
-                with_model(&self.spec, Settle { part, meter, ways, is_set_aside: &|_| false })??
+                let frontier = self.frontier.as_ref();
+                with_model(
+                    &self.spec,
+                    Settle { buffer, meter, frontier, is_set_aside: &|_| false },
+                )??
             }
         };
         match settled {
-            Settled::Kept => Ok(None),
-            Settled::Contradiction => self.finish(part, meter).map(Some),
-            Settled::Forgets { begins, keep } => {
-                match begins {
-                    Begins::With(init) => (self.spec.init, self.ways) = (Some(init), None),
-                    Begins::In(ways) => self.ways = Some(ways),
+            Settled::KeepAll => Ok(None),
+            Settled::Contradiction => self.finish(buffer, meter).map(Some),
+            Settled::Discard { start_state, keep } => {
+                match start_state {
+                    SavedStart::State(init) => (self.spec.init, self.frontier) = (Some(init), None),
+                    SavedStart::Frontier(frontier) => self.frontier = Some(frontier),
                 }
-                self.forgot_at = part.last();
-                part.forget(keep);
+                self.forgot_at = buffer.last();
+                buffer.forget(keep);
                 Ok(None)
             }
         }
@@ -84,10 +91,10 @@ impl Searched {
     /// The final check of the buffer, at the key's end or after a contradiction.
     pub(super) fn finish(
         &self,
-        part: &Part,
+        buffer: &Buffer,
         meter: &mut Meter<'_>,
     ) -> Result<KeyVerdict, ModelError> {
-        finish(&self.spec, part, self.ways.as_ref(), self.forgot_at, meter)
+        finish(&self.spec, buffer, self.frontier.as_ref(), self.forgot_at, meter)
     }
 }
 
@@ -95,58 +102,58 @@ impl Searched {
 /// `spec`.
 pub(super) fn finish(
     spec: &ModelSpec,
-    part: &Part,
-    ways: Option<&Ways>,
+    buffer: &Buffer,
+    frontier: Option<&SavedFrontier>,
     forgot_at: Option<Point>,
     meter: &mut Meter<'_>,
 ) -> Result<KeyVerdict, ModelError> {
-    if !part.can_be_numbered() {
+    if !buffer.positions_fit() {
         return Ok(KeyVerdict::Unknown(Exhausted::Bytes));
     }
-    let mut verdict = match ways {
-        Some(ways) => {
-            with_model(spec, FinishFrom { part, meter, ways, is_set_aside: &|_| false })??
+    let mut verdict = match frontier {
+        Some(frontier) => {
+            with_model(spec, FinishFrom { buffer, meter, frontier, is_set_aside: &|_| false })??
         }
-        None => with_model(spec, Finish { part, meter, is_whole: forgot_at.is_none() })??,
+        None => with_model(spec, Finish { buffer, meter, has_full_history: forgot_at.is_none() })??,
     };
     if let (KeyVerdict::Violation(found), Some(forgot_at)) = (&mut verdict, forgot_at) {
         // Events up to the last discard may have ruled out other orders of the prefix.
         found.cut = found.cut.max(forgot_at);
-        counterexample::admit_forgotten(found);
+        counterexample::mark_forgotten(found);
     }
     Ok(verdict)
 }
 
 /// Searches the buffer for a checkpoint.
 pub(super) struct Settle<'a, 'b, 'c> {
-    pub(super) part: &'a Part,
+    pub(super) buffer: &'a Buffer,
     pub(super) meter: &'b mut Meter<'c>,
     /// The starting frontier; `None` for the model's initial state.
-    pub(super) ways: Option<&'a Ways>,
+    pub(super) frontier: Option<&'a SavedFrontier>,
     /// Selects operations that are retained but excluded from the search.
     pub(super) is_set_aside: &'a dyn Fn(&Operation) -> bool,
 }
 
 /// The maximum size of a checkpoint's frontier. Each configuration slows down the later search.
-const WAYS_MAX: usize = 64;
+const FRONTIER_MAX: usize = 64;
 
 /// Calls, and the starting point of their search.
 type Encoded<Op, State> = (Vec<Call<Op>>, Start<State>);
 
 /// Encodes the buffered operations that are not set aside.
-fn encode<M: Lasting>(
+fn encode<M: Resumable>(
     model: &mut M,
-    part: &Part,
-    ways: Option<&Ways>,
+    buffer: &Buffer,
+    frontier: Option<&SavedFrontier>,
     is_set_aside: &dyn Fn(&Operation) -> bool,
 ) -> Result<Encoded<M::Op, M::State>, ModelError> {
-    if let Some(ways) = ways {
-        ways.number_values(model);
+    if let Some(frontier) = frontier {
+        frontier.intern_values(model);
     }
-    let mut calls = part.calls(model)?;
-    calls.retain(|call| !is_set_aside(&part.operations()[call.source as usize]));
-    let start = match ways {
-        Some(ways) => ways.start(model, part),
+    let mut calls = buffer.calls(model)?;
+    calls.retain(|call| !is_set_aside(&buffer.operations()[call.source as usize]));
+    let start = match frontier {
+        Some(frontier) => frontier.start(model, buffer),
         None => Start::of(model.initial()),
     };
     Ok((calls, start))
@@ -155,32 +162,38 @@ fn encode<M: Lasting>(
 impl WithModel for Settle<'_, '_, '_> {
     type Output = Result<Settled, ModelError>;
 
-    fn run<M: Lasting + Direct>(self, mut model: M, _: JudgeKey<M>) -> Self::Output {
-        let Settle { part, meter, ways, is_set_aside } = self;
-        let (calls, start) = encode(&mut model, part, ways, is_set_aside)?;
-        let horizon = part.horizon_number();
+    fn run<M: Resumable + Direct>(self, mut model: M, _: JudgeKey<M>) -> Self::Output {
+        let Settle { buffer, meter, frontier, is_set_aside } = self;
+        let (calls, start) = encode(&mut model, buffer, frontier, is_set_aside)?;
+        let horizon = buffer.relative_horizon();
         let known_until = model.known_until(&calls, horizon);
         model.refine(&mut calls.clone());
         let is_known =
-            |state: &M::State, position: u32| position < known_until && model.is_told(state);
+            |state: &M::State, position: u32| position < known_until && model.is_exact(state);
         // The queue's own search can start only from a single state.
         let is_queue = model.name() == ModelKind::Queue.name();
-        let wanted = Wanted { ways_max: if is_queue { 1 } else { WAYS_MAX }, is_known: &is_known };
-        Ok(match past(&model, &start, &calls, horizon, wanted, meter) {
-            Ok(Past::None) => Settled::Contradiction,
-            Ok(Past::Known(moment)) => match Begins::at(&moment, &calls, &model, part) {
-                Some(begins) => {
-                    // Completed operations that encode to no call are discarded.
-                    let mut keep: Vec<bool> = part.operations().iter().map(is_set_aside).collect();
-                    for (call, is_over) in calls.iter().zip(moment.is_over) {
-                        keep[call.source as usize] = !is_over;
+        let criteria = CheckpointCriteria {
+            frontier_max: if is_queue { 1 } else { FRONTIER_MAX },
+            is_known: &is_known,
+        };
+        Ok(match find_checkpoint(&model, &start, &calls, horizon, criteria, meter) {
+            Ok(CheckpointResult::Violation) => Settled::Contradiction,
+            Ok(CheckpointResult::At(checkpoint)) => {
+                match SavedStart::at(&checkpoint, &calls, &model, buffer) {
+                    Some(start_state) => {
+                        // Completed operations that encode to no call are discarded.
+                        let mut keep: Vec<bool> =
+                            buffer.operations().iter().map(is_set_aside).collect();
+                        for (call, is_settled) in calls.iter().zip(checkpoint.is_settled) {
+                            keep[call.source as usize] = !is_settled;
+                        }
+                        Settled::Discard { start_state, keep }
                     }
-                    Settled::Forgets { begins, keep }
+                    None => Settled::KeepAll,
                 }
-                None => Settled::Kept,
-            },
+            }
             // The key's final check reports an exhausted budget.
-            Ok(Past::Many) | Err(_) => Settled::Kept,
+            Ok(CheckpointResult::NotFound) | Err(_) => Settled::KeepAll,
         })
     }
 }
@@ -193,24 +206,25 @@ const PENDING_MAX: usize = 128;
 
 /// Keeps a highly concurrent history unless it is refuted; `None` for other histories.
 struct HoldWide<'a, 'b, 'c> {
-    part: &'a Part,
+    buffer: &'a Buffer,
     meter: &'b mut Meter<'c>,
-    ways: Option<&'a Ways>,
+    frontier: Option<&'a SavedFrontier>,
 }
 
 impl WithModel for HoldWide<'_, '_, '_> {
     type Output = Result<Option<Settled>, ModelError>;
 
-    fn run<M: Lasting + Direct>(self, mut model: M, _: JudgeKey<M>) -> Self::Output {
-        let HoldWide { part, meter, ways } = self;
-        let (calls, start) = encode(&mut model, part, ways, &|_| false)?;
-        let operations = part.operations();
-        let problem = Problem { operations, calls: &calls, is_whole: false, violations_only: true };
+    fn run<M: Resumable + Direct>(self, mut model: M, _: JudgeKey<M>) -> Self::Output {
+        let HoldWide { buffer, meter, frontier } = self;
+        let (calls, start) = encode(&mut model, buffer, frontier, &|_| false)?;
+        let operations = buffer.operations();
+        let problem =
+            Problem { operations, calls: &calls, has_full_history: false, violations_only: true };
         let pending = calls.iter().filter(|call| !call.required).count();
         let is_wide = pending > PENDING_MAX || direct::is_wide(&calls);
         Ok(is_wide.then(|| match decide_from(&model, &start, problem, meter) {
             Some(KeyVerdict::Violation(_)) => Settled::Contradiction,
-            _ => Settled::Kept,
+            _ => Settled::KeepAll,
         }))
     }
 }
@@ -224,27 +238,33 @@ fn decide_from<M: Direct>(
 ) -> Option<KeyVerdict> {
     let mut last: Option<Box<Violation>> = None;
     let mut is_open = false;
-    for way in &start.ways {
+    for configuration in &start.configurations {
         let mut calls = problem.calls.to_vec();
-        calls.retain(|call| !way.done.contains(&call.source));
-        let mut answer = model.decide(&way.state, Problem { calls: &calls, ..problem }, meter);
-        if matches!(answer, Ok(Answer::Violation(_))) && !way.unseen.is_empty() {
+        calls.retain(|call| !configuration.done.contains(&call.source));
+        let mut answer =
+            model.decide(&configuration.state, Problem { calls: &calls, ..problem }, meter);
+        if matches!(answer, Ok(Decision::Violation(_))) && !configuration.hidden.is_empty() {
             // These may have taken effect already. Making them indeterminate allows that and more, so
             // only a violation counts.
-            for call in calls.iter_mut().filter(|call| way.unseen.contains(&call.source)) {
+            for call in calls.iter_mut().filter(|call| configuration.hidden.contains(&call.source))
+            {
                 (call.required, call.until) = (false, u32::MAX);
             }
-            answer = match model.decide(&way.state, Problem { calls: &calls, ..problem }, meter) {
-                Ok(Answer::Valid(..)) => Ok(Answer::Undecided),
+            answer = match model.decide(
+                &configuration.state,
+                Problem { calls: &calls, ..problem },
+                meter,
+            ) {
+                Ok(Decision::Valid(..)) => Ok(Decision::Undecided),
                 other => other,
             };
         }
         match answer {
-            Ok(Answer::Valid(method, _)) => return Some(KeyVerdict::Valid(method, None)),
-            Ok(Answer::Violation(found)) => {
+            Ok(Decision::Valid(method, _)) => return Some(KeyVerdict::Valid(method, None)),
+            Ok(Decision::Violation(found)) => {
                 last = last.into_iter().chain([found]).max_by_key(|found| found.cut)
             }
-            Ok(Answer::Undecided) => is_open = true,
+            Ok(Decision::Undecided) => is_open = true,
             Err(exhausted) => return Some(KeyVerdict::Unknown(exhausted)),
         }
     }
@@ -252,31 +272,31 @@ fn decide_from<M: Direct>(
 }
 
 struct Finish<'a, 'b, 'c> {
-    part: &'a Part,
+    buffer: &'a Buffer,
     meter: &'b mut Meter<'c>,
-    is_whole: bool,
+    has_full_history: bool,
 }
 
 impl WithModel for Finish<'_, '_, '_> {
     type Output = Result<KeyVerdict, ModelError>;
 
-    fn run<M: Lasting + Direct>(self, mut model: M, judge: JudgeKey<M>) -> Self::Output {
-        let Finish { part, meter, is_whole } = self;
-        let calls = part.calls(&mut model)?;
+    fn run<M: Resumable + Direct>(self, mut model: M, judge: JudgeKey<M>) -> Self::Output {
+        let Finish { buffer, meter, has_full_history } = self;
+        let calls = buffer.calls(&mut model)?;
         if let Err(exhausted) = meter.keep(bytes_of(&calls)) {
             return Ok(KeyVerdict::Unknown(exhausted));
         }
-        let operations = part.operations();
-        let key = Key { operations, model, calls, with_order: false, is_whole };
+        let operations = buffer.operations();
+        let key = Key { operations, model, calls, with_order: false, has_full_history };
         Ok(judge(key, &Method::ALL, meter).unwrap_or_else(KeyVerdict::Unknown))
     }
 }
 
 /// The final check of a buffer that starts from a frontier.
 pub(super) struct FinishFrom<'a, 'b, 'c> {
-    pub(super) part: &'a Part,
+    pub(super) buffer: &'a Buffer,
     pub(super) meter: &'b mut Meter<'c>,
-    pub(super) ways: &'a Ways,
+    pub(super) frontier: &'a SavedFrontier,
     /// Selects operations that are excluded from the search.
     pub(super) is_set_aside: &'a dyn Fn(&Operation) -> bool,
 }
@@ -284,30 +304,31 @@ pub(super) struct FinishFrom<'a, 'b, 'c> {
 impl WithModel for FinishFrom<'_, '_, '_> {
     type Output = Result<KeyVerdict, ModelError>;
 
-    fn run<M: Lasting + Direct>(self, mut model: M, _: JudgeKey<M>) -> Self::Output {
-        let FinishFrom { part, meter, ways, is_set_aside } = self;
-        let (all, start) = encode(&mut model, part, Some(ways), is_set_aside)?;
+    fn run<M: Resumable + Direct>(self, mut model: M, _: JudgeKey<M>) -> Self::Output {
+        let FinishFrom { buffer, meter, frontier, is_set_aside } = self;
+        let (all, start) = encode(&mut model, buffer, Some(frontier), is_set_aside)?;
         if let Err(exhausted) = meter.keep(bytes_of(&all)) {
             return Ok(KeyVerdict::Unknown(exhausted));
         }
-        let operations = part.operations();
-        let problem = Problem { operations, calls: &all, is_whole: false, violations_only: false };
+        let operations = buffer.operations();
+        let problem =
+            Problem { operations, calls: &all, has_full_history: false, violations_only: false };
         if let Some(verdict) = decide_from(&model, &start, problem, meter) {
             return Ok(verdict);
         }
         let mut calls = all.clone();
         model.refine(&mut calls);
         Ok(match search_from(&model, &start, &calls, Options::decide(false), meter) {
-            Ok(Found::Valid(_)) => KeyVerdict::Valid(Method::Search, None),
-            Ok(Found::Stuck(stuck)) if !stuck.foresaw => {
+            Ok(SearchResult::Valid(_)) => KeyVerdict::Valid(Method::Search, None),
+            Ok(SearchResult::Stuck(stuck)) if !stuck.used_lookahead => {
                 let is_early = |&call: &u32| calls[call as usize].invoked <= stuck.position;
                 let kept: Vec<u32> = (0..calls.len() as u32).filter(is_early).collect();
-                let part_of_it = Minimal { kept, stuck, since: None, values_left_out: false };
-                let found = counterexample::of_stuck(part.operations(), &calls, &part_of_it, "");
+                let prefix = Minimal { kept, stuck, since: None, values_left_out: false };
+                let found = counterexample::of_stuck(buffer.operations(), &calls, &prefix, "");
                 KeyVerdict::Violation(Box::new(found))
             }
-            Ok(Found::Stuck(_)) => {
-                KeyVerdict::Violation(Box::new(counterexample::of_all(part.operations(), &all)))
+            Ok(SearchResult::Stuck(_)) => {
+                KeyVerdict::Violation(Box::new(counterexample::of_all(buffer.operations(), &all)))
             }
             Err(exhausted) => KeyVerdict::Unknown(exhausted),
         })

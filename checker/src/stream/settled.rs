@@ -1,12 +1,12 @@
 //! The result of settling a key's buffer.
 
-use super::ways::Begins;
+use super::frontier::SavedStart;
 
 pub(super) enum Settled {
     /// Nothing can be discarded.
-    Kept,
+    KeepAll,
     /// The history is not linearizable, whatever follows.
     Contradiction,
     /// The new initial state, and which operations to retain.
-    Forgets { begins: Begins, keep: Vec<bool> },
+    Discard { start_state: SavedStart, keep: Vec<bool> },
 }

@@ -5,7 +5,7 @@
 //! call observes a removed write. So if the counterexample is not linearizable, neither is the
 //! history.
 
-use super::{Block, Clusters, NONE, begun, done};
+use super::{Block, Clusters, NONE, completed_at, invoked_at};
 use crate::models::RegisterOp;
 
 /// Calls that contradict one another.
@@ -13,7 +13,7 @@ use crate::models::RegisterOp;
 pub(crate) struct Evidence {
     /// The calls, in the order of their invocations.
     pub(crate) calls: Vec<u32>,
-    pub(crate) fault: Fault,
+    pub(crate) anomaly: Anomaly,
     /// The values involved.
     pub(crate) values: Vec<u32>,
     /// The calls that the explanation names:
@@ -23,45 +23,45 @@ pub(crate) struct Evidence {
     ///   the second in real time. The block of the initial value needs no pair.
     /// - [`Anomaly::SpuriousCasFailure`]: the failed cas, then the calls that show its expected
     ///   value before (unless it is the initial value) and after it.
-    pub(crate) about: Vec<u32>,
+    pub(crate) cited: Vec<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum Anomaly {
     /// A value was observed but never written.
     NeverWritten,
     /// Two cas replaced the same value.
     Fork,
     /// Some cas form a cycle, so none of their values has a source.
-    Circle,
+    Cycle,
     /// A call completed before the invocation of an earlier call of its block.
     OutOfOrder,
     /// Two blocks are each forced before the other.
     Interleaved,
     /// A cas failed although its expected value was present throughout.
-    FailedInVain,
+    SpuriousCasFailure,
 }
 
 impl Clusters<'_> {
     pub(super) fn never_written(&self, value: u32) -> Evidence {
         let mut calls = Vec::new();
-        self.include_seer(value, &mut calls);
-        Evidence::new(calls, Fault::NeverWritten, vec![value])
+        self.include_observer(value, &mut calls);
+        Evidence::new(calls, Anomaly::NeverWritten, vec![value])
     }
 
     pub(super) fn fork(&self, value: u32, one: u32, two: u32) -> Evidence {
         let mut calls = vec![one, two];
-        self.include_makers(value, &mut calls);
+        self.include_writers(value, &mut calls);
         for cas in [one, two] {
             if let RegisterOp::Cas(_, new) = self.call(cas).op {
-                self.include_need(new, &mut calls);
+                self.include_proof(new, &mut calls);
             }
         }
-        Evidence::new(calls, Fault::Fork, vec![value]).about(vec![one, two])
+        Evidence::new(calls, Anomaly::Fork, vec![value]).cited(vec![one, two])
     }
 
     /// Some value that occurred is reachable from no head, so it is on a cycle or derived from one.
-    pub(super) fn circle(&self, blocks: &[Block]) -> Evidence {
+    pub(super) fn cycle(&self, blocks: &[Block]) -> Evidence {
         let mut reached = vec![false; self.clusters.len()];
         for block in blocks {
             for value in self.chain(block.head) {
@@ -69,8 +69,8 @@ impl Clusters<'_> {
             }
         }
         let mut start = (0..self.clusters.len() as u32)
-            .find(|&value| self.cluster(value).needed && !reached[value as usize])
-            .expect("fewer values were reached than are needed");
+            .find(|&value| self.cluster(value).occurred && !reached[value as usize])
+            .expect("some value is unreachable");
         // Following as many predecessors as there are values must end on the cycle.
         for _ in 0..self.clusters.len() {
             if let Some((_, RegisterOp::Cas(expected, _))) = self.writer_op(start) {
@@ -83,35 +83,35 @@ impl Clusters<'_> {
         loop {
             values.push(value);
             calls.push(self.cluster(value).writer);
-            self.include_need(value, &mut calls);
+            self.include_proof(value, &mut calls);
             match self.call(self.cluster(value).writer).op {
                 RegisterOp::Cas(expected, _) if expected != start => value = expected,
                 _ => break,
             }
         }
-        Evidence::new(calls, Fault::Circle, values)
+        Evidence::new(calls, Anomaly::Cycle, values)
     }
 
     /// `early` is a call on `value` that completed before an earlier call of its block was invoked.
     pub(super) fn out_of_order(&self, head: u32, value: u32, early: u32) -> Evidence {
-        let moment = done(self.call(early));
+        let time = completed_at(self.call(early));
         let mut calls = vec![early];
-        self.include_makers(value, &mut calls);
+        self.include_writers(value, &mut calls);
         let mut values = vec![value];
         for earlier in self.chain(head).take_while(|&earlier| earlier != value) {
             let cluster = self.cluster(earlier);
-            for late in [cluster.writer, cluster.read_begun_last] {
-                if late != NONE && begun(self.call(late)) > moment {
+            for late in [cluster.writer, cluster.last_read] {
+                if late != NONE && invoked_at(self.call(late)) > time {
                     calls.push(late);
                     values.push(earlier);
-                    return Evidence::new(calls, Fault::OutOfOrder, values)
-                        .about(vec![early, late]);
+                    return Evidence::new(calls, Anomaly::OutOfOrder, values)
+                        .cited(vec![early, late]);
                 }
             }
         }
         // The read completed before the value's write was invoked.
         let writer = self.cluster(value).writer;
-        Evidence::new(calls, Fault::OutOfOrder, values).about(vec![early, writer])
+        Evidence::new(calls, Anomaly::OutOfOrder, values).cited(vec![early, writer])
     }
 
     pub(super) fn interleaved(&self, one: &Block, two: &Block) -> Evidence {
@@ -127,17 +127,17 @@ impl Clusters<'_> {
                 for (call, of_done) in [
                     (cluster.writer, true),
                     (cluster.writer, false),
-                    (cluster.read_done_first, true),
-                    (cluster.read_begun_last, false),
+                    (cluster.first_read, true),
+                    (cluster.last_read, false),
                 ] {
                     if call == NONE {
                         continue;
                     }
                     let found = if of_done { &mut found_done } else { &mut found_begun };
                     let hit = if of_done {
-                        done(self.call(call)) == block.done_first
+                        completed_at(self.call(call)) == block.first_completion
                     } else {
-                        begun(self.call(call)) == block.begun_last
+                        invoked_at(self.call(call)) == block.last_invocation
                     };
                     if hit && !*found {
                         *found = true;
@@ -147,57 +147,60 @@ impl Clusters<'_> {
                     }
                 }
             }
-            self.include_makers(furthest, &mut calls);
-            self.include_need(furthest, &mut calls);
+            self.include_writers(furthest, &mut calls);
+            self.include_proof(furthest, &mut calls);
             values.push(furthest);
         }
         let pairs = [[first[0], last[1]], [first[1], last[0]]];
-        let about = pairs.into_iter().filter(|pair| !pair.contains(&NONE)).flatten().collect();
-        Evidence::new(calls, Fault::Interleaved, values).about(about)
+        let cited = pairs.into_iter().filter(|pair| !pair.contains(&NONE)).flatten().collect();
+        Evidence::new(calls, Anomaly::Interleaved, values).cited(cited)
     }
 
     /// Finds a failed cas whose expected value must have been present from its invocation to its
     /// completion.
-    pub(super) fn not_equal_in_vain(&self) -> Option<Evidence> {
+    pub(super) fn spurious_cas_failure(&self) -> Option<Evidence> {
         self.calls.iter().enumerate().find_map(|(index, call)| {
             let RegisterOp::NotEqual(value) = call.op else { return None };
             let cluster = self.cluster(value);
-            if !cluster.needed && value != self.initial {
+            if !cluster.occurred && value != self.initial {
                 return None;
             }
-            let about = [cluster.writer, cluster.read_done_first, cluster.consumer];
-            let first = about
+            let candidates = [cluster.writer, cluster.first_read, cluster.consumer];
+            let first = candidates
                 .into_iter()
                 .filter(|&call| call != NONE)
-                .min_by_key(|&call| done(self.call(call)));
-            let about = [cluster.writer, cluster.read_begun_last, cluster.consumer];
-            let last = about
+                .min_by_key(|&call| completed_at(self.call(call)));
+            let candidates = [cluster.writer, cluster.last_read, cluster.consumer];
+            let last = candidates
                 .into_iter()
                 .filter(|&call| call != NONE)
-                .max_by_key(|&call| begun(self.call(call)))?;
-            let there_before =
-                if value == self.initial { true } else { done(self.call(first?)) <= begun(call) };
-            if !there_before || begun(self.call(last)) < done(call) {
+                .max_by_key(|&call| invoked_at(self.call(call)))?;
+            let there_before = if value == self.initial {
+                true
+            } else {
+                completed_at(self.call(first?)) <= invoked_at(call)
+            };
+            if !there_before || invoked_at(self.call(last)) < completed_at(call) {
                 return None;
             }
             let mut calls = vec![index as u32, last];
             if value != self.initial {
                 calls.extend(first);
             }
-            self.include_makers(value, &mut calls);
+            self.include_writers(value, &mut calls);
             for cas in [first, Some(last)].into_iter().flatten() {
                 if let RegisterOp::Cas(_, new) = self.call(cas).op {
-                    self.include_need(new, &mut calls);
+                    self.include_proof(new, &mut calls);
                 }
             }
             let before = if value == self.initial { None } else { first };
-            let about = std::iter::once(index as u32).chain(before).chain([last]).collect();
-            Some(Evidence::new(calls, Fault::FailedInVain, vec![value]).about(about))
+            let cited = std::iter::once(index as u32).chain(before).chain([last]).collect();
+            Some(Evidence::new(calls, Anomaly::SpuriousCasFailure, vec![value]).cited(cited))
         })
     }
 
     /// Adds the value's writer and, if that is a cas, the writers of the values before it.
-    fn include_makers(&self, value: u32, calls: &mut Vec<u32>) {
+    fn include_writers(&self, value: u32, calls: &mut Vec<u32>) {
         let mut value = value;
         // Bounded, because the cas may form a cycle.
         for _ in 0..self.clusters.len() {
@@ -214,27 +217,27 @@ impl Clusters<'_> {
     }
 
     /// Adds proof that the value occurred, if its writer is indeterminate.
-    fn include_need(&self, value: u32, calls: &mut Vec<u32>) {
+    fn include_proof(&self, value: u32, calls: &mut Vec<u32>) {
         let writer = self.cluster(value).writer;
         if writer != NONE && !self.call(writer).required {
-            self.include_seer(value, calls);
+            self.include_observer(value, calls);
         }
     }
 
     /// Adds a required call that observed the value, directly or through indeterminate cas, and
     /// those cas.
-    fn include_seer(&self, value: u32, calls: &mut Vec<u32>) {
+    fn include_observer(&self, value: u32, calls: &mut Vec<u32>) {
         let mut value = value;
         for _ in 0..self.clusters.len() {
             let cluster = self.cluster(value);
-            if cluster.read_done_first != NONE {
-                calls.push(cluster.read_done_first);
+            if cluster.first_read != NONE {
+                calls.push(cluster.first_read);
                 return;
             }
             // Consumers may not have been linked yet.
             let consumer = self.calls.iter().position(|call| match call.op {
                 RegisterOp::Cas(expected, new) => {
-                    expected == value && (call.required || self.cluster(new).needed)
+                    expected == value && (call.required || self.cluster(new).occurred)
                 }
                 _ => false,
             });
@@ -250,13 +253,13 @@ impl Clusters<'_> {
 }
 
 impl Evidence {
-    fn new(mut calls: Vec<u32>, fault: Fault, values: Vec<u32>) -> Evidence {
+    fn new(mut calls: Vec<u32>, anomaly: Anomaly, values: Vec<u32>) -> Evidence {
         calls.sort_unstable();
         calls.dedup();
-        Evidence { calls, fault, values, about: Vec::new() }
+        Evidence { calls, anomaly, values, cited: Vec::new() }
     }
 
-    fn about(self, about: Vec<u32>) -> Evidence {
-        Evidence { about, ..self }
+    fn cited(self, cited: Vec<u32>) -> Evidence {
+        Evidence { cited, ..self }
     }
 }

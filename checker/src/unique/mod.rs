@@ -35,22 +35,22 @@
 //! failure. Otherwise it is left undecided.
 
 mod evidence;
+mod prefilter;
 mod repair;
 mod settle;
-mod sift;
 mod timeline;
 mod zone;
 
 use crate::model::Call;
 use crate::models::RegisterOp;
 
-pub(crate) use evidence::{Evidence, Fault};
-pub(crate) use settle::{Begins, Settled, happened, settle};
-pub(crate) use sift::sift;
+pub(crate) use evidence::{Anomaly, Evidence};
+pub(crate) use prefilter::prefilter;
+pub(crate) use settle::{InitialValue, Settled, happened, settle};
 use zone::{Zone, contradiction};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Decision {
     /// Linearizable. Holds the order of the calls, if requested.
     Valid(Option<Vec<u32>>),
     Violation(Evidence),
@@ -61,8 +61,8 @@ pub(crate) enum Answer {
 const NONE: u32 = u32::MAX;
 
 /// An event's position plus one, so that 0 precedes all events.
-type Moment = u32;
-const NEVER: Moment = u32::MAX;
+type Time = u32;
+const NEVER: Time = u32::MAX;
 
 /// The calls on one value.
 #[derive(Clone, Copy)]
@@ -72,47 +72,42 @@ struct Cluster {
     /// The successful cas that replaced it.
     consumer: u32,
     /// The read that completed first, and the one that was invoked last.
-    read_done_first: u32,
-    read_begun_last: u32,
+    first_read: u32,
+    last_read: u32,
     /// Whether the register certainly held it at some time.
-    needed: bool,
+    occurred: bool,
 }
 
-const NOTHING: Cluster = Cluster {
-    writer: NONE,
-    consumer: NONE,
-    read_done_first: NONE,
-    read_begun_last: NONE,
-    needed: false,
-};
+const EMPTY_CLUSTER: Cluster =
+    Cluster { writer: NONE, consumer: NONE, first_read: NONE, last_read: NONE, occurred: false };
 
 /// A chain of values linked by cas, which is contiguous in any linearization.
 #[derive(Clone, Copy)]
 struct Block {
     /// Its first value.
     head: u32,
-    done_first: Moment,
-    begun_last: Moment,
+    first_completion: Time,
+    last_invocation: Time,
     /// The call that was invoked last; `NONE` if there is none.
     last: u32,
 }
 
 impl Block {
     fn zone(&self) -> Zone {
-        Zone { done_first: self.done_first, begun_last: self.begun_last }
+        Zone { first_completion: self.first_completion, last_invocation: self.last_invocation }
     }
 
-    fn key(&self) -> Moment {
-        self.done_first.min(self.begun_last)
+    fn key(&self) -> Time {
+        self.first_completion.min(self.last_invocation)
     }
 
     /// Appends a group of calls, given its first completion and its last invoked call. Returns
     /// whether real time allows the group to follow the block so far.
-    fn append(&mut self, first_done: Moment, last: u32, last_begun: Moment) -> bool {
-        let in_time = first_done >= self.begun_last;
-        self.done_first = self.done_first.min(first_done);
-        if self.begun_last <= last_begun {
-            (self.begun_last, self.last) = (last_begun, last);
+    fn append(&mut self, group_completion: Time, last: u32, group_invocation: Time) -> bool {
+        let in_time = group_completion >= self.last_invocation;
+        self.first_completion = self.first_completion.min(group_completion);
+        if self.last_invocation <= group_invocation {
+            (self.last_invocation, self.last) = (group_invocation, last);
         }
         in_time
     }
@@ -123,17 +118,17 @@ struct Clusters<'a> {
     calls: &'a [Call<RegisterOp>],
     initial: u32,
     clusters: Vec<Cluster>,
-    has_not_equal: bool,
+    has_failed_cas: bool,
     has_unknown_cas: bool,
     /// Indeterminate calls that may not be used to explain a failed cas. Empty if there are none.
     barred: Vec<bool>,
 }
 
-fn begun(call: &Call<RegisterOp>) -> Moment {
+fn invoked_at(call: &Call<RegisterOp>) -> Time {
     call.invoked + 1
 }
 
-fn done(call: &Call<RegisterOp>) -> Moment {
+fn completed_at(call: &Call<RegisterOp>) -> Time {
     if call.required { call.until.saturating_add(1) } else { NEVER }
 }
 
@@ -143,14 +138,14 @@ pub(crate) fn judge(
     values: usize,
     initial: u32,
     with_order: bool,
-) -> Answer {
+) -> Decision {
     let mut clusters = Clusters::new(calls, values, initial);
     if !clusters.gather() {
-        return Answer::Undecided;
+        return Decision::Undecided;
     }
     match clusters.conclude(with_order) {
         Ok(answer) => answer,
-        Err(evidence) => Answer::Violation(evidence),
+        Err(evidence) => Decision::Violation(evidence),
     }
 }
 
@@ -159,8 +154,8 @@ impl<'a> Clusters<'a> {
         Clusters {
             calls,
             initial,
-            clusters: vec![NOTHING; values],
-            has_not_equal: false,
+            clusters: vec![EMPTY_CLUSTER; values],
+            has_failed_cas: false,
             has_unknown_cas: false,
             barred: Vec::new(),
         }
@@ -184,24 +179,24 @@ impl Clusters<'_> {
             match call.op {
                 RegisterOp::Read(value) => {
                     let cluster = &mut self.clusters[value as usize];
-                    cluster.needed = true;
-                    let first = cluster.read_done_first;
-                    if first == NONE || done(call) < done(&calls[first as usize]) {
-                        cluster.read_done_first = index;
+                    cluster.occurred = true;
+                    let first = cluster.first_read;
+                    if first == NONE || completed_at(call) < completed_at(&calls[first as usize]) {
+                        cluster.first_read = index;
                     }
                     // Calls are sorted by invocation.
-                    cluster.read_begun_last = index;
+                    cluster.last_read = index;
                 }
-                RegisterOp::NotEqual(_) => self.has_not_equal = true,
+                RegisterOp::NotEqual(_) => self.has_failed_cas = true,
                 RegisterOp::Write(value) | RegisterOp::Cas(_, value) => {
                     let cluster = &mut self.clusters[value as usize];
                     if cluster.writer != NONE || value == self.initial {
                         return false;
                     }
                     cluster.writer = index;
-                    cluster.needed |= call.required;
+                    cluster.occurred |= call.required;
                     if let RegisterOp::Cas(expected, _) = call.op {
-                        self.clusters[expected as usize].needed |= call.required;
+                        self.clusters[expected as usize].occurred |= call.required;
                         self.has_unknown_cas |= !call.required;
                     }
                 }
@@ -212,7 +207,7 @@ impl Clusters<'_> {
 
     /// If the new value of an indeterminate cas occurred, the cas took effect, so its expected
     /// value occurred too.
-    fn spread_need(&mut self) {
+    fn propagate_occurrence(&mut self) {
         if !self.has_unknown_cas {
             return;
         }
@@ -221,8 +216,8 @@ impl Clusters<'_> {
             let (false, RegisterOp::Cas(mut expected, mut value)) = (call.required, call.op) else {
                 continue;
             };
-            while self.cluster(value).needed && !self.cluster(expected).needed {
-                self.clusters[expected as usize].needed = true;
+            while self.cluster(value).occurred && !self.cluster(expected).occurred {
+                self.clusters[expected as usize].occurred = true;
                 value = expected;
                 match self.writer_op(value) {
                     Some((false, RegisterOp::Cas(before, _))) => expected = before,
@@ -252,30 +247,30 @@ impl Clusters<'_> {
         std::iter::successors(Some(head), |&value| self.next_of(value))
     }
 
-    fn conclude(&mut self, with_order: bool) -> Result<Answer, Evidence> {
-        self.spread_need();
+    fn conclude(&mut self, with_order: bool) -> Result<Decision, Evidence> {
+        self.propagate_occurrence();
         self.link()?;
         let mut blocks = self.blocks()?;
         self.compare(&blocks)?;
-        if !self.has_not_equal && !with_order {
-            return Ok(Answer::Valid(None));
+        if !self.has_failed_cas && !with_order {
+            return Ok(Decision::Valid(None));
         }
         blocks.sort_unstable_by_key(Block::key);
         let mut timeline = timeline::Timeline::new(self, &blocks);
-        if self.has_not_equal && !repair::repair(self, &mut blocks, &mut timeline) {
-            return match self.not_equal_in_vain() {
+        if self.has_failed_cas && !repair::repair(self, &mut blocks, &mut timeline) {
+            return match self.spurious_cas_failure() {
                 Some(evidence) => Err(evidence),
-                None => Ok(Answer::Undecided),
+                None => Ok(Decision::Undecided),
             };
         }
-        Ok(Answer::Valid(with_order.then(|| timeline.order(self, &blocks))))
+        Ok(Decision::Valid(with_order.then(|| timeline.order(self, &blocks))))
     }
 
     /// Links the clusters by the cas that took effect.
     fn link(&mut self) -> Result<(), Evidence> {
         for value in 0..self.clusters.len() as u32 {
             let cluster = *self.cluster(value);
-            if !cluster.needed {
+            if !cluster.occurred {
                 continue;
             }
             if cluster.writer == NONE {
@@ -299,38 +294,41 @@ impl Clusters<'_> {
     /// Walks every block from its head, and checks that its order agrees with real time.
     fn blocks(&self) -> Result<Vec<Block>, Evidence> {
         let mut blocks = Vec::with_capacity(self.clusters.len());
-        let (mut needed, mut reached) = (0, 0);
+        let (mut occurred, mut reached) = (0, 0);
         for (head, cluster) in (0_u32..).zip(&self.clusters) {
-            needed += usize::from(cluster.needed || head == self.initial);
+            occurred += usize::from(cluster.occurred || head == self.initial);
             let starts = match cluster.writer {
                 NONE => head == self.initial,
-                writer => cluster.needed && matches!(self.call(writer).op, RegisterOp::Write(_)),
+                writer => cluster.occurred && matches!(self.call(writer).op, RegisterOp::Write(_)),
             };
             if starts {
                 blocks.push(self.walk(head, &mut reached)?);
             }
         }
         // A value that occurred but is reachable from no head depends on a cycle of cas.
-        if reached < needed {
-            return Err(self.circle(&blocks));
+        if reached < occurred {
+            return Err(self.cycle(&blocks));
         }
         Ok(blocks)
     }
 
     fn walk(&self, head: u32, reached: &mut usize) -> Result<Block, Evidence> {
         // The initial value precedes every event.
-        let done_first = if head == self.initial { 0 } else { NEVER };
-        let mut block = Block { head, done_first, begun_last: 0, last: NONE };
+        let first_completion = if head == self.initial { 0 } else { NEVER };
+        let mut block = Block { head, first_completion, last_invocation: 0, last: NONE };
         let mut value = head;
         loop {
             *reached += 1;
             let cluster = self.cluster(value);
-            for (first, last) in [
-                (cluster.writer, cluster.writer),
-                (cluster.read_done_first, cluster.read_begun_last),
-            ] {
+            for (first, last) in
+                [(cluster.writer, cluster.writer), (cluster.first_read, cluster.last_read)]
+            {
                 if first != NONE
-                    && !block.append(done(self.call(first)), last, begun(self.call(last)))
+                    && !block.append(
+                        completed_at(self.call(first)),
+                        last,
+                        invoked_at(self.call(last)),
+                    )
                 {
                     return Err(self.out_of_order(head, value, first));
                 }

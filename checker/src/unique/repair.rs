@@ -7,7 +7,7 @@
 //! per move is bounded.
 
 use super::timeline::Timeline;
-use super::{Block, Clusters, NEVER, NONE, begun, done};
+use super::{Block, Clusters, NEVER, NONE, completed_at, invoked_at};
 use crate::models::RegisterOp;
 
 const ROUNDS_MAX: usize = 6;
@@ -22,8 +22,8 @@ pub(super) fn repair(
 ) -> bool {
     // The head of each value's block.
     let mut head_of = vec![NONE; clusters.clusters.len()];
-    let mut misfits: Vec<u32> = timeline.misfits(clusters).collect();
-    if misfits.is_empty() {
+    let mut unplaced_cas: Vec<u32> = timeline.unplaced_cas(clusters).collect();
+    if unplaced_cas.is_empty() {
         return true;
     }
     for block in blocks.iter() {
@@ -31,19 +31,19 @@ pub(super) fn repair(
             head_of[value as usize] = block.head;
         }
     }
-    let mut unseen = unseen_writes(clusters);
+    let mut unobserved = unobserved_writes(clusters);
     // Each block moves at most once, or two failed cas could move it back and forth.
     let mut settled = vec![false; clusters.clusters.len()];
     for _ in 0..ROUNDS_MAX {
-        let moves = plan(clusters, blocks, &head_of, &misfits, &mut unseen, &mut settled);
+        let moves = plan(clusters, blocks, &head_of, &unplaced_cas, &mut unobserved, &mut settled);
         if moves.is_empty() {
             return false;
         }
         let moved = apply(blocks, &moves);
         let next = Timeline::new(clusters, &moved);
-        let left: Vec<u32> = next.misfits(clusters).collect();
-        (*blocks, *timeline, misfits) = (moved, next, left);
-        if misfits.is_empty() {
+        let left: Vec<u32> = next.unplaced_cas(clusters).collect();
+        (*blocks, *timeline, unplaced_cas) = (moved, next, left);
+        if unplaced_cas.is_empty() {
             return true;
         }
     }
@@ -54,7 +54,7 @@ pub(super) fn repair(
 struct Move {
     block: Mover,
     /// The index of the new predecessor.
-    behind: usize,
+    after_index: usize,
 }
 
 /// The block to move.
@@ -67,25 +67,25 @@ enum Mover {
 }
 
 /// The usable indeterminate writes of unobserved values, latest invocation first.
-fn unseen_writes(clusters: &Clusters<'_>) -> Vec<Block> {
-    let unseen = clusters.calls.iter().enumerate().filter_map(|(index, call)| match call.op {
+fn unobserved_writes(clusters: &Clusters<'_>) -> Vec<Block> {
+    let unobserved = clusters.calls.iter().enumerate().filter_map(|(index, call)| match call.op {
         RegisterOp::Write(value)
             if !call.required
-                && !clusters.cluster(value).needed
+                && !clusters.cluster(value).occurred
                 && clusters.barred.get(index) != Some(&true) =>
         {
             Some(Block {
                 head: value,
-                done_first: NEVER,
-                begun_last: begun(call),
+                first_completion: NEVER,
+                last_invocation: invoked_at(call),
                 last: index as u32,
             })
         }
         _ => None,
     });
-    let mut unseen: Vec<Block> = unseen.collect();
-    unseen.reverse();
-    unseen
+    let mut unobserved: Vec<Block> = unobserved.collect();
+    unobserved.reverse();
+    unobserved
 }
 
 /// For each failed cas that does not fit, chooses a block to follow its expected value.
@@ -93,8 +93,8 @@ fn plan(
     clusters: &Clusters<'_>,
     blocks: &[Block],
     head_of: &[u32],
-    misfits: &[u32],
-    unseen: &mut Vec<Block>,
+    unplaced_cas: &[u32],
+    unobserved: &mut Vec<Block>,
     settled: &mut [bool],
 ) -> Vec<Move> {
     let mut place_of = vec![usize::MAX; clusters.clusters.len()];
@@ -105,42 +105,43 @@ fn plan(
     let mut latest = Vec::with_capacity(blocks.len());
     let mut clock = 0;
     for block in blocks {
-        clock = clock.max(block.begun_last);
+        clock = clock.max(block.last_invocation);
         latest.push(clock);
     }
     let mut taken = vec![false; blocks.len()];
     let mut moves = Vec::new();
-    for &misfit in misfits {
-        let call = clusters.call(misfit);
+    for &unplaced in unplaced_cas {
+        let call = clusters.call(unplaced);
         let RegisterOp::NotEqual(value) = call.op else { continue };
         // No write can separate a value from the cas that replaced it.
         if clusters.next_of(value).is_some() || head_of[value as usize] == NONE {
             continue;
         }
-        let behind = place_of[head_of[value as usize] as usize];
-        let end = done(call);
-        if latest[behind] >= end {
+        let after_index = place_of[head_of[value as usize] as usize];
+        let end = completed_at(call);
+        if latest[after_index] >= end {
             continue;
         }
-        let first = behind.saturating_sub(NEIGHBOURS);
-        let last = (behind + NEIGHBOURS).min(blocks.len() - 1);
-        let candidate = (first..behind)
+        let first = after_index.saturating_sub(NEIGHBOURS);
+        let last = (after_index + NEIGHBOURS).min(blocks.len() - 1);
+        let candidate = (first..after_index)
             .rev()
-            .chain(behind + 1..=last)
+            .chain(after_index + 1..=last)
             .filter(|&place| !taken[place] && !settled[blocks[place].head as usize])
             .filter(|&place| clusters.initial != blocks[place].head)
             .filter(|&place| {
                 let block = &blocks[place];
-                let first_begun = begun(clusters.call(clusters.cluster(block.head).writer));
-                let after = latest[behind].max(first_begun);
-                after < end && fits_behind(blocks, &latest, place, behind)
+                let write_invocation =
+                    invoked_at(clusters.call(clusters.cluster(block.head).writer));
+                let after = latest[after_index].max(write_invocation);
+                after < end && fits_after(blocks, &latest, place, after_index)
             })
             // Prefer a block whose value was never observed: fewer calls depend on its position.
             .min_by_key(|&place| {
                 let head = clusters.cluster(blocks[place].head);
-                (head.consumer != NONE, head.read_done_first != NONE)
+                (head.consumer != NONE, head.first_read != NONE)
             });
-        if taken[behind] {
+        if taken[after_index] {
             continue;
         }
         let block = match candidate {
@@ -150,31 +151,33 @@ fn plan(
                 Mover::Placed(place)
             }
             // An indeterminate write has no deadline, so any that was invoked in time fits.
-            None => match unseen.last().filter(|block| block.begun_last < end) {
+            None => match unobserved.last().filter(|block| block.last_invocation < end) {
                 Some(&block) => {
-                    unseen.pop();
+                    unobserved.pop();
                     settled[block.head as usize] = true;
                     Mover::New(block)
                 }
                 None => continue,
             },
         };
-        taken[behind] = true;
-        moves.push(Move { block, behind });
+        taken[after_index] = true;
+        moves.push(Move { block, after_index });
     }
     moves
 }
 
 /// Whether real time allows the block at `place` directly after the one at `after_index`.
-fn fits_behind(blocks: &[Block], latest: &[u32], place: usize, behind: usize) -> bool {
+fn fits_after(blocks: &[Block], latest: &[u32], place: usize, after_index: usize) -> bool {
     let block = &blocks[place];
-    if place < behind {
+    if place < after_index {
         // Moving later: no block that it passes may have an invocation after its first completion.
-        block.done_first >= latest[behind]
+        block.first_completion >= latest[after_index]
     } else {
         // Moving earlier: no block that it passes may have a completion before its last invocation.
-        block.done_first >= latest[behind]
-            && blocks[behind + 1..place].iter().all(|passed| passed.done_first >= block.begun_last)
+        block.first_completion >= latest[after_index]
+            && blocks[after_index + 1..place]
+                .iter()
+                .all(|passed| passed.first_completion >= block.last_invocation)
     }
 }
 
@@ -183,7 +186,7 @@ fn apply(blocks: &[Block], moves: &[Move]) -> Vec<Block> {
     let mut leaves = vec![false; blocks.len()];
     let mut arrives: Vec<Option<Block>> = vec![None; blocks.len()];
     for step in moves {
-        arrives[step.behind] = Some(match step.block {
+        arrives[step.after_index] = Some(match step.block {
             Mover::Placed(place) => {
                 leaves[place] = true;
                 blocks[place]
@@ -200,8 +203,8 @@ fn apply(blocks: &[Block], moves: &[Move]) -> Vec<Block> {
     }
     let mut latest = 0;
     let in_time = moved.iter().all(|block| {
-        let fits = block.done_first >= latest;
-        latest = latest.max(block.begun_last);
+        let fits = block.first_completion >= latest;
+        latest = latest.max(block.last_invocation);
         fits
     });
     if in_time { moved } else { blocks.to_vec() }

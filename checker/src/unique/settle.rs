@@ -32,12 +32,14 @@
 //! the horizon makes all earlier values of the chain unreachable. The rest starts with the value at
 //! the cut.
 
-use super::{Block, Clusters, Evidence, Moment, NEVER, NONE, begun, done, repair, timeline};
+use super::{
+    Block, Clusters, Evidence, NEVER, NONE, Time, completed_at, invoked_at, repair, timeline,
+};
 use crate::model::Call;
 use crate::models::RegisterOp;
 
 /// The maximum number of unobserved indeterminate cas that one repair assumes to have taken effect.
-const UNSEEN_CAS_MAX: usize = 64;
+const UNOBSERVED_CAS_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Settled {
@@ -54,7 +56,7 @@ pub(crate) enum Settled {
 pub(crate) struct Cut {
     /// For each call, whether to discard it.
     pub(crate) forget: Vec<bool>,
-    pub(crate) begins: Begins,
+    pub(crate) start_state: InitialValue,
     /// Pairs of a spent write and a call. Any indeterminate write invoked no later than that call
     /// can replace the spent one.
     pub(crate) spent: Vec<(u32, u32)>,
@@ -62,10 +64,10 @@ pub(crate) struct Cut {
 
 /// The register's value before the retained calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Begins {
+pub(crate) enum InitialValue {
     Unchanged,
     /// A value that no retained call mentions.
-    Nameless,
+    Anonymous,
     With(u32),
 }
 
@@ -79,9 +81,9 @@ pub(crate) fn happened(
     if !clusters.gather() {
         return None;
     }
-    clusters.spread_need();
+    clusters.propagate_occurrence();
     let seen = |call: &Call<RegisterOp>| match call.op {
-        RegisterOp::Write(value) | RegisterOp::Cas(_, value) => clusters.cluster(value).needed,
+        RegisterOp::Write(value) | RegisterOp::Cas(_, value) => clusters.cluster(value).occurred,
         RegisterOp::Read(_) | RegisterOp::NotEqual(_) => true,
     };
     Some(calls.iter().map(seen).collect())
@@ -109,92 +111,96 @@ pub(crate) fn settle(
 }
 
 /// Constraints from failed cas, indexed by expected value.
-struct Missed {
+struct FailedCas {
     /// The earliest completion of a failed cas that requires the value to be overwritten.
-    gone_by: Vec<Moment>,
+    overwritten_by: Vec<Time>,
     /// The earliest invocation of a failed cas that may depend on other blocks, because the value
     /// may have been present throughout it.
-    begun_first: Vec<Moment>,
+    first_invocation: Vec<Time>,
     /// Whether some failed cas on the value does not fit the current order.
     pinned: Vec<bool>,
 }
 
 impl Clusters<'_> {
-    fn settle(&mut self, horizon: Moment) -> Result<Cut, Evidence> {
-        self.spread_need();
+    fn settle(&mut self, horizon: Time) -> Result<Cut, Evidence> {
+        self.propagate_occurrence();
         self.link()?;
         let mut blocks = self.blocks()?;
         blocks.sort_unstable_by_key(Block::key);
         self.compare(&blocks)?;
-        let unseen = match self.has_not_equal {
+        let unobserved = match self.has_failed_cas {
             true => self.repair(&mut blocks)?,
             false => Vec::new(),
         };
-        let (count, over) = self.put_over_first(&mut blocks, horizon);
-        let missed = self.has_not_equal.then(|| self.missed(&blocks, &over));
-        let past = match &missed {
-            Some(missed) => self.first_without(&blocks, &over[..count], missed),
+        let (count, obsolete) = self.move_obsolete_first(&mut blocks, horizon);
+        let failed_cas = self.has_failed_cas.then(|| self.failed_cas(&blocks, &obsolete));
+        let past = match &failed_cas {
+            Some(failed_cas) => self.discardable_prefix(&blocks, &obsolete[..count], failed_cas),
             None => count,
         };
 
         let mut gone = vec![false; self.clusters.len()];
         for block in &blocks[..past] {
-            if self.is_seen(block) {
+            if self.did_occur(block) {
                 for value in self.chain(block.head) {
                     gone[value as usize] = true;
                 }
             }
         }
-        let mut begins = match gone[self.initial as usize] {
-            true => Begins::Nameless,
-            false => Begins::Unchanged,
+        let mut start_state = match gone[self.initial as usize] {
+            true => InitialValue::Anonymous,
+            false => InitialValue::Unchanged,
         };
-        if let Some((head, value)) = self.cut_inside(&blocks[past..], missed.as_ref(), horizon) {
+        if let Some((head, value)) = self.cut_inside(&blocks[past..], failed_cas.as_ref(), horizon)
+        {
             for value in self.chain(head).take_while(|&earlier| earlier != value) {
                 gone[value as usize] = true;
             }
-            begins = Begins::With(value);
+            start_state = InitialValue::With(value);
         }
-        let spent = self.spent(&blocks, &gone, &unseen);
+        let spent = self.spent(&blocks, &gone, &unobserved);
         let mut forget: Vec<bool> =
-            self.calls.iter().map(|call| self.forgets(call, &gone, begins)).collect();
-        for &cas in &unseen {
+            self.calls.iter().map(|call| self.is_discarded(call, &gone, start_state)).collect();
+        for &cas in &unobserved {
             forget[cas as usize] = false;
         }
-        Ok(Cut { forget, begins, spent })
+        Ok(Cut { forget, start_state, spent })
     }
 
     /// Reorders the blocks to fit as many failed cas as possible. Where no write helps, an
     /// unobserved indeterminate cas is assumed to have taken effect. Returns those cas; their
     /// values are added to the blocks.
     fn repair(&mut self, blocks: &mut Vec<Block>) -> Result<Vec<u32>, Evidence> {
-        let mut unseen = Vec::new();
+        let mut unobserved = Vec::new();
         // Use a write of a value that some failed cas expected only as a last resort.
         let barred = self.barred.clone();
-        self.bar_missed();
+        self.bar_expected_values();
         loop {
             let mut timeline = timeline::Timeline::new(self, blocks);
             if repair::repair(self, blocks, &mut timeline) {
-                return Ok(unseen);
+                return Ok(unobserved);
             }
             // A violation that rests on an assumed cas would be unsound.
-            if unseen.is_empty()
-                && let Some(evidence) = self.not_equal_in_vain()
+            if unobserved.is_empty()
+                && let Some(evidence) = self.spurious_cas_failure()
             {
                 return Err(evidence);
             }
             let timeline = timeline.delayed(self, blocks);
-            let misfits: Vec<u32> = timeline.misfits(self).collect();
-            let found = misfits.iter().find_map(|&misfit| self.unseen_cas(self.call(misfit)));
-            let Some((cas, expected, new)) = found.filter(|_| unseen.len() < UNSEEN_CAS_MAX) else {
+            let unplaced_cas: Vec<u32> = timeline.unplaced_cas(self).collect();
+            let found =
+                unplaced_cas.iter().find_map(|&unplaced| self.unobserved_cas(self.call(unplaced)));
+            let Some((cas, expected, new)) =
+                found.filter(|_| unobserved.len() < UNOBSERVED_CAS_MAX)
+            else {
                 if self.barred == barred {
-                    return Ok(unseen);
+                    return Ok(unobserved);
                 }
                 self.barred.clone_from(&barred);
                 continue;
             };
             self.clusters[expected as usize].consumer = cas;
-            self.clusters[new as usize].needed = true;
+            self.clusters[new as usize].occurred = true;
             let with_it = self.blocks().and_then(|mut blocks| {
                 blocks.sort_unstable_by_key(Block::key);
                 self.compare(&blocks).map(|()| blocks)
@@ -203,42 +209,42 @@ impl Clusters<'_> {
                 Ok(with_it) => *blocks = with_it,
                 Err(_) => {
                     self.clusters[expected as usize].consumer = NONE;
-                    self.clusters[new as usize].needed = false;
-                    return Ok(unseen);
+                    self.clusters[new as usize].occurred = false;
+                    return Ok(unobserved);
                 }
             }
-            unseen.push(cas);
+            unobserved.push(cas);
         }
     }
 
     /// Bars the writers of values that some failed cas expected.
-    fn bar_missed(&mut self) {
-        let mut is_missed = vec![false; self.clusters.len()];
+    fn bar_expected_values(&mut self) {
+        let mut is_expected = vec![false; self.clusters.len()];
         for call in self.calls {
             if let RegisterOp::NotEqual(value) = call.op {
-                is_missed[value as usize] = true;
+                is_expected[value as usize] = true;
             }
         }
         for (call, barred) in self.calls.iter().zip(&mut self.barred) {
             if let RegisterOp::Write(value) | RegisterOp::Cas(_, value) = call.op {
-                *barred |= is_missed[value as usize];
+                *barred |= is_expected[value as usize];
             }
         }
     }
 
     /// An indeterminate cas that may have replaced the value that `failed` expected: its index,
     /// expected value and new value.
-    fn unseen_cas(&self, failed: &Call<RegisterOp>) -> Option<(u32, u32, u32)> {
-        let RegisterOp::NotEqual(missed) = failed.op else { return None };
-        if self.cluster(missed).consumer != NONE {
+    fn unobserved_cas(&self, failed: &Call<RegisterOp>) -> Option<(u32, u32, u32)> {
+        let RegisterOp::NotEqual(value) = failed.op else { return None };
+        if self.cluster(value).consumer != NONE {
             return None;
         }
         (0_u32..).zip(self.calls).find_map(|(index, call)| match call.op {
             RegisterOp::Cas(expected, new)
-                if expected == missed
+                if expected == value
                     && !call.required
-                    && begun(call) < done(failed)
-                    && !self.cluster(new).needed
+                    && invoked_at(call) < completed_at(failed)
+                    && !self.cluster(new).occurred
                     && !self.barred[index as usize] =>
             {
                 Some((index, expected, new))
@@ -248,82 +254,93 @@ impl Clusters<'_> {
     }
 
     /// Whether the block certainly occurred, unlike an unobserved write inserted by a repair.
-    fn is_seen(&self, block: &Block) -> bool {
-        self.cluster(block.head).needed || block.head == self.initial
+    fn did_occur(&self, block: &Block) -> bool {
+        self.cluster(block.head).occurred || block.head == self.initial
     }
 
     /// Moves the obsolete blocks to the front. Returns their number, and the time by which each
     /// block is obsolete.
-    fn put_over_first(&self, blocks: &mut Vec<Block>, horizon: Moment) -> (usize, Vec<Moment>) {
-        let mut over = over_by(blocks);
+    fn move_obsolete_first(&self, blocks: &mut Vec<Block>, horizon: Time) -> (usize, Vec<Time>) {
+        let mut obsolete = obsolete_by(blocks);
         let (mut first, mut last) = (Vec::new(), Vec::new());
-        let mut is_over = false;
-        for (block, &over) in blocks.iter().zip(&over) {
+        let mut is_obsolete = false;
+        for (block, &obsolete) in blocks.iter().zip(&obsolete) {
             // An inserted write stays directly after the value whose failed cas it explains.
-            if self.is_seen(block) {
-                is_over = over < horizon;
+            if self.did_occur(block) {
+                is_obsolete = obsolete < horizon;
             }
-            if is_over { &mut first } else { &mut last }.push((*block, over));
+            if is_obsolete { &mut first } else { &mut last }.push((*block, obsolete));
         }
         let count = first.len();
         first.append(&mut last);
         let mut latest = 0;
         let in_time = first.iter().all(|(block, _)| {
-            let fits = block.done_first >= latest;
-            latest = latest.max(block.begun_last);
+            let fits = block.first_completion >= latest;
+            latest = latest.max(block.last_invocation);
             fits
         });
         // Only an inserted write can make the new order contradict real time.
         if !in_time {
-            return (0, over);
+            return (0, obsolete);
         }
-        (*blocks, over) = first.into_iter().unzip();
-        (count, over)
+        (*blocks, obsolete) = first.into_iter().unzip();
+        (count, obsolete)
     }
 
     /// The length of the prefix of obsolete blocks that the failed cas allow to be discarded.
-    fn first_without(&self, blocks: &[Block], over: &[Moment], missed: &Missed) -> usize {
+    fn discardable_prefix(
+        &self,
+        blocks: &[Block],
+        obsolete: &[Time],
+        failed_cas: &FailedCas,
+    ) -> usize {
         let pinned =
-            |block: &Block| self.chain(block.head).any(|value| missed.pinned[value as usize]);
-        let end = blocks[..over.len()].iter().position(pinned).unwrap_or(over.len());
+            |block: &Block| self.chain(block.head).any(|value| failed_cas.pinned[value as usize]);
+        let end = blocks[..obsolete.len()].iter().position(pinned).unwrap_or(obsolete.len());
         // Prefix maxima of the obsolescence times and of the first completions.
-        let (mut over_up_to, mut done_up_to) = (Vec::with_capacity(end), Vec::with_capacity(end));
-        let (mut latest_over, mut latest_done) = (0, 0);
-        for (block, over) in blocks[..end].iter().zip(over) {
-            if self.is_seen(block) {
-                latest_over = latest_over.max(*over);
-                latest_done = latest_done.max(block.done_first);
+        let (mut obsolete_up_to, mut done_up_to) =
+            (Vec::with_capacity(end), Vec::with_capacity(end));
+        let (mut latest_obsolete, mut latest_done) = (0, 0);
+        for (block, obsolete) in blocks[..end].iter().zip(obsolete) {
+            if self.did_occur(block) {
+                latest_obsolete = latest_obsolete.max(*obsolete);
+                latest_done = latest_done.max(block.first_completion);
             }
-            over_up_to.push(latest_over);
+            obsolete_up_to.push(latest_obsolete);
             done_up_to.push(latest_done);
         }
         // For each block with failed cas: its index, their first invocation, and its last
         // invocation.
-        let with_missed: Vec<(usize, Moment, Moment)> = blocks
+        let with_failed_cas: Vec<(usize, Time, Time)> = blocks
             .iter()
             .enumerate()
             .filter_map(|(place, block)| {
-                let begun = self.chain(block.head).map(|value| missed.begun_first[value as usize]);
-                let begun = begun.min().filter(|&begun| begun != NEVER)?;
-                Some((place, begun, block.begun_last))
+                let invoked_at =
+                    self.chain(block.head).map(|value| failed_cas.first_invocation[value as usize]);
+                let invoked_at = invoked_at.min().filter(|&invoked_at| invoked_at != NEVER)?;
+                Some((place, invoked_at, block.last_invocation))
             })
             .collect();
         let mut past = end;
         while past > 0 {
             let before = past;
-            for &(place, missed_first, begun_last) in &with_missed {
+            for &(place, first_failure, last_invocation) in &with_failed_cas {
                 if place >= past {
-                    let over_before = over_up_to.partition_point(|&over| over <= missed_first);
-                    let all_precede = done_up_to.partition_point(|&done| done < begun_last);
-                    past = past.min(over_before.max(all_precede));
+                    let obsolete_before =
+                        obsolete_up_to.partition_point(|&obsolete| obsolete <= first_failure);
+                    let all_precede =
+                        done_up_to.partition_point(|&completed_at| completed_at < last_invocation);
+                    past = past.min(obsolete_before.max(all_precede));
                 }
             }
             // A failed cas on the last discarded value must still be open when the next block has
             // certainly started.
             while let Some(last) = past.checked_sub(1) {
                 let value = self.chain(blocks[last].head).last().unwrap_or(blocks[last].head);
-                let gone_by = missed.gone_by[value as usize];
-                if self.is_seen(&blocks[last]) && (gone_by == NEVER || over[last] < gone_by) {
+                let overwritten_by = failed_cas.overwritten_by[value as usize];
+                if self.did_occur(&blocks[last])
+                    && (overwritten_by == NEVER || obsolete[last] < overwritten_by)
+                {
                     break;
                 }
                 past = last;
@@ -337,7 +354,7 @@ impl Clusters<'_> {
 
     /// The unobserved writes used in the discarded prefix, each with the last invoked call up to
     /// its position.
-    fn spent(&self, blocks: &[Block], gone: &[bool], unseen_cas: &[u32]) -> Vec<(u32, u32)> {
+    fn spent(&self, blocks: &[Block], gone: &[bool], unobserved_cas: &[u32]) -> Vec<(u32, u32)> {
         let Some(last) = blocks.iter().rposition(|block| gone[block.head as usize]) else {
             return Vec::new();
         };
@@ -346,13 +363,15 @@ impl Clusters<'_> {
         for (place, block) in blocks[..=last].iter().enumerate() {
             for value in self.chain(block.head) {
                 let cluster = self.cluster(value);
-                for call in [cluster.writer, cluster.read_begun_last] {
-                    if call != NONE && (latest.1 == NONE || begun(self.call(call)) > latest.0) {
-                        latest = (begun(self.call(call)), call);
+                for call in [cluster.writer, cluster.last_read] {
+                    if call != NONE && (latest.1 == NONE || invoked_at(self.call(call)) > latest.0)
+                    {
+                        latest = (invoked_at(self.call(call)), call);
                     }
                 }
-                let is_unseen = !self.is_seen(block) && place < last;
-                if is_unseen || gone[value as usize] && unseen_cas.contains(&cluster.writer) {
+                let is_unobserved = !self.did_occur(block) && place < last;
+                if is_unobserved || gone[value as usize] && unobserved_cas.contains(&cluster.writer)
+                {
                     spent.push((cluster.writer, latest.1));
                 }
             }
@@ -365,37 +384,42 @@ impl Clusters<'_> {
     fn cut_inside(
         &self,
         rest: &[Block],
-        missed: Option<&Missed>,
-        horizon: Moment,
+        failed_cas: Option<&FailedCas>,
+        horizon: Time,
     ) -> Option<(u32, u32)> {
-        let seen = || rest.iter().filter(|block| self.is_seen(block));
-        let first = seen().min_by_key(|block| block.done_first)?;
+        let seen = || rest.iter().filter(|block| self.did_occur(block));
+        let first = seen().min_by_key(|block| block.first_completion)?;
         let mut others = seen().filter(|other| other.head != first.head);
-        if others.any(|other| other.begun_last <= first.done_first) {
+        if others.any(|other| other.last_invocation <= first.first_completion) {
             return None;
         }
         let values: Vec<u32> = self.chain(first.head).collect();
-        if missed.is_some_and(|missed| values.iter().any(|&value| missed.pinned[value as usize])) {
+        if failed_cas
+            .is_some_and(|failed_cas| values.iter().any(|&value| failed_cas.pinned[value as usize]))
+        {
             return None;
         }
-        let mut done_behind = NEVER;
+        let mut later_completion = NEVER;
         for place in (1..values.len()).rev() {
             // The retained calls start with this value, so a failed cas on it must be explained by
             // a later value.
-            let served = |value: u32, done_behind: Moment| {
-                missed.is_none_or(|missed| {
-                    let gone_by = missed.gone_by[value as usize];
-                    gone_by == NEVER || done_behind < gone_by
+            let served = |value: u32, later_completion: Time| {
+                failed_cas.is_none_or(|failed_cas| {
+                    let overwritten_by = failed_cas.overwritten_by[value as usize];
+                    overwritten_by == NEVER || later_completion < overwritten_by
                 })
             };
-            let served_behind = served(values[place], done_behind);
+            let served_later = served(values[place], later_completion);
             let cluster = self.cluster(values[place]);
-            for call in [cluster.writer, cluster.read_done_first] {
+            for call in [cluster.writer, cluster.first_read] {
                 if call != NONE {
-                    done_behind = done_behind.min(done(self.call(call)));
+                    later_completion = later_completion.min(completed_at(self.call(call)));
                 }
             }
-            if served_behind && served(values[place - 1], done_behind) && done_behind < horizon {
+            if served_later
+                && served(values[place - 1], later_completion)
+                && later_completion < horizon
+            {
                 return Some((first.head, values[place]));
             }
         }
@@ -403,73 +427,78 @@ impl Clusters<'_> {
     }
 
     /// Whether a call is discarded along with the `gone` values.
-    fn forgets(&self, call: &Call<RegisterOp>, gone: &[bool], begins: Begins) -> bool {
+    fn is_discarded(
+        &self,
+        call: &Call<RegisterOp>,
+        gone: &[bool],
+        start_state: InitialValue,
+    ) -> bool {
         match call.op {
             RegisterOp::Read(value) => gone[value as usize],
             RegisterOp::Write(value) => gone[value as usize],
             // An indeterminate cas is retained even if its expected value is discarded, since that
             // value may be written again.
-            RegisterOp::Cas(_, new) => gone[new as usize] || begins == Begins::With(new),
+            RegisterOp::Cas(_, new) => gone[new as usize] || start_state == InitialValue::With(new),
             // A failed cas on a value that nothing has written yet is trivially legal.
             RegisterOp::NotEqual(value) => {
                 gone[value as usize]
-                    || begins == Begins::With(value)
+                    || start_state == InitialValue::With(value)
                     || self.cluster(value).writer == NONE && value != self.initial
             }
         }
     }
 
     /// Collects the constraints of the failed cas under the current order.
-    fn missed(&self, blocks: &[Block], over: &[Moment]) -> Missed {
+    fn failed_cas(&self, blocks: &[Block], obsolete: &[Time]) -> FailedCas {
         let count = self.clusters.len();
-        let mut missed = Missed {
-            gone_by: vec![NEVER; count],
-            begun_first: vec![NEVER; count],
+        let mut failed_cas = FailedCas {
+            overwritten_by: vec![NEVER; count],
+            first_invocation: vec![NEVER; count],
             pinned: vec![false; count],
         };
         let timeline = timeline::Timeline::new(self, blocks).delayed(self, blocks);
-        for misfit in timeline.misfits(self) {
-            if let RegisterOp::NotEqual(value) = self.call(misfit).op {
-                missed.pinned[value as usize] = true;
+        for unplaced in timeline.unplaced_cas(self) {
+            if let RegisterOp::NotEqual(value) = self.call(unplaced).op {
+                failed_cas.pinned[value as usize] = true;
             }
         }
-        let certain = self.certain(blocks, over);
+        let certain = self.certain(blocks, obsolete);
         for call in self.calls {
             let RegisterOp::NotEqual(value) = call.op else { continue };
-            let (came_after, gone_by) = certain[value as usize];
-            if begun(call) > came_after && done(call) <= gone_by {
-                let begun_first = &mut missed.begun_first[value as usize];
-                *begun_first = begun(call).min(*begun_first);
+            let (absent_until, overwritten_by) = certain[value as usize];
+            if invoked_at(call) > absent_until && completed_at(call) <= overwritten_by {
+                let first_invocation = &mut failed_cas.first_invocation[value as usize];
+                *first_invocation = invoked_at(call).min(*first_invocation);
             }
-            if value == self.initial || timeline.came_at(value) < begun(call) {
-                let gone_by = &mut missed.gone_by[value as usize];
-                *gone_by = done(call).min(*gone_by);
+            if value == self.initial || timeline.written_at(value) < invoked_at(call) {
+                let overwritten_by = &mut failed_cas.overwritten_by[value as usize];
+                *overwritten_by = completed_at(call).min(*overwritten_by);
             }
         }
-        missed
+        failed_cas
     }
 
     /// For each value, a time before which it was certainly absent, and a time by which it was
     /// certainly overwritten.
-    fn certain(&self, blocks: &[Block], over: &[Moment]) -> Vec<(Moment, Moment)> {
+    fn certain(&self, blocks: &[Block], obsolete: &[Time]) -> Vec<(Time, Time)> {
         let mut certain = vec![(NEVER, NEVER); self.clusters.len()];
-        for (block, &over) in blocks.iter().zip(over) {
+        for (block, &obsolete) in blocks.iter().zip(obsolete) {
             let values: Vec<u32> = self.chain(block.head).collect();
-            let mut came_after = 0;
+            let mut absent_until = 0;
             for &value in &values {
                 let writer = self.cluster(value).writer;
                 if writer != NONE {
-                    came_after = came_after.max(begun(self.call(writer)));
+                    absent_until = absent_until.max(invoked_at(self.call(writer)));
                 }
-                certain[value as usize].0 = came_after;
+                certain[value as usize].0 = absent_until;
             }
-            let mut gone_by = over;
+            let mut overwritten_by = obsolete;
             for &value in values.iter().rev() {
-                certain[value as usize].1 = gone_by;
+                certain[value as usize].1 = overwritten_by;
                 let cluster = self.cluster(value);
-                for call in [cluster.writer, cluster.read_done_first] {
+                for call in [cluster.writer, cluster.first_read] {
                     if call != NONE {
-                        gone_by = gone_by.min(done(self.call(call)));
+                        overwritten_by = overwritten_by.min(completed_at(self.call(call)));
                     }
                 }
             }
@@ -479,24 +508,27 @@ impl Clusters<'_> {
 }
 
 /// For each block, the earliest completion in any other block that it is forced before.
-fn over_by(blocks: &[Block]) -> Vec<Moment> {
-    let mut by_begun: Vec<(Moment, Moment, u32)> =
-        blocks.iter().map(|block| (block.begun_last, block.done_first, block.head)).collect();
+fn obsolete_by(blocks: &[Block]) -> Vec<Time> {
+    let mut by_begun: Vec<(Time, Time, u32)> = blocks
+        .iter()
+        .map(|block| (block.last_invocation, block.first_completion, block.head))
+        .collect();
     by_begun.sort_unstable();
     // The two earliest completions of each suffix, since one may be the block's own.
     let mut earliest = vec![[(NEVER, NONE); 2]; by_begun.len() + 1];
-    for (place, &(_, done, head)) in by_begun.iter().enumerate().rev() {
+    for (place, &(_, completed_at, head)) in by_begun.iter().enumerate().rev() {
         let [one, two] = earliest[place + 1];
-        earliest[place] = match (done < one.0, done < two.0) {
-            (true, _) => [(done, head), one],
-            (false, true) => [one, (done, head)],
+        earliest[place] = match (completed_at < one.0, completed_at < two.0) {
+            (true, _) => [(completed_at, head), one],
+            (false, true) => [one, (completed_at, head)],
             (false, false) => [one, two],
         };
     }
-    let over = |block: &Block| {
-        let behind = by_begun.partition_point(|&(begun, ..)| begun <= block.done_first);
-        let [one, two] = earliest[behind];
+    let obsolete = |block: &Block| {
+        let after_index =
+            by_begun.partition_point(|&(invoked_at, ..)| invoked_at <= block.first_completion);
+        let [one, two] = earliest[after_index];
         if one.1 == block.head { two.0 } else { one.0 }
     };
-    blocks.iter().map(over).collect()
+    blocks.iter().map(obsolete).collect()
 }

@@ -8,7 +8,7 @@
 //! Invariant: no time exceeds its value in any solution. So this least fixed point is a solution if
 //! the order has one. The method is ours; its work is capped at [`CHECKS_PER_VALUE`] per value.
 
-use super::{Block, Clusters, Moment, NEVER, NONE, begun, done};
+use super::{Block, Clusters, NEVER, NONE, Time, completed_at, invoked_at};
 use crate::models::RegisterOp;
 
 /// The mean number of visits per value after which the remaining failed cas are given up.
@@ -19,9 +19,9 @@ const CHECKS_PER_VALUE: usize = 16;
 #[derive(Clone)]
 pub(super) struct Timeline {
     /// When each value was written; `NEVER` if it was not.
-    came: Vec<Moment>,
+    written: Vec<Time>,
     /// When each value was overwritten.
-    went: Vec<Moment>,
+    overwritten: Vec<Time>,
     /// Each value's successor.
     followers: Vec<u32>,
 }
@@ -30,18 +30,18 @@ impl Timeline {
     /// A timeline that fits all failed cas if one is found, and otherwise the earliest one.
     pub(super) fn new(clusters: &Clusters<'_>, blocks: &[Block]) -> Timeline {
         let earliest = Timeline::earliest(clusters, blocks);
-        if !clusters.has_not_equal || earliest.misfits(clusters).next().is_none() {
+        if !clusters.has_failed_cas || earliest.unplaced_cas(clusters).next().is_none() {
             return earliest;
         }
         let delayed = earliest.delayed(clusters, blocks);
-        if delayed.misfits(clusters).next().is_none() { delayed } else { earliest }
+        if delayed.unplaced_cas(clusters).next().is_none() { delayed } else { earliest }
     }
 
     fn earliest(clusters: &Clusters<'_>, blocks: &[Block]) -> Timeline {
         let count = clusters.clusters.len();
         let mut timeline = Timeline {
-            came: vec![NEVER; count],
-            went: vec![NEVER; count],
+            written: vec![NEVER; count],
+            overwritten: vec![NEVER; count],
             followers: vec![NONE; count],
         };
         let mut clock = 0;
@@ -50,15 +50,15 @@ impl Timeline {
             for value in clusters.chain(block.head) {
                 let cluster = clusters.cluster(value);
                 if cluster.writer != NONE {
-                    clock = clock.max(begun(clusters.call(cluster.writer)));
+                    clock = clock.max(invoked_at(clusters.call(cluster.writer)));
                 }
-                timeline.came[value as usize] = clock;
+                timeline.written[value as usize] = clock;
                 if last != NONE {
-                    timeline.went[last as usize] = clock;
+                    timeline.overwritten[last as usize] = clock;
                     timeline.followers[last as usize] = value;
                 }
-                if cluster.read_begun_last != NONE {
-                    clock = clock.max(begun(clusters.call(cluster.read_begun_last)));
+                if cluster.last_read != NONE {
+                    clock = clock.max(invoked_at(clusters.call(cluster.last_read)));
                 }
                 last = value;
             }
@@ -69,9 +69,10 @@ impl Timeline {
     /// Delays writes where failed cas require it.
     pub(super) fn delayed(&self, clusters: &Clusters<'_>, blocks: &[Block]) -> Timeline {
         let line: Vec<u32> = blocks.iter().flat_map(|block| clusters.chain(block.head)).collect();
-        let mut came: Vec<Moment> = line.iter().map(|&value| self.came[value as usize]).collect();
+        let mut written: Vec<Time> =
+            line.iter().map(|&value| self.written[value as usize]).collect();
         let latest = latest(clusters, &line);
-        let missed = Missed::gather(clusters, &line);
+        let failed_cas = FailedCas::gather(clusters, &line);
 
         let mut to_check: Vec<usize> = (0..line.len()).collect();
         // Only adversarial histories reach this limit; their remaining failed cas stay unplaced.
@@ -80,33 +81,40 @@ impl Timeline {
             && checks_left > 0
         {
             checks_left -= 1;
-            let next = came.get(place + 1).copied().unwrap_or(NEVER);
-            let needed =
-                missed.on(place).filter(|&(begun, done)| next >= done && begun > came[place]);
-            let needed =
-                needed.map(|(begun, _)| begun).filter(|&begun| begun <= latest[place]).max();
-            let Some(moment) = needed.filter(|_| line[place] != clusters.initial) else { continue };
-            let raised = came[place..].partition_point(|&came| came < moment);
-            came[place..place + raised].fill(moment);
+            let next = written.get(place + 1).copied().unwrap_or(NEVER);
+            let required_time = failed_cas.on(place).filter(|&(invoked_at, completed_at)| {
+                next >= completed_at && invoked_at > written[place]
+            });
+            let required_time = required_time
+                .map(|(invoked_at, _)| invoked_at)
+                .filter(|&invoked_at| invoked_at <= latest[place])
+                .max();
+            let Some(time) = required_time.filter(|_| line[place] != clusters.initial) else {
+                continue;
+            };
+            let raised = written[place..].partition_point(|&written| written < time);
+            written[place..place + raised].fill(time);
             checks_left = checks_left.saturating_sub(raised);
             // The predecessors of the delayed values are now overwritten later.
             to_check.extend(place.saturating_sub(1)..(place + raised).saturating_sub(1));
         }
         let mut delayed = self.clone();
         for (place, &value) in line.iter().enumerate() {
-            delayed.came[value as usize] = came[place];
-            delayed.went[value as usize] = came.get(place + 1).copied().unwrap_or(NEVER);
+            delayed.written[value as usize] = written[place];
+            delayed.overwritten[value as usize] = written.get(place + 1).copied().unwrap_or(NEVER);
         }
         delayed
     }
 
     /// The failed cas during which the expected value is always present.
-    pub(super) fn misfits<'a>(
+    pub(super) fn unplaced_cas<'a>(
         &'a self,
         clusters: &'a Clusters<'_>,
     ) -> impl Iterator<Item = u32> + 'a {
         (0_u32..).zip(clusters.calls).filter_map(|(index, call)| match call.op {
-            RegisterOp::NotEqual(value) if !self.fits(clusters, value, begun(call), done(call)) => {
+            RegisterOp::NotEqual(value)
+                if !self.fits(clusters, value, invoked_at(call), completed_at(call)) =>
+            {
                 Some(index)
             }
             _ => None,
@@ -114,14 +122,23 @@ impl Timeline {
     }
 
     /// When a value was written; [`NEVER`] if it was not.
-    pub(super) fn came_at(&self, value: u32) -> Moment {
-        self.came[value as usize]
+    pub(super) fn written_at(&self, value: u32) -> Time {
+        self.written[value as usize]
     }
 
-    fn fits(&self, clusters: &Clusters<'_>, value: u32, begun: Moment, done: Moment) -> bool {
-        let (came, went) = (self.came[value as usize], self.went[value as usize]);
+    fn fits(
+        &self,
+        clusters: &Clusters<'_>,
+        value: u32,
+        invoked_at: Time,
+        completed_at: Time,
+    ) -> bool {
+        let (written, overwritten) =
+            (self.written[value as usize], self.overwritten[value as usize]);
         // No instant precedes the initial value. A value that is never written is always absent.
-        came == NEVER || (value != clusters.initial && begun <= came) || went < done
+        written == NEVER
+            || (value != clusters.initial && invoked_at <= written)
+            || overwritten < completed_at
     }
 
     /// The linearization.
@@ -133,19 +150,19 @@ impl Timeline {
             }
         }
         // Time, rank within that time, and call. Odd ranks are left for failed cas.
-        let mut placed: Vec<(Moment, u64, u32)> = Vec::new();
+        let mut placed: Vec<(Time, u64, u32)> = Vec::new();
         let mut place = 0_u64;
-        let mut came_at = vec![0_u64; clusters.clusters.len()];
+        let mut written_at = vec![0_u64; clusters.clusters.len()];
         let mut clock = 0;
         for block in blocks {
             for value in clusters.chain(block.head) {
                 let writer = clusters.cluster(value).writer;
                 place += 2;
-                came_at[value as usize] = place;
-                clock = clock.max(self.came[value as usize]);
+                written_at[value as usize] = place;
+                clock = clock.max(self.written[value as usize]);
                 let calls = (writer != NONE).then_some(writer).into_iter();
                 for index in calls.chain(reads[value as usize].iter().copied()) {
-                    clock = clock.max(begun(clusters.call(index)));
+                    clock = clock.max(invoked_at(clusters.call(index)));
                     placed.push((clock, place, index));
                     place += 2;
                 }
@@ -153,22 +170,27 @@ impl Timeline {
         }
         for (index, call) in clusters.calls.iter().enumerate() {
             let RegisterOp::NotEqual(value) = call.op else { continue };
-            let (begun, done) = (begun(call), done(call));
-            let (came, went) = (self.came[value as usize], self.went[value as usize]);
-            let at = if came != NEVER && value != clusters.initial && begun <= came && came < done {
+            let (invoked_at, completed_at) = (invoked_at(call), completed_at(call));
+            let (written, overwritten) =
+                (self.written[value as usize], self.overwritten[value as usize]);
+            let at = if written != NEVER
+                && value != clusters.initial
+                && invoked_at <= written
+                && written < completed_at
+            {
                 // Directly before the value is written.
-                (came, came_at[value as usize] - 1)
-            } else if came != NEVER
-                && begun <= went
-                && went < done
-                && !(begun <= came && value != clusters.initial)
+                (written, written_at[value as usize] - 1)
+            } else if written != NEVER
+                && invoked_at <= overwritten
+                && overwritten < completed_at
+                && !(invoked_at <= written && value != clusters.initial)
             {
                 // Directly after it is overwritten.
                 let follower = self.followers[value as usize];
-                (went, came_at[follower as usize] + 1)
+                (overwritten, written_at[follower as usize] + 1)
             } else {
                 // The value is absent when the cas is invoked.
-                (begun, u64::MAX)
+                (invoked_at, u64::MAX)
             };
             placed.push((at.0, at.1, index as u32));
         }
@@ -178,14 +200,14 @@ impl Timeline {
 }
 
 /// The latest time at which each value of `line` can be written.
-fn latest(clusters: &Clusters<'_>, line: &[u32]) -> Vec<Moment> {
+fn latest(clusters: &Clusters<'_>, line: &[u32]) -> Vec<Time> {
     let mut latest = vec![NEVER; line.len()];
     let mut bound = NEVER;
     for (place, &value) in line.iter().enumerate().rev() {
         let cluster = clusters.cluster(value);
-        for call in [cluster.writer, cluster.read_done_first] {
+        for call in [cluster.writer, cluster.first_read] {
             if call != NONE {
-                bound = bound.min(done(clusters.call(call)).saturating_sub(1));
+                bound = bound.min(completed_at(clusters.call(call)).saturating_sub(1));
             }
         }
         latest[place] = bound;
@@ -194,33 +216,33 @@ fn latest(clusters: &Clusters<'_>, line: &[u32]) -> Vec<Moment> {
 }
 
 /// The intervals of the failed cas, grouped by their value's index in the order.
-struct Missed {
-    by_place: Vec<(u32, Moment, Moment)>,
+struct FailedCas {
+    by_place: Vec<(u32, Time, Time)>,
     /// The offset of each group.
     starts: Vec<u32>,
 }
 
-impl Missed {
-    fn gather(clusters: &Clusters<'_>, line: &[u32]) -> Missed {
+impl FailedCas {
+    fn gather(clusters: &Clusters<'_>, line: &[u32]) -> FailedCas {
         let mut place_of = vec![NONE; clusters.clusters.len()];
         for (place, &value) in (0_u32..).zip(line) {
             place_of[value as usize] = place;
         }
         let failed = clusters.calls.iter().filter_map(|call| match call.op {
             RegisterOp::NotEqual(value) if place_of[value as usize] != NONE => {
-                Some((place_of[value as usize], begun(call), done(call)))
+                Some((place_of[value as usize], invoked_at(call), completed_at(call)))
             }
             _ => None,
         });
-        let mut by_place: Vec<(u32, Moment, Moment)> = failed.collect();
+        let mut by_place: Vec<(u32, Time, Time)> = failed.collect();
         by_place.sort_unstable();
         let start = |place| by_place.partition_point(|&(other, ..)| other < place) as u32;
         let starts = (0..=line.len() as u32).map(start).collect();
-        Missed { by_place, starts }
+        FailedCas { by_place, starts }
     }
 
-    fn on(&self, place: usize) -> impl Iterator<Item = (Moment, Moment)> + '_ {
+    fn on(&self, place: usize) -> impl Iterator<Item = (Time, Time)> + '_ {
         let range = self.starts[place] as usize..self.starts[place + 1] as usize;
-        self.by_place[range].iter().map(|&(_, begun, done)| (begun, done))
+        self.by_place[range].iter().map(|&(_, invoked_at, completed_at)| (invoked_at, completed_at))
     }
 }

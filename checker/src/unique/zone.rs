@@ -3,21 +3,21 @@
 //! Zones are from Gibbons and Korach (see the [parent module](super)). The cost is a sort, which is
 //! linear on nearly sorted input, plus a linear scan.
 
-use super::Moment;
+use super::Time;
 
 /// The real-time constraints of a block.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Zone {
     /// The first completion of one of its calls.
-    pub(super) done_first: Moment,
+    pub(super) first_completion: Time,
     /// The last invocation of one of its calls.
-    pub(super) begun_last: Moment,
+    pub(super) last_invocation: Time,
 }
 
 impl Zone {
     /// Whether real time forces this block before the other.
     fn precedes(self, other: Zone) -> bool {
-        self.done_first < other.begun_last
+        self.first_completion < other.last_invocation
     }
 }
 
@@ -32,12 +32,15 @@ impl Zone {
 /// precedes Y. Since Y lies between E and Z, the scan of Z returns at Y or sooner, before it
 /// reaches E.
 pub(super) fn contradiction(count: usize, zone: impl Fn(u32) -> Zone) -> Option<[u32; 2]> {
-    let mut order: Vec<(Moment, u32)> =
-        (0..count as u32).map(|place| (zone(place).begun_last, place)).collect();
+    let mut order: Vec<(Time, u32)> =
+        (0..count as u32).map(|place| (zone(place).last_invocation, place)).collect();
     sort_nearly_sorted(&mut order);
     for (at, &(_, place)) in order.iter().enumerate() {
         let this = zone(place);
-        let followers = order[..at].iter().rev().take_while(|(begun, _)| *begun > this.done_first);
+        let followers = order[..at]
+            .iter()
+            .rev()
+            .take_while(|(invoked_at, _)| *invoked_at > this.first_completion);
         for &(_, earlier) in followers {
             if zone(earlier).precedes(this) {
                 return Some([earlier, place]);
@@ -49,9 +52,9 @@ pub(super) fn contradiction(count: usize, zone: impl Fn(u32) -> Zone) -> Option<
 
 /// Insertion sort, with a fallback after a linear number of moves. The input is nearly sorted
 /// because values are numbered by first appearance.
-fn sort_nearly_sorted(order: &mut [(Moment, u32)]) {
-    const MOVES_A_PLACE: usize = 8;
-    let mut moves_left = order.len() * MOVES_A_PLACE;
+fn sort_nearly_sorted(order: &mut [(Time, u32)]) {
+    const MOVES_PER_ITEM: usize = 8;
+    let mut moves_left = order.len() * MOVES_PER_ITEM;
     for next in 1..order.len() {
         let mut at = next;
         while at > 0 && order[at - 1] > order[at] {
@@ -73,12 +76,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_contradiction_is_found_where_there_is_one(
+        fn contradiction_agrees_with_all_pairs(
             moments in prop::collection::vec((0_u32..40, 0_u32..40), 0..12),
         ) {
             let zone = |place: u32| {
-                let (done_first, begun_last) = moments[place as usize];
-                Zone { done_first, begun_last }
+                let (first_completion, last_invocation) = moments[place as usize];
+                Zone { first_completion, last_invocation }
             };
             let exclude = |one: u32, two: u32| {
                 zone(one).precedes(zone(two)) && zone(two).precedes(zone(one))
@@ -89,12 +92,12 @@ mod tests {
             prop_assert_eq!(found.is_some(), any);
             if let Some([one, two]) = found {
                 prop_assert!(exclude(one, two));
-                prop_assert!(zone(one).begun_last <= zone(two).begun_last);
+                prop_assert!(zone(one).last_invocation <= zone(two).last_invocation);
             }
         }
 
         #[test]
-        fn whatever_is_sorted_is_sorted(mut order: Vec<(Moment, u32)>) {
+        fn sort_nearly_sorted_sorts_any_input(mut order: Vec<(Time, u32)>) {
             let mut expected = order.clone();
             expected.sort_unstable();
             sort_nearly_sorted(&mut order);

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn objects_are_taken_apart_and_all_else_refused() {
+    fn maps_are_parsed_and_other_text_is_rejected() {
         let entries = object_entries(r#" {"x":0,"yé\n\u00e9😀":[1,"a",null,{"b":2}],"z":1.5} "#);
         let expected = vec![
             ("x".into(), 0.into()),

@@ -1,38 +1,41 @@
 //! Confirms a counter's counterexample by arithmetic, however many adds are concurrent.
 
-use super::{Attempt, says};
+use super::{Search, is_required};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
 /// Whether one of the last two reads is unreachable from the start, or each is unreachable from the
 /// other.
-pub(super) fn is_out_of_bounds(attempt: &Attempt<'_>, start: &Value) -> bool {
+pub(super) fn is_out_of_bounds(search: &Search<'_>, start: &Value) -> bool {
     let Some(start) = start.as_int() else { return false };
-    let reads = attempt.operations.iter().rev().filter_map(|&op| match &op.outcome {
-        Outcome::Ok(value) if &*op.f == "read" && attempt.must(op) => {
+    let reads = search.operations.iter().rev().filter_map(|&op| match &op.outcome {
+        Outcome::Ok(value) if &*op.f == "read" && search.must_place(op) => {
             Some((op, i128::from(value.as_count()?)))
         }
         _ => None,
     });
     let reads: Vec<(&Operation, i128)> = reads.take(2).collect();
     if let [(one, first), (other, second)] = reads[..]
-        && !reaches(attempt, Some(one), other, second - first)
-        && !reaches(attempt, Some(other), one, first - second)
+        && !reaches(search, Some(one), other, second - first)
+        && !reaches(search, Some(other), one, first - second)
     {
         return true;
     }
-    reads.iter().any(|&(read, value)| !reaches(attempt, None, read, value - i128::from(start)))
+    reads.iter().any(|&(read, value)| !reaches(search, None, read, value - i128::from(start)))
 }
 
 /// Whether a change is within the bounds of the adds between a read, or the start, and a later read.
-fn reaches(attempt: &Attempt<'_>, from: Option<&Operation>, to: &Operation, change: i128) -> bool {
+fn reaches(search: &Search<'_>, from: Option<&Operation>, to: &Operation, change: i128) -> bool {
     let precedes = |one: &Operation, other: &Operation| {
-        says(one) && one.completed.is_some_and(|done| done < other.invoked)
+        is_required(one) && one.completed.is_some_and(|done| done < other.invoked)
     };
     let (mut low, mut high) = (0, 0);
-    for &add in attempt.operations.iter().filter(|op| &*op.f == "add") {
+    for &add in search.operations.iter().filter(|op| &*op.f == "add") {
         let amount = i128::from(add.input.as_int().unwrap_or(0));
-        if attempt.must(add) && from.is_none_or(|from| precedes(from, add)) && precedes(add, to) {
+        if search.must_place(add)
+            && from.is_none_or(|from| precedes(from, add))
+            && precedes(add, to)
+        {
             (low, high) = (low + amount, high + amount);
         } else if from.is_none_or(|from| !precedes(add, from)) && !precedes(to, add) {
             (low, high) = (low + amount.min(0), high + amount.max(0));

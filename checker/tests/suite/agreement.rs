@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::support::crowd::{Crowd, Load};
 use crate::support::generate::{Shape, initial, linearizable, mutate};
 use crate::support::random::Random;
-use crate::support::unsimulated::{failed_cas, unseen_dequeues};
+use crate::support::unsimulated::{failed_cas, unknown_dequeues};
 use crate::support::{build, histories_wanted, oracle, plain, show};
 
 use checker::budget::{Budget, Exhausted};
@@ -18,7 +18,7 @@ use checker::history::{Event, EventKind, History};
 use checker::model::{ModelKind, ModelSpec};
 use checker::value::Value;
 use checker::verdict::{Linearization, Method, Verdict};
-use checker::verify::{Opinion, verify_linearization, verify_violation};
+use checker::verify::{Verification, verify_linearization, verify_violation};
 
 /// All methods together and each alone, both with and without linearizations: a verdict alone takes
 /// different fast paths.
@@ -79,21 +79,21 @@ fn wrong(
     match (verdict, expected) {
         (Verdict::Valid(_), true) => {
             let orders = orders?;
-            let mistrust = verify_linearization(history, spec, orders).err();
-            mistrust
-                .map(|mistrust| format!("the verifier: {mistrust}; {orders:?}"))
-                .or_else(|| oracle::order_is_wrong(operations, spec, orders))
+            let error = verify_linearization(history, spec, orders).err();
+            error
+                .map(|error| format!("the verifier: {error}; {orders:?}"))
+                .or_else(|| oracle::linearization_flaw(operations, spec, orders))
         }
         // Only a choice without the search may leave a history undecided.
         (Verdict::Unknown(unknown), _) => (unknown.exhausted != Exhausted::Methods
             || methods.contains(&Method::Search))
         .then(|| format!("it was left open: {unknown:?}")),
         (Verdict::Violation(violation), false) => {
-            let opinion = verify_violation(history, spec, violation);
-            let mistrust = (opinion != Ok(Opinion::Confirmed))
-                .then(|| format!("the verifier: {opinion:?}; {violation:#?}"));
-            mistrust.or_else(|| {
-                let nothing = oracle::shows_nothing(operations, spec, violation)?;
+            let verification = verify_violation(history, spec, violation);
+            let error = (verification != Ok(Verification::Confirmed))
+                .then(|| format!("the verifier: {verification:?}; {violation:#?}"));
+            error.or_else(|| {
+                let nothing = oracle::counterexample_flaw(operations, spec, violation)?;
                 Some(format!("the counterexample: {nothing}; {violation:#?}"))
             })
         }
@@ -145,7 +145,7 @@ fn agree_cas_register() {
 }
 
 #[test]
-fn agree_cas_register_whose_cas_fail() {
+fn agree_cas_register_with_failed_cas() {
     agree_on(ModelKind::CasRegister, |random| {
         let (spec, events) = failed_cas(7, random);
         (spec, events, true)
@@ -232,9 +232,9 @@ fn agree_queue() {
 }
 
 #[test]
-fn agree_queue_of_unseen_dequeues() {
+fn agree_queue_with_indeterminate_dequeues() {
     agree_on(ModelKind::Queue, |random| {
-        let (spec, events) = unseen_dequeues(7, random);
+        let (spec, events) = unknown_dequeues(7, random);
         (spec, events, true)
     });
 }
@@ -273,8 +273,8 @@ fn agree_on_longer_histories() {
         let history = build(&events);
         let mut first: Option<(bool, (Vec<Method>, bool))> = None;
         for methods in choices() {
-            let questions = AtomicUsize::new(0);
-            let stop = || questions.fetch_add(1, Ordering::Relaxed) > 4;
+            let polls = AtomicUsize::new(0);
+            let stop = || polls.fetch_add(1, Ordering::Relaxed) > 4;
             let budget = Budget { should_stop: &stop, bytes_max: 64 << 20 };
             let (verdict, orders) = judge(&history, &spec, &methods, &budget);
             let about = || format!("seed {seed}, {kind} from {:?}\n{}", spec.init, show(&events));
@@ -282,19 +282,23 @@ fn agree_on_longer_histories() {
                 Verdict::Unknown(_) => continue,
                 Verdict::Valid(_) => {
                     let wrong = orders.and_then(|orders| {
-                        oracle::order_is_wrong(history.operations(), &spec, &orders)
+                        oracle::linearization_flaw(history.operations(), &spec, &orders)
                     });
                     assert_eq!(wrong, None, "{methods:?}: {}", about());
                     true
                 }
                 Verdict::Violation(violation) => {
-                    let opinion = verify_violation(&history, &spec, violation);
-                    assert!(opinion.is_ok(), "{methods:?}: {opinion:?}{violation:#?} {}", about());
+                    let verification = verify_violation(&history, &spec, violation);
+                    assert!(
+                        verification.is_ok(),
+                        "{methods:?}: {verification:?}{violation:#?} {}",
+                        about()
+                    );
                     violations += 1;
                     false
                 }
             };
-            assert!(valid || mutations > 0, "{methods:?} accuses the innocent: {}", about());
+            assert!(valid || mutations > 0, "{methods:?} rejects a valid history: {}", about());
             match &first {
                 Some((known, by)) => {
                     assert_eq!(valid, *known, "{methods:?} against {by:?}: {}", about());
@@ -305,7 +309,7 @@ fn agree_on_longer_histories() {
         }
     }
     println!("{compared} verdicts compared, {violations} violations");
-    assert!(compared > wanted / 2 && violations > 0, "too few to mean something");
+    assert!(compared > wanted / 2 && violations > 0, "too few comparisons");
 }
 
 /// A hard history for the search: many concurrent adds, so that each read is a subset-sum problem.
@@ -314,11 +318,11 @@ fn hard(keys: usize) -> Vec<Event> {
 }
 
 #[test]
-fn a_budget_that_ends_is_unknown_and_says_which() {
+fn an_exhausted_budget_gives_unknown_with_its_cause() {
     let history = build(&hard(2));
     let spec = ModelSpec::natural(ModelKind::Counter);
-    let questions = AtomicUsize::new(0);
-    let stop = || questions.fetch_add(1, Ordering::Relaxed) > 20;
+    let polls = AtomicUsize::new(0);
+    let stop = || polls.fetch_add(1, Ordering::Relaxed) > 20;
     let by_time = Budget { should_stop: &stop, bytes_max: u64::MAX };
     let by_bytes = Budget { should_stop: &|| false, bytes_max: 1 << 18 };
     for (budget, expected) in [(by_time, Exhausted::Stopped), (by_bytes, Exhausted::Bytes)] {
@@ -352,8 +356,8 @@ fn violation_outranks_unknown() {
         };
         events.insert(place, event);
     }
-    let questions = AtomicUsize::new(0);
-    let stop = || questions.fetch_add(1, Ordering::Relaxed) > 50;
+    let polls = AtomicUsize::new(0);
+    let stop = || polls.fetch_add(1, Ordering::Relaxed) > 50;
     let budget = Budget { should_stop: &stop, bytes_max: u64::MAX };
     let spec = ModelSpec::natural(ModelKind::Counter);
     match checker::check(&build(&events), &spec, &budget).unwrap() {

@@ -8,9 +8,9 @@ use checker::model::{ModelKind, ModelSpec};
 use checker::stream::StreamChecker;
 use checker::value::Value;
 use checker::verdict::{Method, Verdict};
-use checker::verify::{Opinion, verify_linearization, verify_violation};
+use checker::verify::{Verification, verify_linearization, verify_violation};
 
-use crate::support::crowd::{Crowd, Load, spoil_last_read};
+use crate::support::crowd::{Crowd, Load, corrupt_last_read};
 use crate::support::generate::{Shape, linearizable, mutate};
 use crate::support::random::Random;
 use crate::support::{build, histories_wanted, show};
@@ -29,8 +29,8 @@ const LOADS: [(Load, usize); 9] = [
 
 /// Checks offline and as a stream, verifies the result, and returns whether it is valid.
 fn is_valid(events: &[Event], kind: ModelKind, holding: usize) -> bool {
-    let questions = AtomicUsize::new(0);
-    let stop = || questions.fetch_add(1, Ordering::Relaxed) > 1_000;
+    let polls = AtomicUsize::new(0);
+    let stop = || polls.fetch_add(1, Ordering::Relaxed) > 1_000;
     let budget = Budget { should_stop: &stop, bytes_max: 64 << 20 };
     let (spec, history, mut orders) = (ModelSpec::natural(kind), build(events), Vec::new());
     let whole =
@@ -45,8 +45,8 @@ fn is_valid(events: &[Event], kind: ModelKind, holding: usize) -> bool {
         (Verdict::Violation(found), Verdict::Violation(_)) => {
             // Many concurrent calls of the other models have too many orders for the verifier.
             if matches!(kind, ModelKind::Counter | ModelKind::Set) || events.len() < 100 {
-                let opinion = verify_violation(&history, &spec, &found).unwrap();
-                assert!(opinion == Opinion::Confirmed || events.len() < 100);
+                let verification = verify_violation(&history, &spec, &found).unwrap();
+                assert!(verification == Verification::Confirmed || events.len() < 100);
             }
             false
         }
@@ -60,7 +60,7 @@ fn fifty_clients_are_decided_within_a_small_budget() {
         let crowd = Crowd { load, operations: 2_000, clients: 50, read_every, timeouts: 3 };
         let mut events = crowd.events(&mut Random::new(1));
         assert!(is_valid(&events, crowd.kind(), 500), "{crowd:?}");
-        spoil_last_read(&mut events);
+        corrupt_last_read(&mut events);
         assert!(!is_valid(&events, crowd.kind(), 500), "{crowd:?}");
     }
 }

@@ -35,16 +35,16 @@ fn judge_index(folder: &Path) -> usize {
             checker::linearize(&history, &spec, &Method::ALL, &budget, &mut sink).unwrap();
         let found = match verdict {
             Verdict::Valid(_) => {
-                if let Err(mistrust) = verify_linearization(&history, &spec, &orders) {
-                    wrong.push(format!("{file}: {mistrust}"));
+                if let Err(error) = verify_linearization(&history, &spec, &orders) {
+                    wrong.push(format!("{file}: {error}"));
                 }
                 "valid"
             }
             Verdict::Violation(violation) => {
                 // `TooWide` is accepted: some counterexamples have too many orders for the
                 // verifier.
-                if let Err(mistrust) = verify_violation(&history, &spec, &violation) {
-                    wrong.push(format!("{file}: {mistrust}"));
+                if let Err(error) = verify_violation(&history, &spec, &violation) {
+                    wrong.push(format!("{file}: {error}"));
                 }
                 "invalid"
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::support::generate::{Shape, initial, linearizable, mutate};
 use crate::support::random::Random;
-use crate::support::unsimulated::{failed_cas, mixed_cas, mixed_dequeues, unseen_dequeues};
+use crate::support::unsimulated::{failed_cas, mixed_cas, mixed_dequeues, unknown_dequeues};
 use crate::support::{build, histories_wanted, plain, show};
 
 use checker::budget::{Budget, Exhausted};
@@ -32,7 +32,7 @@ fn stream(events: &[Event], spec: &ModelSpec, holding: usize, random: &mut Rando
         let now = stream.violation().cloned();
         assert!(found.is_none() || now.is_some(), "a violation was taken back");
         if let (None, Some(violation)) = (&found, &now) {
-            shows(&events[..=place], spec, violation);
+            assert_sound(&events[..=place], spec, violation);
         }
         found = now;
     }
@@ -40,21 +40,21 @@ fn stream(events: &[Event], spec: &ModelSpec, holding: usize, random: &mut Rando
     let stands = found.is_none() || matches!(verdict, Verdict::Violation(_));
     assert!(stands, "a violation was taken back at the end");
     if let (None, Verdict::Violation(violation)) = (&found, &verdict) {
-        shows(events, spec, violation);
+        assert_sound(events, spec, violation);
     }
     verdict
 }
 
 /// Asserts that the events contain the violation, and that it is self-contained unless operations
 /// were discarded.
-fn shows(events: &[Event], spec: &ModelSpec, violation: &Violation) {
+fn assert_sound(events: &[Event], spec: &ModelSpec, violation: &Violation) {
     let about = || format!("{:?}: {violation:#?}\n{}", spec.init, show(events));
     if !violation.forgotten {
-        let opinion = verify_violation(&build(events), spec, violation);
-        assert!(opinion.is_ok(), "{opinion:?}, from {}", about());
+        let verification = verify_violation(&build(events), spec, violation);
+        assert!(verification.is_ok(), "{verification:?}, from {}", about());
     }
     assert!(
-        holds_up_to_the_cut(events, spec, violation),
+        prefix_is_invalid(events, spec, violation),
         "the cut comes too early, from {}",
         about()
     );
@@ -63,7 +63,7 @@ fn shows(events: &[Event], spec: &ModelSpec, violation: &Violation) {
 /// Whether the key's operations invoked up to the cut are not linearizable, so that a user can
 /// obtain a full counterexample from the file. Their completions after the cut are included: a cas
 /// that fails later explains nothing.
-fn holds_up_to_the_cut(events: &[Event], spec: &ModelSpec, violation: &Violation) -> bool {
+fn prefix_is_invalid(events: &[Event], spec: &ModelSpec, violation: &Violation) -> bool {
     let mut open: BTreeSet<i64> = BTreeSet::new();
     let mut up_to: Vec<Event> = Vec::new();
     for event in events {
@@ -85,7 +85,7 @@ fn holds_up_to_the_cut(events: &[Event], spec: &ModelSpec, violation: &Violation
 
 /// Asserts that the stream and the offline checker agree, and returns whether the history is valid;
 /// `None` if the stream is undecided.
-fn both_ways(
+fn check_offline_and_streamed(
     seed: u64,
     events: &[Event],
     spec: &ModelSpec,
@@ -131,7 +131,13 @@ fn agree(kind: ModelKind, operations: usize, unknown: [usize; 3]) {
         for _ in 0..[0, 1, 4][random.below(3)] {
             mutate(&mut events, &mut random);
         }
-        match both_ways(seed, &events, &spec, 1 + random.below(operations), &mut random) {
+        match check_offline_and_streamed(
+            seed,
+            &events,
+            &spec,
+            1 + random.below(operations),
+            &mut random,
+        ) {
             Some(true) => valid += 1,
             Some(false) => invalid += 1,
             None => undecided += 1,
@@ -165,7 +171,7 @@ fn agree_unsimulated(make: fn(usize, &mut Random) -> (ModelSpec, Vec<Event>)) {
         let mut random = Random::new(seed ^ 0xfa_11);
         let (spec, events) = make(16, &mut random);
         let holding = 1 + random.below(6);
-        let found = both_ways(seed, &events, &spec, holding, &mut random);
+        let found = check_offline_and_streamed(seed, &events, &spec, holding, &mut random);
         counts[found.map_or(2, usize::from)] += 1;
     }
     println!("{counts:?}");
@@ -174,7 +180,7 @@ fn agree_unsimulated(make: fn(usize, &mut Random) -> (ModelSpec, Vec<Event>)) {
 }
 
 #[test]
-fn agree_streams_of_registers_whose_cas_fail() {
+fn agree_streams_of_registers_with_failed_cas() {
     agree_unsimulated(failed_cas);
 }
 
@@ -189,8 +195,8 @@ fn agree_streams_of_mixed_dequeues() {
 }
 
 #[test]
-fn agree_streams_of_unseen_dequeues() {
-    agree_unsimulated(unseen_dequeues);
+fn agree_streams_of_indeterminate_dequeues() {
+    agree_unsimulated(unknown_dequeues);
 }
 
 #[test]
@@ -208,7 +214,7 @@ fn agree_long_streams_of_other_models() {
 }
 
 #[test]
-fn a_retired_key_is_forgotten_and_stays_closed() {
+fn a_retired_key_is_freed_and_rejects_operations() {
     let event = |line, process, kind, value: Value| Event {
         line,
         process,
@@ -234,7 +240,7 @@ fn a_retired_key_is_forgotten_and_stays_closed() {
 
 /// Streams a long valid history, and asserts that the buffer never exceeds `limit` of the number of
 /// indeterminate operations so far.
-fn most_held(shape: Shape, random: &mut Random, limit: impl Fn(usize) -> usize) {
+fn assert_buffer_bounded(shape: Shape, random: &mut Random, limit: impl Fn(usize) -> usize) {
     let spec = ModelSpec::natural(shape.kind);
     let events = linearizable(&spec, shape, random);
     let mut stream = StreamChecker::new(spec, Budget::unlimited());
@@ -251,7 +257,7 @@ fn most_held(shape: Shape, random: &mut Random, limit: impl Fn(usize) -> usize) 
 /// A register's buffer is independent of the history's length: at most 512 operations, plus 100 per
 /// process and 3 per indeterminate operation.
 #[test]
-fn a_long_stream_is_forgotten_as_it_goes() {
+fn a_register_stream_has_a_bounded_buffer() {
     for seed in 0..histories_wanted(2_000) as u64 / 300 {
         let mut random = Random::new(seed ^ 0xb0_0d);
         let processes = [1, 5, 10, 20, 50][random.below(5)];
@@ -266,13 +272,13 @@ fn a_long_stream_is_forgotten_as_it_goes() {
             overlap: [20, 40, 70][random.below(3)],
             crash: 0,
         };
-        most_held(shape, &mut random, |unknown| 512 + 100 * processes + 3 * unknown);
+        assert_buffer_bounded(shape, &mut random, |unknown| 512 + 100 * processes + 3 * unknown);
     }
 }
 
 /// The other models, and a register with repeated values, buffer at most 4,096 operations.
 #[test]
-fn long_streams_of_all_models_are_forgotten_as_they_go() {
+fn streams_of_all_models_have_bounded_buffers() {
     for (kind, values, unknown) in [
         (ModelKind::CasRegister, 5, 0),
         (ModelKind::MultiRegister, 0, 0),
@@ -294,13 +300,13 @@ fn long_streams_of_all_models_are_forgotten_as_they_go() {
             overlap: 40,
             crash: 0,
         };
-        most_held(shape, &mut Random::new(11), |_| 4_096);
+        assert_buffer_bounded(shape, &mut Random::new(11), |_| 4_096);
     }
 }
 
 /// With repeated values on one long-lived key, an indeterminate write may explain any later read.
 #[test]
-fn pending_operations_do_not_keep_a_register_of_few_values_from_being_forgotten() {
+fn indeterminate_operations_do_not_pin_a_register_with_repeated_values() {
     let mut events = plain(ModelKind::CasRegister, 12_000, 5, 0, 5);
     let ends = events.iter_mut().filter(|event| event.kind == EventKind::Ok);
     ends.step_by(1_000).for_each(|event| event.kind = EventKind::Info);
@@ -315,7 +321,7 @@ fn pending_operations_do_not_keep_a_register_of_few_values_from_being_forgotten(
 
 /// The order of equal values is ambiguous, but an empty queue has only one state.
 #[test]
-fn a_queue_of_equal_values_is_forgotten_when_it_runs_empty() {
+fn a_queue_with_duplicates_is_settled_when_empty() {
     let mut stream = StreamChecker::new(ModelSpec::natural(ModelKind::Queue), Budget::unlimited());
     let mut line = 0;
     let mut push = |process: i64, kind: EventKind, f: &str, value: Value| {
@@ -342,7 +348,7 @@ fn a_queue_of_equal_values_is_forgotten_when_it_runs_empty() {
 
 /// A history does not mark a key's last use, and most keys never fill a buffer.
 #[test]
-fn keys_that_rest_are_forgotten_but_for_their_last_value() {
+fn idle_keys_keep_only_their_last_value() {
     const KEYS: i64 = 150;
     let spec = ModelSpec::natural(ModelKind::CasRegister);
     let events = plain(ModelKind::CasRegister, 300, 5, 0, 0);

@@ -9,7 +9,7 @@ use checker::budget::Budget;
 use checker::history::{Operation, Outcome, Point};
 use checker::model::{ModelKind, ModelSpec};
 use checker::verdict::{Linearization, Method, Stats, Verdict, Violation};
-use checker::verify::{Opinion, verify_linearization, verify_violation};
+use checker::verify::{Verification, verify_linearization, verify_violation};
 
 fn shape(kind: ModelKind, random: &mut Random) -> Shape {
     Shape {
@@ -52,7 +52,7 @@ fn tamper(orders: &mut Vec<Linearization>, operations: usize, random: &mut Rando
 }
 
 #[test]
-fn orders_that_were_tampered_with() {
+fn corrupted_linearizations_are_rejected() {
     let (mut accepted, mut refused) = (0, 0);
     for seed in 0..histories_wanted(2_000) as u64 {
         let mut random = Random::new(seed ^ 0x7a3b);
@@ -68,7 +68,7 @@ fn orders_that_were_tampered_with() {
             tamper(&mut orders, history.operations().len(), &mut random);
         }
         let found = verify_linearization(&history, &spec, &orders);
-        let wrong = oracle::order_is_wrong(history.operations(), &spec, &orders);
+        let wrong = oracle::linearization_flaw(history.operations(), &spec, &orders);
         assert_eq!(
             found.is_err(),
             wrong.is_some(),
@@ -83,7 +83,7 @@ fn orders_that_were_tampered_with() {
 /// The verifier confirms a random part of a history exactly if the oracle does, and never for a
 /// valid history.
 #[test]
-fn counterexamples_that_were_made_up() {
+fn forged_counterexamples_are_rejected() {
     let (mut confirmed, mut refused) = (0, 0);
     for seed in 0..histories_wanted(2_000) as u64 {
         let mut random = Random::new(seed ^ 0x0ddb);
@@ -110,8 +110,8 @@ fn counterexamples_that_were_made_up() {
             .cloned()
             .collect();
         let position = random.below(2 * operations.len() + 1) as u64;
-        let tellers: Vec<Point> = shown.iter().map(|op| op.invoked).collect();
-        let since = random.chance(40).then(|| tellers.get(random.below(tellers.len().max(1))));
+        let anchors: Vec<Point> = shown.iter().map(|op| op.invoked).collect();
+        let since = random.chance(40).then(|| anchors.get(random.below(anchors.len().max(1))));
         let violation = Violation {
             key,
             since: since.flatten().copied(),
@@ -124,10 +124,10 @@ fn counterexamples_that_were_made_up() {
             stats: Stats { operations: 0, keys: 0, methods: std::collections::BTreeMap::new() },
         };
         let found = verify_violation(&history, &spec, &violation);
-        let nothing = oracle::shows_nothing(operations, &spec, &violation);
+        let nothing = oracle::counterexample_flaw(operations, &spec, &violation);
         let about = || format!("seed {seed}, {kind} from {:?}\n{}", spec.init, show(&events));
         match (&found, &nothing) {
-            (Ok(Opinion::Confirmed), None) => {
+            (Ok(Verification::Confirmed), None) => {
                 let valid = oracle::linearizable(operations, &spec);
                 assert!(!valid, "a valid history has a counterexample: {violation:#?}{}", about());
                 confirmed += 1;
@@ -166,8 +166,11 @@ fn counterexamples_of_long_histories_are_short() {
                 let Some(history) = try_build(&events) else { continue };
                 let verdict = checker::check(&history, &spec, &Budget::unlimited()).unwrap();
                 if let Verdict::Violation(violation) = verdict {
-                    let opinion = verify_violation(&history, &spec, &violation);
-                    assert!(opinion.is_ok(), "{kind} {seed}: {opinion:?}: {violation:#?}");
+                    let verification = verify_violation(&history, &spec, &violation);
+                    assert!(
+                        verification.is_ok(),
+                        "{kind} {seed}: {verification:?}: {violation:#?}"
+                    );
                     break violation;
                 }
             };
@@ -181,7 +184,7 @@ fn counterexamples_of_long_histories_are_short() {
 
 /// In at least 95% of counterexamples, no single operation can be removed.
 #[test]
-fn counterexamples_are_brief() {
+fn most_counterexamples_are_minimal() {
     let (mut seen, mut brief) = (0, 0);
     for seed in 0..histories_wanted(2_000) as u64 / 2 {
         let mut random = Random::new(seed ^ 0xb21e);
@@ -198,7 +201,7 @@ fn counterexamples_are_brief() {
         let spared = (0..violation.operations.len()).find(|&place| {
             let mut less = violation.clone();
             less.operations.remove(place);
-            oracle::shows_nothing(history.operations(), &spec, &less).is_none()
+            oracle::counterexample_flaw(history.operations(), &spec, &less).is_none()
         });
         brief += usize::from(spared.is_none());
         if let Some(place) = spared {

@@ -90,7 +90,7 @@ fn a_read_of_absence_is_an_observation() {
 }
 
 #[test]
-fn an_unknown_outcome_is_no_failure() {
+fn an_indeterminate_write_may_take_effect() {
     // An indeterminate write may take effect late, but cannot be undone once it is observed.
     valid(
         "0 invoke write 1
@@ -117,7 +117,7 @@ fn an_unknown_outcome_is_no_failure() {
 }
 
 #[test]
-fn an_unknown_outcome_is_no_success() {
+fn an_indeterminate_write_need_not_take_effect() {
     valid(
         "0 invoke write 1
          0 info write null
@@ -127,7 +127,7 @@ fn an_unknown_outcome_is_no_success() {
 }
 
 #[test]
-fn a_value_whose_only_write_was_refused_is_told_so() {
+fn reading_a_failed_write_names_that_write() {
     let history = build(&events(
         "0 invoke write 7
          0 fail write 7
@@ -141,7 +141,7 @@ fn a_value_whose_only_write_was_refused_is_told_so() {
 }
 
 #[test]
-fn a_certain_failure_did_not_happen() {
+fn a_failed_write_has_no_effect() {
     invalid(
         "0 invoke write 1
          0 fail write 1
@@ -151,7 +151,7 @@ fn a_certain_failure_did_not_happen() {
 }
 
 #[test]
-fn what_makes_no_history_is_refused() {
+fn malformed_histories_are_rejected() {
     let cases = [
         (
             "0 ok write 1
@@ -188,7 +188,7 @@ fn what_makes_no_history_is_refused() {
 }
 
 #[test]
-fn a_value_that_nobody_wrote() {
+fn unwritten_values_are_violations() {
     invalid(
         "0 invoke write 1
          0 ok write 1
@@ -202,7 +202,7 @@ fn a_value_that_nobody_wrote() {
 }
 
 #[test]
-fn a_value_that_is_written_twice() {
+fn repeated_values_are_supported() {
     // The second write of 1 explains the last read.
     valid(
         "0 invoke write 1
@@ -280,7 +280,7 @@ fn a_failed_cas_observes() {
 }
 
 #[test]
-fn other_failures_say_nothing() {
+fn other_failures_observe_nothing() {
     valid(
         "0 invoke write 1
          0 ok write 1
@@ -292,7 +292,7 @@ fn other_failures_say_nothing() {
 }
 
 #[test]
-fn an_open_write_that_an_observation_needs_late() {
+fn indeterminate_writes_explain_late_observations() {
     // An indeterminate write may be observed long after it timed out. Even if it is never read, it
     // may explain a failed cas.
     let mut between = String::new();
@@ -322,7 +322,7 @@ fn an_open_write_that_an_observation_needs_late() {
 
 /// A completion may not name another key than its invocation, in any model, offline or streamed.
 #[test]
-fn a_completion_on_another_key() {
+fn a_completion_on_another_key_is_rejected() {
     for kind in ModelKind::ALL {
         let event = |line, kind, key: &str| Event {
             line,
@@ -347,7 +347,7 @@ fn a_completion_on_another_key() {
 /// Delaying the write lets the cas fail before a concurrent read sees the value. The zone algorithm
 /// must find this without a search.
 #[test]
-fn a_value_that_comes_as_late_as_a_failed_cas_needs() {
+fn a_write_is_delayed_to_fit_a_failed_cas() {
     let lines = r#"
 0 invoke write 1
 1 invoke cas [1,9]
@@ -379,7 +379,7 @@ fn a_value_that_comes_as_late_as_a_failed_cas_needs() {
 
 /// A stream must not discard a spurious cas failure along with its expected value.
 #[test]
-fn a_cas_that_failed_in_vain_before_much_that_was_settled() {
+fn a_spurious_cas_failure_survives_settling() {
     invalid(
         "0 invoke cas [null,2]
          0 fail cas [null,2] precondition-failed

@@ -2,7 +2,7 @@
 
 use crate::support::generate::{Shape, initial, linearizable, mutate};
 use crate::support::random::Random;
-use crate::support::unsimulated::unseen_dequeues;
+use crate::support::unsimulated::unknown_dequeues;
 use crate::support::{build, histories_wanted, show};
 
 use checker::UnorderedQueue;
@@ -70,11 +70,15 @@ fn agree(make: impl Fn(&mut Random) -> (ModelSpec, Vec<Event>)) {
             || format!("seed {seed}, from {:?}: {verdict:#?}\n{}", spec.init, show(&events));
         match &verdict {
             Verdict::Valid(_) => assert!(expected, "a violation is missed: {}", about()),
-            Verdict::Violation(_) => assert!(!expected, "an accusation is wrong: {}", about()),
+            Verdict::Violation(_) => assert!(!expected, "a false violation: {}", about()),
             Verdict::Unknown(_) => {
-                let is_unseen =
+                let is_unknown_dequeue =
                     |op: &Operation| &*op.f == "dequeue" && op.outcome == Outcome::Unknown;
-                assert!(history.operations().iter().any(is_unseen), "left open: {}", about());
+                assert!(
+                    history.operations().iter().any(is_unknown_dequeue),
+                    "left open: {}",
+                    about()
+                );
                 open += 1;
             }
         }
@@ -109,6 +113,6 @@ fn an_unordered_queue_agrees_with_the_oracle() {
 }
 
 #[test]
-fn unseen_dequeues_of_an_unordered_queue_agree_with_the_oracle() {
-    agree(|random| unseen_dequeues(6, random));
+fn indeterminate_dequeues_of_an_unordered_queue_agree_with_the_oracle() {
+    agree(|random| unknown_dequeues(6, random));
 }

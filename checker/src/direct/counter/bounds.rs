@@ -183,14 +183,14 @@ fn out_of_bounds(
         recent.chain([anchor]).find_map(violated).expect("the anchor implies a violated bound");
     let start = match since {
         Some(since) => brief(problem.operation(since)),
-        None if problem.is_whole => format!("the initial value {initial}"),
+        None if problem.has_full_history => format!("the initial value {initial}"),
         None => format!("the earlier value {initial}"),
     };
     let mut why = format!(
         "is outside the bounds [{low}, {high}] that follow from {start} and the adds since then"
     );
     if since.is_some()
-        && problem.is_whole
+        && problem.has_full_history
         && let Some((_, least, most)) = violated(None)
         && (least, most) != (low, high)
     {

@@ -4,7 +4,7 @@ mod beam;
 mod bounds;
 mod surplus;
 
-use super::{Answer, Problem, respects_real_time};
+use super::{Decision, Problem, respects_real_time};
 use crate::budget::{Exhausted, Meter};
 use crate::model::Call;
 use crate::models::CounterOp;
@@ -14,21 +14,21 @@ pub(super) fn decide(
     initial: i128,
     problem: &Problem<'_, CounterOp>,
     meter: &mut Meter<'_>,
-) -> Result<Answer, Exhausted> {
+) -> Result<Decision, Exhausted> {
     if let Some(finding) = bounds::first_violation(initial, problem, meter)? {
         return Ok(problem.violation(finding, Method::Search, "only observe"));
     }
     if problem.violations_only {
-        return Ok(Answer::Undecided);
+        return Ok(Decision::Undecided);
     }
     let order = match beam::order(initial, problem.calls, meter) {
         Ok(Some(order)) => order,
         // The general search may need less memory.
-        Ok(None) | Err(Exhausted::Bytes) => return meter.hold(0).map(|()| Answer::Undecided),
+        Ok(None) | Err(Exhausted::Bytes) => return meter.hold(0).map(|()| Decision::Undecided),
         Err(exhausted) => return Err(exhausted),
     };
     assert!(respects_real_time(problem.calls, &order), "the beam search gave a wrong order");
-    Ok(Answer::Valid(Method::Search, order))
+    Ok(Decision::Valid(Method::Search, order))
 }
 
 /// The amount of an add, or the result of a read.

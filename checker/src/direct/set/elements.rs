@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use super::{OMITTED, named};
 use crate::budget::{Exhausted, Meter};
-use crate::direct::{Answer, Finding, Problem, respects_real_time};
+use crate::direct::{Decision, Finding, Problem, respects_real_time};
 use crate::minimize::{Reduction, minimize};
 use crate::model::{Call, Model};
 use crate::models::{Set, SetOp, Standard, StandardOp, has};
-use crate::search::{Found, Options, Stuck, search};
+use crate::search::{Options, SearchResult, Stuck, search};
 use crate::verdict::Method;
 
 /// Beyond this product of elements and whole reads, projecting costs more than it is likely to save.
@@ -26,13 +26,13 @@ pub(super) fn decide(
     initial: &[u64],
     problem: &Problem<'_, SetOp>,
     meter: &mut Meter<'_>,
-) -> Result<Answer, Exhausted> {
+) -> Result<Decision, Exhausted> {
     let (mut own, mut reads) = (vec![Vec::new(); set.elements()], Vec::new());
     for (index, call) in (0..).zip(problem.calls) {
         call.op.value().map_or(&mut reads, |element| &mut own[element as usize]).push(index);
     }
     if own.len().saturating_mul(reads.len()) > PROJECTIONS_MAX {
-        return Ok(Answer::Undecided);
+        return Ok(Decision::Undecided);
     }
     let elements = Elements { initial, problem, own, reads, states: [[0].into(), [1].into()] };
     let mut merge = Merge::new(problem.calls);
@@ -42,29 +42,31 @@ pub(super) fn decide(
         let (mut model, mut calls) = elements.project(element);
         model.refine(&mut calls);
         let mut found = search(&model, &calls, Options::decide(!problem.violations_only), meter)?;
-        if matches!(found, Found::Stuck(Stuck { foresaw: true, .. })) {
+        if matches!(found, SearchResult::Stuck(Stuck { used_lookahead: true, .. })) {
             found = search(&model, &calls, Options::explain(u64::MAX), meter)?;
         }
         match (found, &mut first) {
-            (Found::Valid(order), _) => {
+            (SearchResult::Valid(order), _) => {
                 let edges = merge.edges.len();
                 merge.add(order.iter().flatten().map(|&call| calls[call as usize].source));
                 meter.keep(size_of_val(&merge.edges[edges..]) as u64)?;
             }
-            (Found::Stuck(stuck), Some((known, all))) if known.position <= stuck.position => {
+            (SearchResult::Stuck(stuck), Some((known, all)))
+                if known.position <= stuck.position =>
+            {
                 all.extend((known.position == stuck.position).then_some(element));
             }
-            (Found::Stuck(stuck), _) => first = Some((stuck, vec![element])),
+            (SearchResult::Stuck(stuck), _) => first = Some((stuck, vec![element])),
         }
     }
     Ok(match first {
         Some((stuck, all)) => {
             problem.violation(elements.finding(set, stuck, &all, meter), Method::Search, OMITTED)
         }
-        None if problem.violations_only => Answer::Undecided,
-        None => {
-            merge.order().map_or(Answer::Undecided, |order| Answer::Valid(Method::Search, order))
-        }
+        None if problem.violations_only => Decision::Undecided,
+        None => merge
+            .order()
+            .map_or(Decision::Undecided, |order| Decision::Valid(Method::Search, order)),
     })
 }
 
@@ -117,7 +119,7 @@ impl Elements<'_> {
             let op = match *op {
                 SetOp::Add(_) => SetOp::Add(0),
                 SetOp::Remove(_, found) => SetOp::Remove(0, found),
-                SetOp::RemoveUnseen(_) => SetOp::RemoveUnseen(0),
+                SetOp::RemoveUnknown(_) => SetOp::RemoveUnknown(0),
                 SetOp::Contains(_, found) => SetOp::Contains(0, found),
                 SetOp::Read(_) => {
                     SetOp::Read(Some(self.states[usize::from(finds(op, element))].clone()))
@@ -131,8 +133,14 @@ impl Elements<'_> {
     /// Names all elements that one call got wrong, and shows the history of the first.
     fn finding(&self, set: &Set, stuck: Stuck, wrong: &[u32], meter: &mut Meter<'_>) -> Finding {
         let (model, calls) = self.project(wrong[0]);
-        let minimal =
-            minimize(&model, &calls, stuck, &Reduction::none(), self.problem.is_whole, meter);
+        let minimal = minimize(
+            &model,
+            &calls,
+            stuck,
+            &Reduction::none(),
+            self.problem.has_full_history,
+            meter,
+        );
         let source = |call: u32| calls[call as usize].source;
         let culprit = source(minimal.stuck.call);
         let (unexpected, missing): (Vec<u32>, Vec<u32>) =

@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 
 use super::{OMITTED, difference, named};
 use crate::budget::{Exhausted, Meter};
-use crate::direct::{Answer, Event, Finding, Problem, events, respects_real_time};
+use crate::direct::{Decision, Event, Finding, Problem, events, respects_real_time};
 use crate::models::{Set, SetOp, has};
 use crate::verdict::Method;
 
@@ -19,7 +19,7 @@ pub(super) fn decide(
     initial: &[u64],
     problem: &Problem<'_, SetOp>,
     meter: &mut Meter<'_>,
-) -> Result<Answer, Exhausted> {
+) -> Result<Decision, Exhausted> {
     let windows = vec![Window::default(); set.elements()];
     let mut history = GrowOnly { set, initial, problem, windows };
     let order = match history.sweep(meter)? {
@@ -29,7 +29,7 @@ pub(super) fn decide(
     Ok(match order {
         Ok(order) => {
             assert!(respects_real_time(problem.calls, &order), "a set was scheduled wrongly");
-            Answer::Valid(Method::UniqueValues, order)
+            Decision::Valid(Method::UniqueValues, order)
         }
         Err(finding) => problem.violation(finding, Method::UniqueValues, OMITTED),
     })
@@ -184,7 +184,7 @@ impl GrowOnly<'_> {
             Some(proof) => {
                 format!("{first} was present when {} completed", self.problem.name(proof))
             }
-            None if self.problem.is_whole => format!("{first} was in the initial set"),
+            None if self.problem.has_full_history => format!("{first} was in the initial set"),
             None => format!("{first} was present earlier"),
         };
         let why = format!(

@@ -5,7 +5,7 @@ mod grow_only;
 
 use rustc_hash::FxHashSet;
 
-use super::{Answer, Finding, Problem};
+use super::{Decision, Finding, Problem};
 use crate::budget::{Exhausted, Meter};
 use crate::history::Outcome;
 use crate::models::{Set, SetOp};
@@ -21,7 +21,7 @@ pub(super) fn decide(
     initial: &[u64],
     problem: &Problem<'_, SetOp>,
     meter: &mut Meter<'_>,
-) -> Result<Answer, Exhausted> {
+) -> Result<Decision, Exhausted> {
     if let Some(finding) = duplicate(problem) {
         return Ok(problem.violation(finding, Method::UniqueValues, OMITTED));
     }

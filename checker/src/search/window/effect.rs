@@ -4,24 +4,25 @@
 use super::Window;
 use crate::model::{Call, Model};
 use crate::search::bits::{Bits, Slots};
-use crate::search::frontier::Config;
+use crate::search::frontier::PackedConfig;
 use crate::search::trail::Entry;
 
 impl<M: Model, B: Bits> Window<'_, M, B> {
     /// The configuration after placing the call in `slot`; `None` if that is illegal or pruned.
     pub(super) fn place(
         &mut self,
-        config: &Config<M::State, B>,
+        config: &PackedConfig<M::State, B>,
         slot: usize,
         closing: u32,
-    ) -> Option<Config<M::State, B>> {
+    ) -> Option<PackedConfig<M::State, B>> {
         let index = self.slots[slot];
-        let state = self.job.model.step(&config.state, &self.call(index).op)?;
-        if self.job.options.foresight && !self.job.model.viable(&state, self.call(closing).until) {
-            self.foresaw = true;
+        let state = self.task.model.step(&config.state, &self.call(index).op)?;
+        if self.task.options.lookahead && !self.task.model.viable(&state, self.call(closing).until)
+        {
+            self.used_lookahead = true;
             return None;
         }
-        let mut next = Config {
+        let mut next = PackedConfig {
             state,
             done: config.done.clone(),
             free: config.free.clone(),
@@ -29,10 +30,10 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
         };
         next.done.insert(slot);
         next.free.remove(slot);
-        let model = self.job.model;
+        let model = self.task.model;
         self.set_free(&mut next, |op| model.hides(&self.call(index).op, op));
         let overwrites = self.overwriters.has(slot);
-        if self.job.options.with_order {
+        if self.task.options.with_order {
             next.trail = next.trail.then(Entry::Placed { call: index, overwrites });
         }
         for word in 0..self.words {
@@ -44,56 +45,56 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
             for observer in Slots::of(waiting, word) {
                 let call = self.slots[observer];
                 let op = &self.call(call).op;
-                if self.job.model.step(&next.state, op).is_some() {
+                if self.task.model.step(&next.state, op).is_some() {
                     next.done.insert(observer);
-                    if self.job.options.with_order {
+                    if self.task.options.with_order {
                         next.trail = next.trail.then(Entry::Placed { call, overwrites: false });
                     }
                 }
             }
         }
-        if self.job.options.foresight && self.loses_any(&next, self.call(closing).until) {
-            self.foresaw = true;
+        if self.task.options.lookahead && self.is_dead_end(&next, self.call(closing).until) {
+            self.used_lookahead = true;
             return None;
         }
         let state = next.state.clone();
         self.set_free(&mut next, |op| model.is_idle(op, &state));
-        if self.crowded.has(slot) {
+        if self.has_deferred.has(slot) {
             self.count_left(&next, slot);
         }
         Some(next)
     }
 
     /// Whether an open or upcoming call can no longer obtain its result.
-    pub(super) fn loses_any(&self, config: &Config<M::State, B>, now: u32) -> bool {
+    pub(super) fn is_dead_end(&self, config: &PackedConfig<M::State, B>, now: u32) -> bool {
         let left = |word: usize| {
-            self.open.words()[word] & !config.done.words()[word] & !self.spared.words()[word]
+            self.open.words()[word] & !config.done.words()[word] & !self.excluded.words()[word]
         };
-        let is_lost = |call: &Call<M::Op>, kept_out: &[u32]| {
+        let is_lost = |call: &Call<M::Op>, deferred: &[u32]| {
             let others = (0..self.words)
                 .flat_map(|word| Slots::of(left(word), word))
                 .map(|other| self.slots[other])
-                .chain(kept_out.iter().copied())
+                .chain(deferred.iter().copied())
                 .map(|other| self.call(other))
                 .filter(|other| other.source != call.source)
                 .map(|other| &other.op);
-            self.job.model.is_lost(call, &config.state, now, others)
+            self.task.model.is_lost(call, &config.state, now, others)
         };
         let is_lost = |call: &Call<M::Op>| {
             // The calls in the window nearly always settle it, so deferred ones are tried second.
-            is_lost(call, &[]) && (self.kept_out.is_empty() || is_lost(call, &self.kept_out))
+            is_lost(call, &[]) && (self.deferred.is_empty() || is_lost(call, &self.deferred))
         };
-        let is_told = |word: usize| left(word) & self.told.words()[word];
-        let mut open = (0..self.words).flat_map(|word| Slots::of(is_told(word), word));
+        let constrains_state = |word: usize| left(word) & self.constraining.words()[word];
+        let mut open = (0..self.words).flat_map(|word| Slots::of(constrains_state(word), word));
         open.any(|slot| is_lost(self.call(self.slots[slot])))
-            || self.next_told.iter().any(|&next| is_lost(self.call(next)))
+            || self.upcoming.iter().any(|&next| is_lost(self.call(next)))
     }
 
     /// Marks as free the unplaced hideable calls that satisfy the predicate.
     pub(super) fn set_free(
         &self,
-        config: &mut Config<M::State, B>,
-        unseen: impl Fn(&M::Op) -> bool,
+        config: &mut PackedConfig<M::State, B>,
+        is_hidden: impl Fn(&M::Op) -> bool,
     ) {
         for word in 0..self.words {
             let waiting = self.hideable.words()[word]
@@ -101,9 +102,9 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
                 & !config.free.words()[word];
             for slot in Slots::of(waiting, word) {
                 let call = self.slots[slot];
-                if unseen(&self.call(call).op) {
+                if is_hidden(&self.call(call).op) {
                     config.free.insert(slot);
-                    if self.job.options.with_order {
+                    if self.task.options.with_order {
                         config.trail = config.trail.then(Entry::Idle { call });
                     }
                 }
@@ -112,13 +113,13 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
     }
 
     /// Whether an unplaced call can depend on the indeterminate call in `slot`.
-    pub(super) fn is_needed(&self, config: &Config<M::State, B>, slot: usize) -> bool {
+    pub(super) fn is_needed(&self, config: &PackedConfig<M::State, B>, slot: usize) -> bool {
         let optional = &self.call(self.slots[slot]).op;
         (0..self.words).any(|word| {
-            let others = self.needy.words()[word] & !config.done.words()[word];
+            let others = self.dependents.words()[word] & !config.done.words()[word];
             Slots::of(others, word).any(|other| {
                 let op = &self.call(self.slots[other]).op;
-                other != slot && self.job.model.needs(op, &config.state, optional)
+                other != slot && self.task.model.needs(op, &config.state, optional)
             })
         })
     }

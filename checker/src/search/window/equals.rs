@@ -10,7 +10,7 @@ use std::mem;
 use super::Window;
 use crate::model::{Call, Model};
 use crate::search::bits::{Bits, Slots};
-use crate::search::frontier::Config;
+use crate::search::frontier::PackedConfig;
 
 impl<M: Model, B: Bits> Window<'_, M, B> {
     /// Calls `act` with the slot of each indeterminate call equal to `call`.
@@ -61,55 +61,56 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
     }
 
     /// Admits one deferred call equal to `like`, if any.
-    pub(super) fn let_in(&mut self, like: &Call<M::Op>) {
-        let next = self.kept_out.iter().position(|&other| self.call(other).op == like.op);
+    pub(super) fn admit_deferred(&mut self, like: &Call<M::Op>) {
+        let next = self.deferred.iter().position(|&other| self.call(other).op == like.op);
         let Some(next) = next else { return };
-        let next = self.kept_out.swap_remove(next);
-        let limit = mem::replace(&mut self.job.limits.equals, usize::MAX);
+        let next = self.deferred.swap_remove(next);
+        let limit = mem::replace(&mut self.task.limits.equals, usize::MAX);
         let is_in = self.open(next);
-        self.job.limits.equals = limit;
+        self.task.limits.equals = limit;
         if !is_in {
-            self.kept_out.push(next);
-            self.is_limited = true;
+            self.deferred.push(next);
+            self.is_truncated = true;
         }
-        if self.kept_out.iter().any(|&other| self.call(other).op == like.op) {
-            self.for_equals(like, |window, slot| window.crowded.insert(slot));
+        if self.deferred.iter().any(|&other| self.call(other).op == like.op) {
+            self.for_equals(like, |window, slot| window.has_deferred.insert(slot));
         } else {
-            self.for_equals(like, |window, slot| window.crowded.remove(slot));
+            self.for_equals(like, |window, slot| window.has_deferred.remove(slot));
         }
     }
 
     /// Admits a deferred call for each slot that is running low.
     pub(super) fn replenish(&mut self) {
-        let short = mem::replace(&mut self.short, B::empty(self.words));
+        let running_low = mem::replace(&mut self.running_low, B::empty(self.words));
         for word in 0..self.words {
-            for slot in Slots::of(short.words()[word] & self.crowded.words()[word], word) {
-                self.let_in(self.call(self.slots[slot]));
+            for slot in Slots::of(running_low.words()[word] & self.has_deferred.words()[word], word)
+            {
+                self.admit_deferred(self.call(self.slots[slot]));
             }
         }
     }
 
     /// Counts the unplaced equals of a call that was just placed. If none is left, a deferred one
     /// might have been needed, so the pass is incomplete.
-    pub(super) fn count_left(&mut self, config: &Config<M::State, B>, used: usize) {
+    pub(super) fn count_left(&mut self, config: &PackedConfig<M::State, B>, used: usize) {
         let mut left = 0;
         self.for_equals(self.call(self.slots[used]), |_, slot| {
             left += usize::from(!config.done.has(slot));
         });
         if left <= 1 {
-            self.short.insert(used);
+            self.running_low.insert(used);
         }
-        self.is_limited |= left == 0;
+        self.is_truncated |= left == 0;
     }
 
     /// Whether an equal call must be placed before the one in `slot`.
-    pub(super) fn has_to_wait(&self, config: &Config<M::State, B>, slot: usize) -> bool {
+    pub(super) fn has_to_wait(&self, config: &PackedConfig<M::State, B>, slot: usize) -> bool {
         // A call that may be hidden imposes no order. Take `append x`, `put c`, `append x`, then a
         // read of "cx": the first append is hidden and the second is visible. Forcing the first to
         // be placed visibly before the second would give "cxx".
         (0..self.words).any(|word| {
-            let unseen = config.free.words()[word] & !self.optional.words()[word];
-            self.before[slot].words()[word] & !config.done.words()[word] & !unseen != 0
+            let hidden = config.free.words()[word] & !self.optional.words()[word];
+            self.before[slot].words()[word] & !config.done.words()[word] & !hidden != 0
         })
     }
 }

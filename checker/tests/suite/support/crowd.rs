@@ -122,7 +122,7 @@ impl Object {
 }
 
 /// Makes the last read wrong: a collection loses its first half, a number or a string grows.
-pub fn spoil_last_read(events: &mut [Event]) {
+pub fn corrupt_last_read(events: &mut [Event]) {
     let result = &mut events.last_mut().unwrap().value;
     *result = match &*result {
         Value::Int(sum) => (sum + 1_000_000).into(),

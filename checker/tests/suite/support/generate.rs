@@ -148,7 +148,7 @@ impl Simulation<'_> {
             }
             if self.random.chance(self.shape.crash) {
                 for running in std::mem::take(&mut self.running) {
-                    idle.push(self.lose(running, left));
+                    idle.push(self.time_out(running, left));
                 }
                 continue;
             }
@@ -203,7 +203,7 @@ impl Simulation<'_> {
     fn complete(&mut self, mut running: Running, left: usize) -> i64 {
         let process = running.process;
         if self.random.chance(self.shape.unknown) {
-            return self.lose(running, left);
+            return self.time_out(running, left);
         }
         if running.answer.is_none() && self.random.chance(self.shape.failed) {
             let input = running.input.clone();
@@ -226,7 +226,7 @@ impl Simulation<'_> {
     }
 
     /// Makes an operation indeterminate, and returns the client's next process id.
-    fn lose(&mut self, running: Running, left: usize) -> i64 {
+    fn time_out(&mut self, running: Running, left: usize) -> i64 {
         // The `info` may be omitted if no further operation follows.
         if left > 0 || self.random.chance(70) {
             self.event(&running, EventKind::Info, "timed out".into(), None);
@@ -358,8 +358,8 @@ impl Simulation<'_> {
                 let held = state[0] == true.into();
                 if held == (running.f == "acquire") {
                     // A refusal is either `ok` with false, or a failure.
-                    let is_told = self.random.chance(50);
-                    running.answer = Some(match is_told {
+                    let returns_false = self.random.chance(50);
+                    running.answer = Some(match returns_false {
                         true => Ok(false.into()),
                         false => Err(Failure::PreconditionFailed),
                     });

@@ -34,7 +34,7 @@ pub fn linearizable_until(operations: &[Operation], spec: &ModelSpec, cut: u64) 
 /// that the counterexample does not mention. For a register, omitted writes are over-approximated
 /// by an anonymous value that may appear at any time. An indeterminate dequeue may be omitted if
 /// every copy of each mentioned value has a known dequeue.
-pub fn shows_nothing(
+pub fn counterexample_flaw(
     operations: &[Operation],
     spec: &ModelSpec,
     violation: &Violation,
@@ -48,11 +48,11 @@ pub fn shows_nothing(
         return Some(format!("{foreign} is not in the history"));
     }
     // Operations that completed before the anchor began are irrelevant.
-    let teller = match violation.since {
+    let anchor = match violation.since {
         None => None,
         Some(begun) => {
-            let teller = shown.iter().find(|op| op.invoked == begun);
-            match teller.and_then(|op| Some((op, told_state(op, spec.kind)?))) {
+            let anchor = shown.iter().find(|op| op.invoked == begun);
+            match anchor.and_then(|op| Some((op, anchor_state(op, spec.kind)?))) {
                 Some((op, state)) if op.completed.unwrap() <= violation.cut => Some((op, state)),
                 _ => return Some("it begins with a state that nothing tells".to_owned()),
             }
@@ -63,12 +63,12 @@ pub fn shows_nothing(
     };
     let mut left_out = Vec::new();
     for op in operations.iter().filter(|op| !shown.contains(op)) {
-        if teller.as_ref().is_some_and(|(teller, _)| had_completed(op, teller)) {
+        if anchor.as_ref().is_some_and(|(anchor, _)| had_completed(op, anchor)) {
             continue;
         }
         let of_key = !split || op.key == violation.key;
         let early = op.invoked.position < violation.cut.position;
-        if !of_key || !early || leaves_all_as_it_was(op, spec.kind) {
+        if !of_key || !early || has_no_effect(op, spec.kind) {
             continue;
         }
         let put = match &*op.f {
@@ -76,11 +76,11 @@ pub fn shows_nothing(
             _ => &op.input,
         };
         let missed = match spec.kind {
-            ModelKind::CasRegister => shown.iter().any(|shown| is_about(shown, put)),
+            ModelKind::CasRegister => shown.iter().any(|shown| mentions(shown, put)),
             ModelKind::Queue => match queued(op) {
                 Some(value) => shown.iter().any(|shown| queued(shown) == Some(value)),
                 None => shown.iter().filter_map(queued).any(|value| {
-                    may_be_taken_unseen(value, operations, &violation.key, &initial(spec))
+                    has_undequeued_copy(value, operations, &violation.key, &initial(spec))
                 }),
             },
             ModelKind::Set => shown.iter().any(|shown| &*shown.f != "read" && shown.input == *put),
@@ -101,7 +101,7 @@ pub fn shows_nothing(
     }
     // Remove the elements of omitted operations from all reads.
     let mut shown = shown.clone();
-    let mut teller = teller.map(|(op, state)| (op.clone(), state));
+    let mut anchor = anchor.map(|(op, state)| (op.clone(), state));
     if spec.kind == ModelKind::Set {
         let counts = |value: &Value| left_out.iter().all(|op| op.input != *value);
         for op in shown.iter_mut().filter(|op| &*op.f == "read") {
@@ -111,24 +111,24 @@ pub fn shows_nothing(
             }
         }
         state.retain(counts);
-        if let Some((_, state)) = &mut teller {
+        if let Some((_, state)) = &mut anchor {
             state.retain(counts);
         }
     }
-    let nameless = !left_out.is_empty() && spec.kind == ModelKind::CasRegister;
-    let rules = Rules { kind: spec.kind, cut: violation.cut.position, nameless };
-    let Some((teller, state)) = &teller else {
+    let anonymous = !left_out.is_empty() && spec.kind == ModelKind::CasRegister;
+    let rules = Rules { kind: spec.kind, cut: violation.cut.position, anonymous };
+    let Some((anchor, state)) = &anchor else {
         let shown: Vec<&Operation> = shown.iter().collect();
         return explore(&shown, &mut vec![true; shown.len()], &state, rules)
             .then(|| "some order explains it".to_owned());
     };
     // Try every subset of the operations concurrent with the anchor as the ones that follow it.
-    let done = teller.completed.unwrap();
+    let done = anchor.completed.unwrap();
     let later = shown.iter().filter(|op| op.invoked > done);
     let beside: Vec<&Operation> = shown
         .iter()
         .filter(|op| {
-            op.invoked < done && !had_completed(op, teller) && op.invoked != teller.invoked
+            op.invoked < done && !had_completed(op, anchor) && op.invoked != anchor.invoked
         })
         .collect();
     (0..1_u32 << beside.len())
@@ -142,7 +142,7 @@ pub fn shows_nothing(
 }
 
 /// The state after an operation that determines it.
-fn told_state(op: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
+fn anchor_state(op: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
     let seen = match &op.outcome {
         Outcome::Ok(seen) => seen,
         Outcome::Failed(Some(Failure::KeyDoesNotExist)) => return Some(vec![Value::Null]),
@@ -161,7 +161,7 @@ fn told_state(op: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
 }
 
 /// Whether an operation failed or is read-only.
-fn leaves_all_as_it_was(op: &Operation, kind: ModelKind) -> bool {
+fn has_no_effect(op: &Operation, kind: ModelKind) -> bool {
     let answer = match &op.outcome {
         Outcome::Failed(_) => return true,
         Outcome::Unknown => None,
@@ -194,7 +194,7 @@ fn queued(op: &Operation) -> Option<&Value> {
 }
 
 /// Whether a value has more enqueues than known dequeues.
-fn may_be_taken_unseen(
+fn has_undequeued_copy(
     value: &Value,
     operations: &[Operation],
     key: &Option<Value>,
@@ -209,7 +209,7 @@ fn may_be_taken_unseen(
 }
 
 /// Whether a register operation writes `value` or compares with it.
-fn is_about(op: &Operation, value: &Value) -> bool {
+fn mentions(op: &Operation, value: &Value) -> bool {
     match (&*op.f, &op.outcome) {
         ("read", Outcome::Ok(seen)) => seen == value,
         ("write", Outcome::Ok(_) | Outcome::Unknown) => op.input == *value,
@@ -223,7 +223,7 @@ fn is_about(op: &Operation, value: &Value) -> bool {
 }
 
 /// The flaw in the linearizations, if any. Real time is compared pair by pair.
-pub fn order_is_wrong(
+pub fn linearization_flaw(
     operations: &[Operation],
     spec: &ModelSpec,
     orders: &[Linearization],
@@ -272,7 +272,7 @@ pub fn order_is_wrong(
 }
 
 fn key_linearizable(operations: &[&Operation], spec: &ModelSpec, cut: u64) -> bool {
-    let rules = Rules { kind: spec.kind, cut, nameless: false };
+    let rules = Rules { kind: spec.kind, cut, anonymous: false };
     explore(operations, &mut vec![true; operations.len()], &initial(spec), rules)
 }
 
@@ -282,7 +282,7 @@ struct Rules {
     /// Operations that complete after this position are optional.
     cut: u64,
     /// Whether an anonymous value may be written at any time.
-    nameless: bool,
+    anonymous: bool,
 }
 
 /// Whether the remaining operations have a legal order from `state`.
@@ -307,8 +307,8 @@ fn explore(operations: &[&Operation], left: &mut [bool], state: &[Value], rules:
         if too_early {
             continue;
         }
-        let nameless = [Value::Other("\0".into())];
-        let states = if rules.nameless { &[state, &nameless][..] } else { &[state][..] };
+        let anonymous = [Value::Other("\0".into())];
+        let states = if rules.anonymous { &[state, &anonymous][..] } else { &[state][..] };
         for state in states {
             if let Some(after) = apply(state, operations[next], rules.kind) {
                 left[next] = false;

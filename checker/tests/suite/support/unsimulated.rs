@@ -80,7 +80,7 @@ pub fn failed_cas(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Eve
 
 /// A queue whose dequeues often skip values or return nothing, which only indeterminate dequeues
 /// can explain. Half of the histories repeat values.
-pub fn unseen_dequeues(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Event>) {
+pub fn unknown_dequeues(operations: usize, random: &mut Random) -> (ModelSpec, Vec<Event>) {
     let (mut first, mut newest) = (0, 0);
     let values = [i64::MAX, 3][random.below(2)];
     let events = interleave(operations, Overlap::SOME, random, |random| match random.below(100) {

@@ -6,23 +6,28 @@
 //! which builds the counterexample.
 
 use super::zone::{Zone, contradiction};
-use super::{NEVER, begun, done};
+use super::{NEVER, completed_at, invoked_at};
 use crate::encode::calls_of;
 use crate::history::Operation;
 use crate::models::{Register, RegisterOp};
 
 #[derive(Clone, Copy)]
-struct Seen {
+struct ValueZone {
     zone: Zone,
     written: bool,
 }
 
-const UNSEEN: Seen = Seen { zone: Zone { done_first: NEVER, begun_last: 0 }, written: false };
+const UNUSED: ValueZone =
+    ValueZone { zone: Zone { first_completion: NEVER, last_invocation: 0 }, written: false };
 
 /// A subset of one register's operations that is linearizable if and only if all are. It is empty
 /// if the fast path finds them linearizable.
-pub(crate) fn sift(register: &Register, operations: &[Operation], indexes: Vec<u32>) -> Vec<u32> {
-    let suspects = match look(&mut register.clone(), operations, &indexes) {
+pub(crate) fn prefilter(
+    register: &Register,
+    operations: &[Operation],
+    indexes: Vec<u32>,
+) -> Vec<u32> {
+    let suspects = match find_suspects(&mut register.clone(), operations, &indexes) {
         Some(suspects) if suspects.is_empty() => return Vec::new(),
         Some(suspects) => suspects,
         None => return indexes,
@@ -41,11 +46,16 @@ pub(crate) fn sift(register: &Register, operations: &[Operation], indexes: Vec<u
 
 /// The values involved in a violation; empty if there is none. `None` if the fast path does not
 /// apply: there is a cas or an unknown operation, or the values are not unique.
-fn look(register: &mut Register, operations: &[Operation], indexes: &[u32]) -> Option<Vec<u32>> {
+fn find_suspects(
+    register: &mut Register,
+    operations: &[Operation],
+    indexes: &[u32],
+) -> Option<Vec<u32>> {
     let initial = register.initial_number();
-    let mut values = vec![UNSEEN; initial as usize + 1];
+    let mut values = vec![UNUSED; initial as usize + 1];
     // The initial value precedes every event.
-    values[initial as usize] = Seen { zone: Zone { done_first: 0, begun_last: 0 }, written: true };
+    values[initial as usize] =
+        ValueZone { zone: Zone { first_completion: 0, last_invocation: 0 }, written: true };
     let mut read_too_early = None;
     // Internal iteration, as in `encode`, halves the time.
     calls_of(operations, indexes, register).try_for_each(|call| {
@@ -58,26 +68,27 @@ fn look(register: &mut Register, operations: &[Operation], indexes: &[u32]) -> O
         if value as usize >= values.len() {
             // Numbers can be skipped: an indeterminate no-op cas interns its value but yields no
             // call.
-            values.resize(value as usize + 1, UNSEEN);
+            values.resize(value as usize + 1, UNUSED);
         }
-        let seen = &mut values[value as usize];
+        let entry = &mut values[value as usize];
         if writes {
-            if seen.written {
+            if entry.written {
                 return None;
             }
-            seen.written = true;
+            entry.written = true;
             // The zone holds only reads so far.
-            if seen.zone.done_first < begun(&call) {
+            if entry.zone.first_completion < invoked_at(&call) {
                 read_too_early = Some(value);
             }
         }
-        seen.zone.done_first = seen.zone.done_first.min(done(&call));
+        entry.zone.first_completion = entry.zone.first_completion.min(completed_at(&call));
         // Calls are sorted by invocation.
-        seen.zone.begun_last = begun(&call);
+        entry.zone.last_invocation = invoked_at(&call);
         Some(())
     })?;
-    let never_written = |seen: &Seen| !seen.written && seen.zone.begun_last > 0;
-    let unwritten = || (0..).zip(&values).find_map(|(at, seen)| never_written(seen).then_some(at));
+    let never_written = |entry: &ValueZone| !entry.written && entry.zone.last_invocation > 0;
+    let unwritten =
+        || (0..).zip(&values).find_map(|(at, entry)| never_written(entry).then_some(at));
     if let Some(value) = read_too_early.or_else(unwritten) {
         return Some(vec![value]);
     }

@@ -6,7 +6,7 @@ use crate::model::{Call, Effect, Model, ModelError};
 /// Operations sorted by invocation. Each running one has a handle, which stays valid when others
 /// are discarded.
 #[derive(Debug, Default)]
-pub(super) struct Part {
+pub(super) struct Buffer {
     operations: Vec<Operation>,
     /// Each running operation's index, by handle.
     running: Vec<Option<u32>>,
@@ -16,7 +16,7 @@ pub(super) struct Part {
     last: Option<Point>,
 }
 
-impl Part {
+impl Buffer {
     pub(super) fn operations(&self) -> &[Operation] {
         &self.operations
     }
@@ -54,13 +54,14 @@ impl Part {
     }
 
     pub(super) fn running(&self, handle: u32) -> &Operation {
-        let place = self.running[handle as usize].expect("a handle names what still runs");
+        let place = self.running[handle as usize].expect("the handle is of a running operation");
         &self.operations[place as usize]
     }
 
     /// Completes an operation and frees its handle.
     pub(super) fn complete(&mut self, handle: u32, completed: Point, outcome: Outcome) {
-        let place = self.running[handle as usize].take().expect("a handle names what still runs");
+        let place =
+            self.running[handle as usize].take().expect("the handle is of a running operation");
         self.vacant.push(handle);
         self.last = Some(completed);
         if let Outcome::Ok(value) = &outcome {
@@ -83,7 +84,7 @@ impl Part {
     }
 
     /// Whether the relative positions fit in 32 bits.
-    pub(super) fn can_be_numbered(&self) -> bool {
+    pub(super) fn positions_fit(&self) -> bool {
         self.end() - self.base() < POSITIONS_MAX
     }
 
@@ -95,7 +96,7 @@ impl Part {
     }
 
     /// The horizon as a relative position.
-    pub(super) fn horizon_number(&self) -> u32 {
+    pub(super) fn relative_horizon(&self) -> u32 {
         self.number(self.horizon())
     }
 
@@ -166,7 +167,7 @@ impl Part {
 /// Maps `base` to 1, and all earlier positions to 0.
 fn number(position: u64, base: u64) -> u32 {
     let number = (position + 1).saturating_sub(base);
-    u32::try_from(number).expect("whoever numbers has asked whether that can be")
+    u32::try_from(number).expect("the caller checked `positions_fit`")
 }
 
 fn heap_bytes(operation: &Operation) -> u64 {

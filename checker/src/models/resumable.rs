@@ -4,7 +4,7 @@ use crate::model::{Call, Model};
 use crate::value::Value;
 
 /// A model whose states can be transferred to a new instance.
-pub(crate) trait Lasting: Model {
+pub(crate) trait Resumable: Model {
     /// The state in the form of [`crate::model::ModelSpec::init`]; `None` if it is not fully known.
     fn as_initial(&self, state: &Self::State) -> Option<Value>;
 
@@ -13,7 +13,7 @@ pub(crate) trait Lasting: Model {
     fn state_of(&mut self, init: &Value) -> Self::State;
 
     /// Whether a state represents exactly one value of the object.
-    fn is_told(&self, _state: &Self::State) -> bool {
+    fn is_exact(&self, _state: &Self::State) -> bool {
         true
     }
 

@@ -1,0 +1,7 @@
+//! Former names in [`crate::verify`]. These are re-exports, because a type alias would break
+//! `use Opinion::*`.
+
+#[deprecated(note = "use `Verification`")]
+pub use crate::verify::Verification as Opinion;
+#[deprecated(note = "use `VerifyError`")]
+pub use crate::verify::VerifyError as Mistrust;
