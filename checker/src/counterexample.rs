@@ -27,14 +27,14 @@ pub(crate) fn of_stuck<Op>(
     let since = since.map(operation);
     let begins = since.map_or(String::new(), |since| {
         format!(
-            "{} tells the whole state at one moment while it ran, so what had completed before it \
-             began plays no part, and what ran beside it may or may not have come before; ",
+            "{} determines the state, so operations that completed before it are irrelevant, and \
+             concurrent ones may precede or follow it; ",
             brief(since)
         )
     });
     // A set's state omits the dropped elements.
     let apart = match *values_left_out && stuck.states.iter().any(|state| state.starts_with('{')) {
-        true => ", apart from values that play no part",
+        true => ", ignoring irrelevant elements",
         false => "",
     };
     let values = if *values_left_out { format!(", or {left_out}") } else { String::new() };
@@ -44,14 +44,14 @@ pub(crate) fn of_stuck<Op>(
         cut,
         since: since.map(|since| since.invoked),
         why: format!(
-            "{} cannot be: in every order of the operations before it that agrees with their times \
-             and answers, the state just then is {}{apart}",
+            "{} is not linearizable: in every valid order of the preceding operations, the state \
+             is {}{apart}",
             brief(culprit),
             stuck.states.join(" or ")
         ),
         implies: format!(
-            "{begins}operations of the key that are not shown began after line {}, or only observe{values}; \
-              one that had not completed by then may have taken effect or not",
+            "{begins}the omitted operations of this key were invoked after line {}, or are \
+             read-only{values}; operations still open at that line are optional",
             cut.line
         ),
         forgotten: false,
@@ -83,14 +83,9 @@ pub(crate) fn brief(operation: &Operation) -> String {
 pub(crate) fn of_all<Op>(operations: &[Operation], calls: &[Call<Op>]) -> Violation {
     let all: Vec<Operation> =
         calls.iter().map(|call| operations[call.source as usize].clone()).collect();
-    let implies = "they are all operations of this key; the budget ended before a part of them \
-                  was found that shows it";
-    violation(
-        all,
-        "no order of the operations explains all answers".to_owned(),
-        implies,
-        Method::Search,
-    )
+    let implies = "these are all operations of this key; the budget ran out before a smaller \
+        counterexample was found";
+    violation(all, "the operations have no linearization".to_owned(), implies, Method::Search)
 }
 
 /// A violation of a queue with unique values.
@@ -106,26 +101,26 @@ pub(crate) fn of_queue(
     let value = values.join(", ");
     let why = match evidence.anomaly {
         fifo::Anomaly::NeverEnqueued => {
-            format!("the value {value} was dequeued, but nothing enqueued it")
+            format!("unexpected dequeue: the value {value} was never enqueued")
         }
         fifo::Anomaly::DequeuedTwice => {
-            format!("the value {value} was dequeued twice, but came only once")
+            format!("duplicate dequeue: the value {value} was enqueued once, but dequeued twice")
         }
         fifo::Anomaly::DequeuedBefore => {
             format!("the value {value} was dequeued before its enqueue was invoked")
         }
         fifo::Anomaly::Overtaken => format!(
-            "the value {} came before {}, which was dequeued first (or alone)",
+            "FIFO order violation: the value {} was enqueued before {}, which overtook it",
             values[0], values[1]
         ),
         fifo::Anomaly::NeverEmpty => format!(
-            "a dequeue found nothing, but at each moment of it one of the values {value} had come \
-             and not gone"
+            "spurious empty dequeue: at every instant of it, one of the values {value} was in the \
+             queue"
         ),
     };
-    let implies = "no value is enqueued twice, and these are all operations on the values they are \
-                  about; leaving the other values, and dequeues that found nothing, out of a \
-                  linearization of the whole would leave one of these";
+    let implies = "no value is enqueued twice, and these are all operations on their values; a \
+        linearization of the whole history would remain valid without the other values and empty \
+        dequeues";
     violation(chosen, why, implies, Method::UniqueValues)
 }
 
@@ -145,13 +140,13 @@ pub(crate) fn of_queue_part(
         since: None,
         operations: select(operations, calls, &part.calls),
         why: format!(
-            "{culprit}: in no order of what had been invoked by then do all values leave as they \
-             came; without this completion there is one"
+            "{culprit}: no order of the operations invoked so far is FIFO; the history before \
+             this completion is linearizable"
         ),
         implies: format!(
-            "these are all operations that were invoked before line {line} on the values they are \
-             about; leaving the other values, dequeues that found nothing, and what took effect \
-             after line {line} out of a linearization of the whole would leave one of these"
+            "these are all operations on their values that were invoked before line {line}; the \
+             other values, empty dequeues, and the operations linearized after line {line} can be \
+             removed from any linearization of the whole history"
         ),
         forgotten: false,
         method: Method::Search,
@@ -166,10 +161,9 @@ pub(crate) fn mark_forgotten(violation: &mut Violation) {
     }
     violation.forgotten = true;
     violation.implies.push_str(
-        "; but this was found while reading, and operations that had been settled by then were \
-         forgotten: what they put there was overwritten for good before, so the values that none \
-         of these put there are such or were never put there, and the history up to this line, \
-         judged again, shows the rest",
+        "; this was found while streaming, after settled operations had been discarded: a value \
+         that none of these operations wrote was already overwritten or never written, and \
+         checking the history up to this line again gives a complete counterexample",
     );
 }
 
@@ -225,37 +219,35 @@ pub(crate) fn of_evidence(
                 });
             match (refused, alike) {
                 (Some(refused), _) => format!(
-                    "the value {value} was seen, but nothing wrote it: {} was answered as certain \
-                     not to have happened",
+                    "the value {value} was observed but never written: {} was reported as a \
+                     definite failure",
                     brief(refused)
                 ),
                 (None, Some(alike)) => format!(
-                    "the value {value} was seen, but nothing wrote it: only the types differ from \
-                     what {} put there",
+                    "the value {value} was observed but never written: only the types differ from \
+                     the value that {} wrote",
                     brief(alike)
                 ),
                 (None, None) => format!(
-                    "the value {value} was seen, but nothing wrote it, and the register began with \
+                    "the value {value} was observed but never written, and the register began with \
                      {initial}"
                 ),
             }
         }
         Anomaly::Fork => format!(
-            "{} both found the value {value} and replaced it, but it came only once",
+            "{} both replaced the value {value}, which the register held only once",
             named(&evidence.cited)
         ),
-        Anomaly::Cycle => {
-            format!("each of the values {value} can only have come out of another one of them")
-        }
+        Anomaly::Cycle => format!(
+            "cas cycle: each of the values {value} is written only by a cas from another of them"
+        ),
         Anomaly::OutOfOrder => {
             let order = ended_before(&evidence.cited);
             match &values[..] {
                 [later, earlier] => {
-                    format!(
-                        "{order}; but {later} took the place of {earlier}, which came only once"
-                    )
+                    format!("{order}; but {later} superseded {earlier}, which cannot recur")
                 }
-                _ => format!("{order}, which alone brought the value {value}"),
+                _ => format!("{order}, which is the only write of the value {value}"),
             }
         }
         Anomaly::Interleaved => {
@@ -264,7 +256,7 @@ pub(crate) fn of_evidence(
                 .chunks(2)
                 .map(|pair| match pair {
                     [one, two] => format!(
-                        "{}, so {} was there before {}",
+                        "{}, so {} is ordered before {}",
                         ended_before(&[*one, *two]),
                         left_by(*one),
                         left_by(*two)
@@ -300,16 +292,16 @@ pub(crate) fn of_evidence(
                 Some(format!("; yet {by} led from {from} to {to} with no other write in between"))
             };
             let links: String = blocks.into_iter().filter_map(link).collect();
-            format!("{initial}{}{links}; each value came only once", pairs.join("; but "))
+            format!("{initial}{}{links}; no value was written twice", pairs.join("; but "))
         }
         Anomaly::SpuriousCasFailure => format!(
-            "{} failed because the value was not {value}, but it was there all the time: {}",
+            "{} failed its precondition, but the register held {value} throughout: {}",
             named(&evidence.cited[..1]),
             match evidence.cited[1..] {
                 [last] =>
                     format!("the register began with it, and {} saw it later", named(&[last])),
                 [first, last] => format!(
-                    "{} had ended before, {} began afterwards, and it came only once",
+                    "{} completed earlier, {} was invoked later, and the value cannot recur",
                     named(&[first]),
                     named(&[last])
                 ),
@@ -317,9 +309,9 @@ pub(crate) fn of_evidence(
             }
         ),
     };
-    let implies = "every value is written at most once, and these are all operations that can \
-                  bring the values they are about; leaving the other values, reads and failed \
-                  cas out of a linearization of the whole would leave one of these";
+    let implies = "every value is written at most once, and these include all writes of their \
+        values; a linearization of the whole history would remain valid without the other values, \
+        reads and failed cas";
     violation(chosen, why, implies, Method::UniqueValues)
 }
 

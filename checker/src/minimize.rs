@@ -67,8 +67,8 @@ impl Reduction<RegisterOp> {
             classes,
             stand_ins,
             mask: |_, _| Vec::new(),
-            description: "put values there that none of these is about, which are taken to be there whenever \
-                    that helps",
+            description: "write values that are not mentioned here, and are assumed to be \
+                possible at any time",
         }
     }
 }
@@ -104,7 +104,7 @@ impl Reduction<StandardOp> {
                 }
                 gone.into_iter().map(SetOp::RemoveUnknown).map(StandardOp::Set).collect()
             },
-            description: "are on values that none of these is on, which do not count in what is read",
+            description: "concern elements that are not mentioned here, and are ignored in reads",
             ..Reduction::none()
         }
     }

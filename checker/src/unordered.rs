@@ -323,14 +323,15 @@ fn unmatched_dequeue(
     let shown: Vec<Operation> =
         operations.iter().filter(on_value).map(|operation| (*operation).clone()).collect();
     let why = match shown.iter().filter(|operation| &*operation.f == "enqueue").count() {
-        0 => format!("the value {value} was dequeued, but nothing had enqueued it"),
+        0 => format!("unexpected dequeue: the value {value} had not been enqueued"),
         enqueues => format!(
-            "{take}: the value {value} was dequeued more often than it came, which was {enqueues} {}",
+            "{take}: the value {value} was dequeued more often than it was enqueued, which was \
+             {enqueues} {}",
             if enqueues == 1 { "time" } else { "times" }
         ),
     };
-    let implies = "these are all operations on the value up to then, and values do not depend on \
-                   one another";
+    let implies = "these are all operations on the value up to that line, and values are \
+        independent";
     violation(shown, cut, why, implies)
 }
 
@@ -367,7 +368,7 @@ fn never_empty(operations: &[&Operation], empty_dequeue: &Operation, cut: Point)
     shown.push(empty_dequeue.clone());
     shown.sort_by_key(|operation| operation.invoked);
     let why = format!(
-        "{empty_dequeue}: it found nothing, but at each moment of it something had come and not gone"
+        "{empty_dequeue}: spurious empty dequeue: the queue held a value at every instant of it"
     );
-    violation(shown, cut, why, "what was put there before, and not taken, was there")
+    violation(shown, cut, why, "a value stays in the queue from its enqueue until it is dequeued")
 }

@@ -91,7 +91,7 @@ impl Register {
     pub(crate) fn value_text(&self, number: u32) -> String {
         self.values
             .value(number)
-            .map_or_else(|| "a value that nobody observed".to_owned(), |value| value.to_string())
+            .map_or_else(|| "an unobserved value".to_owned(), |value| value.to_string())
     }
 }
 

@@ -137,7 +137,7 @@ fn reading_a_failed_write_names_that_write() {
     let verdict =
         checker::check(&history, &ModelSpec::natural(ModelKind::CasRegister), &Budget::unlimited());
     let Ok(Verdict::Violation(violation)) = verdict else { panic!("{verdict:?}") };
-    assert!(violation.why.contains("certain not to have happened"), "{}", violation.why);
+    assert!(violation.why.contains("reported as a definite failure"), "{}", violation.why);
 }
 
 #[test]

@@ -199,11 +199,11 @@ mod tests {
         for (operations, expected) in [
             (
                 vec![write(4, [0, 1]), cas(4, 2, [2, 5]), write(9, [3, 4]), read(2, [6, 7])],
-                "4 was there before 9; yet cas [4,2] (lines 3-6) led from 4 to 2 with no other write",
+                "4 is ordered before 9; yet cas [4,2] (lines 3-6) led from 4 to 2 with no other write",
             ),
             (
                 vec![cas(0, 2, [0, 3]), write(9, [1, 2]), read(2, [4, 5])],
-                "so 9 was there before 2; yet cas [null,2] (lines 1-4) led from null (absent) to 2",
+                "so 9 is ordered before 2; yet cas [null,2] (lines 1-4) led from null (absent) to 2",
             ),
             (
                 vec![
