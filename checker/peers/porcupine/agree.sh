@@ -1,7 +1,7 @@
 #!/bin/sh
-# Lets this checker and Porcupine judge the same random histories of 10 to 200
-# operations, of every model, and stops at the first difference, which it
-# prints. Needs cargo and Go.
+# Compares this checker with Porcupine on random histories of 10 to 200
+# operations, for every model. Prints the first disagreement and stops. Needs
+# cargo and Go.
 #
 # Usage: agree.sh [HISTORIES [SEED [SECONDS [MODEL...]]]]
 #
@@ -25,7 +25,7 @@ target=${CARGO_TARGET_DIR:-"$here/../../../target"}
 
 mkfifo "$work/histories"
 for model in "$@"; do
-    # A pipe would hide how the first of the two ended.
+    # A pipe would hide the first command's exit status.
     "$target/release/examples/peers" agree "$model" "$histories" "$seed" > "$work/histories" &
     ours=$!
     "$work/porcupine" agree "$seconds" < "$work/histories"

@@ -1,21 +1,18 @@
 #!/bin/sh
-# Generates histories, judges each with Porcupine and with this checker, and
-# prints a table of both beside what is asked of this one. Needs cargo and Go,
-# and 3 GB of disk in the temporary directory for the last row.
+# Times Porcupine and this checker on generated histories, and prints a table
+# with the targets for this checker. Needs cargo and Go, and 3 GB in the
+# temporary directory for the last row.
 #
 # Usage: compare.sh [SECONDS [DIRECTORY]]
 #
-# In the generated histories clients are always busy: each invokes its next
-# operation right after the last one was completed. Both checkers get the same
-# file. Times are those of the check alone, without reading the file, by the
-# clock or of the processor, whichever is less, so that a busy machine counts for
-# neither side.
+# Each client invokes its next operation as soon as the last one completes. Both
+# checkers get the same file. Times exclude reading it, and are the lesser of
+# wall-clock and CPU time, so that load on the machine affects neither side.
 #
-# SECONDS is the time that Porcupine is given for each history (60); of its two
-# ways to take a history, the faster one counts. Checks of less than a second are
-# made five times, and the fastest counts. Memory is what the process grew
-# by from the history in memory to its peak; Porcupine may use four fifths of
-# what is free, and is undecided where it needs more.
+# SECONDS is Porcupine's time limit per history (60); the faster of its two
+# interfaces counts. Checks under a second run five times, and the fastest
+# counts. Memory is the peak growth after loading the history. Porcupine may use
+# 80% of the free memory, and is undecided if it needs more.
 #
 # DIRECTORY holds histories with known verdicts, named by an INDEX.tsv with the
 # columns file, model, init, operations, verdict; the sum of the times of both
@@ -60,7 +57,7 @@ theirs() {
 }
 
 # fastest FILE COMMAND...: runs a checker, five times if it takes less than a
-# second, and keeps the answer that came first
+# second, and keeps the fastest result
 fastest() {
     answer=$1
     shift
@@ -91,7 +88,7 @@ row() {
         function told(verdict, time, kib) { return verdict ", " time " s, " size(kib) }
         NR == 1 {
             operations = $1; verdict = $2; time = $3; memory = $4 - $5
-            # A page is the least that can be told.
+            # Memory is measured in whole pages.
             if (memory < 4) memory = 4
             if (match($6, /^[0-9]+ operations/)) shown = " (" substr($6, 1, RLENGTH) " shown)"
             next
@@ -117,7 +114,7 @@ row "cas, 469 unknown, 10 clients" lost 5000 10 "decided, under 1 s"
 row "five values, 10 clients" five 100000 10 "decided, under 10 s"
 row "one stale read, 5 clients" stale 100000 5 "at most twice the time of the valid one, 6 operations" alone
 
-# From the file to the verdict, by the program itself.
+# End to end, from the file to the verdict, with the whitewater command.
 title="file to verdict, 5 clients"
 if wanted "$title"; then
     cargo build --quiet --release --manifest-path "$here/../../../Cargo.toml" --bin whitewater

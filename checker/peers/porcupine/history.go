@@ -76,7 +76,7 @@ func (v *values) list(raw json.RawMessage) []value {
 	return numbers
 }
 
-// input is what an operation was given.
+// input is an operation's request.
 type input struct {
 	f        string
 	key      value
@@ -91,7 +91,7 @@ type step struct {
 	register, value value
 }
 
-// output is what it answered.
+// output is an operation's result.
 type output struct {
 	unknown bool
 	value   value
@@ -226,9 +226,9 @@ func (r *reader) steps(raw json.RawMessage) []step {
 	return steps
 }
 
-// finish gives the operations. One of unknown outcome returns after everything
-// else, where it harms nobody; one that certainly did not happen is left out,
-// and so is an unanswered one that changes nothing.
+// finish returns the operations. Indeterminate ones return after all others, so
+// that they may never take visible effect. Failed operations and indeterminate
+// reads are omitted.
 func (r *reader) finish() []porcupine.Operation {
 	kept := r.operations[:0]
 	for index, operation := range r.operations {

@@ -11,9 +11,9 @@
 //	    Runs a command and writes its exit code, user and system seconds, elapsed
 //	    seconds and peak memory in KiB to a file, separated by tabs.
 //
-// An operation of unknown outcome is given to Porcupine as one that returns
-// after everything else and whose answer agrees with any; that is how its own
-// tests treat them. A failed cas without an observation is left out.
+// As in Porcupine's own tests, an indeterminate operation returns after all
+// others and accepts any result. A failed cas without an observation is
+// omitted.
 package main
 
 import (
@@ -65,9 +65,9 @@ func judge(path string, limit time.Duration, kind, init string) {
 	fmt.Printf("%d\t%s\t%.6f\t%s\t%s\n", len(operations), verdict, took, memory("VmHWM:"), before)
 }
 
-// timed judges with the faster of the two ways in which Porcupine takes a
-// history: as operations, or as events. The second is tried only where the
-// first was quick, as neither decides what the other cannot.
+// timed reports the faster of Porcupine's two interfaces, operations and
+// events. Events are tried only if operations were quick, since both decide the
+// same histories.
 func timed(model porcupine.Model, operations []porcupine.Operation, limit time.Duration) (string, float64) {
 	watch := start()
 	result := porcupine.CheckOperationsTimeout(model, operations, limit)
@@ -85,7 +85,7 @@ func timed(model porcupine.Model, operations []porcupine.Operation, limit time.D
 	return word(result), took.Seconds()
 }
 
-// stopwatch measures as that of the other checker does.
+// stopwatch matches the one in examples/peers.
 type stopwatch struct {
 	begun  time.Time
 	worked time.Duration
@@ -93,8 +93,8 @@ type stopwatch struct {
 
 func start() stopwatch { return stopwatch{time.Now(), worked()} }
 
-// elapsed is the time by the clock, or the processor time of all threads if
-// that is less: then the rest was spent waiting for a processor.
+// elapsed is the lesser of wall-clock time and the CPU time of all threads,
+// which excludes waiting for a CPU.
 func (s stopwatch) elapsed() time.Duration {
 	return min(time.Since(s.begun), worked()-s.worked)
 }
@@ -107,7 +107,7 @@ func worked() time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// events lays operations out in the order in which they began and ended.
+// events converts operations to calls and returns in time order.
 func events(operations []porcupine.Operation) []porcupine.Event {
 	last := int64(0)
 	for _, operation := range operations {
@@ -168,7 +168,7 @@ func eventsByKey(split bool) func([]porcupine.Event) [][]porcupine.Event {
 	}
 }
 
-// header stands before each history that agree takes.
+// header precedes each history in the input of agree.
 type header struct {
 	History uint64          `json:"history"`
 	Model   string          `json:"model"`

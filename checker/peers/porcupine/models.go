@@ -9,9 +9,9 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The models as Porcupine takes them. States are numbers or strings, so that
-// they compare fast; lists are strings of eight bytes an item. An operation of
-// unknown outcome agrees with every state, and changes it where it can.
+// Porcupine models. States are numbers or strings, for fast comparison; lists
+// are packed into strings, eight bytes per item. An indeterminate operation is
+// legal in every state, and takes effect where it can.
 
 // modelOf gives a model and its operations' partition by key.
 func modelOf(kind, init string, known *values) porcupine.Model {
@@ -196,8 +196,8 @@ func setStep(state interface{}, in input, out output) (bool, interface{}) {
 	panic("no such operation: " + in.f)
 }
 
-// transaction keeps pairs of register and value, sorted by register; null is
-// what a register holds that is not among them.
+// transaction stores register-value pairs, sorted by register. An unlisted
+// register holds null.
 func transaction(state interface{}, in input, out output) (bool, interface{}) {
 	now := state.(string)
 	for place, step := range in.steps {
