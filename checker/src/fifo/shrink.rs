@@ -87,10 +87,13 @@ impl Trial<'_> {
         Ok(search(&left, self.values, &initial, meter)?.is_none())
     }
 
-    /// Drops the empty dequeues if possible, then values in chunks of decreasing size.
+    /// Drops the empty dequeues if possible, then values in chunks of decreasing size. A removal
+    /// is undone unless its trial succeeds, also when the budget interrupts that trial.
     fn leave_out(&mut self, cut: u32, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         self.empties = false;
-        self.empties = !self.fails_by(cut, meter)?;
+        let fails = self.fails_by(cut, meter);
+        self.empties = fails != Ok(true);
+        fails?;
         let mut left: Vec<u32> = (0..self.values as u32).collect();
         let mut many = left.len();
         while many > 1 {
@@ -98,10 +101,12 @@ impl Trial<'_> {
             let mut needed = Vec::new();
             for some in left.chunks(many) {
                 some.iter().for_each(|&value| self.gone[value as usize] = true);
-                if !self.fails_by(cut, meter)? {
+                let fails = self.fails_by(cut, meter);
+                if fails != Ok(true) {
                     some.iter().for_each(|&value| self.gone[value as usize] = false);
                     needed.extend(some);
                 }
+                fails?;
             }
             left = needed;
         }

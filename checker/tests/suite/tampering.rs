@@ -1,13 +1,16 @@
 //! The verifier rejects corrupted linearizations and forged counterexamples. Also tests that real
 //! counterexamples are small.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use crate::support::generate::{Shape, initial, linearizable, mutate};
 use crate::support::random::Random;
 use crate::support::{build, histories_wanted, oracle, show, try_build};
 
 use checker::budget::Budget;
-use checker::history::{Operation, Outcome, Point};
+use checker::history::{Event, EventKind, Operation, Outcome, Point};
 use checker::model::{ModelKind, ModelSpec};
+use checker::value::Value;
 use checker::verdict::{Linearization, Method, Stats, Verdict, Violation};
 use checker::verify::{Verification, verify_linearization, verify_violation};
 
@@ -213,4 +216,36 @@ fn most_counterexamples_are_minimal() {
     }
     println!("{brief} of {seen} counterexamples are as brief as can be");
     assert!(seen > 0 && brief * 100 >= seen * 95, "{brief} of {seen}");
+}
+
+/// The history repeats values, so that the queue's search decides it, and ends with a duplicate
+/// dequeue. The budget runs out at each poll in turn, until a check finishes within it.
+#[test]
+fn interrupted_minimisation_keeps_a_queue_counterexample_sound() {
+    let pair =
+        |value: Value| [("enqueue", value.clone(), Value::Null), ("dequeue", Value::Null, value)];
+    let operations = (0..1_500).flat_map(|round| pair((round % 8).into()));
+    let mut events = Vec::new();
+    for (f, input, result) in operations.chain([("dequeue", Value::Null, 0.into())]) {
+        for (kind, value) in [(EventKind::Invoke, input), (EventKind::Ok, result)] {
+            let (line, f) = (events.len() as u64 + 1, f.into());
+            events.push(Event { line, process: 0, kind, f, key: None, value, failure: None });
+        }
+    }
+    let (history, spec) = (build(&events), ModelSpec::natural(ModelKind::Queue));
+    for polls_max in 1.. {
+        let polls = AtomicUsize::new(0);
+        let stop = || polls.fetch_add(1, Ordering::Relaxed) >= polls_max;
+        let budget = Budget { should_stop: &stop, bytes_max: u64::MAX };
+        let verdict = checker::check(&history, &spec, &budget).unwrap();
+        let Verdict::Violation(violation) = verdict else { panic!("{verdict:?}") };
+        // Verifying the entire history is slow, and tests no minimisation.
+        if violation.operations.len() < history.operations().len() {
+            let verification = verify_violation(&history, &spec, &violation);
+            assert_eq!(verification, Ok(Verification::Confirmed), "after {polls_max} polls");
+        }
+        if polls.into_inner() <= polls_max {
+            break;
+        }
+    }
 }
