@@ -34,7 +34,7 @@ pub enum Exhausted {
     /// None of the methods that the caller allowed could decide.
     Methods,
     /// The verdict depends on discarded operations, which might have another linearization than the
-    /// one chosen. This is rare and specific to [`crate::stream`]; [`crate::check`] decides such a
+    /// one chosen. This is rare and specific to [`crate::stream`]; [`crate::check()`] decides such a
     /// history.
     Forgotten,
 }

@@ -79,7 +79,7 @@
 //!
 //! | entry point | purpose |
 //! |---|---|
-//! | [`check`] | checks a [`history::History`] against a [`model::ModelSpec`] or a custom [`model::Model`] |
+//! | [`check()`] | checks a [`history::History`] against a [`model::ModelSpec`] or a custom [`model::Model`] |
 //! | [`linearize`] | also yields the linearization of each key |
 //! | [`stream::StreamChecker`] | checks events online, and discards settled operations |
 //! | [`verify`] | re-checks linearizations and counterexamples independently |

@@ -4,7 +4,7 @@
 //! [`check_operations`]. The [crate documentation](crate) has an example.
 //!
 //! This module is an adapter: it ranks the timestamps, builds a [`History`] and runs the general
-//! search through [`crate::check`]. Implement [`Model`] instead to use all of the search's
+//! search through [`crate::check()`]. Implement [`Model`] instead to use all of the search's
 //! reductions, or to obtain the linearization.
 
 use std::fmt::Debug;

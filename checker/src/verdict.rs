@@ -94,7 +94,7 @@ pub struct Violation {
     /// Why the omitted operations cannot change that.
     pub implies: String,
     /// Whether [`crate::stream`] had already discarded operations that may belong to it. The
-    /// violation is still certain; [`crate::check`] on the key's history up to the cut gives a
+    /// violation is still certain; [`crate::check()`] on the key's history up to the cut gives a
     /// self-contained counterexample.
     pub forgotten: bool,
     /// How it was found.

@@ -10,7 +10,7 @@
 //! | `queue` with unique values | values that were enqueued and dequeued | the other values |
 //! | all others | the prefix before a checkpoint of the search | the possible states at the checkpoint |
 //!
-//! The verdict is that of [`crate::check`] on the whole history, except for the rare
+//! The verdict is that of [`crate::check()`] on the whole history, except for the rare
 //! [`Exhausted::Forgotten`]. A counterexample may lack discarded operations
 //! ([`Violation::forgotten`]). A stream yields no linearization; use [`crate::linearize`] for that.
 //!
