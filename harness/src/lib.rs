@@ -1,14 +1,14 @@
-//! The `whitewater` program: breaks clusters on purpose and judges whether they held.
+//! The `whitewater` program: injects faults into clusters and checks the results.
 //!
-//! `docs/ARCHITECTURE.md` draws the way of the data. In this crate: [`cli`] reads the command
-//! line; [`run`] carries one run through; the [`coordinator`] decides what happens in it, with
-//! faults from the [`nemesis`]; a [`driver`] does it, with processes under the [`guardian`], on
-//! links of the [`net`]; [`judge`] reads what was recorded and gives the verdict; [`replay`] does it
-//! again, [`shrink`] makes what failed small; [`soak`] knows what many runs come to together,
-//! and the [`index`] answers questions about them.
+//! `docs/internals/architecture.md` describes the data flow and each module. [`cli`] parses the command
+//! line, [`search`] chooses scenarios, and [`run`] executes one. During a run the [`coordinator`] decides,
+//! and a [`driver`] acts on the [`host`] and the [`net`].
 
 #![expect(missing_docs, reason = "nothing but the program and its tests uses this library")]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
+#[macro_use]
+mod update;
 
 pub mod browse;
 pub mod cli;
@@ -18,6 +18,7 @@ pub mod debug;
 pub mod driver;
 pub mod host;
 mod judge;
+pub mod manifest;
 mod nemesis;
 pub mod net;
 mod observe;

@@ -2,31 +2,23 @@
 
 use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, Head, RequestId, TRACE_FORMAT, TraceEvent, TraceKind};
-use results::manifest::{Formats, Manifest, RUN_FORMAT, WorkloadModel};
-use results::scenario::Scenario;
+use results::manifest::{RunManifest, RunOutcome, WorkloadModel};
 use serde_json::json;
+
+use crate::manifest::Manifest;
 
 /// The manifest of a completed run with the default scenario, in which nothing happened.
 pub(crate) fn manifest() -> Manifest {
-    let json = json!({
-        "format": RUN_FORMAT,
-        "id": "test",
-        "formats": Formats::default(),
-        "started_at_unix_ns": 0,
-        "outcome": { "state": "completed" },
-        "seed": 1,
-        "scenario": Scenario::default().resolve().unwrap(),
-        "model": WorkloadModel { name: "cas-register".into(), init: None },
-        "system_model": {
-            "family": "raft",
-            "durable": true,
-            "retry_safe": false,
-            "peer_delivery": "lossy",
-        },
-        "traces": true,
-        "nodes": ["n1", "n2", "n3"],
-    });
-    serde_json::from_value(json).unwrap()
+    let model = WorkloadModel { name: "cas-register".into(), init: None };
+    let promises =
+        json!({ "family": "raft", "durable": true, "retry_safe": false, "peer_delivery": "lossy" });
+    let promises = serde_json::from_value(promises).unwrap();
+    Manifest::new(update!(RunManifest {
+        outcome: RunOutcome::Completed,
+        seed: 1,
+        nodes: ["n1", "n2", "n3"].map(NodeId::new).into(),
+        ..RunManifest::new("test", Default::default(), model, promises)
+    }))
 }
 
 /// A line of a node's trace: it applies the entry `index`, which `request` (client, message id)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::trace::Fact;
 use results::fault_group::Group;
-use results::manifest::{Manifest, OBSERVED};
+use results::manifest::RunManifest;
 use results::marks::RunTimes;
 use results::status_log::StatusRecord;
 use results::timeline::describe_fault;
@@ -64,7 +64,7 @@ pub struct Activity {
 }
 
 /// Reads the activity of a run that ended at `end` microseconds.
-pub fn of_run(run: &RunDir, manifest: &Manifest, end: u64) -> Activity {
+pub fn of_run(run: &RunDir, manifest: &RunManifest, end: u64) -> Activity {
     let events = results::fault_log::read_fault_log(&run.faults());
     let mut faults = faults(&events.map(|log| log.records).unwrap_or_default(), end);
     let omitted = faults.len().saturating_sub(FAULTS_MAX);
@@ -129,7 +129,7 @@ fn faults(events: &[FaultEvent], end: u64) -> Vec<Fault> {
 fn leaderships(
     run: &RunDir,
     clock: &RunTimes,
-    manifest: &Manifest,
+    manifest: &RunManifest,
     end: u64,
 ) -> BTreeMap<String, Vec<Span>> {
     let incarnations = |node| manifest.incarnations.get(node).map_or(1, Vec::len).max(1) as u32;
@@ -149,16 +149,14 @@ fn leaderships(
     for (id, at) in traces {
         let spans = leads.entry(id.as_str().to_owned()).or_default();
         let lines = clock.trace(run, id, at, ALWAYS).map(|(ns, line)| (ns / 1_000, line));
-        match manifest.has(OBSERVED) {
+        match manifest.observed {
             true => spans.extend(observed_leaderships(lines)),
             false => traced_leaderships(lines, spans),
         }
     }
     // Log lines show when a leadership began, and `status` how long it lasted. Samples do not
     // distinguish Raft groups, so they are used only in runs without groups.
-    if manifest.has(OBSERVED)
-        && manifest.nodes.iter().all(|id| run.trace_dir(id) == run.node_dir(id))
-    {
+    if manifest.observed && manifest.nodes.iter().all(|id| run.trace_dir(id) == run.node_dir(id)) {
         for (node, sampled) in sampled_leaderships(run, end) {
             let spans = leads.entry(node).or_default();
             for sample in sampled {

@@ -37,7 +37,7 @@ mod story;
 use std::sync::Arc;
 
 use results::history::HistorySource;
-use results::manifest::Manifest;
+use results::manifest::RunManifest;
 use results::{Error, RunDir, RunVerdict, ShouldStop};
 
 pub use page::IN_PROGRESS;
@@ -68,7 +68,7 @@ pub fn of_run_until(
     next: &[Command],
     should_stop: &ShouldStop,
 ) -> Result<String, Error> {
-    let manifest = Manifest::read(&run.manifest())?;
+    let manifest = RunManifest::read(&run.manifest())?;
     Ok(page::of_run(run, &manifest, verdict, next, should_stop))
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use maud::{Markup, html};
 use results::marks::RunTimes;
 use results::timeline::merged::{self, Entry, Filter, Kind};
-use results::{Manifest, RunDir};
+use results::{RunDir, RunManifest};
 
 use crate::shown::{seconds, truncate};
 
@@ -16,7 +16,7 @@ const BEFORE_MAX: usize = 60;
 const AFTER_MAX: usize = 4;
 const LINE_CHARS: usize = 400;
 
-pub fn section(run: &RunDir, manifest: &Manifest, finding_time: u64, check: &str) -> Markup {
+pub fn section(run: &RunDir, manifest: &RunManifest, finding_time: u64, check: &str) -> Markup {
     let clock = RunTimes::read(run);
     let times = finding_time.saturating_sub(BEFORE_NS)..=finding_time.saturating_add(AFTER_NS);
     let mut filter = Filter::new(&manifest.nodes, times);

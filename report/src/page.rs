@@ -7,7 +7,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use results::coverage::Coverage;
 use results::evidence::Evidence;
 use results::history::HistorySource;
-use results::manifest::{Manifest, RunOutcome};
+use results::manifest::{RunManifest, RunOutcome};
 use results::{Check, CheckVerdict, Error, Overall, RunDir, RunVerdict, ShouldStop};
 use serde_json::{Value as Json, json};
 
@@ -46,7 +46,7 @@ pub struct Page<'a> {
     pub activity: Activity,
     /// The Raft group whose leaders and events are shown.
     group: Option<&'a str>,
-    pub run: Option<(&'a RunDir, &'a Manifest)>,
+    pub run: Option<(&'a RunDir, &'a RunManifest)>,
     /// The sequence diagram; `None` if it would be empty.
     sequence: Option<Markup>,
     /// The time of the first finding.
@@ -64,7 +64,7 @@ pub struct Page<'a> {
 
 pub fn of_run(
     run: &RunDir,
-    manifest: &Manifest,
+    manifest: &RunManifest,
     verdict: &RunVerdict,
     next: &[Command],
     should_stop: &ShouldStop,
@@ -357,7 +357,7 @@ impl Page<'_> {
             facts.push(("system", scenario.system.clone()));
             facts.push(("workload", scenario.workload.clone()));
             facts.push(("nodes", manifest.members().len().to_string()));
-            if let Some(nodes) = manifest.get(results::manifest::BYZANTINE) {
+            if let Some(nodes) = Some(&manifest.byzantine).filter(|it| !it.is_empty()) {
                 let labels: Vec<String> = nodes.iter().map(|node| manifest.label(node)).collect();
                 facts.push(("faulty", labels.join(", ")));
             }
@@ -505,7 +505,7 @@ impl Page<'_> {
     }
 
     /// The messages up to the first finding, or else up to the first effective fault.
-    fn sequence(&mut self, run: &RunDir, manifest: &Manifest) -> Option<Markup> {
+    fn sequence(&mut self, run: &RunDir, manifest: &RunManifest) -> Option<Markup> {
         let finding_time = self.finding_time;
         let fault = self.activity.faults.iter().find(|fault| fault.effective);
         let what = match (finding_time, fault) {

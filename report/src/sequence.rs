@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use results::manifest::Manifest;
+use results::manifest::RunManifest;
 use results::marks::RunTimes;
 use results::message_log::{self, Fate, MessageRecord};
 use results::status_log::StatusRecord;
@@ -42,7 +42,12 @@ pub struct Diagram {
 
 /// The diagram up to the time `until`. Client events start hidden, unless the finding cites
 /// operations.
-pub fn diagram(run: &RunDir, manifest: &Manifest, until: u64, is_about_clients: bool) -> Diagram {
+pub fn diagram(
+    run: &RunDir,
+    manifest: &RunManifest,
+    until: u64,
+    is_about_clients: bool,
+) -> Diagram {
     let nodes: Vec<&str> = manifest.nodes.iter().map(|id| id.as_str()).collect();
     let clients = nodes.len();
     let column = |name: &str| nodes.iter().position(|node| *node == name).unwrap_or(clients);

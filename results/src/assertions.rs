@@ -7,10 +7,9 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use crate::manifest::Field;
+#[expect(deprecated, reason = "a released path")]
+pub use crate::manifest::compat::ANTITHESIS;
 
-/// Present if the nodes were given files for the SDK's output.
-pub const ANTITHESIS: Field<bool> = Field::new("antithesis");
 /// The directory of these files, within a node's directory.
 pub const SDK_DIR: &str = "antithesis";
 /// The maximum number of failed assertions kept as evidence.

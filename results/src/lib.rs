@@ -1,6 +1,6 @@
 //! A run on disk: where its files lie, what they hold, how they are written and read.
 //!
-//! - [`RunDir`]: the layout; [`Manifest`]: `run.json`; [`scenario`]: what a run should do;
+//! - [`RunDir`]: the layout; [`RunManifest`]: `run.json`; [`scenario`]: what a run should do;
 //!   [`script`]: faults and operations that it spells out.
 //! - [`history`]: what clients saw, also in files of other tools; [`fault_log`], [`message_log`]:
 //!   what was done to the cluster and its messages; [`trace_file`]: what the nodes say they did.
@@ -65,7 +65,9 @@ pub use date::Date;
 pub use error::Error;
 pub use fault_log::{FaultEvent, FaultOp};
 pub use lines::{LINE_BYTES_MAX, ShouldStop};
+#[expect(deprecated, reason = "a released path")]
 pub use manifest::Manifest;
+pub use manifest::RunManifest;
 pub use run_dir::{DEFAULT_OUT, RunDir, write_atomically};
 pub use run_id::RunId;
 pub use scenario::{PartialSettings, Resolved, Scenario, Settings};

@@ -1,26 +1,34 @@
-//! `run.json`: everything that a run was, except what happened in it.
+//! `run.json`: a run's settings, environment and outcome.
 //!
-//! Written when the run begins and again as it ends. A run that was cut short keeps the outcome
-//! `running` and can be judged all the same.
+//! It is written when the run begins and updated until it ends. A run that was cut short keeps the
+//! outcome `running`, and can still be checked.
+
+pub(crate) mod compat;
 
 use std::collections::BTreeMap;
-use std::marker::PhantomData;
+use std::ops::Not;
 use std::path::Path;
-use std::time::Duration;
 
 use protocol::NodeId;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value as Json};
+use serde_json::{Map, Value as Json, json};
+
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::{
+    ALARMS, AsRunManifest, BACKEND, BLOCK_INTERVAL, BYZANTINE, BYZANTINE_LEADER, CAVEATS,
+    CHECKPOINTS, CONFIRMATIONS, Field, HINTS_ONLY, Manifest, OBSERVED, REPLICAS, SYSTEM_VERSION,
+    Summary, TOLERATED_FAILURES, TRACE_EVENTS, TRACED_CPU_MS, TWINS, UNSUPPORTED_TRIGGERS,
+    UNTESTED,
+};
 
 use crate::fault_log::FAULTS_FORMAT;
 use crate::history::HISTORY_FORMAT;
 use crate::json_file::{self, HasFormat};
 use crate::message_log::MESSAGES_FORMAT;
-use crate::scenario::Resolved;
-use crate::units::format_duration;
+use crate::scenario::Settings;
+use crate::suppressed_output::SuppressedOutput;
 use crate::verdict::VERDICT_FORMAT;
-use crate::{Error, write_atomically};
+use crate::{Error, Span, write_atomically};
 
 /// Version of the `run.json` format.
 pub const RUN_FORMAT: u32 = 1;
@@ -41,7 +49,7 @@ pub struct Formats {
 }
 
 impl Formats {
-    /// Refuses a manifest that speaks for files of newer formats.
+    /// Rejects a run whose files have newer formats.
     fn check(self, path: &Path) -> Result<(), Error> {
         let known = Formats::default();
         for (what, found, supported) in [
@@ -70,19 +78,19 @@ impl Default for Formats {
     }
 }
 
-/// What ran.
+/// The versions of the programs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Versions {
     /// The harness.
     pub whitewater: String,
-    /// The system under test, as its `describe` says; null if it says nothing.
+    /// The system under test, from its `describe` reply; null without one.
     pub system: Option<String>,
-    /// The node contract that the system speaks.
+    /// The version of the node contract that the system implements.
     pub protocol: Option<u32>,
 }
 
-/// The machine that it ran on.
+/// The host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Machine {
@@ -94,7 +102,7 @@ pub struct Machine {
     pub memory_bytes: u64,
 }
 
-/// What the system promises, as its system file declares it. What is not promised is not judged.
+/// The fault model that the system file declares. Only declared properties are checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SystemModel {
@@ -104,17 +112,15 @@ pub struct SystemModel {
     pub durable: bool,
     /// A client request that is delivered twice is applied once.
     pub retry_safe: bool,
-    /// Nodes may hand a client's request on to each other. A peer's message that comes twice then
-    /// is a request that comes twice.
+    /// Nodes may forward client requests, so a duplicated peer message can duplicate a request.
     #[serde(default = "yes")]
     pub forwards: bool,
-    /// What the system makes of its peer links.
+    /// The delivery guarantee that the system needs from its peer links.
     pub peer_delivery: PeerDelivery,
     /// Largest clock error that leases allow for, as text such as `100ms`; null: no leases.
     #[serde(default)]
-    pub clock_bound: Option<crate::Span>,
-    /// A node that finds a flipped bit in its files when it starts refuses to start, or puts it right; it
-    /// never goes on with it.
+    pub clock_bound: Option<Span>,
+    /// A node detects a flipped bit in its files at startup, and repairs it or refuses to start.
     #[serde(default)]
     pub notices_damage: bool,
     /// How many nodes may fail, as a formula of n.
@@ -140,7 +146,7 @@ pub enum PeerDelivery {
     Lossy,
 }
 
-/// How a history of this run is judged.
+/// The model that the run's history is checked against.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WorkloadModel {
     /// A model's name, such as `cas-register`.
@@ -150,7 +156,7 @@ pub struct WorkloadModel {
     pub init: Option<Json>,
 }
 
-/// Keeps an explicit null apart from an absent field.
+/// Distinguishes an explicit null from an absent field.
 mod present {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
     use serde_json::Value as Json;
@@ -168,28 +174,28 @@ mod present {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum RunOutcome {
-    /// It has not ended; or the harness was killed.
+    /// It has not ended, or the harness was killed.
     Running,
     /// It went through all its phases.
     Completed,
-    /// The user stopped it; it was healed and judged all the same.
+    /// The user stopped it; it was still healed and checked.
     Interrupted,
-    /// A node broke the contract so that no conversation with it was possible any more: `breaches`
-    /// says how. What came before was judged.
+    /// A breach of the node contract made further communication impossible; see `breaches`. The
+    /// records up to then were checked.
     ContractBroken,
-    /// Its nodes never served at their first start: nothing was tested.
+    /// The nodes never became ready, so nothing was tested.
     NeverServed {
-        /// What was seen.
+        /// The symptoms.
         reason: String,
     },
-    /// It could not be carried through.
+    /// The harness failed.
     Failed {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
 
-/// Moments of a run, in nanoseconds since it began; null until they come.
+/// The times of a run's phases, in nanoseconds since it began; null until reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TimeMarks {
@@ -203,86 +209,87 @@ pub struct TimeMarks {
     pub end: Option<u64>,
 }
 
-/// One incarnation of a node: what the harness knows of it without asking it.
+/// The harness's own knowledge of one incarnation of a node.
 ///
-/// The traces are judged by this: an incarnation that sent no byte needs no trace, and the torn
-/// last line of one that was killed did not happen.
+/// The trace checks use it: an incarnation that sent nothing needs no trace, and a torn last line
+/// of a killed one is ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Incarnation {
-    /// Whether it sent any byte to a peer or a client; null: not known, then a missing trace is a
-    /// gap.
+    /// Whether it sent any byte to a peer or a client; null if unknown, which makes a missing
+    /// trace a gap.
     pub sent: Option<bool>,
-    /// Whether the harness killed it, or it was still running at the end. Only an incarnation
-    /// that ended by itself is `false`.
+    /// Whether the harness killed it, or it was still running at the end. It is `false` only
+    /// for an incarnation that exited by itself.
     pub killed: Option<bool>,
 }
 
-/// A node that ended unprompted.
+/// An exit of a node that no fault caused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnexpectedExit {
-    /// When, in ns of the run.
+    /// The time, in nanoseconds since the run began.
     pub time: u64,
     /// The node.
     pub node: NodeId,
     /// Its incarnation.
     pub incarnation: u32,
-    /// How, in words: `exit code 3`, `SIGSEGV`.
+    /// The exit status, such as `exit code 3` or `SIGSEGV`.
     pub status: String,
-    /// Why the harness or the machine may be to blame instead of the node; null: nothing known.
+    /// A reason to suspect the harness or the host instead of the node, if any.
     pub excuse: Option<String>,
     /// The last lines of its log.
     pub log_tail: Vec<String>,
 }
 
-/// Something that a node did against the node contract.
+/// A breach of the node contract.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Breach {
-    /// When, in ns of the run.
+    /// The time, in nanoseconds since the run began.
     pub time: u64,
     /// The node.
     pub node: NodeId,
-    /// What it did, and what would be right.
+    /// The actual and the expected behaviour.
     pub what: String,
 }
 
-/// The wait for progress after the last heal.
+/// The recovery phase: the wait for progress after the last heal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
-    /// From the last heal until all conditions held, or the wait was given up.
+    /// The time from the last heal until all conditions held or the limit expired.
     pub waited_ns: u64,
-    /// How long was allowed.
+    /// The limit.
     pub limit_ns: u64,
-    /// Conditions that did not come true; empty if all did.
+    /// The conditions that never held.
     pub unmet: Vec<String>,
-    /// Probes of the machine during the wait.
+    /// The number of host probes during the wait.
     pub probes: u64,
-    /// Probes that were late: the machine did not schedule, or its disk did not write, normally.
+    /// The probes that were late because of scheduling or disk latency.
     pub late_probes: u64,
 }
 
 /// The content of `run.json`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Manifest {
+#[non_exhaustive]
+pub struct RunManifest {
     /// [`RUN_FORMAT`].
     pub format: u32,
     /// The run's id.
     pub id: String,
     /// Versions of the other files' formats.
     pub formats: Formats,
-    /// When it began: nanoseconds since the Unix epoch. All other times count from here.
+    /// The start time, in nanoseconds since the Unix epoch. All other times are relative to it.
     pub started_at_unix_ns: u64,
     /// How it ended.
     pub outcome: RunOutcome,
     /// The seed of every random choice of workload and schedule.
     pub seed: u64,
     /// The scenario with every default filled in.
-    pub scenario: Resolved,
-    /// How the history is judged.
+    pub scenario: Settings,
+    /// The model of the history.
     pub model: WorkloadModel,
-    /// What the system promises.
+    /// The system's fault model.
     pub system_model: SystemModel,
-    /// Whether the system traces; if it does not, the invariants are skipped.
+    /// Whether the nodes write traces. Without them, the invariants are skipped.
     pub traces: bool,
     /// The nodes.
     pub nodes: Vec<NodeId>,
@@ -292,7 +299,7 @@ pub struct Manifest {
     /// The loopback network that the run holds, such as `127.14.3.0/24`; null without one.
     #[serde(default)]
     pub subnet: Option<String>,
-    /// What ran.
+    /// The versions of the programs.
     #[serde(default)]
     pub versions: Versions,
     /// Digests (BLAKE3, hexadecimal) of the programs that ran, by path.
@@ -301,219 +308,215 @@ pub struct Manifest {
     /// The harness's command line.
     #[serde(default)]
     pub argv: Vec<String>,
-    /// Those environment variables that change what a run does, by name.
+    /// The environment variables that affect a run.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
     /// The machine.
     #[serde(default)]
     pub machine: Machine,
-    /// When things happened.
+    /// The times of the phases.
     #[serde(default)]
     pub times: TimeMarks,
-    /// Nodes that ended unprompted.
+    /// Unexpected exits of nodes.
     #[serde(default)]
     pub exits: Vec<UnexpectedExit>,
-    /// What nodes did against the node contract, the first few.
+    /// The first few breaches of the node contract.
     #[serde(default)]
     pub breaches: Vec<Breach>,
-    /// Whether the cluster made progress after the last heal; null: it was never waited for.
+    /// The recovery phase; null if the run did not reach it.
     #[serde(default)]
     pub recovery: Option<Recovery>,
-    /// In lockstep: the digest of the run (`run`) and of its parts, in hexadecimal. Two runs with
-    /// the same digest did the same. docs/LOCKSTEP.md says what is hashed.
+    /// In lockstep: the digest of the run (`run`) and of its parts, in hexadecimal. Equal digests
+    /// mean identical runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub digest: BTreeMap<String, String>,
-    /// Promises of the system that faults of this run went beyond, because they were asked
-    /// for by name.
+    /// The parts of the fault model that explicitly selected faults exceeded.
     #[serde(default)]
     pub outside_model: Vec<String>,
-    /// Optional fields (see [`Field`]), and fields of newer versions.
+    /// Substrings that must not appear in a node's log.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<String>,
+    /// Why scripted triggers could not fire.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsupported_triggers: Vec<String>,
+    /// The `version` of the system with which the nodes started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system_version: Option<String>,
+    /// The backend that executed the run; absent in old runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backend: Option<String>,
+    /// `model.tolerates`, evaluated for the cluster size.
+    #[serde(default)]
+    pub tolerated_failures: Option<u32>,
+    /// The format version of `checkpoints.jsonl`, if the run has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoints: Option<u32>,
+    /// Whether `status` replies are not atomic. They then select fault targets, but are not checked.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub status_is_a_hint: bool,
+    /// Whether observers wrote the traces; `observers.json` describes them.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub observed: bool,
+    /// The events that are checked, if the nodes write partial traces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace_events: Option<Vec<String>>,
+    /// Each twin among the nodes, with the node whose identity and keys it has.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub twins: BTreeMap<NodeId, NodeId>,
+    /// The nodes that are exempt from all checks: twins, their originals, and lying nodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub byzantine: Vec<NodeId>,
+    /// The Byzantine leader to which correct nodes referred clients at the end of the recovery phase.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub byzantine_leader: Option<NodeId>,
+    /// The system file's `promises.confirmations`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirmations: Option<u32>,
+    /// The system file's `promises.block_interval`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub block_interval: Option<Span>,
+    /// The result of the final comparison of replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<Json>,
+    /// Optional operation types that the system does not support.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untested: Vec<String>,
+    /// Unsupported syscalls that traced programs made, and reasons why the run may not repeat.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub caveats: Vec<String>,
+    /// The CPU time of traced programs, which time(1) does not attribute to the harness.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traced_cpu_ms: Option<u64>,
+    /// Whether the nodes report assertions through an Antithesis SDK.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub antithesis: bool,
+    /// Node output that is not searched for alarms and assertions.
+    #[serde(default, rename = "excused_output", skip_serializing_if = "Vec::is_empty")]
+    pub suppressed_output: Vec<SuppressedOutput>,
+    /// The wall-clock limit, if the run was stopped by it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_at_wall_limit: Option<Span>,
+    /// The nodes' actual maximum election timeout, which may differ from the scenario's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub real_election_timeout_ms_max: Option<u64>,
+    /// Whether a term may have several leaders, ordered by node id.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub several_leaders_a_term: bool,
+    /// Fields that this crate does not interpret, such as those of newer versions.
     #[serde(flatten)]
-    pub more: Map<String, Json>,
+    pub unknown: Map<String, Json>,
 }
 
-/// The name and type of an optional field of `run.json`, for [`Manifest::get`] and [`Manifest::set`].
-#[derive(Debug)]
-pub struct Field<T>(&'static str, PhantomData<T>);
-
-impl<T> Field<T> {
-    /// Declares a field.
-    pub const fn new(name: &'static str) -> Self {
-        Field(name, PhantomData)
-    }
-}
-
-/// Substrings that must not appear in a node's log.
-pub const ALARMS: Field<Vec<String>> = Field::new("alarms");
-/// Why scripted triggers could not fire.
-pub const UNSUPPORTED_TRIGGERS: Field<Vec<String>> = Field::new("unsupported_triggers");
-/// The `version` of the system with which the nodes started.
-pub const SYSTEM_VERSION: Field<String> = Field::new("system_version");
-/// The backend that executed the run.
-pub const BACKEND: Field<String> = Field::new("backend");
-/// `model.tolerates`, evaluated for the cluster size.
-pub const TOLERATED_FAILURES: Field<Option<u32>> = Field::new("tolerated_failures");
-/// The format version of `checkpoints.jsonl`, if the run has one.
-pub const CHECKPOINTS: Field<u32> = Field::new("checkpoints");
-/// Present if `status` replies are not atomic: they select fault targets, but are not checked.
-pub const HINTS_ONLY: Field<bool> = Field::new("status_is_a_hint");
-/// Present if observers wrote the traces; `observers.json` describes them.
-pub const OBSERVED: Field<bool> = Field::new("observed");
-/// Present if the nodes write partial traces: the events that are judged.
-pub const TRACE_EVENTS: Field<Vec<String>> = Field::new("trace_events");
-/// Each twin among the nodes, with the node whose identity and keys it has.
-pub const TWINS: Field<BTreeMap<NodeId, NodeId>> = Field::new("twins");
-/// The nodes that no check holds to the rules: twins, their originals, and liars.
-pub const BYZANTINE: Field<Vec<NodeId>> = Field::new("byzantine");
-/// The Byzantine leader to which correct nodes referred clients when the wait for progress ended.
-pub const BYZANTINE_LEADER: Field<NodeId> = Field::new("byzantine_leader");
-/// The system file's `promises.confirmations`.
-pub const CONFIRMATIONS: Field<u32> = Field::new("confirmations");
-/// The system file's `promises.block_interval`.
-pub const BLOCK_INTERVAL: Field<crate::Span> = Field::new("block_interval");
-/// The result of the final comparison of replicas.
-pub const REPLICAS: Field<Json> = Field::new("replicas");
-/// Optional operation types that the system does not support.
-pub const UNTESTED: Field<Vec<String>> = Field::new("untested");
-/// Unsupported syscalls that traced programs made, and reasons why the run may not repeat.
-pub const CAVEATS: Field<Vec<String>> = Field::new("caveats");
-/// The CPU time of traced programs, which time(1) does not attribute to the harness.
-pub const TRACED_CPU_MS: Field<u64> = Field::new("traced_cpu_ms");
-const STOPPED_AT: Field<String> = Field::new("stopped_at_wall_limit");
-const ELECTION_TIMEOUT: Field<u64> = Field::new("real_election_timeout_ms_max");
-const SEVERAL_LEADERS: Field<bool> = Field::new("several_leaders_a_term");
-
-impl Manifest {
-    /// An optional field; `None` if it is absent or has another type.
-    pub fn get<T: DeserializeOwned>(&self, field: Field<T>) -> Option<T> {
-        T::deserialize(self.more.get(field.0)?).ok()
-    }
-
-    /// Whether an optional field is present, with any value.
-    pub fn has<T>(&self, field: Field<T>) -> bool {
-        self.more.contains_key(field.0)
-    }
-
-    /// Sets an optional field.
-    pub fn set<T: Serialize>(&mut self, field: Field<T>, value: T) {
-        self.more.insert(field.0.to_owned(), serde_json::json!(value));
+impl RunManifest {
+    /// The manifest of a run that has just begun, with every optional field empty.
+    pub fn new(
+        id: &str,
+        scenario: Settings,
+        model: WorkloadModel,
+        system_model: SystemModel,
+    ) -> Self {
+        let required = json!({
+            "format": RUN_FORMAT, "id": id, "formats": Formats::default(), "started_at_unix_ns": 0,
+            "outcome": RunOutcome::Running, "seed": scenario.seed.unwrap_or(0), "scenario": {},
+            "model": model, "system_model": system_model, "traces": scenario.trace, "nodes": [],
+        });
+        RunManifest {
+            scenario,
+            ..Self::deserialize(required).expect("all other fields have defaults")
+        }
     }
 
     /// The nodes without twins.
     pub fn members(&self) -> Vec<NodeId> {
-        let twins = self.get(TWINS).unwrap_or_default();
-        self.nodes.iter().filter(|node| !twins.contains_key(node)).cloned().collect()
+        self.nodes.iter().filter(|node| !self.twins.contains_key(node)).cloned().collect()
     }
 
-    /// The nodes that checks hold to the rules.
+    /// The nodes that are not Byzantine.
     pub fn correct_nodes(&self) -> Vec<NodeId> {
-        let byzantine = self.get(BYZANTINE).unwrap_or_default();
-        self.nodes.iter().filter(|node| !byzantine.contains(node)).cloned().collect()
+        self.nodes.iter().filter(|node| !self.byzantine.contains(node)).cloned().collect()
     }
 
     /// A node's id, with a note such as `n5 (twin of n2)` if it is not correct.
     pub fn label(&self, node: &NodeId) -> String {
-        match self.get(TWINS).unwrap_or_default().get(node) {
+        match self.twins.get(node) {
             Some(original) => format!("{node} (twin of {original})"),
             None if self.correct_nodes().contains(node) => node.to_string(),
             None => format!("{node} (Byzantine)"),
         }
     }
 
-    /// Notes the longest election timeout that nodes have, whatever they were asked to have.
-    pub fn set_election_timeout_ms_max(&mut self, longest: u64) {
-        self.set(ELECTION_TIMEOUT, longest);
-    }
-
-    /// The longest election timeout that nodes have, in milliseconds.
+    /// The nodes' maximum election timeout, in milliseconds.
     pub fn election_timeout_ms_max(&self) -> u64 {
-        let real = self.get(ELECTION_TIMEOUT);
-        real.unwrap_or(self.scenario.timing.election_timeout_ms_max)
+        self.real_election_timeout_ms_max.unwrap_or(self.scenario.timing.election_timeout_ms_max)
     }
 
-    /// Notes that the run was stopped because it took longer than this by the clock on the wall.
-    pub fn stopped_at_wall_limit(&mut self, limit: Duration) {
-        self.set(STOPPED_AT, format_duration(limit));
-    }
-
-    /// The wall-clock limit that the run was stopped at, in words; `None`: it was not.
-    pub fn wall_limit_reached(&self) -> Option<&str> {
-        self.more.get(STOPPED_AT.0)?.as_str()
-    }
-
-    /// Notes that a term may have several leaders, ordered by node id.
-    pub fn allow_several_leaders_a_term(&mut self) {
-        self.set(SEVERAL_LEADERS, true);
-    }
-
-    /// Whether a term may have several leaders.
-    pub fn allows_several_leaders_a_term(&self) -> bool {
-        self.get(SEVERAL_LEADERS) == Some(true)
-    }
-
-    /// Writes the file as a whole.
+    /// Writes the file atomically.
     ///
     /// # Errors
-    /// [`Error::Io`]; the former content then still stands.
+    /// [`Error::Io`]; the previous content is then unchanged.
     pub fn write(&self, path: &Path) -> Result<(), Error> {
-        let mut text = serde_json::to_string_pretty(self).expect("a manifest has string keys only");
-        text.push('\n');
-        write_atomically(path, text.as_bytes())
+        write(self, path)
     }
 
     /// Reads the file.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::Format`] when it, or a file that it speaks for, is of a newer
-    /// format; [`Error::Line`] when it is no manifest.
-    pub fn read(path: &Path) -> Result<Manifest, Error> {
-        let manifest: Manifest = json_file::read(path, "run", RUN_FORMAT)?;
+    /// [`Error::Io`]; [`Error::Format`] if it or another file of the run has a newer
+    /// format; [`Error::Line`] if it is malformed.
+    pub fn read(path: &Path) -> Result<RunManifest, Error> {
+        let manifest: RunManifest = json_file::read(path, "run", RUN_FORMAT)?;
         manifest.formats.check(path)?;
         Ok(manifest)
     }
 }
 
-/// What a list of runs says of each. Of many runs it is read much faster than the whole manifest.
+fn write(manifest: &impl Serialize, path: &Path) -> Result<(), Error> {
+    let text = serde_json::to_string_pretty(manifest).expect("a manifest has string keys only");
+    write_atomically(path, (text + "\n").as_bytes())
+}
+
+/// The fields that a list of runs shows. It parses much faster than the whole manifest.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-pub struct Summary {
+#[non_exhaustive]
+pub struct RunSummary {
     format: u32,
     formats: Formats,
-    /// As in [`Manifest`].
+    /// As in [`RunManifest`].
     pub started_at_unix_ns: u64,
-    /// As in [`Manifest`].
+    /// As in [`RunManifest`].
     pub seed: u64,
-    /// As in [`Manifest`].
-    pub scenario: Resolved,
-    /// As in [`Manifest`].
+    /// As in [`RunManifest`].
+    pub scenario: Settings,
+    /// As in [`RunManifest`].
     #[serde(default)]
     pub versions: Versions,
 }
 
-impl HasFormat for Manifest {
+impl HasFormat for RunManifest {
     fn format(&self) -> u32 {
         self.format
     }
 }
 
-impl HasFormat for Summary {
+impl HasFormat for RunSummary {
     fn format(&self) -> u32 {
         self.format
     }
 }
 
-impl Summary {
+impl RunSummary {
     /// Reads it from `run.json`.
     ///
     /// # Errors
-    /// As for [`Manifest::read`], but what is not part of it may be anything.
-    pub fn read(path: &Path) -> Result<Summary, Error> {
-        let summary: Summary = json_file::read(path, "run", RUN_FORMAT)?;
+    /// As for [`RunManifest::read`], but other fields are not validated.
+    pub fn read(path: &Path) -> Result<RunSummary, Error> {
+        let summary: RunSummary = json_file::read(path, "run", RUN_FORMAT)?;
         summary.formats.check(path)?;
         Ok(summary)
     }
 }
 
-/// The digest of a file as `binaries` has it.
+/// A file's digest, as stored in `binaries`.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -528,46 +531,32 @@ pub fn file_digest(path: &Path) -> Result<String, Error> {
 pub(crate) mod tests {
     use super::*;
 
-    /// A manifest with something in most fields.
-    pub(crate) fn sample() -> Manifest {
-        Manifest {
-            format: RUN_FORMAT,
-            id: "20261122T142501.123Z-9f3a2c41".into(),
-            formats: Formats::default(),
+    /// A manifest with sample values.
+    pub(crate) fn sample() -> RunManifest {
+        let model = WorkloadModel { name: "cas-register".into(), init: Some(Json::Null) };
+        let system_model = SystemModel {
+            family: "raft".into(),
+            durable: true,
+            retry_safe: true,
+            forwards: false,
+            peer_delivery: PeerDelivery::Lossy,
+            clock_bound: None,
+            notices_damage: true,
+            tolerates: minority(),
+        };
+        let id = "20261122T142501.123Z-9f3a2c41";
+        RunManifest {
             started_at_unix_ns: 1_795_357_501_123_000_000,
-            outcome: RunOutcome::Running,
             seed: u64::MAX,
-            scenario: Resolved::default(),
-            model: WorkloadModel { name: "cas-register".into(), init: Some(Json::Null) },
-            system_model: SystemModel {
-                family: "raft".into(),
-                durable: true,
-                retry_safe: true,
-                forwards: false,
-                peer_delivery: PeerDelivery::Lossy,
-                clock_bound: None,
-                notices_damage: true,
-                tolerates: minority(),
-            },
-            traces: true,
             nodes: vec!["n1".into(), "n2".into()],
             incarnations: BTreeMap::from([(
                 "n1".into(),
                 vec![Incarnation { sent: Some(true), killed: None }],
             )]),
             subnet: Some("127.14.3.0/24".into()),
-            versions: Versions::default(),
-            binaries: BTreeMap::new(),
             argv: vec!["whitewater".into(), "run".into()],
-            environment: BTreeMap::new(),
-            machine: Machine::default(),
             times: TimeMarks { first_fault: Some(5), ..TimeMarks::default() },
-            exits: Vec::new(),
-            breaches: Vec::new(),
-            recovery: None,
-            digest: BTreeMap::new(),
-            outside_model: Vec::new(),
-            more: Map::new(),
+            ..RunManifest::new(id, Settings::default(), model, system_model)
         }
     }
 
@@ -582,13 +571,13 @@ pub(crate) mod tests {
             RunOutcome::ContractBroken,
             RunOutcome::Failed { reason: "no space left".into() },
         ] {
-            let mut manifest = Manifest { outcome, ..sample() };
+            let mut manifest = RunManifest { outcome, ..sample() };
             manifest.write(&path).unwrap();
-            assert_eq!(Manifest::read(&path).unwrap(), manifest);
+            assert_eq!(RunManifest::read(&path).unwrap(), manifest);
             manifest.model.init = None;
-            manifest.more.insert("later".into(), Json::Bool(true));
+            manifest.unknown.insert("later".into(), Json::Bool(true));
             manifest.write(&path).unwrap();
-            assert_eq!(Manifest::read(&path).unwrap(), manifest);
+            assert_eq!(RunManifest::read(&path).unwrap(), manifest);
         }
     }
 
@@ -599,11 +588,11 @@ pub(crate) mod tests {
         let mut manifest = sample();
         manifest.formats.history = 7;
         manifest.write(&path).unwrap();
-        let error = Manifest::read(&path).unwrap_err().to_string();
-        assert_eq!(Summary::read(&path).unwrap_err().to_string(), error);
+        let error = RunManifest::read(&path).unwrap_err().to_string();
+        assert_eq!(RunSummary::read(&path).unwrap_err().to_string(), error);
         assert!(error.contains("history format 7"), "{error}");
         std::fs::write(&path, "{\"format\": 1,\n \"id\": 3}").unwrap();
-        let error = Manifest::read(&path).unwrap_err().to_string();
+        let error = RunManifest::read(&path).unwrap_err().to_string();
         assert!(error.contains("run.json:2: not a run file"), "{error}");
     }
 

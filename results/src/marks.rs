@@ -11,9 +11,8 @@ use std::ops::RangeInclusive;
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::OBSERVED;
 use crate::time_scan::{self, ALWAYS, time_of};
-use crate::{Manifest, RunDir};
+use crate::{RunDir, RunManifest};
 
 /// The time of log lines that no mark covers. It sorts last.
 pub(crate) const UNKNOWN: u64 = u64::MAX;
@@ -73,9 +72,9 @@ pub struct RunTimes {
 impl RunTimes {
     /// Reads the marks, skipping malformed ones. Without any, estimates them from the other records.
     pub fn read(run: &RunDir) -> RunTimes {
-        let manifest = Manifest::read(&run.manifest()).ok();
+        let manifest = RunManifest::read(&run.manifest()).ok();
         // The harness stamps observed events itself, and writes them later.
-        let is_observed = manifest.as_ref().is_some_and(|it| it.has(OBSERVED));
+        let is_observed = manifest.as_ref().is_some_and(|it| it.observed);
         let mut this = RunTimes::default();
         time_scan::scan(&run.marks(), ALWAYS, |_, _| Some(0))
             .filter_map(|(_, line)| serde_json::from_slice::<Line>(&line).ok())

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::json_file::{self, HasFormat};
-use crate::manifest::{Manifest, OBSERVED};
+use crate::manifest::AsRunManifest;
+use crate::manifest::RunManifest;
 use crate::{Error, RunDir, write_atomically};
 
 /// The version of the file's format.
@@ -71,9 +72,10 @@ impl Observed {
     ///
     /// # Errors
     /// The file of an observed run is missing, malformed or of a newer format.
-    pub fn read(run: &RunDir, manifest: &Manifest) -> Result<Option<Observed>, Error> {
+    pub fn read(run: &RunDir, manifest: &impl AsRunManifest) -> Result<Option<Observed>, Error> {
+        let manifest = &*manifest.as_run_manifest();
         let read = || json_file::read(&run.observers(), "observers", FORMAT);
-        manifest.has(OBSERVED).then(read).transpose()
+        manifest.observed.then(read).transpose()
     }
 
     /// Replaces the file atomically.

@@ -137,7 +137,7 @@ impl RunDir {
         &self.path
     }
 
-    /// `run.json`, a [`crate::Manifest`].
+    /// `run.json`, a [`crate::RunManifest`].
     pub fn manifest(&self) -> PathBuf {
         self.path.join("run.json")
     }

@@ -7,6 +7,7 @@
 mod branch;
 mod byzantine;
 mod choices;
+pub(crate) mod compat;
 mod overrides;
 
 use std::collections::BTreeMap;
@@ -63,7 +64,7 @@ macro_rules! scenario_keys {
 
         /// The settings of a run, with every default filled in.
         ///
-        /// `compat::scenario` defines the stored form. A key that an old file lacks gets its default.
+        /// The module `compat` defines the stored form. A key that an old file lacks gets its default.
         #[derive(Clone, Debug, PartialEq)]
         //NON_EXHAUSTIVE
         pub struct Settings {
@@ -207,7 +208,7 @@ scenario_keys! {
 }
 
 /// Whether an optional key has a value.
-pub(crate) fn is_set<T: Default + PartialEq>(value: &T) -> bool {
+fn is_set<T: Default + PartialEq>(value: &T) -> bool {
     *value != T::default()
 }
 

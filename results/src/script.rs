@@ -4,12 +4,17 @@
 //! is self-contained: removing one does not change the others, so failing runs shrink well.
 //! [`fault_scripts`] converts a run's `faults.jsonl` to scripts for replay.
 
+mod compat;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
+
+#[expect(deprecated, reason = "a released path")]
+pub use compat::Expect;
 
 use crate::fault_log::{FaultEvent, FaultOp};
 use crate::link::Link;
@@ -176,9 +181,6 @@ impl TryFrom<RawOp> for OpScript {
         Ok(OpScript { client, at, f, key, value, node })
     }
 }
-
-#[expect(deprecated, reason = "a released path")]
-pub use crate::compat::Expect;
 
 /// The `[expect]` table of a scenario file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,11 +4,6 @@
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::Field;
-
-/// The manifest field, with at most one entry per incarnation.
-pub const SUPPRESSED_OUTPUT: Field<Vec<SuppressedOutput>> = Field::new("excused_output");
-
 /// The suppressed suffix of an incarnation's output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

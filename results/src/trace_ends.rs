@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use protocol::NodeId;
 
 use crate::checkpoints::Lengths;
-use crate::manifest::{CHECKPOINTS, Manifest, OBSERVED, RunOutcome};
+use crate::manifest::{RunManifest, RunOutcome};
 use crate::run_dir::incarnation_of;
 use crate::scenario::Mode;
 use crate::{RunDir, compressed};
@@ -58,10 +58,10 @@ impl TraceEnds {
         }
     }
 
-    pub fn of(run: &RunDir, manifest: &Manifest) -> TraceEnds {
+    pub fn of(run: &RunDir, manifest: &RunManifest) -> TraceEnds {
         let mut ends = TraceEnds::recorded(run, manifest);
         // Observers may lag behind a checkpoint, so their traces are read as prefixes instead.
-        if manifest.has(OBSERVED) && std::mem::take(&mut ends.ends_at_checkpoint) {
+        if manifest.observed && std::mem::take(&mut ends.ends_at_checkpoint) {
             ends.gap_reason = Some("its end may be missing: the harness was stopped".to_owned());
         }
         let is_real_time = manifest.scenario.mode != Mode::Lockstep;
@@ -76,7 +76,7 @@ impl TraceEnds {
     }
 
     /// The limits that follow from the manifest and the checkpoints.
-    fn recorded(run: &RunDir, manifest: &Manifest) -> TraceEnds {
+    fn recorded(run: &RunDir, manifest: &RunManifest) -> TraceEnds {
         let was_stopped =
             matches!(manifest.outcome, RunOutcome::Running | RunOutcome::Failed { .. });
         let is_lockstep = manifest.scenario.mode == Mode::Lockstep;
@@ -84,7 +84,7 @@ impl TraceEnds {
             |why: &str| TraceEnds { gap_reason: Some(why.to_owned()), ..TraceEnds::unlimited() };
         let lengths = match Lengths::read(run) {
             Ok(Some(lengths)) => lengths,
-            Ok(None) if !manifest.has(CHECKPOINTS) => {
+            Ok(None) if manifest.checkpoints.is_none() => {
                 return match was_stopped && is_lockstep {
                     true => gap_reason(
                         "its end may be missing: the harness was stopped while it wrote the \
@@ -172,13 +172,13 @@ mod tests {
     struct Case {
         _temp: tempfile::TempDir,
         run: RunDir,
-        manifest: Manifest,
+        manifest: RunManifest,
     }
 
     fn case(mode: Mode, outcome: RunOutcome, lengths: Option<(&[u64], bool)>) -> Case {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
-        let mut manifest = Manifest { outcome, ..crate::manifest::tests::sample() };
+        let mut manifest = RunManifest { outcome, ..crate::manifest::tests::sample() };
         manifest.scenario.mode = mode;
         let node = manifest.nodes[0].clone();
         run.create_node_dir(&node).unwrap();
@@ -186,7 +186,7 @@ mod tests {
             std::fs::write(run.node_trace(&node, incarnation), [b'\n'; 10]).unwrap();
         }
         if let Some((lengths, is_last)) = lengths {
-            manifest.set(CHECKPOINTS, CHECKPOINTS_FORMAT);
+            manifest.checkpoints = Some(CHECKPOINTS_FORMAT);
             let name = |incarnation| name_within(&run, &run.node_trace(&node, incarnation));
             let files = (0..).zip(lengths).map(|(incarnation, bytes)| (name(incarnation), *bytes));
             let mut writer = CheckpointWriter::create(&run.checkpoints()).unwrap();

@@ -27,7 +27,8 @@ use protocol::NodeId;
 use protocol::trace::{Fact, TraceEvent, TraceKind};
 
 use crate::lines::{self, Lines};
-use crate::manifest::{Incarnation, Manifest};
+use crate::manifest::AsRunManifest;
+use crate::manifest::{Incarnation, RunManifest};
 use crate::observers::Observed;
 use crate::run_dir::traced_incarnations;
 use crate::trace_ends::TraceEnds;
@@ -54,10 +55,11 @@ const STOP_POLL_ITEMS: u64 = 1_024;
 /// [`Error::Io`] if an existing file cannot be read.
 pub fn stories_until(
     run: &RunDir,
-    manifest: &Manifest,
+    manifest: &impl AsRunManifest,
     findings: &[Finding],
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Vec<Vec<Witness>>, Error> {
+    let manifest = &*manifest.as_run_manifest();
     let mut stories: Vec<Option<Story>> =
         findings.iter().map(|finding| Story::of(&finding.outcome)).collect();
     if stories.iter().any(Option::is_some) {
@@ -74,7 +76,7 @@ pub fn stories_until(
 /// Streams the correct nodes' traces to `push`, each up to its limit in [`TraceEnds`].
 fn read_to_ends(
     run: &RunDir,
-    manifest: &Manifest,
+    manifest: &RunManifest,
     is_partial: bool,
     should_stop: &dyn Fn() -> bool,
     push: &mut dyn FnMut(TraceItem, Option<&Fact>),

@@ -5,11 +5,12 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
-use results::manifest::Manifest;
 use results::scenario::Mode;
 use results::{RunDir, RunVerdict};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
+
+use crate::manifest::Manifest;
 
 /// Characters of a value that people are shown, and how many of them stand before the first difference.
 const EXCERPT_CHARS: usize = 400;

@@ -4,12 +4,12 @@ use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use results::manifest::Manifest;
 use results::{RunDir, exit_code};
 
 use super::{output, usage_error};
 use crate::browse::export::{self, Format};
 use crate::host::output_file;
+use crate::manifest::Manifest;
 
 /// Flags of `export`.
 #[derive(Args)]

@@ -12,10 +12,11 @@ use results::evidence::Evidence;
 use results::marks::RunTimes;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::trace_file::shown_group;
-use results::{CheckVerdict, Manifest, RunDir, RunVerdict, Span, exit_code};
+use results::{CheckVerdict, RunDir, RunVerdict, Span, exit_code};
 
 use super::{Format, output, text, usage_error};
 use crate::browse::page::verdict_of;
+use crate::manifest::Manifest;
 
 /// Output is written in chunks of about this size.
 const CHUNK_BYTES: usize = 32 << 10;

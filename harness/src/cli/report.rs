@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use results::manifest::Manifest;
 use results::{BudgetLimits, RunDir, RunVerdict, ShouldStop, exit_code};
 
 use super::{output, usage_error};
@@ -14,6 +13,7 @@ use crate::browse::page;
 use crate::host::output_file;
 use crate::judge::Watch;
 use crate::judge::subjects::Subject;
+use crate::manifest::Manifest;
 
 /// Time for the page of a check that used up its budget.
 const PAGE_TIME_MIN: Duration = Duration::from_secs(1);

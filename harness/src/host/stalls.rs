@@ -4,23 +4,12 @@
 
 use std::time::{Duration, Instant};
 
-use results::manifest::{Field, Manifest};
-use serde::{Deserialize, Serialize};
+use crate::manifest::Manifest;
 
-/// The field of `run.json`; absent if there was no stall.
-const FIELD: Field<Stalls> = Field::new("stood_still");
+pub use crate::manifest::Stalls;
 
 /// A longer gap between ticks is a stall. The event loop always wakes sooner than this.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
-
-/// The total duration of all stalls.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stalls {
-    /// In the whole run.
-    pub run_ns: u64,
-    /// After the last heal.
-    pub healed_ns: u64,
-}
 
 /// Measures the gaps between iterations of the event loop.
 pub struct StallDetector {
@@ -58,14 +47,14 @@ impl StallDetector {
     /// Records the stalls in the manifest.
     pub fn note(&self, manifest: &mut Manifest) {
         if self.is_any() {
-            manifest.set(FIELD, self.total);
+            manifest.internal.stood_still = Some(self.total);
         }
     }
 }
 
 /// The stalls of a recorded run.
 pub fn of(manifest: &Manifest) -> Stalls {
-    manifest.get(FIELD).unwrap_or_default()
+    manifest.internal.stood_still.unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::Span;
-use results::manifest::Field;
-use serde::{Deserialize, Serialize};
 use workloads::random::Stream;
 
 use super::impact::{Excuse, Impact, NodeSet};
@@ -14,33 +12,12 @@ use super::schedule::{Due, Pace, SHORTEST, schedule};
 use super::targets::majority;
 use super::{FaultKind, NodeView, View};
 use crate::host::time::Nanos;
+pub use crate::manifest::Terms;
 
-/// The run's terms in `run.json`.
-pub const TERMS: Field<Terms> = Field::new("availability");
-/// The intervals before the last heal in which probes of the host were late or missing.
-pub const OVERLOADED: Field<Vec<(Nanos, Nanos)>> = Field::new("host_overloaded");
 /// With a shorter `op_timeout`, a slow cluster looks like a stalled one.
 pub const OP_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Share of faults that a second one joins, if the system tolerates several failures.
 const PAIR_SHARE: f64 = 0.4;
-
-/// The limit on faults, and the progress demanded under them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Terms {
-    /// `model.tolerates` for this cluster.
-    pub tolerates: usize,
-    /// Whether the system promises progress under partial partitions.
-    pub partial_partitions: bool,
-    /// How long the majority may serve nothing.
-    pub stall_limit: Span,
-    /// The Byzantine nodes, which count as down.
-    #[serde(default)]
-    pub byzantine: NodeSet,
-    /// How many of the nodes are twins, which add nothing to the cluster's size.
-    #[serde(default)]
-    pub twins: usize,
-}
 
 impl Terms {
     /// Whether the faults leave enough nodes running and connected.

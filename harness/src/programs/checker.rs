@@ -7,23 +7,10 @@ use std::time::Duration;
 use checker::history::Operation;
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict};
-use serde::{Deserialize, Serialize};
 
 use crate::host::command::{end_with_us, finish_alone_within};
 use crate::host::environment;
-
-/// What such a program prints: one JSON object.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Answer {
-    /// `valid`, `violation` or `unknown`.
-    pub verdict: CheckVerdict,
-    /// Why, in a sentence.
-    #[serde(default)]
-    pub reason: String,
-    /// The lines of the history that show it, by operation.
-    #[serde(default)]
-    pub lines: Vec<Vec<u64>>,
-}
+pub use crate::manifest::Answer;
 
 impl Answer {
     /// No answer, and why.

@@ -7,20 +7,18 @@ use std::time::{Duration, Instant, SystemTime};
 
 use protocol::NodeId;
 use results::RunDir;
+use results::RunManifest;
 use results::manifest::{
-    ALARMS, BACKEND, BYZANTINE, Formats, HINTS_ONLY, Manifest, OBSERVED, RUN_FORMAT, RunOutcome,
-    TOLERATED_FAILURES, TWINS, TimeMarks, UNSUPPORTED_TRIGGERS, Versions, WorkloadModel,
-    file_digest,
+    Formats, RUN_FORMAT, RunOutcome, TimeMarks, Versions, WorkloadModel, file_digest,
 };
 use results::scenario::Overrides;
 use tokio::sync::mpsc;
 use workloads::Settings;
 use workloads::behaviour::Behaviours;
 
+use super::byzantine::Byzantine;
 use super::faults::clock_errors_max;
-use super::inputs::{self, INPUTS, Snapshot};
-use super::prepared::KEYS;
-use super::prepared::STOPS;
+use super::inputs::{self, Snapshot};
 use super::wall_limit::WallLimit;
 use super::{Prepared, Repeatable};
 use crate::coordinator::Plan;
@@ -30,6 +28,7 @@ use crate::driver::storage;
 use crate::driver::{Launcher, RealTime, RealTransport, Recorder, Setup, Watcher};
 use crate::host::machine;
 use crate::judge::note_parts;
+use crate::manifest::Manifest;
 use crate::nemesis::schedule::Pace;
 use crate::net::Subnet;
 use crate::observe;
@@ -76,7 +75,7 @@ impl Prepared {
         // Copies first: a manifest never lists one that is incomplete.
         let snapshot = self.snapshot();
         snapshot.write(run_dir).map_err(|e| storage::explain(&e))?;
-        manifest.set(INPUTS, snapshot.inputs.clone());
+        manifest.internal.inputs = Some(snapshot.inputs.clone());
         let recorder = Recorder::create(run_dir.clone(), manifest);
         let recorder = recorder.map_err(|e| storage::explain(&e))?;
         let plan = self.plan(seed, nodes, workload);
@@ -142,11 +141,9 @@ impl Prepared {
             .update(|manifest| {
                 manifest.times.end = Some(end);
                 manifest.outcome = outcome(&ending);
-                if !repeatable.stopped.is_empty() {
-                    manifest.set(STOPS, repeatable.stopped.clone());
-                }
+                manifest.internal.stopped_after_turns.clone_from(&repeatable.stopped);
                 if is_reached && ending == Ending::Interrupted {
-                    manifest.stopped_at_wall_limit(limit);
+                    manifest.stopped_at_wall_limit = Some(results::Span(limit));
                 }
             })
             .map_err(|e| format!("cannot record how the run ended: {}", storage::explain(&e)))?;
@@ -289,86 +286,51 @@ impl Prepared {
         let first = &parts[0];
         let is_foreign = self.system.client.is_some();
         let traces = self.scenario.trace && self.system.writes_traces(self.describe.as_ref());
-        let mut manifest = Manifest {
-            format: RUN_FORMAT,
-            id: run_dir.id().to_owned(),
-            formats: Formats::default(),
+        let Byzantine { originals, twins } = self.byzantine(seed);
+        let promised = self.system.promises.confirmation();
+        let describe = self.describe.as_ref();
+        let model = WorkloadModel { name: first.model.clone(), init: first.init.clone() };
+        let scenario = self.recorded_settings(seed);
+        let mut manifest = Manifest::new(update!(RunManifest {
             started_at_unix_ns: epoch_ns,
-            outcome: RunOutcome::Running,
-            seed,
-            scenario: self.recorded_settings(seed),
-            model: WorkloadModel { name: first.model.clone(), init: first.init.clone() },
-            system_model: self.system.model.clone(),
             traces,
             nodes: nodes.to_vec(),
-            incarnations: Default::default(),
             subnet,
             versions: Versions {
                 whitewater: env!("CARGO_PKG_VERSION").to_owned(),
-                system: self.describe.as_ref().map(|describe| describe.version.clone()),
-                protocol: self.describe.as_ref().map(|describe| describe.protocol),
+                system: describe.map(|describe| describe.version.clone()),
+                protocol: describe.map(|describe| describe.protocol),
             },
             binaries: self.programs.get_or_init(|| self.digests()).clone(),
             argv: std::env::args().collect(),
             environment: machine::environment(),
             machine: machine::describe(),
-            times: TimeMarks::default(),
-            exits: Vec::new(),
-            breaches: Vec::new(),
-            recovery: None,
-            digest: Default::default(),
             outside_model: self.outside_model.clone(),
-            more: Default::default(),
-        };
-        manifest.set(KEYS, self.system.keys());
-        let byzantine = self.byzantine(seed);
-        if !byzantine.twins.is_empty() {
-            manifest.set(TWINS, byzantine.pairs());
-        }
-        if !byzantine.originals.is_empty() {
-            manifest.set(BYZANTINE, [byzantine.originals, byzantine.twins].concat());
-        }
-        if let (Some(version), None) = (&self.system.version, self.binary()) {
-            manifest.set(results::manifest::SYSTEM_VERSION, version.clone());
-        }
-        if is_foreign && self.system.model.family != "raft" {
-            manifest.set(HINTS_ONLY, true);
-        }
-        if traces && self.system.is_observed() {
-            manifest.set(OBSERVED, true);
-        }
-        if traces && !self.system.trace_events.is_empty() {
-            manifest.set(results::manifest::TRACE_EVENTS, self.system.trace_events.clone());
-        }
-        if self.system.antithesis {
-            manifest.set(results::assertions::ANTITHESIS, true);
-        }
-        if !self.system.alarms.is_empty() {
-            manifest.set(ALARMS, self.system.alarms.clone());
-        }
-        manifest.set(BACKEND, self.backend().name().to_owned());
-        let tolerated = system::model::tolerated(&self.system.model, self.scenario.nodes);
-        manifest.set(TOLERATED_FAILURES, tolerated);
-        if let Some(promised) = self.system.promises.confirmation() {
-            manifest.set(results::manifest::CONFIRMATIONS, promised.depth);
-            manifest.set(results::manifest::BLOCK_INTERVAL, results::Span(promised.block_interval));
-        }
-        if let Some(terms) = self.availability(seed) {
-            manifest.set(crate::nemesis::availability::TERMS, terms);
-        }
-        let triggers = super::faults::unsupported_triggers(
-            &self.scenario,
-            &self.system,
-            self.describe.as_ref(),
-        );
-        if !triggers.is_empty() {
-            manifest.set(UNSUPPORTED_TRIGGERS, triggers);
-        }
+            twins: self.byzantine(seed).pairs(),
+            byzantine: [originals, twins].concat(),
+            system_version: self.system.version.clone().filter(|_| self.binary().is_none()),
+            status_is_a_hint: is_foreign && self.system.model.family != "raft",
+            observed: traces && self.system.is_observed(),
+            trace_events: Some(self.system.trace_events.clone())
+                .filter(|it| traces && !it.is_empty()),
+            antithesis: self.system.antithesis,
+            alarms: self.system.alarms.clone(),
+            backend: Some(self.backend().name().to_owned()),
+            tolerated_failures: system::model::tolerated(&self.system.model, self.scenario.nodes),
+            confirmations: promised.map(|it| it.depth),
+            block_interval: promised.map(|it| results::Span(it.block_interval)),
+            unsupported_triggers: super::faults::unsupported_triggers(
+                &self.scenario,
+                &self.system,
+                describe
+            ),
+            real_election_timeout_ms_max: Some(self.timing().election_timeout_ms_max),
+            several_leaders_a_term: self.system.terms == system::Terms::SeveralLeaders,
+            ..RunManifest::new(run_dir.id(), scenario, model, self.system.model.clone())
+        }));
+        manifest.internal.keys = Some(self.system.keys());
+        manifest.internal.availability = self.availability(seed);
         note_parts(&mut manifest, &parts);
-        manifest.set_election_timeout_ms_max(self.timing().election_timeout_ms_max);
-        if self.system.terms == system::Terms::SeveralLeaders {
-            manifest.allow_several_leaders_a_term();
-        }
         manifest
     }
 

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use results::manifest::{Manifest, RunOutcome};
+use results::manifest::RunOutcome;
 use results::scenario::{Mode, Overrides};
 use results::{HarnessFailure, Resolved, RunDir, RunVerdict, Scenario, Span};
 use tokio::sync::mpsc;
@@ -26,6 +26,7 @@ use crate::driver::sim::lockstep::{Stats, Transcript};
 use crate::driver::storage;
 use crate::host::{logging, machine};
 use crate::judge::{self, JudgeError};
+use crate::manifest::Manifest;
 pub use crate::system::Backend;
 use crate::system::System;
 pub use drive::FileStamps;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use protocol::describe::Describe;
 use protocol::launch::{Disk, Timing};
 use protocol::lockstep::{FEATURE_FORGETFUL_DISK, FEATURE_LATE_SYNC};
-use results::manifest::{Field, Manifest, PeerDelivery};
+use results::manifest::PeerDelivery;
 use results::scenario::Mode;
 use results::script::{FaultScript, OpScript};
 use results::{Resolved, RunDir};
@@ -24,19 +24,13 @@ use crate::driver::{DIGEST_FORMAT, digest_format};
 use crate::host::command::Watch;
 use crate::host::machine;
 use crate::judge::ELECTIONS_MIN;
+use crate::manifest::Manifest;
 use crate::nemesis::heuristics::Heuristics;
 use crate::nemesis::moments::{self, Moment};
 use crate::nemesis::{self, Assumption, FaultKind, Need, mitm};
 use crate::net::Delivery;
 use crate::system::options::{Draws, Values};
 use crate::system::{self, Backend, ElectionTimeouts, Options, Places, System};
-
-/// The field of `run.json` that says what clients call their keys. Runs from before there was a choice
-/// lack it: their keys are text.
-pub(super) const KEYS: Field<Keys> = Field::new("keys");
-
-/// The field of `run.json` that says after which turns a run in lockstep ended early.
-pub(super) const STOPS: Field<Vec<u64>> = Field::new("stopped_after_turns");
 
 /// A scenario whose system is built and whose every name is known.
 pub struct Prepared {
@@ -274,8 +268,7 @@ impl Prepared {
     /// The same, but it ends early where a recorded run in lockstep did.
     #[must_use]
     pub fn with_stops_of(mut self, recorded: &Manifest) -> Prepared {
-        let stops = recorded.get(STOPS);
-        self.stops = stops.unwrap_or_default();
+        self.stops.clone_from(&recorded.internal.stopped_after_turns);
         self
     }
 
@@ -295,7 +288,7 @@ impl Prepared {
     /// product has gained since keep their defaults.
     #[must_use]
     pub fn with_keys_of(mut self, recorded: &Manifest) -> Prepared {
-        let keys = recorded.get(KEYS);
+        let keys = recorded.internal.keys;
         self.system.keys = Some(keys.unwrap_or(Keys::Text));
         if self.system.client.is_some() {
             self.options.draw_only(&recorded.scenario.options);

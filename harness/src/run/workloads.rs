@@ -6,7 +6,7 @@ use checker::revisioned;
 use checker::transactions::{Isolation, Level};
 use checker::value::Value;
 use protocol::NodeId;
-use results::manifest::{Manifest, WorkloadModel};
+use results::manifest::WorkloadModel;
 use results::script::OpScript;
 use results::{Resolved, RunDir, Span};
 use workloads::behaviour::{Behaviours, JudgedBy};
@@ -15,6 +15,7 @@ use workloads::{Keys, Settings};
 
 use super::UsageError;
 use crate::judge::{CheckerChoice, Init, Part, history_part, note_answer};
+use crate::manifest::Manifest;
 use crate::programs::{self, Generator, OwnWorkload};
 use crate::system::{Promises, Reads, System};
 

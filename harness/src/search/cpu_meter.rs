@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike as _;
-use results::manifest::TRACED_CPU_MS;
-use results::{Manifest, RunDir};
+use results::RunDir;
+
+use crate::manifest::Manifest;
 
 /// The CPU time of this process since the meter's start. A node counts once its run has ended.
 pub struct CpuMeter {
@@ -22,7 +23,7 @@ impl CpuMeter {
     /// Adds the traced nodes of a finished run.
     pub fn add(&mut self, run: &RunDir) {
         let manifest = Manifest::read(&run.manifest()).ok();
-        let traced = manifest.and_then(|it| it.get(TRACED_CPU_MS)).unwrap_or(0);
+        let traced = manifest.and_then(|it| it.traced_cpu_ms).unwrap_or(0);
         self.traced += Duration::from_millis(traced);
     }
 

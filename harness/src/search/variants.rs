@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use results::manifest::Manifest;
 use results::scenario::{Branch, Mode};
 use results::script::{FaultScript, Roles, SCRIPT_IDS, fault_scripts};
 use results::status_log::{StatusRecord, read_status_log};
@@ -20,6 +19,7 @@ use super::executor;
 use super::launcher::{Launcher, violations};
 use crate::judge::REGRESSION;
 use crate::judge::signature::Signature;
+use crate::manifest::Manifest;
 use crate::run::RunResult;
 
 /// How a variation differs from the recorded run.

@@ -41,11 +41,12 @@ use protocol::NodeId;
 use protocol::describe::{Describe, NodeOption};
 use protocol::framing::Framing;
 use results::Span;
-use results::manifest::{Manifest, PeerDelivery, SystemModel};
+use results::manifest::{PeerDelivery, SystemModel};
 use results::scenario::{Mode, Scenario};
 use serde::{Deserialize, Serialize};
 use workloads::Keys;
 
+use crate::manifest::Manifest;
 use crate::net::Ports;
 pub use backend::Backend;
 pub use build::{build, build_decoder, force_rebuilds};
@@ -280,7 +281,7 @@ impl Backend {
     /// The backend of a saved run. For manifests that do not name it, the system file decides
     /// between the lockstep backends; without that file, protocol lockstep is assumed.
     pub fn of_manifest(manifest: &Manifest) -> Backend {
-        let name = manifest.get(results::manifest::BACKEND);
+        let name = manifest.backend.clone();
         Backend::ALL
             .into_iter()
             .find(|backend| Some(backend.name()) == name.as_deref())

@@ -1,9 +1,5 @@
-//! Superseded items of released versions. Each is re-exported at its old path.
-
-#![expect(deprecated, reason = "the deprecated items are defined here")]
+//! Superseded items of released versions. Each is re-exported at its old path. Those of `manifest`,
+//! `scenario`, `script` and some other modules are in a `compat` module within them.
 
 pub(crate) mod evidence;
 pub(crate) mod names;
-pub(crate) mod scenario;
-
-pub use scenario::Expect;

@@ -21,7 +21,11 @@ pub mod sightings {
 /// The former name of [`crate::suppressed_output`].
 #[deprecated(note = "use `suppressed_output`")]
 pub mod excused {
-    pub use crate::suppressed_output::SUPPRESSED_OUTPUT as EXCUSED;
+    /// The field of `run.json`.
+    #[deprecated(note = "use `RunManifest::suppressed_output`")]
+    #[expect(deprecated, reason = "the released type")]
+    pub const EXCUSED: crate::manifest::Field<Vec<Excused>> =
+        crate::manifest::Field::new("excused_output");
 
     /// The former name of [`crate::suppressed_output::SuppressedOutput`].
     #[deprecated(note = "use `suppressed_output::SuppressedOutput`")]

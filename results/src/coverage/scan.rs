@@ -13,14 +13,14 @@ use serde_json::Value as Json;
 
 use super::counter::Counter;
 use super::{Coverage, DECISIONS, ELECTIONS, KINDS};
-use crate::assertions::{ANTITHESIS, Assertion, Assertions, sdk_files};
+use crate::assertions::{Assertion, Assertions, sdk_files};
 use crate::checkpoints::name_within;
 use crate::lines::{self, Lines};
+use crate::manifest::AsRunManifest;
 use crate::observers::{Observed, PatternMatches};
 use crate::run_dir::incarnation_of;
-use crate::suppressed_output::SUPPRESSED_OUTPUT;
 use crate::trace_file::{TRACE_LINE_BYTES_MAX, family_of};
-use crate::{Error, Manifest, RunDir, compressed};
+use crate::{Error, RunDir, RunManifest, compressed};
 
 const WANTED: [&[u8]; 5] = [b"leader\"", b"trunc\"", b"snap\"", b"cfg\"", b"assert\""];
 
@@ -41,7 +41,8 @@ pub struct Scanned {
 }
 
 /// Reads the traces of all groups and the SDK output of all incarnations.
-pub fn scan(run: &RunDir, manifest: &Manifest) -> Scanned {
+pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
+    let manifest = &*manifest.as_run_manifest();
     let mut scanned = Scanned::default();
     match Observed::read(run, manifest) {
         Ok(Some(observed)) => {
@@ -62,7 +63,7 @@ pub fn scan(run: &RunDir, manifest: &Manifest) -> Scanned {
         }
         Ok(None) if manifest.traces => {
             if scanned.read_group(run, manifest, None) {
-                let events = manifest.get(crate::manifest::TRACE_EVENTS);
+                let events = manifest.trace_events.clone();
                 let is_traced =
                     |event: &str| events.as_ref().is_none_or(|it| it.iter().any(|it| it == event));
                 let kinds = KINDS.into_iter().filter(|kind| is_traced(kind.1));
@@ -79,7 +80,7 @@ pub fn scan(run: &RunDir, manifest: &Manifest) -> Scanned {
         // Gaps in traces without assertions concern only the invariants.
         (scanned.gap, scanned.files) = (None, Vec::new());
     }
-    if manifest.has(ANTITHESIS) {
+    if manifest.antithesis {
         scanned.has_assertions = true;
         manifest.correct_nodes().iter().for_each(|node| scanned.read_sdk(run, manifest, node));
     }
@@ -114,7 +115,7 @@ impl Scanned {
     /// Replaces Raft's counts by those of decided slots and of the family's rare events. Events
     /// with the same term and slot count once. A family with Raft's `trunc` or `snap` keeps their
     /// counts.
-    fn count_family(&mut self, run: &RunDir, manifest: &Manifest, family: &Family) {
+    fn count_family(&mut self, run: &RunDir, manifest: &RunManifest, family: &Family) {
         let kinds = family.event_kinds().filter_map(|kind| Some((kind.name, kind.counted_as?)));
         let kinds: BTreeMap<&str, &str> = kinds.chain([("decide", DECISIONS)]).collect();
         let mut seen = BTreeSet::new();
@@ -146,7 +147,7 @@ impl Scanned {
     }
 
     /// Returns whether the group has a trace.
-    fn read_group(&mut self, run: &RunDir, manifest: &Manifest, group: Option<&str>) -> bool {
+    fn read_group(&mut self, run: &RunDir, manifest: &RunManifest, group: Option<&str>) -> bool {
         let (mut counter, mut has_trace) = (Counter::default(), false);
         let key = Finder::new(b"\"ev\"");
         for node in &manifest.correct_nodes() {
@@ -194,8 +195,8 @@ impl Scanned {
             .collect()
     }
 
-    fn read_sdk(&mut self, run: &RunDir, manifest: &Manifest, node: &NodeId) {
-        let suppressed = manifest.get(SUPPRESSED_OUTPUT).unwrap_or_default();
+    fn read_sdk(&mut self, run: &RunDir, manifest: &RunManifest, node: &NodeId) {
+        let suppressed = manifest.suppressed_output.clone();
         for incarnation in 0..u32::MAX {
             let files = sdk_files(&run.node_dir(node), incarnation);
             // The manifest of a killed run lacks the latest incarnations.
@@ -259,7 +260,7 @@ impl Scanned {
     }
 }
 
-fn started(manifest: &Manifest, node: &NodeId) -> u32 {
+fn started(manifest: &RunManifest, node: &NodeId) -> u32 {
     manifest.incarnations.get(node).map_or(0, |all| all.len() as u32)
 }
 
@@ -279,7 +280,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::manifest::OBSERVED;
 
     fn scanned(
         observed: Option<&Observed>,
@@ -288,9 +288,9 @@ mod tests {
     ) -> Scanned {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
-        let mut manifest = Manifest { traces: true, ..crate::manifest::tests::sample() };
+        let mut manifest = RunManifest { traces: true, ..crate::manifest::tests::sample() };
         if let Some(observed) = observed {
-            manifest.set(OBSERVED, true);
+            manifest.observed = true;
             observed.write(&run).unwrap();
         }
         let path = path(&run, &manifest.nodes[0]);

@@ -10,9 +10,9 @@ use crate::fault_group::Group;
 use crate::fault_log::read_fault_log;
 use crate::json_log::read_json_log;
 use crate::time_scan::time_of;
-use crate::{FaultOp, Manifest, RunDir};
+use crate::{FaultOp, RunDir, RunManifest};
 
-pub(super) fn marks(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
+pub(super) fn marks(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     let mut marks = log_lengths(run, manifest);
     marks.extend(lifetimes(run, manifest));
     marks.sort_by_key(|(time, ..)| *time);
@@ -20,7 +20,7 @@ pub(super) fn marks(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
 }
 
 /// Pairs the kills in the fault log with the killed incarnations, where their numbers agree.
-fn lifetimes(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
+fn lifetimes(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     let faults = read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let heals = faults
         .iter()
@@ -50,7 +50,7 @@ fn lifetimes(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
 }
 
 /// Dates each checkpoint's log lengths by the next record of the history or the status log.
-fn log_lengths(run: &RunDir, manifest: &Manifest) -> Vec<Line> {
+fn log_lengths(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     let Ok(log) = read_json_log::<Checkpoint>(&run.checkpoints(), "a checkpoint") else {
         return Vec::new();
     };

@@ -8,12 +8,12 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::{Detail, Step};
-use crate::manifest::Manifest;
+use crate::manifest::RunManifest;
 use crate::{RunDir, trace_file};
 
 /// The run's family, unless its events are Raft's.
 pub(super) fn of(run: &RunDir) -> Option<&'static Family> {
-    let manifest = Manifest::read(&run.manifest()).ok()?;
+    let manifest = RunManifest::read(&run.manifest()).ok()?;
     trace_file::family_of(&manifest).filter(|family| **family != raft::FAMILY)
 }
 

@@ -8,7 +8,8 @@ use checker::invariants::{
 };
 
 use super::{has_no_traces, read_to_ends, stories_until};
-use crate::manifest::{Manifest, TRACE_EVENTS};
+use crate::manifest::AsRunManifest;
+use crate::manifest::RunManifest;
 use crate::observers::{Durability, Observed};
 use crate::{Error, RunDir};
 
@@ -86,7 +87,7 @@ impl Assessment {
     pub fn stories(
         &self,
         run: &RunDir,
-        manifest: &Manifest,
+        manifest: &impl AsRunManifest,
         should_stop: &dyn Fn() -> bool,
     ) -> Result<Vec<Vec<Witness>>, Error> {
         let mut stories = vec![Vec::new(); self.findings.len()];
@@ -112,9 +113,10 @@ fn traces_of(run: &RunDir, group: Option<usize>) -> RunDir {
 /// [`Error::Io`] if an existing trace cannot be read.
 pub fn assess(
     run: &RunDir,
-    manifest: &Manifest,
+    manifest: &impl AsRunManifest,
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Assessment, Error> {
+    let manifest = &*manifest.as_run_manifest();
     let skipped = |why: &str| Ok(Assessment::uniform(&Outcome::Skipped { why: why.to_owned() }));
     if !manifest.traces {
         return skipped("the nodes do not trace");
@@ -141,7 +143,7 @@ pub fn assess(
     for group in [None].into_iter().chain(groups.iter().enumerate().map(Some)) {
         let mut invariants = Invariants::expecting(manifest.members())
             .promising_exactly_once(manifest.system_model.retry_safe)
-            .with_several_leaders_a_term(manifest.allows_several_leaders_a_term())
+            .with_several_leaders_a_term(manifest.several_leaders_a_term)
             .with_replaced_data(faults.iter().filter_map(crate::FaultEvent::replaced_data))
             .supplied(supply.clone());
         let mut meter = TimingMeter::default();
@@ -201,9 +203,9 @@ fn not_covered(assessment: &Assessment, coverage: &Coverage, observed: &Observed
     limits.iter().map(|(check, limit)| format!("{check}: {limit}")).collect()
 }
 
-pub(super) fn supply(observed: Option<&Observed>, manifest: &Manifest) -> Supply {
+pub(super) fn supply(observed: Option<&Observed>, manifest: &RunManifest) -> Supply {
     let mut supply = Supply::default();
-    supply.events = manifest.get(TRACE_EVENTS).map(BTreeSet::from_iter);
+    supply.events = manifest.trace_events.clone().map(BTreeSet::from_iter);
     let Some(observed) = observed else { return supply };
     let events = supply.events.insert(BTreeSet::new());
     for (event, durability) in &observed.supplies {
@@ -227,7 +229,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::manifest::OBSERVED;
     use crate::timeline::{self, Detail};
     use crate::trace_file::shown_group;
 
@@ -239,7 +240,7 @@ mod tests {
         manifest.nodes = vec!["n1".into(), "n2".into()];
         manifest.traces = true;
         manifest.outcome = crate::manifest::RunOutcome::Completed;
-        manifest.set(OBSERVED, true);
+        manifest.observed = true;
         manifest.write(&run.manifest()).unwrap();
         let lead = |group, node: &str| {
             let event = json!({"v": 1, "node": node, "inc": 2, "seq": 0, "t_ns": 0, "term": 7, "ev": "leader"});

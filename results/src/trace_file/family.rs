@@ -6,19 +6,22 @@ use checker::invariants::TraceItem;
 use super::STOP_POLL_ITEMS;
 use super::assessment::supply;
 use super::node_trace::NodeTrace;
-use crate::manifest::{BLOCK_INTERVAL, BYZANTINE, CONFIRMATIONS, Manifest, RunOutcome, TWINS};
+use crate::manifest::AsRunManifest;
+use crate::manifest::{RunManifest, RunOutcome};
 use crate::observers::Observed;
 use crate::trace_ends::TraceEnds;
 use crate::{Error, RunDir};
 
 /// The family that a run's system declares, unless it is `none` or unknown.
-pub fn family_of(manifest: &Manifest) -> Option<&'static Family> {
+pub fn family_of(manifest: &impl AsRunManifest) -> Option<&'static Family> {
+    let manifest = &*manifest.as_run_manifest();
     families::by_name(&manifest.system_model.family)
 }
 
 /// The finality rule, if the run's system declares one.
-pub fn confirmation_of(manifest: &Manifest) -> Option<Confirmation> {
-    Some(Confirmation::new(manifest.get(CONFIRMATIONS)?, manifest.get(BLOCK_INTERVAL)?.0))
+pub fn confirmation_of(manifest: &impl AsRunManifest) -> Option<Confirmation> {
+    let manifest = &*manifest.as_run_manifest();
+    Some(Confirmation::new(manifest.confirmations?, manifest.block_interval?.0))
 }
 
 /// Reads the traces for `family`. If `should_stop` returns true, the unread events become a gap.
@@ -27,16 +30,17 @@ pub fn confirmation_of(manifest: &Manifest) -> Option<Confirmation> {
 /// [`Error`] if an existing trace or `observers.json` cannot be read.
 pub fn read_family(
     run: &RunDir,
-    manifest: &Manifest,
+    manifest: &impl AsRunManifest,
     family: &'static Family,
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Traces, Error> {
+    let manifest = &*manifest.as_run_manifest();
     let observed = Observed::read(run, manifest)?;
     let mut setting = Setting::default();
     setting.nodes.clone_from(&manifest.nodes);
-    let twins = manifest.get(TWINS).unwrap_or_default();
+    let twins = manifest.twins.clone();
     setting.twins.clone_from(&twins);
-    setting.byzantine = manifest.get(BYZANTINE).into_iter().flatten().collect();
+    setting.byzantine = manifest.byzantine.iter().cloned().collect();
     setting.supply = supply(observed.as_ref(), manifest);
     setting.confirmation = confirmation_of(manifest);
     let has_waited = |it: Confirmation| it.time() <= manifest.scenario.recovery_limit.0;

@@ -1,7 +1,7 @@
 //! Selects the Raft group that timelines, reports and exports show.
 
 use crate::evidence::Evidence;
-use crate::manifest::Manifest;
+use crate::manifest::RunManifest;
 use crate::observers::Observed;
 use crate::window::traced;
 use crate::{Check, RunDir, compressed};
@@ -12,7 +12,7 @@ pub fn shown_group<'a>(
     run: &RunDir,
     checks: impl IntoIterator<Item = &'a Check>,
 ) -> (RunDir, Option<String>) {
-    let observed = Manifest::read(&run.manifest()).and_then(|it| Observed::read(run, &it));
+    let observed = RunManifest::read(&run.manifest()).and_then(|it| Observed::read(run, &it));
     let groups = observed.ok().flatten().unwrap_or_default().groups;
     let bytes = |group: &usize| -> u64 {
         let run = run.of_group(*group);

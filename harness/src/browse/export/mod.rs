@@ -6,7 +6,8 @@ mod perfetto;
 use std::io::{self, Write};
 
 use results::RunDir;
-use results::manifest::Manifest;
+
+use crate::manifest::Manifest;
 
 /// A format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

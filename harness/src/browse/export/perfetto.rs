@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 
-use results::manifest::{Manifest, OBSERVED};
 use results::message_log::{Fate, MessageRecord};
 use results::{FaultOp, RunDir, RunVerdict, compressed, trace_file};
 use serde_json::{Value as Json, json};
+
+use crate::manifest::Manifest;
 
 /// How long the slice of a message is, in microseconds: it has no length of its own, and slices of one row must not
 /// overlap.
@@ -172,7 +173,7 @@ fn write_roles(
                     Some("start" | "step") => event["role"].as_str().unwrap_or("follower"),
                     // Observed traces may have no `step`.
                     Some("leader") if !leads && term >= since || term > since => "leader",
-                    _ if leads && term > since && manifest.has(OBSERVED) => "follower",
+                    _ if leads && term > since && manifest.observed => "follower",
                     _ => continue,
                 };
                 if let (name, Some(began), term) = &role {

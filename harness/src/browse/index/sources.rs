@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use results::manifest::Summary;
+use results::manifest::RunSummary;
 use results::{Resolved, RunId, RunVerdict};
 use rustc_hash::FxHashSet;
 
@@ -202,7 +202,7 @@ impl Source {
         if !self.path.join("verdict.json").is_file() {
             return Ok(None);
         }
-        let manifest = Summary::read(&self.path.join("run.json")).map_err(text)?;
+        let manifest = RunSummary::read(&self.path.join("run.json")).map_err(text)?;
         let verdict =
             RunVerdict::read_without_evidence(&self.path.join("verdict.json")).map_err(text)?;
         let id = self.path.file_name().map(|name| name.to_string_lossy().into_owned());

@@ -7,12 +7,13 @@ use std::time::Duration;
 use hyper::StatusCode;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use report::folder::{self, Field, Heading, List, Run, message};
-use results::manifest::{Manifest, RunOutcome};
+use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir, RunVerdict};
 
 use super::table::{Condition, Table};
 use super::{Page, Server};
 use crate::browse::page;
+use crate::manifest::Manifest;
 
 /// Runs on a page.
 const ON_A_PAGE: usize = 100;

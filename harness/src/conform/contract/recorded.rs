@@ -1,11 +1,12 @@
 //! The records of a finished run, as the experiments read them.
 
 use anyhow::{Result, bail};
-use results::manifest::{Manifest, RunOutcome};
+use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir};
 
 use super::Findings;
 use crate::driver::storage;
+use crate::manifest::Manifest;
 use crate::run::{Finished, RunResult};
 
 /// Appears in the reason of a run that the client program ended.

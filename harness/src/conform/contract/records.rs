@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use results::CheckVerdict::{Unknown, Valid, Violation};
 use results::FaultEvent;
-use results::manifest::{HINTS_ONLY, RunOutcome, UnexpectedExit};
+use results::manifest::{RunOutcome, UnexpectedExit};
 use results::observers::Observed;
 use results::status_log::read_status_log;
 
@@ -84,7 +84,7 @@ pub fn under_faults(
     }
     let statuses = read_status_log(&run.dir.statuses())?;
     let mut latest = BTreeMap::new();
-    for it in statuses.iter().filter(|_| !manifest.has(HINTS_ONLY)) {
+    for it in statuses.iter().filter(|_| !manifest.status_is_a_hint) {
         let now = [it.term, it.commit, it.applied];
         if let Some(before) = latest.insert((&it.node, it.incarnation), now)
             && before.iter().zip(now).any(|(before, now)| now < *before)

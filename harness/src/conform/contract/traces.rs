@@ -9,7 +9,7 @@ use protocol::lockstep::quoted;
 use protocol::trace::{Head, TraceEvent};
 use results::CheckVerdict::{Skipped, Valid, Violation};
 use results::evidence::Evidence;
-use results::manifest::{RunOutcome, TRACE_EVENTS, TWINS};
+use results::manifest::RunOutcome;
 use results::trace_file::family_of;
 use serde_json::Value as Json;
 
@@ -28,9 +28,9 @@ pub fn read(run: &Run, node: &NodeId, inc: u32, found: &mut Findings) -> Vec<Jso
     let bytes = std::fs::read(run.dir.node_trace(node, inc)).unwrap_or_default();
     let lines = bytes.split_inclusive(|byte| *byte == b'\n');
     let lines = lines.filter(|line| line.ends_with(b"\n") && !line.trim_ascii().is_empty());
-    let (mut events, is_partial) = (Vec::new(), run.manifest.has(TRACE_EVENTS));
+    let (mut events, is_partial) = (Vec::new(), run.manifest.trace_events.is_some());
     let is_raft = family_of(&run.manifest).is_none_or(|family| *family == raft::FAMILY);
-    let original = run.manifest.get(TWINS).and_then(|mut twins| twins.remove(node));
+    let original = run.manifest.twins.get(node).cloned();
     let ids = Vec::from_iter(original.iter().chain([node]));
     for (seq, line) in lines.enumerate() {
         let at = format!("event {seq} of {node} (incarnation {inc}) is {}", quoted(line));
@@ -118,7 +118,7 @@ fn files(subject: &Subject, run: &Run, found: &mut Findings) -> bool {
             events.extend(own);
         }
     }
-    if found.has_failed(Rule::TraceFields) || run.manifest.has(TRACE_EVENTS) {
+    if found.has_failed(Rule::TraceFields) || run.manifest.trace_events.is_some() {
         return true;
     }
     if events.is_empty() && !subject.offers("trace") {

@@ -13,21 +13,18 @@ use std::path::Path;
 
 use results::assertions::Assertion;
 use results::fault_log::FaultEvent;
-use results::manifest::{Field, Manifest};
 use serde_json::{Value as Json, json};
 
 use crate::coordinator::event::{Complete, Invoke, Nanos, client_name};
+use crate::manifest::Manifest;
 
 /// The latest version of the digest's definition. Format 2 adds [`Part::Events`]; a run without
 /// event files has format 1.
 pub const DIGEST_FORMAT: u32 = 2;
 
-/// The field of `run.json` with the digest's format.
-pub const FORMAT: Field<u32> = Field::new("digest_format");
-
 /// The format of a recorded run's digest.
 pub fn digest_format(manifest: &Manifest) -> u32 {
-    manifest.get(FORMAT).unwrap_or(1)
+    manifest.internal.digest_format.unwrap_or(1)
 }
 
 /// A part of the digest.

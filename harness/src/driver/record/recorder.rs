@@ -13,14 +13,14 @@ use checker::history::EventKind;
 use nix::errno::Errno;
 use protocol::NodeId;
 use protocol::message::Status;
-use results::assertions::{ANTITHESIS, sdk_files};
+use results::assertions::sdk_files;
 use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
 use results::history::{HistoryWriter, Process, Record};
-use results::manifest::{CHECKPOINTS, Manifest, REPLICAS, RunOutcome, UNTESTED};
+use results::manifest::RunOutcome;
 use results::message_log::{self, MessageLogWriter};
 use results::status_log::{STATUS_FORMAT, StatusLogWriter, StatusRecord};
-use results::suppressed_output::{SUPPRESSED_OUTPUT, SuppressedOutput};
+use results::suppressed_output::SuppressedOutput;
 use results::{Error, RunDir};
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ use super::reserve::Reserve;
 use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
-use crate::nemesis::availability::OVERLOADED;
+use crate::manifest::Manifest;
 use crate::net::{MessageFate, MessageRecord};
 
 /// The records of a run.
@@ -72,7 +72,7 @@ impl Recorder {
     /// # Errors
     /// A file cannot be created or written.
     pub fn create(run_dir: RunDir, mut manifest: Manifest) -> Result<Self, Error> {
-        manifest.set(CHECKPOINTS, CHECKPOINTS_FORMAT);
+        manifest.checkpoints = Some(CHECKPOINTS_FORMAT);
         manifest.write(&run_dir.manifest())?;
         Ok(Recorder {
             reserve: Reserve::create(&run_dir)?,
@@ -83,7 +83,7 @@ impl Recorder {
             has_failed: false,
             history: HistoryWriter::create(&run_dir.history())?,
             faults: FaultLogWriter::create(&run_dir.faults())?,
-            byzantine: manifest.get(results::manifest::BYZANTINE).unwrap_or_default(),
+            byzantine: manifest.byzantine.clone(),
             statuses: StatusLogWriter::create(&run_dir.statuses())?,
             run_dir,
             manifest,
@@ -231,16 +231,16 @@ impl Recorder {
             Note::Breach { node, what } => {
                 manifest.breaches.push(results::manifest::Breach { time, node, what });
             }
-            Note::Overloaded(intervals) => manifest.set(OVERLOADED, intervals),
+            Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
             Note::Untested(f) => {
-                manifest.set(UNTESTED, vec![f.to_string()]);
+                manifest.untested = vec![f.to_string()];
             }
             Note::Replicas(found) => {
-                manifest.set(REPLICAS, found);
+                manifest.replicas = Some(found);
             }
             Note::Recovery(recovery) => {
                 if let Some(leader) = recovery.byzantine_leader {
-                    manifest.set(results::manifest::BYZANTINE_LEADER, leader);
+                    manifest.byzantine_leader = Some(leader);
                 }
                 manifest.recovery = Some(results::manifest::Recovery {
                     waited_ns: recovery.waited,
@@ -264,7 +264,7 @@ impl Recorder {
     /// Includes an incarnation's trace and SDK output in checkpoints.
     fn track(&mut self, node: &NodeId, incarnation: u32, has_ended: bool) {
         self.traces.insert(self.run_dir.node_trace(node, incarnation), has_ended);
-        if self.manifest.has(ANTITHESIS) {
+        if self.manifest.antithesis {
             let files = sdk_files(&self.run_dir.node_dir(node), incarnation);
             self.traces.extend(files.map(|path| (path, has_ended)));
         }
@@ -298,9 +298,7 @@ impl Recorder {
         let end = self.run_dir.node_log(&node).metadata().map_or(start, |log| log.len());
         let mut output = SuppressedOutput::new(node, incarnation, start, [0; 2]);
         output.log_to = Some(end);
-        let mut all = self.manifest.get(SUPPRESSED_OUTPUT).unwrap_or_default();
-        all.push(output);
-        self.update(|manifest| manifest.set(SUPPRESSED_OUTPUT, all))
+        self.update(|manifest| manifest.suppressed_output.push(output))
     }
 
     /// An incarnation of a node ended, or the run did.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use protocol::NodeId;
 use results::assertions::sdk_files;
-use results::suppressed_output::{SUPPRESSED_OUTPUT, SuppressedOutput};
+use results::suppressed_output::SuppressedOutput;
 
 use super::state::{Excuses, Sim};
 
@@ -48,7 +48,7 @@ impl<T> Sim<T> {
     fn save_excuses(&mut self) {
         let granted = self.excuses.granted.clone();
         self.records
-            .write(|recorder| recorder.update(|manifest| manifest.set(SUPPRESSED_OUTPUT, granted)));
+            .write(|recorder| recorder.update(|manifest| manifest.suppressed_output = granted));
     }
 }
 

@@ -400,7 +400,7 @@ impl<T> Sim<T> {
         let (ending, mut recorder) = self.records.finish(self.ending);
         let recorded = recorder.update(|manifest| {
             manifest.digest.clone_from(&digest);
-            manifest.set(digest::FORMAT, format);
+            manifest.internal.digest_format = Some(format);
         });
         if let Err(error) = recorded {
             tracing::error!(%error, "cannot record the digest");

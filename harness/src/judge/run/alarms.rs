@@ -5,8 +5,7 @@ use std::hash::BuildHasher as _;
 use std::io::{BufRead as _, BufReader, Read as _};
 
 use protocol::NodeId;
-use results::manifest::{ALARMS, Manifest};
-use results::suppressed_output::{SUPPRESSED_OUTPUT, SuppressedOutput};
+use results::suppressed_output::SuppressedOutput;
 use results::{Check, CheckVerdict, RunDir};
 use rustc_hash::{FxBuildHasher, FxHashSet};
 use serde::Serialize;
@@ -16,6 +15,7 @@ use super::integrity::FileDamage;
 use super::run_checks::LOG_ALARMS;
 use crate::host::crash_log;
 use crate::judge::signature::Signature;
+use crate::manifest::Manifest;
 
 /// Longer lines are read in chunks of this many bytes.
 const LINE_MAX: u64 = 64 << 10;
@@ -94,10 +94,10 @@ impl Collector {
 
 /// Scans the logs of the correct nodes; `None` if the system file has no `alarms`.
 pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Check> {
-    let alarms = manifest.get(ALARMS)?;
+    let alarms = Some(&manifest.alarms).filter(|it| !it.is_empty())?;
     let alarms: Vec<&str> = alarms.iter().map(String::as_str).collect();
     let (mut collector, mut unread) = (Collector::default(), None);
-    let excused = manifest.get(SUPPRESSED_OUTPUT).unwrap_or_default();
+    let excused = manifest.suppressed_output.clone();
     for node in &manifest.correct_nodes() {
         if let Some(why) = damage.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
@@ -187,11 +187,11 @@ mod tests {
         let mut manifest = crate::testing::manifest();
         manifest.nodes.truncate(1);
         manifest.times.ready = Some(1);
-        manifest.set(ALARMS, vec!["ALARM".to_owned()]);
+        manifest.alarms = vec!["ALARM".to_owned()];
         if let Some((from, to)) = excused {
             let mut excused = SuppressedOutput::new(manifest.nodes[0].clone(), 0, from, [0; 2]);
             excused.log_to = Some(to);
-            manifest.set(SUPPRESSED_OUTPUT, vec![excused]);
+            manifest.suppressed_output = vec![excused];
         }
         run.create_node_dir(&manifest.nodes[0]).unwrap();
         if let Some(log) = log {

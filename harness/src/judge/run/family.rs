@@ -5,10 +5,10 @@ use std::cell::LazyCell;
 use checker::families::{Family, Property, SHARED, Traces, raft};
 use checker::invariants::{Outcome, Witness};
 use results::evidence::Evidence;
-use results::manifest::Manifest;
 use results::{Check, CheckVerdict, RunDir, trace_file};
 
 use super::run_checks::is_settled;
+use crate::manifest::Manifest;
 
 /// The checks of a family other than Raft. `None` if the traces turn out to be Raft's.
 pub fn checks(

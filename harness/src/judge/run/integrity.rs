@@ -5,9 +5,11 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use results::checkpoints::{Lengths, name_within};
-use results::manifest::{ALARMS, CHECKPOINTS, Manifest, RunOutcome};
+use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir};
 use serde::Deserialize;
+
+use crate::manifest::Manifest;
 
 /// Further files are only counted.
 const NAMED_MAX: usize = 3;
@@ -45,7 +47,7 @@ impl FileDamage {
             }
         }
         let mut optional = vec![run.messages()];
-        if !manifest.has(ALARMS) {
+        if manifest.alarms.is_empty() {
             optional.extend(logs());
         }
         FileDamage { unverifiable, files, optional }
@@ -109,7 +111,7 @@ fn recorded(run: &RunDir, manifest: &Manifest) -> Result<Lengths, String> {
     match Lengths::read(run).map_err(|error| error.to_string())? {
         Some(lengths) if was_stopped || lengths.is_last => Ok(lengths),
         Some(_) => Err("checkpoints.jsonl is truncated".to_owned()),
-        None if !manifest.has(CHECKPOINTS) => Ok(Lengths::default()),
+        None if manifest.checkpoints.is_none() => Ok(Lengths::default()),
         // The harness was stopped before it wrote anything.
         None if manifest.outcome == RunOutcome::Running => Ok(Lengths::default()),
         None => Err("checkpoints.jsonl is missing".to_owned()),

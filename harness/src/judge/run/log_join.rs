@@ -9,11 +9,11 @@ use std::ops::ControlFlow;
 
 use checker::history::{History, Operation};
 use protocol::NodeId;
-use results::manifest::Manifest;
 use results::trace_file::{self, AppliedEntry};
 use results::{Error, RunDir, history};
 
 use crate::judge::history::findings::Entries;
+use crate::manifest::Manifest;
 
 /// Maps a request (client and message id) to the index of its operation.
 type Requests = HashMap<(NodeId, u64), u32>;

@@ -1,9 +1,10 @@
 //! Message counts of a run, as Maelstrom reports them.
 
-use results::manifest::Manifest;
 use results::scenario::Mode;
 use results::{RunDir, message_log};
 use serde_json::{Value as Json, json};
+
+use crate::manifest::Manifest;
 
 /// The counts, in total and per operation. Only stdio runs have them, for comparison with
 /// Maelstrom: in lockstep, reading the messages would take longer than judging the run.

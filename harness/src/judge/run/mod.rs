@@ -29,7 +29,7 @@ use checker::transactions::Requirement;
 use checker::verdict::Verdict;
 use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
-use results::manifest::{Manifest, RunOutcome};
+use results::manifest::RunOutcome;
 use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunDir, RunVerdict, coverage};
 
 use super::history::findings::{Entries, Extent};
@@ -42,6 +42,7 @@ use super::signature::causes;
 use super::watch::{Ended, Watch};
 use super::{CheckerChoice, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
 use crate::host::stalls;
+use crate::manifest::Manifest;
 use crate::nemesis::episodes;
 use crate::programs;
 use integrity::FileDamage;
@@ -159,7 +160,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         manifest.outside_model.push("promises.confirmations".to_owned());
     }
     let mut caveats = outside_files::judge(&manifest, &mut checks);
-    caveats.extend(manifest.get(results::manifest::CAVEATS).unwrap_or_default());
+    caveats.extend(manifest.caveats.clone());
     mark_outside_model(&manifest, &mut checks);
     let mut verdict = RunVerdict::new(run.id(), checks, failures);
     verdict.stats = stats;
@@ -178,7 +179,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         timing["between_faults_ms"] = run_checks::between_faults_ms(&manifest, &faults).into();
         verdict.stats.insert("timing".to_owned(), timing);
     }
-    if let Some(nodes) = manifest.get(results::manifest::BYZANTINE) {
+    if let Some(nodes) = Some(&manifest.byzantine).filter(|it| !it.is_empty()) {
         let labels: Vec<String> = nodes.iter().map(|node| manifest.label(node)).collect();
         verdict.stats.insert("faulty".to_owned(), labels.join(", ").into());
     }

@@ -5,41 +5,16 @@
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
-use results::manifest::{Field, Manifest};
 use results::{Check, CheckVerdict};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
+
+use crate::manifest::Manifest;
+pub use crate::manifest::{Access, OutsideFile};
 
 /// The check's name.
 const NAME: &str = "outside-files";
 /// The most files that one sentence names.
 const LISTED_MAX: usize = 3;
-
-/// The first accesses of each node and kind; absent if there were none.
-pub const OUTSIDE_FILES: Field<Vec<OutsideFile>> = Field::new("outside_files");
-
-/// An access to a file outside a node's directory.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutsideFile {
-    pub node: NodeId,
-    pub path: String,
-    #[serde(flatten)]
-    pub access: Access,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(tag = "access", rename_all = "kebab-case")]
-pub enum Access {
-    /// A read of data from before the run, in a file that the run changes.
-    ReadLeftover,
-    /// A read of another node's data.
-    ReadShared {
-        writer: NodeId,
-    },
-    /// A read of data that the node wrote before a power loss.
-    ReadAfterPowerLoss,
-    Write,
-}
 
 /// The evidence of the check.
 #[derive(Serialize)]
@@ -52,7 +27,7 @@ struct Details {
 /// Data from an earlier run is an initial state that no check knows of, so violations become
 /// `unknown`. Other violations stand.
 pub fn judge(manifest: &Manifest, checks: &mut Vec<Check>) -> Vec<String> {
-    let all = manifest.get(OUTSIDE_FILES).unwrap_or_default();
+    let all = manifest.internal.outside_files.clone();
     let (writes, reads): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| it.access == Access::Write);
     let mut caveats = Vec::from_iter(describe(&writes));
@@ -107,7 +82,7 @@ mod tests {
         let judged = |access| {
             let mut manifest = crate::testing::manifest();
             let file = OutsideFile { node: "n2".into(), path: "/srv/db".into(), access };
-            manifest.set(OUTSIDE_FILES, vec![file]);
+            manifest.internal.outside_files = vec![file];
             let mut checks = vec![Check::new("linearizable", CheckVerdict::Violation, "stale")];
             let caveats = judge(&manifest, &mut checks);
             (checks.iter().map(|it| it.verdict).collect::<Vec<_>>(), caveats.concat())

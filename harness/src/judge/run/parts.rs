@@ -10,41 +10,16 @@ use std::sync::Arc;
 use checker::history::{HistoryBuilder, Operation};
 use checker::transactions::{Isolation, UnknownLevel};
 use results::history::{HistoryReader, HistorySource};
-use results::manifest::{Field, Manifest};
 use results::{Check, CheckVerdict, Error, RunDir, Span};
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
 use crate::judge::history::checker_choice::CheckerChoice;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
 use crate::judge::{HistoryJudged, JudgeError};
+use crate::manifest::Manifest;
+pub use crate::manifest::Part;
 use crate::programs::Answer;
-
-/// The field of `run.json` that lists the parts. It is absent if there is one workload with
-/// linearizable reads, which `model` describes fully.
-const FIELD: Field<Vec<Part>> = Field::new("judged");
-
-/// How the history of one workload is judged.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Part {
-    /// The workload's name.
-    pub workload: String,
-    /// A name that `--model` takes.
-    pub model: String,
-    /// The initial state; absent for the model's default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub init: Option<Json>,
-    /// The isolation level of transactions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub consistency: Option<String>,
-    /// The staleness bound of reads; absent if they are linearizable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reads_within: Option<Span>,
-    /// How long final reads may lack an acknowledged append; absent: `durability` is not checked.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub durable_within: Option<Span>,
-}
 
 impl Part {
     /// The part's model.
@@ -80,13 +55,13 @@ impl Part {
 pub fn note(manifest: &mut Manifest, parts: &[Part]) {
     let is_named = parts.iter().all(|part| part.workload == manifest.scenario.workload);
     if !is_named || parts.len() > 1 || parts.iter().any(|part| !part.is_plain()) {
-        manifest.set(FIELD, parts.to_vec());
+        manifest.internal.judged = parts.to_vec();
     }
 }
 
 /// The parts of a run.
 pub fn of(manifest: &Manifest) -> Vec<Part> {
-    let noted = manifest.get(FIELD);
+    let noted = Some(manifest.internal.judged.clone());
     noted.filter(|parts| !parts.is_empty()).unwrap_or_else(|| {
         vec![Part {
             workload: manifest.scenario.workload.clone(),
@@ -169,19 +144,14 @@ fn failed(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Er
     move |source| Error::Io { doing, path, source }
 }
 
-/// The field of `run.json` with the results of users' checkers, by workload.
-const ANSWERS: Field<BTreeMap<String, Answer>> = Field::new("answers");
-
 /// Records the result of a user's checker.
 pub fn note_answer(manifest: &mut Manifest, workload: &str, answer: &Answer) {
-    let mut answers = manifest.get(ANSWERS).unwrap_or_default();
-    answers.insert(workload.to_owned(), answer.clone());
-    manifest.set(ANSWERS, answers);
+    manifest.internal.answers.insert(workload.to_owned(), answer.clone());
 }
 
 /// The check of a user's checker, from the result that was recorded at the end of the run.
 pub fn of_program(run: &RunDir, manifest: &Manifest, workload: &str) -> Check {
-    let answer = manifest.get(ANSWERS).and_then(|mut answers| answers.remove(workload));
+    let answer = manifest.internal.answers.get(workload).cloned();
     let not_run = || {
         Answer::unknown(
             "the run ended early, so its checker was not run: pass it the history yourself"

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use results::manifest::{Manifest, REPLICAS};
 use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
 use super::run_checks::is_settled;
+use crate::manifest::Manifest;
 
 /// Longer values are truncated in the reason. The evidence has them in full.
 const CHARS_MAX: usize = 80;
 
 /// `None` if the replicas were not compared.
 pub fn check(manifest: &Manifest) -> Option<Check> {
-    let comparison = manifest.get(REPLICAS)?;
+    let comparison = manifest.replicas.clone()?;
     let differing = comparison["differing"].as_array().map_or(&[][..], Vec::as_slice);
     let check = |verdict, reason: String| Some(Check::new("replicas", verdict, reason));
     let Some(first) = differing.first() else {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use results::fault_group::Group;
 use results::fault_log::read_fault_log;
-use results::manifest::{BYZANTINE_LEADER, Manifest, Recovery, RunOutcome};
+use results::manifest::{Recovery, RunOutcome};
 use results::scenario::Mode;
 use results::vacuity::{self, Activity};
 use results::{
@@ -20,6 +20,7 @@ use crate::host::{crash_log, stalls};
 use crate::judge::JudgeError;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
+use crate::manifest::Manifest;
 use crate::nemesis::Skip;
 
 /// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
@@ -119,7 +120,7 @@ pub fn vacuity(
         faults,
     };
     let mut check = vacuity::check(&activity, manifest.scenario.min_ok);
-    let triggers = manifest.get(results::manifest::UNSUPPORTED_TRIGGERS).unwrap_or_default();
+    let triggers = manifest.unsupported_triggers.clone();
     if starved.is_some() {
         let to_do = "Give the system time to recover between faults: raise --fault-interval, lower \
                      --fault-duration, or select fewer --faults.";
@@ -240,7 +241,7 @@ pub fn liveness(manifest: &Manifest) -> Check {
         Some(why) => (CheckVerdict::Unknown, format!("{what}, but {why}: {unmet}")),
     };
     let mut check = Check::new(LIVENESS, verdict, reason).with_evidence(json!(recovery));
-    if manifest.has(BYZANTINE_LEADER) {
+    if manifest.byzantine_leader.is_some() {
         check = check.with_advice(
             "Let correct nodes answer clients themselves, or name other nodes with --byzantine.",
         );
@@ -285,7 +286,7 @@ fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
             breach.node
         ));
     }
-    if let Some(leader) = manifest.get(BYZANTINE_LEADER) {
+    if let Some(leader) = manifest.byzantine_leader.clone() {
         return Some(format!(
             "correct nodes leave clients to the leader {leader}, which is Byzantine, and whose \
              replies clients do not trust"
@@ -331,7 +332,7 @@ pub fn node_contract(manifest: &Manifest) -> Check {
 
 /// `completed`: the run went through all its phases.
 pub fn completed(manifest: &Manifest) -> Check {
-    if let Some(limit) = manifest.wall_limit_reached() {
+    if let Some(limit) = manifest.stopped_at_wall_limit {
         let end_s = manifest.times.end.unwrap_or(0) as f64 / 1e9;
         let of_time =
             if manifest.scenario.mode == Mode::Lockstep { " of virtual time" } else { "" };
@@ -432,11 +433,11 @@ mod tests {
     fn the_minimum_wait_uses_the_actual_election_timeout() {
         let recovery = Some(recovery(&["no node reports being the leader"], 30, 600, 0));
         let mut manifest = Manifest { recovery, ..manifest() };
-        manifest.set_election_timeout_ms_max(2_000);
+        manifest.real_election_timeout_ms_max = Some(2_000);
         let check = liveness(&manifest);
         assert_eq!(check.verdict, CheckVerdict::Unknown);
         assert!(check.reason.contains("40.0 s"), "{}", check.reason);
-        manifest.set_election_timeout_ms_max(1_500);
+        manifest.real_election_timeout_ms_max = Some(1_500);
         assert_eq!(liveness(&manifest).verdict, CheckVerdict::Violation);
     }
 
@@ -454,7 +455,7 @@ mod tests {
     fn a_byzantine_leader_leaves_liveness_undecided() {
         let mut manifest = manifest();
         manifest.recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
-        manifest.set(BYZANTINE_LEADER, NodeId::new("n2"));
+        manifest.byzantine_leader = Some(NodeId::new("n2"));
         let check = liveness(&manifest);
         assert_eq!(check.verdict, CheckVerdict::Unknown);
         assert!(check.reason.contains("the leader n2"), "{}", check.reason);

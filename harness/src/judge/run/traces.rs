@@ -6,7 +6,6 @@ use std::time::Duration;
 use checker::families::raft;
 use checker::invariants::{Finding, Invariant, Outcome, Samples, Timing, Witness};
 use results::evidence::{Basis, Evidence};
-use results::manifest::{BYZANTINE, HINTS_ONLY, Manifest};
 use results::observers::Observed;
 use results::trace_file::GroupFinding;
 use results::{BudgetLimits, Check, CheckVerdict, RunDir, RunVerdict, status_log, trace_file};
@@ -16,6 +15,7 @@ use serde_json::{Value as Json, json};
 use super::family::{self, of_outcome};
 use super::integrity::FileDamage;
 use crate::judge::watch::Watch;
+use crate::manifest::Manifest;
 
 /// The invariants get this multiple of the time budget. Their cost is linear in the traces, so a
 /// long run needs more time, and the limit only guarantees termination.
@@ -66,7 +66,7 @@ pub fn check(
     };
     add_samples(run, manifest, damage, &mut checks);
     let is_undecided = |check: &&mut Check| check.verdict == CheckVerdict::Unknown;
-    for check in checks.iter_mut().filter(is_undecided).filter(|_| manifest.has(BYZANTINE)) {
+    for check in checks.iter_mut().filter(is_undecided).filter(|_| !manifest.byzantine.is_empty()) {
         let to_do = "With Byzantine nodes, Raft's invariants can fail but not pass. Try more \
                      seeds, or --no-trace to check only the history.";
         check.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
@@ -176,7 +176,7 @@ fn timing_stats(timing: &Timing, manifest: &Manifest) -> Json {
 
 /// Checks the `status` samples, which may show a violation that no trace does.
 fn add_samples(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
-    if manifest.has(HINTS_ONLY) {
+    if manifest.status_is_a_hint {
         return;
     }
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
@@ -188,7 +188,7 @@ fn add_samples(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &
     let faults = results::fault_log::read_fault_log(&run.faults());
     let faults = faults.map(|log| log.records).unwrap_or_default();
     let Ok(samples) = status_log::read_samples_under(&run.statuses(), &faults) else { return };
-    let samples = samples.with_several_leaders_a_term(manifest.allows_several_leaders_a_term());
+    let samples = samples.with_several_leaders_a_term(manifest.several_leaders_a_term);
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
         if samples.count() > 0 && Samples::JUDGED.iter().any(|it| it.name() == check.name) {
             let count = samples.count();

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use results::manifest::Manifest;
 use results::script::SCRIPT_IDS;
 use results::{FaultEvent, FaultOp, Resolved, Span};
 
 use crate::judge::history::tally::FaultTimes;
+use crate::manifest::Manifest;
 
 /// Over a shorter span, drawn faults may cause one long outage even in a correct system.
 const SPAN_MIN: Duration = Duration::from_secs(10);

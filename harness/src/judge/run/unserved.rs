@@ -8,7 +8,6 @@ use std::fmt;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
-use results::manifest::{Manifest, UNTESTED};
 use results::{Check, CheckVerdict, RunDir};
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -16,6 +15,7 @@ use serde_json::Value as Json;
 use super::parts;
 use crate::coordinator::REJECTIONS;
 use crate::judge::signature::text;
+use crate::manifest::Manifest;
 
 /// A type with fewer completions is not reported.
 const COMPLETED_MIN: u64 = 20;
@@ -98,7 +98,7 @@ pub fn types(run: &RunDir, manifest: &Manifest) -> Vec<TypeCounts> {
 
 /// A skipped check for each optional operation type that the system lacks.
 pub fn untested(manifest: &Manifest) -> Vec<Check> {
-    let types = manifest.get(UNTESTED).unwrap_or_default();
+    let types = manifest.untested.clone();
     let skipped = |f: &str| {
         let reason = format!("the system does not support `{f}`: it was not tested");
         Check::new(f, CheckVerdict::Skipped, reason)

@@ -1,8 +1,8 @@
 //! `upgrade`: a requested rollout reached every node.
 
-use results::manifest::Manifest;
 use results::{Check, CheckVerdict, FaultEvent};
 
+use crate::manifest::Manifest;
 use crate::nemesis::upgrade::{BACK, FORWARD};
 
 /// `None` if no upgrade was requested.

@@ -10,45 +10,14 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+pub use crate::manifest::{Bundle, Input, Inputs};
 use results::RunDir;
-use results::manifest::{Field, file_digest};
-use serde::{Deserialize, Serialize};
-
-/// The field of `run.json`. Older runs lack it.
-pub const INPUTS: Field<Inputs> = Field::new("inputs");
+use results::manifest::file_digest;
 
 /// Limits of one copy, and of all copies of a run.
 pub const FILE_BYTES_MAX: u64 = 256 << 10;
 const TOTAL_BYTES_MAX: u64 = 1 << 20;
 pub const FILES_MAX: usize = 64;
-
-/// What a run depends on besides whitewater.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Inputs {
-    pub bundles: Vec<Bundle>,
-    /// Digests by file name; `None` for a program that was not found.
-    pub programs: BTreeMap<String, Option<String>>,
-}
-
-/// A system file or workload file, followed by the files that it refers to.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Bundle {
-    /// The first file, as the scenario names it.
-    pub name: String,
-    /// The common ancestor of the originals.
-    pub root: String,
-    pub files: Vec<Input>,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Input {
-    /// Relative to the bundle's root.
-    pub path: String,
-    pub digest: Option<String>,
-    pub executable: bool,
-    /// Why there is no copy.
-    pub omitted: Option<String>,
-}
 
 /// The directory of a bundle's copies, relative to the run directory.
 pub fn directory(bundle: usize) -> PathBuf {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use results::evidence::Evidence;
-use results::manifest::Manifest;
 use results::scenario::Branch;
 use results::timeline::{self, Step};
 use results::{Resolved, RunVerdict, Span};
@@ -19,6 +18,7 @@ use super::replay::Replay;
 use super::shrink::job::NotReproduced;
 use super::variants::Rate;
 use crate::judge::signature::Signature;
+use crate::manifest::Manifest;
 use crate::run::RunResult;
 pub use bisect::{Probe, is_significant};
 

@@ -8,10 +8,11 @@ use results::coverage_events::{self, template};
 use results::marks::RunTimes;
 use results::message_log::{self, Fate};
 use results::status_log::read_status_log;
-use results::{FaultOp, Manifest, RunDir, RunVerdict, fault_log, vacuity};
+use results::{FaultOp, RunDir, RunVerdict, fault_log, vacuity};
 
 use super::protocol_states::{Cluster, Event};
 pub use super::signal_kind::Signal;
+use crate::manifest::Manifest;
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
 
 /// Events, lines or messages that are read per node. The rest of a longer run is not examined.

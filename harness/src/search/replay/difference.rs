@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use results::manifest::{BACKEND, Manifest};
 use results::{Error, RunDir, compressed};
 use serde_json::Value as Json;
+
+use crate::manifest::Manifest;
 
 /// Where two records of a run part.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +48,7 @@ pub fn first_difference(
     compare("history".into(), history, one, other);
     let logged = messages(recorded)?;
     // Traced runs logged no messages before manifests named their backend.
-    let predates_log = || Manifest::read(&recorded.manifest()).is_ok_and(|it| !it.has(BACKEND));
+    let predates_log = || Manifest::read(&recorded.manifest()).is_ok_and(|it| it.backend.is_none());
     let again = messages(now)?;
     // Decoded messages join the log at each flush, and real time decides when that is.
     let sorted = |lines: &[String]| {

@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use results::manifest::Manifest;
 use results::scenario::Overrides;
 use results::{Resolved, RunDir};
 
 use super::{embedded, with_recorded_version};
+use crate::manifest::Manifest;
 use crate::programs::OwnWorkload;
-use crate::run::inputs::{self, Bundle, INPUTS, Input};
+use crate::run::inputs::{self, Bundle, Input};
 use crate::run::{Prepared, UsageError, make_absolute};
 use crate::search::frontend::{Frontend, usage};
 use crate::system::{built_in_names, cache, split_version};
@@ -22,7 +22,7 @@ pub fn locate(
     overrides: &Overrides,
     frontend: &dyn Frontend,
 ) -> Result<Resolved, UsageError> {
-    let bundles = manifest.get(INPUTS).unwrap_or_default().bundles;
+    let bundles = manifest.internal.inputs.clone().unwrap_or_default().bundles;
     let mut locator = Locator {
         run: run.path().canonicalize().map_err(usage)?,
         bundles: &bundles,
@@ -47,7 +47,7 @@ pub fn locate(
 
 /// Reports the programs of a built system that are missing or differ from the recorded ones.
 pub fn compare_programs(manifest: &Manifest, prepared: &Prepared, frontend: &dyn Frontend) {
-    let Some(recorded) = manifest.get(INPUTS) else { return };
+    let Some(recorded) = manifest.internal.inputs.clone() else { return };
     for (name, now) in &prepared.snapshot().inputs.programs {
         match (recorded.programs.get(name), now) {
             (Some(Some(_)), None) => frontend.note(&format!("program {name} is missing")),

@@ -9,7 +9,7 @@ mod locate;
 
 use std::path::Path;
 
-use results::manifest::{Manifest, SYSTEM_VERSION, file_digest};
+use results::manifest::file_digest;
 use results::scenario::{KEYS, Mode, Overrides};
 use results::{Resolved, RunDir, RunVerdict};
 use serde_json::Value as Json;
@@ -21,6 +21,7 @@ use super::launcher::Launcher;
 use super::shrink::explicit;
 use crate::driver::{DIGEST_FORMAT, digest_format};
 use crate::judge;
+use crate::manifest::Manifest;
 use crate::run::{Finished, Prepared, UsageError};
 use crate::system::{System, split_version};
 pub use difference::{Difference, first_difference};
@@ -114,7 +115,7 @@ impl Replay {
 /// Pins the recorded version if `name` has none, and the system's default has changed.
 fn with_recorded_version(name: &str, manifest: &Manifest) -> String {
     let default = System::load(name).ok().and_then(|system| system.version);
-    match (split_version(name).1, default, manifest.get(SYSTEM_VERSION)) {
+    match (split_version(name).1, default, manifest.system_version.clone()) {
         (None, Some(default), Some(recorded)) if default != recorded => {
             format!("{name}@{recorded}")
         }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::NodeId;
-use results::manifest::Manifest;
 use results::scenario::Mode;
 use results::script::{OpScript, Roles, fault_scripts};
 use results::{Error, FaultEvent, Resolved, RunDir, Span};
 use serde::Deserialize;
 use serde_json::Value as Json;
+
+use crate::manifest::Manifest;
 
 /// The run's scenario with its seed, its faults and its operations spelt out, and nothing drawn.
 ///

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use results::evidence::Evidence;
-use results::manifest::Manifest;
 use results::{Check, Resolved, RunDir, Span};
+
+use crate::manifest::Manifest;
 
 /// How much of the run is kept behind the finding. Then all faults are healed and each key is read once
 /// more.

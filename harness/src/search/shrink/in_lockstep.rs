@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use results::manifest::Manifest;
 use results::scenario::Mode;
 use results::timeline::Detail;
 use results::{Resolved, RunDir, RunVerdict, Span};
@@ -20,6 +19,7 @@ use super::smaller;
 use super::smaller_runs::SmallerRuns;
 use super::trial::Tally;
 use crate::judge::signature::Signature;
+use crate::manifest::Manifest;
 use crate::search::executor;
 use crate::search::launcher::Launcher;
 

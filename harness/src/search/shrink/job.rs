@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use results::manifest::Manifest;
 use results::scenario::Mark;
 use results::{Resolved, RunDir, RunVerdict, Scenario};
 
 use super::shrinker::Progress;
 use crate::judge;
 use crate::judge::signature::Signature;
+use crate::manifest::Manifest;
 use crate::run::Prepared;
 use crate::search::executor;
 use crate::search::frontend::Frontend;

@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use results::manifest::Manifest;
 use results::{FaultOp, Resolved, RunDir};
 
 use super::find::find;
 use super::job::Job;
 use super::smaller;
 use crate::judge::signature::Signature;
+use crate::manifest::Manifest;
 use crate::run::RunResult;
 use crate::search::launcher::Launcher;
 

@@ -10,9 +10,11 @@ use protocol::NodeId;
 use results::fault_log::read_fault_log;
 use results::json_log::read_json_log;
 use results::manifest::RunOutcome;
-use results::{FaultOp, Manifest, RunDir, trace_file};
+use results::{FaultOp, RunDir, trace_file};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+
+use crate::manifest::Manifest;
 
 /// The operations that change state.
 const WRITES: [&str; 8] = ["write", "put", "cas", "append", "add", "enqueue", "send", "mine"];

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 use protocol::launch::Disk;
-use results::manifest::{CAVEATS, TRACED_CPU_MS};
 use results::power_loss::DiskModel;
 use results::script::Point;
 use tokio::sync::mpsc;
@@ -38,7 +37,6 @@ use crate::driver::{Launcher, Watcher};
 use crate::host::environment::BASIC;
 use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
-use crate::judge::OUTSIDE_FILES;
 use crate::nemesis::heuristics::Heuristic;
 use crate::net::{
     Arrival, Delivery, Endpoint, FaultCounters, FaultId, Link, MessageRecord, Payload, Piece,
@@ -529,12 +527,12 @@ impl Traced {
         let cpu_ms = self.machine.cpu_time().as_millis() as u64;
         self.sim.records.write(|recorder| {
             recorder.update(|manifest| {
-                manifest.set(TRACED_CPU_MS, cpu_ms);
+                manifest.traced_cpu_ms = Some(cpu_ms);
                 if !caveats.is_empty() {
-                    manifest.set(CAVEATS, caveats);
+                    manifest.caveats = caveats;
                 }
                 if !outside.is_empty() {
-                    manifest.set(OUTSIDE_FILES, outside);
+                    manifest.internal.outside_files = outside;
                 }
             })
         });

@@ -4,7 +4,7 @@ use checker::budget::Budget;
 use checker::history::History;
 use checker::model::ModelSpec;
 use checker::verdict::{Method, Unknown, Verdict};
-use checker::verify::{Opinion, verify_linearization, verify_violation};
+use checker::verify::{Verification, verify_linearization, verify_violation};
 use results::{Check, CheckVerdict, HarnessFailure};
 
 /// Returns the verdict, and the check `verified` or a harness failure if the verifier disagrees.
@@ -26,10 +26,10 @@ pub fn check_and_verify(
         }),
         Verdict::Violation(violation) => {
             verify_violation(history, spec, violation).map(|opinion| match opinion {
-                Opinion::Confirmed => {
+                Verification::Confirmed => {
                     (CheckVerdict::Valid, "the counterexample has no linearization".to_owned())
                 }
-                Opinion::TooWide => (
+                Verification::TooWide => (
                     CheckVerdict::Skipped,
                     "the counterexample has too many orders to be re-checked".to_owned(),
                 ),

@@ -9,7 +9,6 @@ use std::io::{BufRead as _, BufReader};
 
 use protocol::NodeId;
 use results::json_log::read_json_log;
-use results::manifest::Manifest;
 use results::scenario::{Mode, NODES_MAX};
 use results::{Check, CheckVerdict, FaultEvent, RunDir, Span};
 use serde::{Deserialize, Serialize};
@@ -19,7 +18,8 @@ use super::integrity::FileDamage;
 use super::run_checks::LATE_PERCENT_MAX;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::host::words::plural;
-use crate::nemesis::availability::{OP_TIMEOUT_MIN, OVERLOADED, TERMS, Terms};
+use crate::manifest::Manifest;
+use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms};
 use crate::nemesis::impact::{NodeSet, members};
 use progress::{Attempt, CLASSES, Progress, Stall};
 use windows::{Statuses, Window};
@@ -35,7 +35,8 @@ pub fn check(
     damage: &FileDamage,
 ) -> Option<Check> {
     manifest.scenario.availability.filter(|is_on| *is_on)?;
-    let terms = manifest.get(TERMS).filter(|_| manifest.nodes.len() <= NODES_MAX as usize);
+    let terms =
+        manifest.internal.availability.filter(|_| manifest.nodes.len() <= NODES_MAX as usize);
     // A missing line may be the one that shows progress.
     let files = [run.history(), run.faults(), run.statuses()];
     let judged = match (files.iter().find_map(|file| damage.of_file(file)), terms) {
@@ -262,7 +263,7 @@ fn why_undecided(manifest: &Manifest, stall: Stall) -> Option<String> {
     if manifest.scenario.mode == Mode::Lockstep {
         return None;
     }
-    let Some(intervals) = manifest.get(OVERLOADED) else {
+    let Some(intervals) = manifest.internal.host_overloaded.clone() else {
         return Some("the run ended before the probes of the host were recorded".to_owned());
     };
     let overlap =
@@ -285,9 +286,9 @@ mod tests {
         let stall = Stall { from: 1_000, to: 2_000, attempts: 50, is_proven: true };
         let mut manifest = crate::testing::manifest();
         assert!(why_undecided(&manifest, stall).unwrap().contains("probes"));
-        manifest.set(OVERLOADED, vec![(0, 1_050), (3_000, 9_000)]);
+        manifest.internal.host_overloaded = Some(vec![(0, 1_050), (3_000, 9_000)]);
         assert_eq!(why_undecided(&manifest, stall), None);
-        manifest.set(OVERLOADED, vec![(0, 1_050), (1_999, 9_000)]);
+        manifest.internal.host_overloaded = Some(vec![(0, 1_050), (1_999, 9_000)]);
         assert!(why_undecided(&manifest, stall).unwrap().contains("busy"));
     }
 }

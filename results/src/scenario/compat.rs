@@ -5,6 +5,8 @@
 //! [`Settings`] is stored as a [`Resolved`]. The lists below are frozen: store a new key as a field
 //! of its own, next to a flattened [`Resolved`].
 
+#![expect(deprecated, reason = "defines the deprecated items")]
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -14,26 +16,17 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
-use crate::power_loss::DiskModel;
-use crate::scenario::{
+use super::{
     Branch, ByzantineNodes, Draws, Mark, Mode, Overrides, PartialSettings, Settings, TimingKeys,
-    is_set, parse_toml,
+    is_set,
 };
-use crate::script::{Expectation, FaultScript, OpScript};
+use crate::power_loss::DiskModel;
+use crate::script::{Expect, Expectation, FaultScript, OpScript};
 use crate::{BudgetLimits, Date, Error, Span};
 
 type Options = BTreeMap<String, Json>;
 
 const ENV: &str = "@env.";
-
-/// The `[expect]` table without its signature.
-#[deprecated(note = "use `Expectation`")]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Expect {
-    /// The check that the scenario violates.
-    pub violation: String,
-}
 
 /// Defines both structs and their conversions. A conversion to the successor leaves a reserved
 /// option of the wrong type in `options`.
@@ -317,22 +310,6 @@ impl Overrides {
     }
 }
 
-impl Expectation {
-    /// Reads the table of a scenario file, if it has one.
-    ///
-    /// # Errors
-    /// [`Error::Io`]; [`Error::Config`] with line and column.
-    #[deprecated(note = "use `PartialSettings::expect`")]
-    pub fn read(path: &Path) -> Result<Option<Expectation>, Error> {
-        #[derive(Deserialize)]
-        struct File {
-            expect: Option<Expectation>,
-        }
-        let text = std::fs::read_to_string(path).map_err(Error::io("read", path))?;
-        parse_toml(&text, path).map(|file: File| file.expect)
-    }
-}
-
 /// The scenario as TOML.
 #[deprecated(note = "use `Settings::to_toml`")]
 pub fn to_toml(scenario: &Resolved, comments: &[String]) -> String {
@@ -352,6 +329,7 @@ pub fn to_toml_for(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::toml_file::parse_toml;
 
     const FILE: &str = r#"
         mode = "lockstep"

@@ -1,0 +1,231 @@
+//! `run.json`, including the fields that only the harness interprets.
+//!
+//! Those fields are stored, so they stay readable, but they are not part of the `results` API. Their
+//! types have their methods in the modules that use them.
+
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::path::Path;
+
+use protocol::NodeId;
+use results::{CheckVerdict, Error, RunManifest, Span};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json};
+use workloads::Keys;
+
+/// A [`RunManifest`], to which it dereferences, and the harness's own fields.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Manifest {
+    public: RunManifest,
+    pub internal: Internal,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Internal {
+    /// The type of the clients' keys; absent in old runs, which used strings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Keys>,
+    /// The files and programs that the run depends on; absent in old runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<Inputs>,
+    /// How each workload's history is checked; empty if `model` says it all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub judged: Vec<Part>,
+    /// The results of users' checkers, by workload.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub answers: BTreeMap<String, Answer>,
+    /// The terms of the availability check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub availability: Option<Terms>,
+    /// The intervals before the last heal in which host probes were late or missing, in nanoseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_overloaded: Option<Vec<(u64, u64)>>,
+    /// The first accesses to files outside a node's directory, per node and kind.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outside_files: Vec<OutsideFile>,
+    /// Absent if the harness never stalled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stood_still: Option<Stalls>,
+    /// The turns at which a lockstep run was told to stop.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped_after_turns: Vec<u64>,
+    /// The version of the digest; absent for version 1 in old runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest_format: Option<u32>,
+    /// Fields of newer versions.
+    #[serde(flatten)]
+    unknown: Map<String, Json>,
+}
+
+impl Manifest {
+    pub fn new(public: RunManifest) -> Manifest {
+        Manifest { public, internal: Internal::default() }
+    }
+
+    /// # Errors
+    /// As for [`RunManifest::read`].
+    pub fn read(path: &Path) -> Result<Manifest, Error> {
+        let mut public = RunManifest::read(path)?;
+        let internal =
+            Internal::deserialize(std::mem::take(&mut public.unknown)).map_err(|error| {
+                let source = std::io::Error::other(format!("not a run file: {error}"));
+                Error::Io { doing: "read", path: path.to_owned(), source }
+            })?;
+        Ok(Manifest { public, internal })
+    }
+
+    /// # Errors
+    /// As for [`RunManifest::write`].
+    pub fn write(&self, path: &Path) -> Result<(), Error> {
+        let Ok(Json::Object(unknown)) = serde_json::to_value(&self.internal) else {
+            unreachable!("a struct with string keys is a JSON object")
+        };
+        let mut all = self.public.clone();
+        all.unknown = unknown;
+        all.write(path)
+    }
+}
+
+impl Deref for Manifest {
+    type Target = RunManifest;
+
+    fn deref(&self) -> &RunManifest {
+        &self.public
+    }
+}
+
+impl DerefMut for Manifest {
+    fn deref_mut(&mut self) -> &mut RunManifest {
+        &mut self.public
+    }
+}
+
+/// The total duration of the harness's own stalls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stalls {
+    /// In the whole run.
+    pub run_ns: u64,
+    /// After the last heal.
+    pub healed_ns: u64,
+}
+
+/// The limit on faults, and the progress demanded under them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// `model.tolerates` for this cluster.
+    pub tolerates: usize,
+    /// Whether the system promises progress under partial partitions.
+    pub partial_partitions: bool,
+    /// How long the majority may serve nothing.
+    pub stall_limit: Span,
+    /// The Byzantine nodes as a bit set. They count as down.
+    #[serde(default)]
+    pub byzantine: u64,
+    /// How many of the nodes are twins, which add nothing to the cluster's size.
+    #[serde(default)]
+    pub twins: usize,
+}
+
+/// How the history of one workload is judged.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Part {
+    /// The workload's name.
+    pub workload: String,
+    /// A name that `--model` takes.
+    pub model: String,
+    /// The initial state; absent for the model's default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub init: Option<Json>,
+    /// The isolation level of transactions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<String>,
+    /// The staleness bound of reads; absent if they are linearizable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reads_within: Option<Span>,
+    /// How long final reads may lack an acknowledged append; absent: `durability` is not checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub durable_within: Option<Span>,
+}
+
+/// The JSON object that a user's checker prints.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Answer {
+    /// `valid`, `violation` or `unknown`.
+    pub verdict: CheckVerdict,
+    /// Why, in a sentence.
+    #[serde(default)]
+    pub reason: String,
+    /// The lines of the history that show it, by operation.
+    #[serde(default)]
+    pub lines: Vec<Vec<u64>>,
+}
+
+/// An access to a file outside a node's directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutsideFile {
+    pub node: NodeId,
+    pub path: String,
+    #[serde(flatten)]
+    pub access: Access,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(tag = "access", rename_all = "kebab-case")]
+pub enum Access {
+    /// A read of data from before the run, in a file that the run changes.
+    ReadLeftover,
+    /// A read of another node's data.
+    ReadShared {
+        writer: NodeId,
+    },
+    /// A read of data that the node wrote before a power loss.
+    ReadAfterPowerLoss,
+    Write,
+}
+
+/// What a run depends on besides whitewater.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Inputs {
+    pub bundles: Vec<Bundle>,
+    /// Digests by file name; `None` for a program that was not found.
+    pub programs: BTreeMap<String, Option<String>>,
+}
+
+/// A system file or workload file, followed by the files that it refers to.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Bundle {
+    /// The first file, as the scenario names it.
+    pub name: String,
+    /// The common ancestor of the originals.
+    pub root: String,
+    pub files: Vec<Input>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Input {
+    /// Relative to the bundle's root.
+    pub path: String,
+    pub digest: Option<String>,
+    pub executable: bool,
+    /// Why there is no copy.
+    pub omitted: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_and_unknown_fields_survive_a_rewrite_and_a_malformed_one_is_an_error() {
+        let temp = tempfile::tempdir().unwrap();
+        let path = temp.path().join("run.json");
+        let mut manifest = crate::testing::manifest();
+        manifest.internal.digest_format = Some(2);
+        manifest.internal.unknown.insert("later".into(), true.into());
+        manifest.write(&path).unwrap();
+        assert_eq!(Manifest::read(&path).unwrap(), manifest);
+        manifest.internal.unknown.insert("judged".into(), 7.into());
+        manifest.write(&path).unwrap();
+        assert!(Manifest::read(&path).unwrap_err().to_string().contains("not a run file"));
+    }
+}
