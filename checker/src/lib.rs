@@ -139,7 +139,6 @@ mod minimize;
 pub mod model;
 mod models;
 mod name;
-pub mod questions;
 pub mod revisioned;
 mod search;
 pub mod stream;
@@ -151,8 +150,11 @@ pub mod value;
 pub mod verdict;
 pub mod verify;
 mod witness;
+pub mod workload_checkers;
 
 pub use check::{JudgedBy, check, check_with, check_witnessed, linearize};
+#[expect(deprecated, reason = "a released path")]
+pub use compat::questions;
 pub use unordered::UnorderedQueue;
 
 /// Runs the README's example as a doctest.

@@ -1,3 +1,5 @@
 //! Superseded public names, one file per topic. Each is re-exported at its old path.
 
+pub mod questions;
+mod transactions;
 pub(crate) mod verify;

@@ -227,8 +227,8 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// Joins a poll to the preceding one of its connection. If that one's reply was lost, a new
-    /// watch begins, which is accountable from its first delivery on. `poll` is `None` for the first.
+    /// Joins a poll to the previous poll of its connection. If that reply was lost, a new watch
+    /// begins, which is checked from its first delivery on. `poll` is `None` for the first poll.
     fn add_poll(&mut self, part: Watch, connection: Option<i64>, poll: Option<i64>) -> &Watch {
         let watches = &mut self.requests.watches;
         let (operation, count) = (part.operation, part.events.len());

@@ -26,7 +26,7 @@ pub(super) struct Slot<'a> {
     pub writer: Option<&'a Call>,
     /// Calls that observed the state at this revision.
     pub readers: Vec<&'a Call>,
-    /// Watches that are accountable for this revision. In a gap, those with events come first.
+    /// The watches that must report this revision. In a gap, those with events come first.
     pub watches: Vec<&'a Watch>,
     /// For a gap, the puts that it is known to contain, with an operation that observed each.
     pub puts: BTreeMap<(&'a Key, Option<&'a Data>), usize>,
@@ -92,7 +92,8 @@ impl<'a> Log<'a> {
         if is_complete {
             let reached = calls.iter().filter_map(Call::reached);
             let last = reached.chain(watches.iter().map(Watch::last)).fold(start, i64::max);
-            // One more revision than there are calls is enough for the replay to fail.
+            // Each call creates at most one revision, so the replay fails before it needs more
+            // slots.
             let last = last.min(start.saturating_add(calls.len() as i64 + 1));
             slots.retain(|revision, _| *revision <= last);
             for revision in start..=last {

@@ -1,4 +1,7 @@
 //! Later observations of each key, used to prune and rank the candidates for a gap.
+//!
+//! An observed version number implies how many writes to the key must precede it. The writes that
+//! no acknowledged request supplies are the key's [`Deficit`], which the remaining gaps must cover.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -12,10 +15,10 @@ use crate::budget::{Exhausted, Meter};
 
 #[derive(Default)]
 pub(super) struct Lookahead<'a> {
-    /// The marks of each key by revision, in ascending order.
-    marks: FxHashMap<Key, Vec<(i64, Mark)>>,
+    /// The facts about each key, in ascending order of revision.
+    facts: FxHashMap<Key, Vec<(i64, Fact)>>,
     gaps: Vec<i64>,
-    /// The revisions of acknowledged range deletes. No debt extends beyond one.
+    /// The revisions of acknowledged range deletes. No deficit extends beyond one.
     range_deletes: Vec<i64>,
     /// The revisions that an observation or a comparison names for a key.
     named: FxHashSet<(&'a Key, i64)>,
@@ -24,7 +27,7 @@ pub(super) struct Lookahead<'a> {
 
 /// A fact about a key. Writes sort before observations of the same revision.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Mark {
+enum Fact {
     Delete,
     Put,
     /// Version 0 means that the key does not exist.
@@ -38,13 +41,13 @@ enum Mark {
 
 /// A lower bound on the writes to a key that gaps must still supply, up to a revision.
 #[derive(Clone, Copy)]
-pub(super) struct Debt {
+pub(super) struct Deficit {
     pub writes: i64,
     pub due: i64,
 }
 
-/// Marks examined for one [`Debt`].
-const MARKS_MAX: usize = 256;
+/// The maximum number of facts examined for one [`Deficit`].
+const FACTS_MAX: usize = 256;
 
 impl<'a> Lookahead<'a> {
     pub fn new(log: &Log<'a>, meter: &mut Meter<'_>) -> Result<Lookahead<'a>, Exhausted> {
@@ -57,8 +60,8 @@ impl<'a> Lookahead<'a> {
             all.named.extend(kv.created.map(|created| (key, created)));
             if let Some(modified) = kv.modified {
                 all.named.insert((key, modified));
-                all.mark(key, modified, Mark::Put);
-                all.mark(key, modified, kv.version.map_or(Mark::Exists, Mark::Version));
+                all.record(key, modified, Fact::Put);
+                all.record(key, modified, kv.version.map_or(Fact::Exists, Fact::Version));
             }
         }
         for compare in log.calls.iter().flat_map(|call| call.request.compares()) {
@@ -75,38 +78,38 @@ impl<'a> Lookahead<'a> {
         for slot in &log.slots {
             if slot.writer.is_none() && slot.watches.is_empty() && slot.puts.is_empty() {
                 meter.keep(
-                    (contested.len() - unread.len()) as u64 * size_of::<(i64, Mark)>() as u64,
+                    (contested.len() - unread.len()) as u64 * size_of::<(i64, Fact)>() as u64,
                 )?;
                 unread.clone_from(&contested);
             }
             for call in slot.writer.iter().chain(&slot.readers) {
                 meter.step()?;
-                all.mark_call(call, slot.revision, &mut unread);
+                all.record_call(call, slot.revision, &mut unread);
             }
         }
-        for marks in all.marks.values_mut() {
-            marks.sort_unstable();
-            marks.dedup();
+        for facts in all.facts.values_mut() {
+            facts.sort_unstable();
+            facts.dedup();
         }
         Ok(all)
     }
 
-    fn mark(&mut self, key: &Key, revision: i64, mark: Mark) {
-        self.marks.entry(key.clone()).or_default().push((revision, mark));
+    fn record(&mut self, key: &Key, revision: i64, fact: Fact) {
+        self.facts.entry(key.clone()).or_default().push((revision, fact));
     }
 
-    fn mark_call(&mut self, call: &Call, revision: i64, unread: &mut BTreeMap<Key, ()>) {
+    fn record_call(&mut self, call: &Call, revision: i64, unread: &mut BTreeMap<Key, ()>) {
         let (before, operation) = (revision - i64::from(call.wrote()), call.operation);
         let succeeded = call.success().is_some_and(|response| response.succeeded);
         for compare in call.request.compares() {
-            let mark = match compare.target {
+            let fact = match compare.target {
                 _ if !succeeded || compare.is_negated || compare.ordering.is_ne() => continue,
-                Target::Modified(0) | Target::Created(0) => Mark::Version(0),
-                Target::Modified(modified) => Mark::UnchangedSince { modified, operation },
-                Target::Version(version) => Mark::Version(version),
+                Target::Modified(0) | Target::Created(0) => Fact::Version(0),
+                Target::Modified(modified) => Fact::UnchangedSince { modified, operation },
+                Target::Version(version) => Fact::Version(version),
                 _ => continue,
             };
-            self.mark(&compare.key, before, mark);
+            self.record(&compare.key, before, fact);
         }
         // A step observes the previous revision only for keys that no earlier step wrote.
         let mut written = FxHashSet::default();
@@ -115,15 +118,15 @@ impl<'a> Lookahead<'a> {
             match step {
                 Step::Put { key, .. } => {
                     written.insert(key);
-                    self.mark(key, revision, Mark::Put);
+                    self.record(key, revision, Fact::Put);
                 }
                 Step::Delete(span) if span.end == End::Single => {
                     if written.insert(&span.key) && !deleted_range {
-                        let mark = if result.deleted > 0 { Mark::Exists } else { Mark::Version(0) };
-                        self.mark(&span.key, before, mark);
+                        let fact = if result.deleted > 0 { Fact::Exists } else { Fact::Version(0) };
+                        self.record(&span.key, before, fact);
                     }
                     if result.deleted > 0 {
-                        self.mark(&span.key, revision, Mark::Delete);
+                        self.record(&span.key, revision, Fact::Delete);
                     }
                 }
                 Step::Delete(_) => {
@@ -136,13 +139,13 @@ impl<'a> Lookahead<'a> {
                     for key in keys.iter().filter(|key| !deleted_range && !written.contains(key)) {
                         unread.remove(key);
                         if !result.has(key) {
-                            self.mark(key, before, Mark::Version(0));
+                            self.record(key, before, Fact::Version(0));
                         }
                     }
                     for (key, kv) in &result.kvs {
                         let spans_gap = |modified: &i64| self.gaps_in(*modified, before) > 0;
                         if let Some(modified) = kv.modified.filter(spans_gap) {
-                            self.mark(key, before, Mark::UnchangedSince { modified, operation });
+                            self.record(key, before, Fact::UnchangedSince { modified, operation });
                         }
                     }
                 }
@@ -156,43 +159,44 @@ impl<'a> Lookahead<'a> {
         count(up_to) - count(after)
     }
 
-    fn after(&self, key: &Key, revision: i64) -> &[(i64, Mark)] {
-        let marks = self.marks.get(key).map_or(&[][..], Vec::as_slice);
-        &marks[marks.partition_point(|(at, _)| *at <= revision)..]
+    fn after(&self, key: &Key, revision: i64) -> &[(i64, Fact)] {
+        let facts = self.facts.get(key).map_or(&[][..], Vec::as_slice);
+        &facts[facts.partition_point(|(at, _)| *at <= revision)..]
     }
 
-    /// An operation which proves that a revision left the key alone, and the `mod_revision` it saw.
+    /// An operation that proves that a revision did not change the key, and the `mod_revision` it
+    /// observed.
     pub fn unchanged(&self, key: &Key, revision: i64) -> Option<(usize, i64)> {
         match self.after(key, revision - 1).first()?.1 {
-            Mark::UnchangedSince { modified, operation } if modified < revision => {
+            Fact::UnchangedSince { modified, operation } if modified < revision => {
                 Some((operation, modified))
             }
             _ => None,
         }
     }
 
-    /// The debt of a key that is in this state at `revision`.
-    pub fn debt(&self, key: &Key, cell: Option<&Cell>, revision: i64) -> Option<Debt> {
+    /// The deficit of a key that is in this state at `revision`.
+    pub fn deficit(&self, key: &Key, cell: Option<&Cell>, revision: i64) -> Option<Deficit> {
         let version = cell.map_or(Some(0), |cell| cell.kv.version.filter(|_| cell.is_certain))?;
         let horizon = self.range_deletes.partition_point(|at| *at <= revision);
         let horizon = self.range_deletes.get(horizon).copied().unwrap_or(i64::MAX);
         let mut puts = 0;
-        for &(due, mark) in self.after(key, revision).iter().take(MARKS_MAX) {
+        for &(due, fact) in self.after(key, revision).iter().take(FACTS_MAX) {
             let expected = version.saturating_add(puts);
-            let writes = match mark {
+            let writes = match fact {
                 _ if due >= horizon => break,
-                Mark::Delete => break,
-                Mark::Put => {
+                Fact::Delete => break,
+                Fact::Put => {
                     puts += 1;
                     continue;
                 }
-                Mark::Version(seen) if seen >= expected => seen.saturating_sub(expected),
+                Fact::Version(seen) if seen >= expected => seen.saturating_sub(expected),
                 // A delete, and the puts after it.
-                Mark::Version(seen) => seen.saturating_sub(puts).max(0) + 1,
-                Mark::Exists | Mark::UnchangedSince { .. } if expected == 0 => 1,
-                Mark::Exists | Mark::UnchangedSince { .. } => continue,
+                Fact::Version(seen) => seen.saturating_sub(puts).max(0) + 1,
+                Fact::Exists | Fact::UnchangedSince { .. } if expected == 0 => 1,
+                Fact::Exists | Fact::UnchangedSince { .. } => continue,
             };
-            return (writes > 0).then_some(Debt { writes, due });
+            return (writes > 0).then_some(Deficit { writes, due });
         }
         None
     }

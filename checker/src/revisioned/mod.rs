@@ -4,8 +4,10 @@
 //! specifies the operations.
 //!
 //! Every write creates the next revision and every response carries one, so the responses fix the
-//! linearization order. Only *gaps* are open: revisions that no acknowledged write claims. Each must
-//! have been created by a different indeterminate request.
+//! linearization order. Only *gaps* remain open: revisions that no acknowledged write claims. Each
+//! must have been created by a different indeterminate request. The method is our own. It needs no
+//! search unless several requests fit a gap, and is then exponential in the number of such gaps at
+//! worst.
 //!
 //! | module | job |
 //! |---|---|
@@ -56,7 +58,7 @@ pub const OPERATIONS: [&str; 9] = [
     "watch",
 ];
 
-/// A field of any request that names observations that the recorder left out.
+/// The request field in which a recorder names the observations that it omitted.
 pub const OMITTED: &str = "omitted";
 
 /// The result of [`judge`]. The history is valid if it has no violation, no doubt and was not
@@ -92,11 +94,11 @@ pub struct Violation {
     pub revision: i64,
     /// The key, if the violation concerns one.
     pub key: Option<String>,
-    /// The contradiction, in words.
+    /// The contradiction, as a sentence.
     pub why: String,
     /// The evidence, as indices into [`History::operations`].
     pub operations: Vec<usize>,
-    /// Those of them whose responses show the violation; the others are context.
+    /// The subset of `operations` whose responses show the violation. The others are context.
     pub observers: Vec<usize>,
 }
 
@@ -272,7 +274,7 @@ fn check_requests(
     let log = Log::new(&calls, watches, &deadlines, start, is_complete, meter)?;
     let result = Replay::new(&log, meter)?.decide(meter);
     if matches!(result, Err(Stop::Violation(_))) && !watches.is_empty() {
-        // A lost write also contradicts the watches; the cause is the better finding.
+        // A lost write also contradicts the watches. Prefer to report the write.
         let log = Log::new(&calls, &[], &deadlines, start, is_complete, meter);
         let cause = log.and_then(|log| Replay::new(&log, meter)?.approximate(meter));
         if let Err(cause @ Stop::Violation(_)) = cause {

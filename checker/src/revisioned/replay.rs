@@ -1,8 +1,9 @@
-//! Executes the log, revision by revision.
+//! Replays the log revision by revision, and assigns indeterminate requests to the gaps.
 //!
-//! The first pass never backtracks: where several requests fit a gap, it keeps the knowledge common
-//! to all of them. Its violations therefore hold for every assignment, and if no gap was ambiguous
-//! it is exact. Otherwise a memoized depth-first search looks for one consistent assignment.
+//! The first pass is an abstract interpretation that never backtracks: where several requests fit a
+//! gap, it keeps only the state common to all of them. Its violations therefore hold for every
+//! assignment, and it is exact if no gap was ambiguous. Otherwise a memoized depth-first search
+//! looks for one consistent assignment, in exponential time at worst.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -190,41 +191,43 @@ impl<'a> Replay<'a> {
         (first, hasher.finish())
     }
 
-    /// Drops the choices that leave a debt which the remaining gaps cannot pay. Of the others it
-    /// prefers those that add no debt, then those that pay the most urgent one, then recent ones.
+    /// Drops the choices that leave a deficit which the remaining gaps cannot cover. It prefers
+    /// choices that add no deficit, then those that reduce the most urgent one, then recent
+    /// requests.
     fn rank(&self, gap: &Slot<'a>, fits: &[Fit]) -> Result<Vec<Choice>, Violation> {
         let (revision, (deadline, _)) = (gap.revision, self.log.deadlines.of(gap.revision));
         let mut ranked = Vec::new();
-        let mut unpayable = None;
+        let mut uncovered = None;
         'fits: for (choice, cells) in fits {
-            let (mut added, mut paid, mut urgency) = (0, 0, i64::MAX);
+            let (mut added, mut reduced, mut urgency) = (0, 0, i64::MAX);
             for (key, cell) in cells {
-                let before = self.lookahead.debt(key, self.store.cells.get(key), revision);
-                let after = self.lookahead.debt(key, cell.as_ref(), revision);
-                if let Some(debt) = after
-                    && debt.writes > self.lookahead.gaps_in(revision, debt.due)
+                let before = self.lookahead.deficit(key, self.store.cells.get(key), revision);
+                let after = self.lookahead.deficit(key, cell.as_ref(), revision);
+                if let Some(deficit) = after
+                    && deficit.writes > self.lookahead.gaps_in(revision, deficit.due)
                 {
-                    unpayable = Some((key, debt.due));
+                    uncovered = Some((key, deficit.due));
                     continue 'fits;
                 }
-                let [old, new] = [before, after].map(|debt| debt.map_or(0, |debt| debt.writes));
+                let [old, new] =
+                    [before, after].map(|deficit| deficit.map_or(0, |deficit| deficit.writes));
                 added += (new - old).max(0);
-                if let Some(debt) = before.filter(|_| new < old) {
-                    (paid, urgency) = (paid + 1, urgency.min(debt.due));
+                if let Some(deficit) = before.filter(|_| new < old) {
+                    (reduced, urgency) = (reduced + 1, urgency.min(deficit.due));
                 }
             }
             let members = &self.candidates.classes[choice.class];
             let latest = members[members.partition_point(|call| call.invoked < deadline) - 1];
-            // A request that fits nowhere else is spent before one that a later gap may need.
+            // Prefer a request that fits nowhere else to one that a later gap may need.
             let is_specific = latest.response.is_some() || !latest.request.compares().is_empty();
             // Clients compare with revisions that they have seen.
             let is_named = cells
                 .iter()
                 .any(|(key, cell)| cell.is_some() && self.lookahead.is_named(key, revision));
-            let rank = (Reverse(added), is_named, Reverse(urgency), paid, is_specific);
+            let rank = (Reverse(added), is_named, Reverse(urgency), reduced, is_specific);
             ranked.push(((rank, latest.invoked), *choice));
         }
-        if let Some((key, due)) = unpayable.filter(|_| ranked.is_empty()) {
+        if let Some((key, due)) = uncovered.filter(|_| ranked.is_empty()) {
             let why = "the writes to the key cannot produce its observed version";
             return Err(Guarantee::Linearizable.broken(due, why).on(key).by(self
                 .log
@@ -240,7 +243,7 @@ impl<'a> Replay<'a> {
     fn fits(&mut self, gap: &Slot<'a>, meter: &mut Meter<'_>) -> Result<Vec<Fit>, Stop> {
         let (deadline, _) = self.log.deadlines.of(gap.revision);
         let savepoint = self.savepoint();
-        let (mut fits, mut objection, mut objections) = (Vec::new(), None, 0);
+        let (mut fits, mut conflict, mut conflicts) = (Vec::new(), None, 0);
         for class in self.candidates.of(gap) {
             let next = self.candidates.classes[class].get(self.used[class]).copied();
             let Some(call) = next.filter(|call| call.invoked < deadline) else { continue };
@@ -252,13 +255,14 @@ impl<'a> Replay<'a> {
                     Ok(true) => fits.push((choice, self.store.since(savepoint.0))),
                     Ok(false) => {}
                     Err(violation) => {
-                        objections += 1;
-                        // A candidate that more watches confirm is likelier to be the writer.
-                        // The other candidates are contradicted by correct watches.
-                        let objects = |it: &&Watch| violation.observers.contains(&it.operation);
-                        let confirmed = gap.watches.iter().take_while(|it| !objects(it)).count();
-                        if objection.as_ref().is_none_or(|(most, _)| confirmed >= *most) {
-                            objection = Some((confirmed, violation.by([call.operation])));
+                        conflicts += 1;
+                        // Report the candidate that most watches confirm. It is the likeliest
+                        // writer, and correct watches contradict the others.
+                        let contradicts = |it: &&Watch| violation.observers.contains(&it.operation);
+                        let confirmed =
+                            gap.watches.iter().take_while(|it| !contradicts(it)).count();
+                        if conflict.as_ref().is_none_or(|(most, _)| confirmed >= *most) {
+                            conflict = Some((confirmed, violation.by([call.operation])));
                         }
                     }
                 }
@@ -268,10 +272,10 @@ impl<'a> Replay<'a> {
         if !fits.is_empty() {
             return Ok(fits);
         }
-        let mut violation = objection.map_or_else(|| self.unexplained(gap), |(_, it)| it);
-        if objections > 1 {
+        let mut violation = conflict.map_or_else(|| self.unexplained(gap), |(_, it)| it);
+        if conflicts > 1 {
             violation.why +=
-                &format!(" (none of {objections} possible writers of the revision fits)");
+                &format!(" (none of {conflicts} possible writers of the revision fits)");
         }
         Err(violation.into())
     }
@@ -337,7 +341,7 @@ impl<'a> Replay<'a> {
     /// Applies a revision whose writer, if any, is acknowledged.
     fn acknowledged(&mut self, slot: &Slot<'a>) -> Result<(), Violation> {
         let Some(writer) = slot.writer else { return self.read(slot) };
-        let changes = self.answered(writer, slot.revision)?;
+        let changes = self.execute_acknowledged(writer, slot.revision)?;
         self.observe(slot, &changes)
     }
 
@@ -352,7 +356,7 @@ impl<'a> Replay<'a> {
     fn read(&mut self, slot: &Slot<'a>) -> Result<(), Violation> {
         for call in &slot.readers {
             let Request::Revoke(lease) = call.request else {
-                self.answered(call, slot.revision)?;
+                self.execute_acknowledged(call, slot.revision)?;
                 continue;
             };
             self.note_revoked(lease, slot.revision);
@@ -369,7 +373,11 @@ impl<'a> Replay<'a> {
     }
 
     /// Executes an acknowledged call. A violation cites it and the last put of the key.
-    fn answered(&mut self, call: &Call, revision: i64) -> Result<Vec<Change>, Violation> {
+    fn execute_acknowledged(
+        &mut self,
+        call: &Call,
+        revision: i64,
+    ) -> Result<Vec<Change>, Violation> {
         let succeeded = call.success().is_some_and(|response| response.succeeded);
         self.execute(call, succeeded, revision).map_err(|violation| {
             let cell = violation.key.as_deref().and_then(|key| self.store.cells.get(key));

@@ -174,9 +174,8 @@ impl Txn {
 impl Request {
     /// The keys that either branch puts.
     pub fn keys_put(&self) -> impl Iterator<Item = &Key> {
-        let txn = if let Request::Txn(txn) = self { Some(txn) } else { None };
-        let steps = txn.into_iter().flat_map(|txn| txn.success.iter().chain(&txn.failure));
-        steps.filter_map(|step| if let Step::Put { key, .. } = step { Some(key) } else { None })
+        self.steps()
+            .filter_map(|step| if let Step::Put { key, .. } = step { Some(key) } else { None })
     }
 
     /// The steps of both branches.
@@ -258,7 +257,7 @@ pub(super) struct Watch {
     pub span: Span,
     /// The requested start revision.
     pub from: Option<i64>,
-    /// Its completion does not tell by when the events had arrived.
+    /// Its completion time is not a bound on the arrival of its events.
     pub is_untimed: bool,
     pub no_put: bool,
     pub no_delete: bool,
@@ -266,7 +265,7 @@ pub(super) struct Watch {
     pub deliveries: Vec<Delivery>,
 }
 
-/// One operation's share of a watch.
+/// The part of a watch that one operation delivered.
 pub(super) struct Poll {
     pub operation: usize,
     /// A range of [`Watch::events`].
@@ -301,7 +300,7 @@ impl Watch {
         }));
     }
 
-    /// The first revision for which the watch is accountable.
+    /// The first revision that the watch must report.
     pub fn first(&self) -> i64 {
         let delivered = match self.deliveries.first() {
             Some(Delivery::Events(_)) => self.events[0].revision,
@@ -326,7 +325,7 @@ impl Watch {
         reached.into_iter().chain(delivered).map(|poll| poll.operation)
     }
 
-    /// The last such revision.
+    /// The last revision that the watch must report.
     pub fn last(&self) -> i64 {
         match self.deliveries.last() {
             Some(Delivery::Events(range)) => self.events[range.end - 1].revision,

@@ -1,6 +1,6 @@
 //! The sequential specification, on a partially known state with an undo log.
 //!
-//! An unknown attribute matches any observation, and is then known.
+//! An unknown attribute matches any observation, and takes the observed value.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -1,6 +1,6 @@
 //! The watch guarantees.
 //!
-//! A watch may lag arbitrarily, so it is accountable only up to its last event or progress
+//! A watch may lag arbitrarily, so it is checked only up to its last event or progress
 //! notification. A missing previous value is legal, because compaction may have removed it.
 
 use rustc_hash::{FxHashMap, FxHashSet};

@@ -1,47 +1,50 @@
-//! The shortest cycle among dependencies: what is shown when a level is violated.
+//! Cycle search: Tarjan's SCC algorithm, and a breadth-first search for a short cycle to report.
+//!
+//! Both take O(V + E) per run. [`shortest`] first finds any cycle, and then tries every start node
+//! with increasing length limits, within a step budget. The result is always a cycle, but it may
+//! not be the shortest.
 
 use std::collections::VecDeque;
 
-use super::graph::{Edge, Graph, Kind, Node, Spec, State};
+use super::graph::{Edge, EdgeFilter, Graph, Kind, Node, State};
 
-/// Steps along edges that the search for a shorter cycle may take. One cycle is found in any case.
+/// The budget of edge traversals for shortening the first cycle found.
 const STEPS_MAX: u64 = 200_000_000;
-/// Cycles of up to so many transactions are looked for in the order of their length.
+/// The length limits of the search for a shorter cycle stay below this.
 const SHORT: u32 = 6;
 
-/// Transactions that must each come before the next one, and the last before the first.
+/// A dependency cycle: each edge ends where the next one starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cycle {
     pub edges: Vec<Edge>,
 }
 
-/// A search ended without an answer.
+/// A search exhausted its budget or was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct GivenUp;
+pub(crate) struct GaveUp;
 
-/// How a cycle ends.
+/// The last edge of a cycle.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Closing<'a> {
-    /// Where it began. These states lie in or behind a cycle.
-    Itself(&'a [bool]),
-    /// At a transaction that had ended when the first one began. One that must come before such a one
-    /// is known.
+    /// An edge of the graph. The flags mark the states that are on a cycle or reachable from one.
+    Edge(&'a [bool]),
+    /// A real-time edge. The node is known to start such a cycle.
     RealTime(Node),
 }
 
-/// The shortest cycle that there was time to find. There is one.
+/// The shortest cycle found within the budget. `closing` must prove that a cycle exists.
 pub(crate) fn shortest(
     graph: &Graph,
-    spec: Spec,
+    filter: EdgeFilter,
     closing: Closing<'_>,
     transactions: Node,
     should_stop: ShouldStop<'_>,
 ) -> Option<Cycle> {
-    let mut search = Search::new(graph, spec, closing, transactions);
+    let mut search = Search::new(graph, filter, closing, transactions);
     let (starts, first): (Vec<Node>, Node) = match closing {
-        Closing::Itself(stuck) => {
-            let on_cycles = on_cycles(graph, spec, stuck);
-            let is_start = |node: &Node| on_cycles[spec.start(*node) as usize];
+        Closing::Edge(unsorted) => {
+            let on_cycles = on_cycles(graph, filter, unsorted);
+            let is_start = |node: &Node| on_cycles[filter.start(*node) as usize];
             let starts: Vec<Node> = (0..transactions).filter(is_start).collect();
             let first = *starts.first()?;
             search.within = Some(on_cycles);
@@ -69,73 +72,78 @@ pub(crate) fn shortest(
     Some(search.cycle(&best))
 }
 
-/// The way of a search, from its first node on.
-type Way = Vec<(Kind, Node)>;
+/// The edges of a path, each as its kind and target.
+type Path = Vec<(Kind, Node)>;
 
 struct Search<'a> {
     graph: &'a Graph,
-    spec: Spec,
+    filter: EdgeFilter,
     closing: Closing<'a>,
     transactions: Node,
-    /// The states that are worth a look.
+    /// Restricts the search to these states.
     within: Option<Vec<bool>>,
-    /// The search that came by a state last, and from where, by which kind of edge.
-    seen: Vec<(u32, State, Kind)>,
+    /// By state: the last search that visited it, its parent, and the kind of that edge.
+    visited: Vec<(u32, State, Kind)>,
     number: u32,
     steps: u64,
     queue: VecDeque<(State, u32)>,
 }
 
 impl<'a> Search<'a> {
-    fn new(graph: &'a Graph, spec: Spec, closing: Closing<'a>, transactions: Node) -> Search<'a> {
+    fn new(
+        graph: &'a Graph,
+        filter: EdgeFilter,
+        closing: Closing<'a>,
+        transactions: Node,
+    ) -> Search<'a> {
         let states = 2 * graph.nodes().len();
-        let seen = vec![(0, 0, Kind::Onward); states];
+        let visited = vec![(0, 0, Kind::Virtual); states];
         let queue = VecDeque::new();
         Search {
             graph,
-            spec,
+            filter,
             closing,
             transactions,
             within: None,
-            seen,
+            visited,
             number: 0,
             steps: 0,
             queue,
         }
     }
 
-    /// The shortest way from a node to where a cycle closes, of at most so many dependencies.
-    fn from(&mut self, start: Node, length_max: u32) -> Option<Way> {
+    /// The shortest cycle through `start`, as far as a search of depth `length_max` finds one.
+    fn from(&mut self, start: Node, length_max: u32) -> Option<Path> {
         let began = self.graph.span(start).began;
-        let begin = self.spec.start(start);
+        let begin = self.filter.start(start);
         self.number += 1;
         self.queue.clear();
         self.queue.push_back((begin, 0));
         while let Some((state, length)) = self.queue.pop_front() {
             let closes = match self.closing {
-                Closing::Itself(_) => false,
-                Closing::RealTime(_) => self.graph.span(self.spec.node(state)).ended < began,
+                Closing::Edge(_) => false,
+                Closing::RealTime(_) => self.graph.span(self.filter.node(state)).ended < began,
             };
             if closes {
-                let mut way = self.way(begin, state);
-                way.push((Kind::RealTime, start));
-                return Some(way);
+                let mut path = self.path(begin, state);
+                path.push((Kind::RealTime, start));
+                return Some(path);
             }
-            for (kind, to) in self.graph.next(self.spec, state) {
+            for (kind, to) in self.graph.next(self.filter, state) {
                 self.steps += 1;
                 if to == begin {
-                    let mut way = self.way(begin, state);
-                    way.push((kind, start));
-                    return Some(way);
+                    let mut path = self.path(begin, state);
+                    path.push((kind, start));
+                    return Some(path);
                 }
-                // A place that stands for several transactions is no step of its own.
-                let length = length + u32::from(kind != Kind::Onward);
-                let is_new = self.seen[to as usize].0 != self.number;
+                // Edges that leave a virtual node have length 0.
+                let length = length + u32::from(kind != Kind::Virtual);
+                let is_new = self.visited[to as usize].0 != self.number;
                 let is_inside = self.within.as_ref().is_none_or(|within| within[to as usize]);
                 if is_new && is_inside && length <= length_max {
-                    self.seen[to as usize] = (self.number, state, kind);
+                    self.visited[to as usize] = (self.number, state, kind);
                     match kind {
-                        Kind::Onward => self.queue.push_front((to, length)),
+                        Kind::Virtual => self.queue.push_front((to, length)),
                         _ => self.queue.push_back((to, length)),
                     }
                 }
@@ -144,25 +152,25 @@ impl<'a> Search<'a> {
         None
     }
 
-    fn way(&self, begin: State, end: State) -> Way {
-        let mut way = Vec::new();
+    fn path(&self, begin: State, end: State) -> Path {
+        let mut path = Vec::new();
         let mut state = end;
         while state != begin {
-            let (_, from, kind) = self.seen[state as usize];
-            way.push((kind, self.spec.node(state)));
+            let (_, from, kind) = self.visited[state as usize];
+            path.push((kind, self.filter.node(state)));
             state = from;
         }
-        way.reverse();
-        way
+        path.reverse();
+        path
     }
 
-    /// The cycle of a way, without the nodes that stand for several transactions.
-    fn cycle(&self, way: &Way) -> Cycle {
+    /// Converts a path to a cycle, contracting virtual nodes.
+    fn cycle(&self, path: &Path) -> Cycle {
         let mut edges = Vec::new();
-        let mut from = way.last().map_or(0, |(_, start)| *start);
+        let mut from = path.last().map_or(0, |(_, start)| *start);
         let mut began = None;
-        for (kind, to) in way {
-            let kind = if *kind == Kind::Onward { began.unwrap_or(*kind) } else { *kind };
+        for (kind, to) in path {
+            let kind = if *kind == Kind::Virtual { began.unwrap_or(*kind) } else { *kind };
             if *to >= self.transactions {
                 began = Some(kind);
                 continue;
@@ -174,21 +182,25 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Which states lie on a cycle, of those that are in or behind one.
-fn on_cycles(graph: &Graph, spec: Spec, stuck: &[bool]) -> Vec<bool> {
-    let components = components(graph, spec, &|state| stuck[state as usize]);
-    let mut sizes = vec![0_u8; stuck.len()];
-    for (component, _) in components.iter().zip(stuck).filter(|(_, is_stuck)| **is_stuck) {
+/// Marks the states in an SCC of more than one state. Only `unsorted` states can be in one.
+fn on_cycles(graph: &Graph, filter: EdgeFilter, unsorted: &[bool]) -> Vec<bool> {
+    let components = components(graph, filter, &|state| unsorted[state as usize]);
+    let mut sizes = vec![0_u8; unsorted.len()];
+    for (component, _) in components.iter().zip(unsorted).filter(|(_, is_unsorted)| **is_unsorted) {
         sizes[*component as usize] = sizes[*component as usize].saturating_add(1);
     }
     components.iter().map(|it| sizes.get(*it as usize).is_some_and(|size| *size > 1)).collect()
 }
 
-/// The strongly connected component of each wanted state, numbered in reverse topological order: R.
-/// Tarjan, "Depth-First Search and Linear Graph Algorithms" (SIAM Journal on Computing 1(2), 1972).
-pub(crate) fn components(graph: &Graph, spec: Spec, is_wanted: &dyn Fn(State) -> bool) -> Vec<u32> {
+/// The SCC of each wanted state, numbered in reverse topological order. R. Tarjan, "Depth-First
+/// Search and Linear Graph Algorithms" (SIAM Journal on Computing 1(2), 1972).
+pub(crate) fn components(
+    graph: &Graph,
+    filter: EdgeFilter,
+    is_wanted: &dyn Fn(State) -> bool,
+) -> Vec<u32> {
     const NEW: u32 = u32::MAX;
-    let states = graph.states(spec);
+    let states = graph.states(filter);
     let (mut components, mut count) = (vec![NEW; states], 0);
     let mut number = vec![NEW; states];
     let mut lowest = vec![0_u32; states];
@@ -201,19 +213,19 @@ pub(crate) fn components(graph: &Graph, spec: Spec, is_wanted: &dyn Fn(State) ->
         }
         let mut path: Vec<(State, std::ops::Range<u32>)> = Vec::new();
         let mut entered = Some(root);
-        while let Some((state, places)) = match entered.take() {
+        while let Some((state, positions)) = match entered.take() {
             Some(state) => {
                 let at = state as usize;
                 (number[at], lowest[at], is_open[at]) = (next_number, next_number, true);
                 next_number += 1;
                 open.push(state);
-                Some((state, graph.places(spec.node(state))))
+                Some((state, graph.edge_range(filter.node(state))))
             }
             None => path.pop(),
         } {
-            let (at, mut places) = (state as usize, places);
-            for place in places.by_ref() {
-                let Some((_, to)) = graph.along(spec, state, place) else { continue };
+            let (at, mut positions) = (state as usize, positions);
+            for position in positions.by_ref() {
+                let Some((_, to)) = graph.along(filter, state, position) else { continue };
                 let there = to as usize;
                 if is_wanted(to) && number[there] == NEW {
                     entered = Some(to);
@@ -224,7 +236,7 @@ pub(crate) fn components(graph: &Graph, spec: Spec, is_wanted: &dyn Fn(State) ->
                 }
             }
             if entered.is_some() {
-                path.push((state, places));
+                path.push((state, positions));
                 continue;
             }
             if let Some((parent, _)) = path.last() {
@@ -244,5 +256,5 @@ pub(crate) fn components(graph: &Graph, spec: Spec, is_wanted: &dyn Fn(State) ->
     components
 }
 
-/// Asked now and then; `true` ends the judging.
+/// Polled periodically; `true` stops the check.
 pub(crate) type ShouldStop<'a> = &'a (dyn Fn() -> bool + Sync);

@@ -1,45 +1,46 @@
-//! What a violation shows: transactions, why they come before each other, and both in words.
+//! Builds findings: the transactions of an anomaly, the reason for each edge, and their text.
 
 use rustc_hash::FxHashMap;
 
-use super::checks::visible::Passed;
+use super::access_index::AccessIndex;
+use super::checks::visible::Constraint;
 use super::cycles::Cycle;
 use super::graph::{Edge, Kind};
-use super::history::record::{Access, Ending};
-use super::levels::anomalies::{Anomaly, Seen};
-use super::levels::level::{Kinds, Order, suffix};
-use super::reason::{Reason, Words};
-use super::sight::Sight;
+use super::history::record::{Access, Status};
+use super::levels::anomalies::{Anomaly, Occurrence};
+use super::levels::level::{CycleClass, Order, suffix};
+use super::reason::{Reason, Sentence};
 use super::versions::{Basis, Inference, Versions};
 use crate::value::Value;
 
-/// An anomaly, with all that shows it.
+/// An anomaly and its evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The name that Elle gives it, such as `G-single-item`.
+    /// Elle's name for it, such as `G-single-item`.
     pub name: String,
-    /// What it is about: first the transactions of the cycle in their order, then others that show it.
+    /// The transactions of the cycle in order, followed by other witnesses.
     pub transactions: Vec<Shown>,
-    /// Of a cycle: why each of its transactions comes before the next one, and the last before the first.
+    /// For a cycle: the reason for the edge from each transaction to the next, wrapping around.
     pub reasons: Vec<Reason>,
-    /// The same in words, a sentence each.
+    /// The explanation, as sentences.
     pub words: Vec<String>,
-    /// What shows the opposite of a reason that is only supposed to be so: [`Reason::CameFirst`].
+    /// If a reason is an assumption ([`Reason::CameFirst`]): the cycle under the opposite
+    /// assumption.
     pub otherwise: Option<Box<Finding>>,
 }
 
-/// A transaction of a finding.
+/// A transaction as a finding reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
-    /// The lines of its invocation and its completion; 0 if it has none.
+    /// The lines of its invocation and completion; 0 for a missing completion.
     pub lines: [u64; 2],
-    /// The places of these among all events. The end of one that did not commit says nothing.
+    /// The positions of these events in the history. The second is meaningful only after a commit.
     pub span: [u32; 2],
-    /// Who did it.
+    /// Its process.
     pub process: i64,
-    /// Its steps, with what was read.
+    /// Its micro-operations, with the results of reads.
     pub steps: Value,
-    /// Whether it committed; `None` if its outcome is unknown.
+    /// Whether it committed; `None` if it is indeterminate.
     pub is_committed: Option<bool>,
 }
 
@@ -49,16 +50,16 @@ impl std::fmt::Display for Shown {
         if ![0, self.lines[0]].contains(&self.lines[1]) {
             write!(f, "-{}", self.lines[1])?;
         }
-        let ending = match self.is_committed {
+        let status = match self.is_committed {
             Some(true) => "",
             Some(false) => " -> failed",
             None => " -> unknown",
         };
-        write!(f, ": process {} txn {}{ending}", self.process, self.steps)
+        write!(f, ": process {} txn {}{status}", self.process, self.steps)
     }
 }
 
-/// The strongest order among the edges.
+/// The strongest order (process or real time) that the edges use.
 pub(crate) fn order(edges: &[Edge]) -> Order {
     let of = |edge: &Edge| match edge.kind {
         Kind::RealTime => Order::RealTime,
@@ -68,14 +69,15 @@ pub(crate) fn order(edges: &[Edge]) -> Order {
     edges.iter().map(of).max().unwrap_or(Order::Any)
 }
 
-/// The name of a cycle that rests on an order, by an edge or by an inferred version order.
+/// Elle's name for a cycle. `order` is the strongest order that an edge or an inferred version
+/// order depends on.
 pub(crate) fn name(edges: &[Edge], order: Order) -> String {
-    let kinds: Vec<Kind> = edges.iter().map(|edge| edge.kind).collect();
-    let has = |kind| kinds.contains(&kind);
-    let over_reads = kinds.iter().filter(|kind| **kind == Kind::Rw).count();
-    let next = kinds.iter().cycle().skip(1);
-    let are_adjacent = kinds.iter().zip(next).any(|both| both == (&Kind::Rw, &Kind::Rw));
-    let name = match over_reads {
+    let types: Vec<Kind> = edges.iter().map(|edge| edge.kind).collect();
+    let has = |kind| types.contains(&kind);
+    let rw_edges = types.iter().filter(|kind| **kind == Kind::Rw).count();
+    let next = types.iter().cycle().skip(1);
+    let are_adjacent = types.iter().zip(next).any(|both| both == (&Kind::Rw, &Kind::Rw));
+    let name = match rw_edges {
         0 if has(Kind::Wr) => "G1c",
         0 => "G0",
         1 => "G-single-item",
@@ -85,14 +87,14 @@ pub(crate) fn name(edges: &[Edge], order: Order) -> String {
     format!("{name}{}", suffix(order))
 }
 
-fn shown(versions: &dyn Versions, transaction: u32) -> Shown {
+fn describe(versions: &dyn Versions, transaction: u32) -> Shown {
     let record = versions.record();
     let one = &record.transactions[transaction as usize];
     let steps = record.steps_of(transaction).iter().map(|step| versions.step(*step));
-    let is_committed = match one.ending {
-        Ending::Committed => Some(true),
-        Ending::Aborted => Some(false),
-        Ending::Unknown => None,
+    let is_committed = match one.status {
+        Status::Committed => Some(true),
+        Status::Aborted => Some(false),
+        Status::Unknown => None,
     };
     Shown {
         lines: one.lines,
@@ -103,21 +105,21 @@ fn shown(versions: &dyn Versions, transaction: u32) -> Shown {
     }
 }
 
-/// Transactions that have no order, for this reason.
+/// A finding without a cycle: the search proved that the transactions have no serial order.
 pub(crate) fn without_order(versions: &dyn Versions, transactions: &[u32], why: &str) -> Finding {
     Finding {
         name: "no-order".to_owned(),
-        transactions: transactions.iter().map(|one| shown(versions, *one)).collect(),
+        transactions: transactions.iter().map(|one| describe(versions, *one)).collect(),
         reasons: Vec::new(),
         words: vec![why.to_owned()],
         otherwise: None,
     }
 }
 
-/// A cycle, or two where it is unknown which of two transactions came first.
-pub(crate) fn of_cycles(versions: &dyn Versions, cycles: &[Cycle], kinds: Kinds) -> Finding {
+/// The finding for one cycle, or for two cycles that cover both orders of a pair of writes.
+pub(crate) fn of_cycles(versions: &dyn Versions, cycles: &[Cycle], class: CycleClass) -> Finding {
     if let [cycle] = cycles {
-        return of_inferred(versions, cycle, kinds.1);
+        return of_inferred(versions, cycle, class.1);
     }
     let mut named = Vec::new();
     let reason = |edge| versions.reason(edge);
@@ -125,8 +127,8 @@ pub(crate) fn of_cycles(versions: &dyn Versions, cycles: &[Cycle], kinds: Kinds)
     let (first, otherwise) = (findings.next(), findings.next());
     drop(findings);
     let mut first = first.expect("a violation has a cycle");
-    first.name = name(&cycles[0].edges, kinds.1);
-    first.transactions = named.iter().map(|number| shown(versions, *number)).collect();
+    first.name = name(&cycles[0].edges, class.1);
+    first.transactions = named.iter().map(|number| describe(versions, *number)).collect();
     if let Some(otherwise) = otherwise {
         first.words.extend(otherwise.words.iter().cloned());
         first.otherwise = Some(Box::new(otherwise));
@@ -134,9 +136,9 @@ pub(crate) fn of_cycles(versions: &dyn Versions, cycles: &[Cycle], kinds: Kinds)
     first
 }
 
-/// A cycle, with the evidence for the version order that it rests on.
+/// The finding for a cycle, with the evidence for its inferred version order.
 ///
-/// A ww edge that was inferred from a read proves no G0 or G1c: the read may be stale instead.
+/// A ww edge inferred from a read does not prove G0 or G1c: the read may be stale instead.
 fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding {
     let (record, edges) = (versions.record(), &cycle.edges);
     let inferences = versions.inferences(edges, order);
@@ -144,19 +146,20 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
         let Inference { older, newer, basis } = inferences[at]?;
         let Basis::Follows { earlier, kind, later } = basis else { return None };
         let read = Access { version: newer, ..older };
-        let way = Edge::path(edges[at].from, &[(Kind::Wr, earlier), (kind, later)]);
-        let passed = Passed { reader: later, read, other: older.version };
-        (later != edges[at].to).then_some((at, passed, way))
+        let path = Edge::path(edges[at].from, &[(Kind::Wr, earlier), (kind, later)]);
+        let constraint = Constraint { reader: later, read, other: older.version };
+        (later != edges[at].to).then_some((at, constraint, path))
     };
     let stale: Vec<_> = match edges.iter().any(|edge| edge.kind == Kind::Rw) {
         true => Vec::new(),
         false => (0..edges.len()).filter_map(presumed_fresh).collect(),
     };
-    if let [(at, passed, way)] = &stale[..]
-        && passed.reader != edges[*at].from
+    if let [(at, constraint, path)] = &stale[..]
+        && constraint.reader != edges[*at].from
     {
         let older = [&edges[at + 1..], &edges[..*at]].concat();
-        let finding = of_passed(versions, &versions.sight(), *passed, way.clone(), &older);
+        let finding =
+            of_stale_read(versions, &versions.access_index(), *constraint, path.clone(), &older);
         return Finding { name: format!("G-single-item{}", suffix(order)), ..finding };
     }
     let values = |Inference { older, newer, .. }| {
@@ -190,7 +193,7 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
             _ => "began after it ended",
         };
         let [key, older, newer] = values(inference);
-        let [earlier, later] = [earlier, later].map(|one| place(&mut named, one) + 1);
+        let [earlier, later] = [earlier, later].map(|one| label_index(&mut named, one) + 1);
         finding.words.push(format!(
             "in {key}, T{earlier} {first} {older}, and T{later}, which {follows}, {then} {newer}"
         ));
@@ -200,31 +203,31 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
     } else {
         format!("cyclic-versions{}", suffix(order))
     };
-    finding.transactions = named.iter().map(|number| shown(versions, *number)).collect();
+    finding.transactions = named.iter().map(|number| describe(versions, *number)).collect();
     finding
 }
 
-/// Why an edge is there, and another transaction that shows it.
+/// Explains an edge: its reason, and a third transaction as witness if one is needed.
 type Why<'a> = &'a dyn Fn(Edge) -> Option<(Reason, Option<u32>)>;
 
-/// A transaction that saw another one, `way`, and read an older version of what that one wrote. It is older
-/// because its writer came before the other one: `older`.
-pub(crate) fn of_passed(
+/// The finding for a stale read. `path` makes a writer visible to the reader, which nevertheless
+/// read an older version of the key. The edges `older` prove that this version is older.
+pub(crate) fn of_stale_read(
     versions: &dyn Versions,
-    sight: &Sight<'_>,
-    passed: Passed,
-    way: Vec<Edge>,
+    index: &AccessIndex<'_>,
+    constraint: Constraint,
+    path: Vec<Edge>,
     older: &[Edge],
 ) -> Finding {
-    let Passed { reader, read, other } = passed;
-    let [key, old, new] = sight.names(read, other);
-    let first = match sight.shown {
+    let Constraint { reader, read, other } = constraint;
+    let [key, old, new] = index.names(read, other);
+    let first = match index.list_order {
         Some(_) => Reason::DidNotSee { key, value: new },
         None => Reason::ReadOlder { key, older: old, newer: new },
     };
-    let to = sight.writer(other).unwrap_or(reader);
+    let to = index.writer(other).unwrap_or(reader);
     let edges: Vec<Edge> =
-        [Edge { from: reader, to, kind: Kind::Rw }].into_iter().chain(way).collect();
+        [Edge { from: reader, to, kind: Kind::Rw }].into_iter().chain(path).collect();
     let why = |edge: Edge| match edge.kind {
         Kind::Rw => Some((first.clone(), None)),
         _ => versions.reason(edge),
@@ -233,91 +236,90 @@ pub(crate) fn of_passed(
     let name = name(&edges, order(&edges).max(order(older)));
     let mut finding = Finding { name, ..of_cycle(versions, &Cycle { edges }, &why, &mut named) };
     for edge in older {
-        let names = [edge.from, edge.to].map(|number| place(&mut named, number));
+        let names = [edge.from, edge.to].map(|number| label_index(&mut named, number));
         if let Some((reason, _)) = versions.reason(*edge) {
-            let words = Words { reason: &reason, from: 0, to: 1, names: &names };
+            let words = Sentence { reason: &reason, from: 0, to: 1, names: &names };
             finding.words.push(words.to_string());
         }
     }
-    finding.transactions = named.iter().map(|number| shown(versions, *number)).collect();
+    finding.transactions = named.iter().map(|number| describe(versions, *number)).collect();
     finding
 }
 
-/// Versions that must each be older than the next one, and the last than the first: `passed` says so of the
-/// edges between writes.
+/// The finding for a cyclic version order. `constraint` gives the source of each inferred ww edge.
 pub(crate) fn of_versions(
     versions: &dyn Versions,
-    sight: &Sight<'_>,
+    index: &AccessIndex<'_>,
     cycle: &Cycle,
-    passed: &dyn Fn(Edge) -> Option<Passed>,
+    constraint: &dyn Fn(Edge) -> Option<Constraint>,
 ) -> Finding {
-    let why = |edge: Edge| match passed(edge) {
-        Some(Passed { read, other, .. }) => {
-            let [key, newer, older] = sight.names(read, other);
+    let why = |edge: Edge| match constraint(edge) {
+        Some(Constraint { read, other, .. }) => {
+            let [key, newer, older] = index.names(read, other);
             Some((Reason::IsOlder { key, older, newer }, None))
         }
         None => versions.reason(edge),
     };
     let mut named = Vec::new();
     let mut finding = of_cycle(versions, cycle, &why, &mut named);
-    for (edge, Passed { reader, read, other }) in
-        cycle.edges.iter().filter_map(|edge| Some((edge, passed(*edge)?)))
+    for (edge, Constraint { reader, read, other }) in
+        cycle.edges.iter().filter_map(|edge| Some((edge, constraint(*edge)?)))
     {
-        let [key, newer, older] = sight.names(read, other);
-        let [reader, from] = [reader, edge.from].map(|number| place(&mut named, number) + 1);
+        let [key, newer, older] = index.names(read, other);
+        let [reader, from] = [reader, edge.from].map(|number| label_index(&mut named, number) + 1);
         finding.words.push(format!(
-            "T{reader} read {newer} in {key}, and had seen T{from}, which wrote {older}"
+            "T{reader} read {newer} in {key}, and had observed T{from}, which wrote {older}"
         ));
     }
     finding.name = "cyclic-versions".to_owned();
-    finding.transactions = named.iter().map(|number| shown(versions, *number)).collect();
+    finding.transactions = named.iter().map(|number| describe(versions, *number)).collect();
     finding
 }
 
-/// The place of a transaction among those that have a name, to which it is added.
-fn place(named: &mut Vec<u32>, number: u32) -> usize {
+/// The index of a transaction in `named`, to which it is appended if absent.
+fn label_index(named: &mut Vec<u32>, number: u32) -> usize {
     named.iter().position(|one| *one == number).unwrap_or_else(|| {
         named.push(number);
         named.len() - 1
     })
 }
 
-/// The words call transactions by their places in `named`, to which new ones are added.
+/// The sentences label each transaction by its index in `named`, which is extended as needed.
 fn of_cycle(versions: &dyn Versions, cycle: &Cycle, why: Why<'_>, named: &mut Vec<u32>) -> Finding {
     let mut numbers: Vec<u32> = cycle.edges.iter().map(|edge| edge.from).collect();
     let length = numbers.len();
     let mut reasons = Vec::new();
     for edge in &cycle.edges {
         let Some((mut reason, witness)) = why(*edge) else { continue };
-        let witness = witness.map(|witness| place(&mut numbers, witness));
-        if let (Reason::Wrote { reader, .. }, Some(place)) = (&mut reason, witness) {
-            *reader = place;
+        let witness = witness.map(|witness| label_index(&mut numbers, witness));
+        if let (Reason::Wrote { reader, .. }, Some(position)) = (&mut reason, witness) {
+            *reader = position;
         }
         reasons.push(reason);
     }
-    let names: Vec<usize> = numbers.iter().map(|number| place(named, *number)).collect();
+    let names: Vec<usize> = numbers.iter().map(|number| label_index(named, *number)).collect();
     let words = reasons.iter().enumerate().map(|(from, reason)| {
-        Words { reason, from, to: (from + 1) % length, names: &names }.to_string()
+        Sentence { reason, from, to: (from + 1) % length, names: &names }.to_string()
     });
     Finding {
         name: name(&cycle.edges, order(&cycle.edges)),
         words: words.collect(),
-        transactions: numbers.iter().map(|number| shown(versions, *number)).collect(),
+        transactions: numbers.iter().map(|number| describe(versions, *number)).collect(),
         reasons,
         otherwise: None,
     }
 }
 
-/// An anomaly that shows without a cycle.
-pub(crate) fn of_anomaly(versions: &dyn Versions, seen: Seen) -> Finding {
+/// The finding for a non-cycle anomaly.
+pub(crate) fn of_anomaly(versions: &dyn Versions, occurrence: Occurrence) -> Finding {
     let record = versions.record();
-    let key = record.codes.value(record.keys[seen.key as usize].code);
-    let element = seen.element.map(|element| record.elements[element as usize].code);
-    let value = element.or(seen.value).map_or(Value::Null, |code| record.codes.value(code));
+    let key = record.codes.value(record.keys[occurrence.key as usize].code);
+    let element = occurrence.element.map(|element| record.elements[element as usize].code);
+    let value = element.or(occurrence.value).map_or(Value::Null, |code| record.codes.value(code));
     let is_list = !record.has_registers;
-    let words = match seen.anomaly {
+    let words = match occurrence.anomaly {
         Anomaly::GarbageRead => {
-            let written = record.keys[seen.key as usize].appended.keys();
+            let written = record.keys[occurrence.key as usize].appended.keys();
             let mut written = written.map(|code| record.codes.value(*code));
             let similar = written.find(|written| written.differs_only_in_type(&value));
             let similar = similar.map_or_else(String::new, |similar| {
@@ -328,35 +330,41 @@ pub(crate) fn of_anomaly(versions: &dyn Versions, seen: Seen) -> Finding {
         Anomaly::DuplicateElements => {
             format!("T1 read {value} twice in {key}, to which it was appended once")
         }
-        Anomaly::IncompatibleOrder if seen.other.is_none() => {
-            let initial = record.keys[seen.key as usize].initial.iter();
+        Anomaly::IncompatibleOrder if occurrence.other.is_none() => {
+            let initial = record.keys[occurrence.key as usize].initial.iter();
             let initial = Value::list(initial.map(|code| record.codes.value(*code)));
             format!("T1 read a list of {key} that does not begin with its initial value {initial}")
         }
         Anomaly::IncompatibleOrder => {
-            format!("T1 and T2 read lists of {key} of which neither begins with the other")
+            format!("T1 and T2 read lists of {key} of which neither is a prefix of the other")
         }
         Anomaly::G1a => format!("T1 read {value} in {key}, which T2 wrote, but T2 failed"),
         Anomaly::DirtyUpdate => {
-            format!("T1 appended to {key} behind {value}, which T2 appended, but T2 failed")
+            format!("T1 appended to {key} after {value}, which T2 appended, but T2 failed")
         }
         Anomaly::G1b if is_list => {
-            format!("T1 read {key} up to {value}, before T2 had appended the rest of its own")
+            format!("T1 read {key} up to {value}, an intermediate state of T2's appends")
         }
-        Anomaly::G1b => format!("T1 read {value} in {key}, which T2 itself wrote over"),
-        Anomaly::FutureRead => format!("T1 read {value} in {key} before it wrote it itself"),
+        Anomaly::G1b => format!("T1 read {value} in {key}, which is an intermediate write of T2"),
+        Anomaly::FutureRead => {
+            format!("T1 read {value} in {key} before its own write of that value")
+        }
         Anomaly::Internal => {
-            format!("T1 read {key} otherwise than it had read or written it before")
+            format!("T1 read {key} inconsistently with its own earlier reads or writes")
         }
         Anomaly::FuzzyRead => format!("T1 read {key} twice, and it changed in between to {value}"),
         Anomaly::LostUpdate => {
             format!("T1 and T2 read the same version of {key}, and then both wrote the next one")
         }
     };
-    let numbers = [Some(seen.transaction), seen.other];
+    let numbers = [Some(occurrence.transaction), occurrence.other];
     Finding {
-        name: seen.anomaly.name().to_owned(),
-        transactions: numbers.into_iter().flatten().map(|number| shown(versions, number)).collect(),
+        name: occurrence.anomaly.name().to_owned(),
+        transactions: numbers
+            .into_iter()
+            .flatten()
+            .map(|number| describe(versions, number))
+            .collect(),
         reasons: Vec::new(),
         words: vec![words],
         otherwise: None,

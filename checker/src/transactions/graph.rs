@@ -1,49 +1,50 @@
-//! What must come before what: transactions and their dependencies.
+//! The dependency graph (Adya's direct serialization graph), and its acyclicity tests.
 //!
-//! A level forbids cycles among some kinds of dependencies, alone or together with the order of
-//! sessions or of real time. Each such question takes one pass: transactions that depend on nothing are
-//! taken away until none is left ([`Graph::sorted`]). Real time needs no edges of its own. If the
-//! dependencies have no cycle, one with real time exists exactly if a transaction that began after
-//! another had ended must come before it; a cycle that takes the order of real time several times
-//! always contains one that takes it once, because what ended before another began did so before all
-//! that began later ([`Graph::late`]).
+//! A level proscribes cycles among certain edge kinds, optionally with process or real-time order.
+//! Each test is a topological sort (Kahn's algorithm, [`Graph::sorted`]) in O(V + E).
 //!
-//! Snapshot isolation allows two writes in a row over what others had read. There a node counts twice,
-//! by whether the dependency that led to it was such a write: A. Cerone and A. Gotsman, "Analysing
-//! Snapshot Isolation" (PODC 2016), theorem 10.
+//! Real-time edges are not stored. Real-time precedence is an interval order, so a cycle with
+//! several real-time edges implies a cycle with one. An acyclic graph therefore has a real-time
+//! cycle exactly if a path leads from some transaction to one that completed before it was invoked.
+//! [`Graph::real_time_inversion`] finds such a path in one more pass.
+//!
+//! Snapshot isolation allows exactly the cycles with two adjacent rw edges: A. Cerone and A.
+//! Gotsman, "Analysing Snapshot Isolation" (PODC 2016), theorem 10. For that test each node is
+//! split into two states, by whether it was entered by an rw edge.
 
-use super::levels::level::{Dependencies, Kinds, Order};
+use super::levels::level::{CycleClass, Dependencies, Order};
 
-/// A transaction, or a place that stands for several of them.
+/// A transaction, or a virtual node that fans out to several, which avoids quadratic edge counts.
 pub(crate) type Node = u32;
 
-/// Why one transaction comes before another.
+/// The kind of an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Kind {
-    /// It wrote what the other wrote over.
+    /// Write dependency: the target overwrote the source's version.
     Ww = 0,
-    /// It wrote what the other read.
+    /// Read dependency: the target read the source's version.
     Wr = 1,
-    /// It read what the other wrote over.
+    /// Anti-dependency: the target overwrote a version that the source read.
     Rw = 2,
-    /// Its process did it first.
+    /// The source precedes the target in the same process.
     Process = 3,
-    /// The end of a dependency that began at the last transaction: nodes in between stand for several.
-    Onward = 4,
-    /// It had ended when the other began. No edge of the graph is of this kind.
+    /// Leaves a virtual node, and continues the dependency that entered it.
+    Virtual = 4,
+    /// The source completed before the target was invoked. Never stored in the graph.
     RealTime = 5,
 }
 
 impl Kind {
     const ALL: [Kind; 6] =
-        [Kind::Ww, Kind::Wr, Kind::Rw, Kind::Process, Kind::Onward, Kind::RealTime];
+        [Kind::Ww, Kind::Wr, Kind::Rw, Kind::Process, Kind::Virtual, Kind::RealTime];
 }
 
 const KIND_SHIFT: u32 = 29;
-/// Nodes that a graph can have.
+/// An edge is packed into 32 bits, which limits the number of nodes.
 pub(crate) const NODES_MAX: usize = 1 << KIND_SHIFT;
 
-/// When a transaction began and ended, as positions in the history. One whose end is unknown has none.
+/// The history positions of a transaction's invocation and commit. `ended` is `u32::MAX` if it is
+/// not known to have committed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span {
     pub began: u32,
@@ -51,25 +52,24 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// That of a node that is no transaction.
+    /// A span that takes part in no real-time edge.
     pub const NONE: Span = Span { began: 0, ended: u32::MAX };
 }
 
-/// Which edges count.
+/// Selects the edges that a traversal follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Spec {
+pub(crate) struct EdgeFilter {
     pub dependencies: Dependencies,
     pub with_sessions: bool,
 }
 
-/// A node and, for snapshots, whether a write over a read led to it: twice the node, and one if so.
-/// Elsewhere the node itself.
+/// A node, or for snapshot isolation `2 * node + r`, where `r` is 1 if an rw edge entered it.
 pub(crate) type State = u32;
 
-impl Spec {
+impl EdgeFilter {
     fn has(self, kind: Kind) -> bool {
         match kind {
-            Kind::Ww | Kind::Onward => true,
+            Kind::Ww | Kind::Virtual => true,
             Kind::Wr => self.dependencies >= Dependencies::Reads,
             Kind::Rw => self.dependencies >= Dependencies::Snapshots,
             Kind::Process => self.with_sessions,
@@ -86,12 +86,12 @@ impl Spec {
         if self.is_split() { state / 2 } else { state }
     }
 
-    /// Where paths from a node begin.
+    /// The state in which paths from a node start.
     pub fn start(self, node: Node) -> State {
         if self.is_split() { 2 * node } else { node }
     }
 
-    /// Where an edge leads, if it may be taken.
+    /// The state that an edge leads to; `None` if the filter excludes the edge.
     fn along(self, from: State, kind: Kind, to: Node) -> Option<State> {
         if !self.has(kind) {
             return None;
@@ -102,16 +102,15 @@ impl Spec {
         match (kind, from % 2) {
             (Kind::Rw, 1) => None,
             (Kind::Rw, _) => Some(2 * to + 1),
-            (Kind::Onward, was) => Some(2 * to + was),
+            (Kind::Virtual, was) => Some(2 * to + was),
             _ => Some(2 * to),
         }
     }
 }
 
-/// In the place of how many dependencies a state still waits for: it waits no longer.
+/// Replaces the in-degree of a state that has been sorted.
 const TAKEN: u32 = u32::MAX;
 
-/// An edge, as it is gathered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Edge {
     pub from: Node,
@@ -120,51 +119,50 @@ pub(crate) struct Edge {
 }
 
 impl Edge {
-    /// The path along `hops`, without those that stay at a node.
+    /// The path along `hops`, without self-loops.
     pub fn path(mut at: Node, hops: &[(Kind, Node)]) -> Vec<Edge> {
         let edge = |&(kind, to): &_| Edge { from: std::mem::replace(&mut at, to), to, kind };
         hops.iter().map(edge).filter(|edge| edge.from != edge.to).collect()
     }
 }
 
-/// The dependencies between all transactions that may have happened.
+/// The dependencies among the transactions that took effect, in compressed sparse row form.
 #[derive(Debug)]
 pub(crate) struct Graph {
-    /// Where the edges of each node begin.
+    /// By node: the index of its first edge.
     offsets: Vec<u32>,
-    /// The node that an edge leads to, and its kind above that.
+    /// Each edge's target, with its kind in the high bits.
     edges: Vec<u32>,
     spans: Vec<Span>,
 }
 
-/// A transaction that must come before one that had ended when it began.
+/// A path from `first` to `then`, although `then` completed before `first` was invoked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Late {
+pub(crate) struct Inversion {
     pub first: Node,
     pub then: Node,
 }
 
 impl Graph {
-    /// The graph of what `gather` hands over. It is called twice and says the same each time.
-    pub fn new(spans: Vec<Span>, gather: impl Fn(&mut dyn FnMut(Edge))) -> Graph {
+    /// Builds the graph. `emit_edges` is called twice, and must emit the same edges both times.
+    pub fn new(spans: Vec<Span>, emit_edges: impl Fn(&mut dyn FnMut(Edge))) -> Graph {
         let mut offsets = vec![0_u32; spans.len() + 1];
-        gather(&mut |edge| offsets[edge.from as usize + 1] += 1);
+        emit_edges(&mut |edge| offsets[edge.from as usize + 1] += 1);
         for at in 1..offsets.len() {
             offsets[at] += offsets[at - 1];
         }
         let mut edges = vec![0_u32; *offsets.last().unwrap_or(&0) as usize];
-        gather(&mut |edge| {
-            let place = &mut offsets[edge.from as usize];
-            edges[*place as usize] = (edge.kind as u32) << KIND_SHIFT | edge.to;
-            *place += 1;
+        emit_edges(&mut |edge| {
+            let position = &mut offsets[edge.from as usize];
+            edges[*position as usize] = (edge.kind as u32) << KIND_SHIFT | edge.to;
+            *position += 1;
         });
-        // Each offset has moved on to the next node's.
+        // Filling advanced each offset to the start of the next node.
         offsets.pop();
         offsets.insert(0, 0);
         Graph { offsets, edges, spans }
     }
 
-    /// The nodes.
     pub fn nodes(&self) -> std::ops::Range<Node> {
         0..self.spans.len() as Node
     }
@@ -173,39 +171,43 @@ impl Graph {
         self.spans[node as usize]
     }
 
-    /// Where the edges of a node begin and end in the list of all.
-    pub fn places(&self, node: Node) -> std::ops::Range<u32> {
+    /// The indices of a node's outgoing edges.
+    pub fn edge_range(&self, node: Node) -> std::ops::Range<u32> {
         self.offsets[node as usize]..self.offsets[node as usize + 1]
     }
 
-    /// Where the edge at this place leads from a state, if it may be taken.
-    pub fn along(&self, spec: Spec, state: State, place: u32) -> Option<(Kind, State)> {
-        let edge = self.edges[place as usize];
+    /// Follows the edge at this index from a state, unless the filter excludes it.
+    pub fn along(&self, filter: EdgeFilter, state: State, position: u32) -> Option<(Kind, State)> {
+        let edge = self.edges[position as usize];
         let kind = Kind::ALL[(edge >> KIND_SHIFT) as usize];
-        Some((kind, spec.along(state, kind, edge & (NODES_MAX as u32 - 1))?))
+        Some((kind, filter.along(state, kind, edge & (NODES_MAX as u32 - 1))?))
     }
 
-    /// The states that can be reached from one by an edge.
-    pub fn next(&self, spec: Spec, state: State) -> impl Iterator<Item = (Kind, State)> + '_ {
-        let places = self.places(spec.node(state));
-        places.filter_map(move |place| self.along(spec, state, place))
+    /// The successors of a state.
+    pub fn next(
+        &self,
+        filter: EdgeFilter,
+        state: State,
+    ) -> impl Iterator<Item = (Kind, State)> + '_ {
+        let positions = self.edge_range(filter.node(state));
+        positions.filter_map(move |position| self.along(filter, state, position))
     }
 
-    /// The other transactions that depend directly on one, through states that `is_wanted` accepts.
-    /// Nodes from `transactions` on, which stand for several, are expanded.
+    /// The direct successors of a transaction, restricted to states that `is_wanted` accepts.
+    /// Virtual nodes, numbered from `transactions`, are expanded.
     pub fn successors(
         &self,
-        spec: Spec,
+        filter: EdgeFilter,
         state: State,
         transactions: Node,
         is_wanted: &dyn Fn(State) -> bool,
     ) -> Vec<(Kind, State)> {
-        let wanted = |from| self.next(spec, from).filter(|(_, to)| is_wanted(*to));
+        let wanted = |from| self.next(filter, from).filter(|(_, to)| is_wanted(*to));
         let (mut open, mut found): (Vec<_>, _) = (wanted(state).collect(), Vec::new());
         while let Some((kind, to)) = open.pop() {
-            if spec.node(to) >= transactions {
+            if filter.node(to) >= transactions {
                 open.extend(wanted(to).map(|(_, to)| (kind, to)));
-            } else if spec.node(to) != spec.node(state) {
+            } else if filter.node(to) != filter.node(state) {
                 found.push((kind, to));
             }
         }
@@ -214,38 +216,38 @@ impl Graph {
         found
     }
 
-    pub fn states(&self, spec: Spec) -> usize {
-        if spec.is_split() { 2 * self.spans.len() } else { self.spans.len() }
+    pub fn states(&self, filter: EdgeFilter) -> usize {
+        if filter.is_split() { 2 * self.spans.len() } else { self.spans.len() }
     }
 
-    /// All states, each behind those that it depends on.
+    /// The states in topological order.
     ///
     /// # Errors
-    /// There is a cycle; whether each state is in one or behind one.
-    pub fn sorted(&self, spec: Spec) -> Result<Vec<State>, Vec<bool>> {
-        let states = self.states(spec);
-        let mut missing = vec![0_u32; states];
+    /// The graph has a cycle. The flags mark the states that are on a cycle or reachable from one.
+    pub fn sorted(&self, filter: EdgeFilter) -> Result<Vec<State>, Vec<bool>> {
+        let states = self.states(filter);
+        let mut in_degree = vec![0_u32; states];
         for state in 0..states as State {
-            for (_, to) in self.next(spec, state) {
-                missing[to as usize] += 1;
+            for (_, to) in self.next(filter, state) {
+                in_degree[to as usize] += 1;
             }
         }
         let mut sorted = Vec::with_capacity(states);
         let mut ready = Vec::new();
         for begin in 0..states as State {
-            if missing[begin as usize] != 0 {
+            if in_degree[begin as usize] != 0 {
                 continue;
             }
             ready.push(begin);
-            // What comes later in the history is taken when it is its turn: most dependencies lead there,
-            // and what is looked at then lies close together.
+            // States after `begin` are left to the outer loop. Most edges point forward in the
+            // history, so this keeps memory access sequential.
             while let Some(state) = ready.pop() {
-                missing[state as usize] = TAKEN;
+                in_degree[state as usize] = TAKEN;
                 sorted.push(state);
-                for (_, to) in self.next(spec, state) {
-                    let missing = &mut missing[to as usize];
-                    *missing -= 1;
-                    if *missing == 0 && to < begin {
+                for (_, to) in self.next(filter, state) {
+                    let in_degree = &mut in_degree[to as usize];
+                    *in_degree -= 1;
+                    if *in_degree == 0 && to < begin {
                         ready.push(to);
                     }
                 }
@@ -254,24 +256,24 @@ impl Graph {
         if sorted.len() == states {
             return Ok(sorted);
         }
-        Err(missing.into_iter().map(|missing| missing != TAKEN).collect())
+        Err(in_degree.into_iter().map(|in_degree| in_degree != TAKEN).collect())
     }
 
-    /// A transaction that must come before one that had ended when it began; the states are sorted.
-    pub fn late(&self, spec: Spec, sorted: &[State]) -> Option<Late> {
-        // The latest beginning of all transactions before a state, and whose it is.
-        let mut latest: Vec<(u32, Node)> = vec![(0, 0); self.states(spec)];
+    /// Finds a path that contradicts real time. `sorted` is a topological order.
+    pub fn real_time_inversion(&self, filter: EdgeFilter, sorted: &[State]) -> Option<Inversion> {
+        // By state: the latest invocation among its ancestors, and that ancestor.
+        let mut latest: Vec<(u32, Node)> = vec![(0, 0); self.states(filter)];
         for &state in sorted {
-            let node = spec.node(state);
+            let node = filter.node(state);
             let Span { began, ended } = self.span(node);
             let mut here = latest[state as usize];
             if here.0 > ended {
-                return Some(Late { first: here.1, then: node });
+                return Some(Inversion { first: here.1, then: node });
             }
-            if state == spec.start(node) && began > here.0 {
+            if state == filter.start(node) && began > here.0 {
                 here = (began, node);
             }
-            for (_, to) in self.next(spec, state) {
+            for (_, to) in self.next(filter, state) {
                 let there = &mut latest[to as usize];
                 if here.0 > there.0 {
                     *there = here;
@@ -282,7 +284,7 @@ impl Graph {
     }
 }
 
-/// The edges that count for these.
-pub(crate) fn spec(kinds: Kinds) -> Spec {
-    Spec { dependencies: kinds.0, with_sessions: kinds.1 == Order::Session }
+/// The edges that cycles of this class may use.
+pub(crate) fn edge_filter(class: CycleClass) -> EdgeFilter {
+    EdgeFilter { dependencies: class.0, with_sessions: class.1 == Order::Session }
 }

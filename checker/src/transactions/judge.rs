@@ -1,34 +1,35 @@
-//! Which levels hold, and what violates the others.
+//! Combines the checks into a verdict for each isolation level.
 
 use super::checks::acyclicity::{Cycles, Violation};
-use super::checks::views::{View, Views};
+use super::checks::views::{CheckResult, VisibilityChecks};
 use super::checks::{patterns, unmask};
 use super::cycles::ShouldStop;
 use super::findings::{Finding, of_anomaly};
-use super::history::record::{Ending, Record};
-use super::levels::anomalies::{Anomaly, Seen};
+use super::history::record::{Record, Status};
+use super::levels::anomalies::{Anomaly, Occurrence};
 use super::levels::definition::{ATOMIC, Definition, Pattern, Visibility};
 use super::levels::isolation::Isolation;
 use super::levels::level::{Dependencies, Level, Order};
 use super::levels::requirement::{Requirement, Waivers};
 use super::versions::Versions;
 
-/// What a history of transactions comes to.
+/// The verdict on a history for one level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Judgement<L = Level> {
-    /// What was asked for.
+    /// The requested level.
     pub level: L,
-    /// Whether it holds. `None`: undecided, for the reason in `doubt`.
+    /// Whether the level holds; `None` if undecided, for the reason in `doubt`.
     pub holds: Option<bool>,
-    /// The strongest levels that hold; none of them implies another. Empty also if `doubt` concerns all levels.
+    /// The strongest levels that hold, none of which implies another. Empty if none holds, or if
+    /// `doubt` concerns all levels.
     pub strongest: Vec<L>,
-    /// What was found, the worst first; what the level allows is not among it.
+    /// The anomalies that the level proscribes, most severe first.
     pub findings: Vec<Finding>,
-    /// Why the answer is not sure.
+    /// Why the absence of findings is inconclusive.
     pub doubt: Option<String>,
-    /// Transactions that committed, failed, and may have done either.
+    /// The numbers of committed, aborted and indeterminate transactions.
     pub counts: [u64; 3],
-    /// Lists.
+    /// The number of keys.
     pub keys: u64,
 }
 
@@ -44,21 +45,21 @@ pub struct Assessment {
     pub not_covered: Vec<String>,
 }
 
-/// Judges the versions of a history by each required level; says which ones hold of `all`.
+/// Checks each required level. The strongest levels that hold are chosen from `all`.
 pub(super) fn judge(
     versions: &dyn Versions,
     requirement: Requirement,
     all: &[Isolation],
     should_stop: ShouldStop<'_>,
 ) -> Vec<Assessment> {
-    let mut seen = versions.anomalies();
+    let mut occurrences = versions.anomalies();
     let cycles = Cycles::new(versions, should_stop);
-    if !cycles.known.is_empty() || !cycles.unclear.is_empty() {
-        seen.extend(versions.lost_update());
+    if !cycles.known.is_empty() || !cycles.undecided.is_empty() {
+        occurrences.extend(versions.lost_update());
     }
-    let (views, waivers) = (Views::new(versions, should_stop), requirement.waivers);
+    let (views, waivers) = (VisibilityChecks::new(versions, should_stop), requirement.waivers);
     let mut judge =
-        Judge { versions, should_stop, waivers, seen, cycles, views, holding: Vec::new() };
+        Judge { versions, should_stop, waivers, occurrences, cycles, views, holding: Vec::new() };
     for &level in all {
         if judge.holds(level) {
             judge.holding.push(level);
@@ -72,22 +73,22 @@ struct Judge<'a> {
     versions: &'a dyn Versions,
     should_stop: ShouldStop<'a>,
     waivers: Waivers,
-    seen: Vec<Seen>,
+    occurrences: Vec<Occurrence>,
     cycles: Cycles<'a>,
-    views: Views<'a>,
+    views: VisibilityChecks<'a>,
     holding: Vec<Isolation>,
 }
 
 /// The findings for one level so far.
 #[derive(Default)]
-struct Found {
+struct LevelFindings {
     findings: Vec<Finding>,
     waived: Vec<Finding>,
     not_covered: Vec<String>,
     doubt: Option<&'static str>,
 }
 
-impl Found {
+impl LevelFindings {
     fn add(&mut self, finding: Finding, is_waived: bool) {
         if !is_waived {
             self.findings.push(finding);
@@ -96,18 +97,18 @@ impl Found {
         }
     }
 
-    /// Adds the result of a check that stops at its first finding. `is_moot`: all its possible findings
-    /// are waived.
-    fn add_view(&mut self, view: View, waivers: Waivers, is_moot: bool) {
-        let doubt = match view {
-            View::Holds => return,
-            View::Unclear if self.waived.is_empty() => UNCLEAR,
-            View::Unclear => MASKED,
-            View::Violated(finding) if is_moot || waivers.contains(&finding.name) => {
+    /// Adds the result of a check that stops at its first finding. `is_moot` means that every
+    /// possible finding of the check is waived.
+    fn add_result(&mut self, result: CheckResult, waivers: Waivers, is_moot: bool) {
+        let doubt = match result {
+            CheckResult::Holds => return,
+            CheckResult::Undecided if self.waived.is_empty() => UNDECIDED,
+            CheckResult::Undecided => MASKED,
+            CheckResult::Violated(finding) if is_moot || waivers.contains(&finding.name) => {
                 self.add(finding, true);
                 MASKED
             }
-            View::Violated(finding) => return self.add(finding, false),
+            CheckResult::Violated(finding) => return self.add(finding, false),
         };
         self.doubt = self.doubt.or((!is_moot).then_some(doubt));
     }
@@ -121,26 +122,26 @@ impl Judge<'_> {
     /// Whether one of [`Isolation::ALL`] holds without waivers.
     fn holds(&self, level: Isolation) -> bool {
         let Definition { acyclic, visibility, .. } = Definition::of(level);
-        !self.seen.iter().any(|seen| seen.anomaly.is_forbidden(level))
+        !self.occurrences.iter().any(|occurrence| occurrence.anomaly.is_forbidden(level))
             && !self.cycles.violate(acyclic)
-            && !self.cycles.unclear.contains(&acyclic)
+            && !self.cycles.undecided.contains(&acyclic)
             && (self.is_implied(level)
-                || visibility.iter().all(|sees| self.views.view(*sees) == View::Holds))
+                || visibility.iter().all(|scope| self.views.check(*scope) == CheckResult::Holds))
     }
 
     fn assess(&self, level: Isolation) -> Assessment {
         let (record, definition) = (self.versions.record(), Definition::of(level));
-        let mut found = Found::default();
+        let mut found = LevelFindings::default();
         if !self.is_implied(level) {
             self.add_anomalies(level, &mut found);
             let anomalies = found.findings.len();
             self.add_cycles(&definition, &mut found);
             if found.findings.len() == anomalies {
-                self.add_views(&definition, &mut found);
+                self.add_visibility(&definition, &mut found);
             }
             found.not_covered.extend(definition.unobservable.map(str::to_owned));
         }
-        let Found { findings, waived, not_covered, .. } = found;
+        let LevelFindings { findings, waived, not_covered, .. } = found;
         let not_judged = doubt(record);
         let is_strongest = |one: &Isolation| {
             not_judged.is_none() && !self.holding.iter().any(|it| it != one && it.implies(*one))
@@ -152,24 +153,25 @@ impl Judge<'_> {
             (true, Some(_)) => None,
             (true, None) => Some(true),
         };
-        let count = |ending| record.transactions.iter().filter(|one| one.ending == ending).count();
+        let count = |status| record.transactions.iter().filter(|one| one.status == status).count();
         let counts =
-            [Ending::Committed, Ending::Aborted, Ending::Unknown].map(|it| count(it) as u64);
+            [Status::Committed, Status::Aborted, Status::Unknown].map(|it| count(it) as u64);
         let keys = record.keys.len() as u64;
         let judgement = Judgement { level, holds, strongest, findings, doubt, counts, keys };
         Assessment { judgement, waived, not_covered }
     }
 
-    fn add_anomalies(&self, level: Isolation, found: &mut Found) {
-        for seen in self.seen.iter().filter(|seen| seen.anomaly.is_forbidden(level)) {
-            let fuzzy = Seen { anomaly: Anomaly::FuzzyRead, ..*seen };
-            let is_fuzzy = seen.anomaly == Anomaly::Internal && self.seen.contains(&fuzzy);
-            let anomaly = if is_fuzzy { fuzzy.anomaly } else { seen.anomaly };
+    fn add_anomalies(&self, level: Isolation, found: &mut LevelFindings) {
+        for occurrence in self.occurrences.iter().filter(|it| it.anomaly.is_forbidden(level)) {
+            let fuzzy = Occurrence { anomaly: Anomaly::FuzzyRead, ..*occurrence };
+            let is_fuzzy =
+                occurrence.anomaly == Anomaly::Internal && self.occurrences.contains(&fuzzy);
+            let anomaly = if is_fuzzy { fuzzy.anomaly } else { occurrence.anomaly };
             let is_waived = self.waivers.contains(anomaly.name());
             if is_fuzzy && is_waived {
                 continue;
             }
-            found.add(of_anomaly(self.versions, *seen), is_waived);
+            found.add(of_anomaly(self.versions, *occurrence), is_waived);
             match anomaly {
                 _ if !is_waived => {}
                 // Without a version order, the dependencies on the key are unknown.
@@ -184,11 +186,11 @@ impl Judge<'_> {
         }
     }
 
-    fn add_cycles(&self, definition: &Definition, found: &mut Found) {
+    fn add_cycles(&self, definition: &Definition, found: &mut LevelFindings) {
         let Judge { versions, waivers, should_stop, .. } = *self;
         let cycles = &self.cycles;
-        for (kinds, violation) in cycles.known.iter().filter(|it| definition.forbids(it.0)) {
-            let mut finding = violation.finding(versions, *kinds);
+        for (class, violation) in cycles.known.iter().filter(|it| definition.forbids(it.0)) {
+            let mut finding = violation.finding(versions, *class);
             if let Violation::Cycles(all) = violation
                 && waivers.contains(Anomaly::LostUpdate.name())
                 && all.iter().all(|it| unmask::is_lost_update(versions.record(), &it.edges))
@@ -204,27 +206,27 @@ impl Judge<'_> {
             || waivers.cover(definition.acyclic)
         {
             if found.findings.is_empty() {
-                let view = unmask::judge(versions, cycles, definition, waivers, should_stop);
-                found.add_view(view, waivers, false);
+                let result = unmask::judge(versions, cycles, definition, waivers, should_stop);
+                found.add_result(result, waivers, false);
             }
-        } else if cycles.unclear.contains(&definition.acyclic) {
-            found.doubt = Some(UNCLEAR);
+        } else if cycles.undecided.contains(&definition.acyclic) {
+            found.doubt = Some(UNDECIDED);
         }
-        if definition.undecided_if_cyclic.is_some_and(|kinds| cycles.violate(kinds)) {
+        if definition.undecided_if_cyclic.is_some_and(|class| cycles.violate(class)) {
             found.doubt = Some(PARTLY_PROSCRIBED);
         }
     }
 
-    fn add_views(&self, definition: &Definition, found: &mut Found) {
+    fn add_visibility(&self, definition: &Definition, found: &mut LevelFindings) {
         let waivers = self.waivers;
-        for &sees in definition.visibility {
-            found.add_view(self.views.view(sees), waivers, waivers.cover_single(sees.order()));
-            // A fractured read may lie behind a waived anomaly of a session.
+        for &scope in definition.visibility {
+            found.add_result(self.views.check(scope), waivers, waivers.cover_single(scope.order()));
+            // A waived session anomaly may mask a fractured read.
             if found.doubt == Some(MASKED)
                 && found.findings.is_empty()
-                && matches!(sees, Visibility::Atomic(_))
+                && matches!(scope, Visibility::Atomic(_))
             {
-                found.add_view(self.views.view(ATOMIC), waivers, false);
+                found.add_result(self.views.check(ATOMIC), waivers, false);
             }
         }
         let Some(pattern) = definition.pattern.filter(|_| found.findings.is_empty()) else {
@@ -238,7 +240,11 @@ impl Judge<'_> {
             Pattern::Prefix => covers(Dependencies::Snapshots),
             Pattern::Update => covers(Dependencies::Snapshots) && covers(Dependencies::All),
         };
-        found.add_view(patterns::judge(self.versions, pattern, self.should_stop), waivers, is_moot);
+        found.add_result(
+            patterns::judge(self.versions, pattern, self.should_stop),
+            waivers,
+            is_moot,
+        );
     }
 }
 
@@ -247,15 +253,14 @@ const MASKED: &str = "only waived anomalies were found, but others behind them c
 
 const PARTLY_PROSCRIBED: &str = "the history has a G0-process or G1c-process cycle, and this level proscribes only some of those";
 
-/// Why it is undecided whether a level holds.
-const UNCLEAR: &str =
-    "no anomaly was found, but no order of the transactions either that explains all of them";
+/// The doubt when neither a cycle nor a valid order was found.
+const UNDECIDED: &str = "neither an anomaly nor a valid order of the transactions was found";
 
-/// Why a history without any finding may be wrong all the same.
+/// A reason why no level can be proved, even without findings.
 fn doubt(record: &Record) -> Option<String> {
     if let Some(key) = record.unjudged() {
         return Some(format!(
-            "so many lists that were read of {} contradict each other that not all were judged",
+            "{} has too many reads with incompatible orders, so not all were checked",
             record.codes.value(key.code)
         ));
     }

@@ -1,9 +1,10 @@
-//! Isolation of transactions: which levels a history of reads and appends allows.
+//! Checks histories of transactions against isolation levels, in the manner of Elle.
 //!
-//! A transaction is a list of steps, `["append", key, value]` or `["r", key, list]`, done by a process as
-//! one operation. No value is appended to a key twice. What was read shows in which order transactions
-//! must have happened ([`lists`](self)); a level is violated if that order has a cycle of a kind that it
-//! forbids, or if something was read that it never shows.
+//! A transaction is a list of micro-operations ("steps"): `["append", key, value]` and
+//! `["r", key, list]` on lists, or `["w", key, value]` and `["r", key, value]` on registers. No
+//! value is written twice to a key, so each read identifies its writer. The reads yield a version
+//! order, and from it Adya's dependency graph of ww, wr and rw edges. A level is violated by a
+//! cycle that it proscribes (G0, G1c, G-single, G2), or by a non-cycle anomaly such as G1a.
 //!
 //! ```
 //! use checker::history::{Event, EventKind};
@@ -21,13 +22,14 @@
 //!     let (f, value) = ("txn".into(), Value::list(steps));
 //!     transactions.push(Event { line, process, kind, f, key: None, value, failure: None })?;
 //! }
-//! let judgement = transactions.judge(Level::StrictSerializable, &|| false)?;
-//! // The read came later, and saw nothing of the append.
+//! let judgement = transactions.judge_isolation(Level::StrictSerializable.into(), &|| false)?;
+//! // The read began after the append had completed, but missed it.
 //! assert_eq!(judgement.findings[0].name, "G-single-item-realtime");
-//! assert!(judgement.strongest.contains(&Level::StrongSessionSerializable));
+//! assert!(judgement.strongest.contains(&Level::StrongSessionSerializable.into()));
 //! # Ok::<(), checker::transactions::TransactionError>(())
 //! ```
 
+mod access_index;
 mod checks;
 mod cycles;
 mod findings;
@@ -38,7 +40,6 @@ mod levels;
 mod lists;
 mod reason;
 mod registers;
-mod sight;
 #[cfg(test)]
 mod tests;
 pub mod verify;
@@ -63,62 +64,45 @@ use history::record::Record;
 use lists::order::Lists;
 use registers::accesses::Registers;
 
-/// A history of transactions, taken event by event.
+/// A history of transactions, built event by event.
 #[derive(Debug, Default)]
 pub struct Transactions {
     record: Record,
 }
 
 impl Transactions {
-    /// A history without events.
+    /// An empty history of list-append transactions.
     pub fn new() -> Transactions {
         Transactions::default()
     }
 
-    /// A history of transactions that write registers (`["w", key, value]`) and read them.
+    /// An empty history of transactions on registers.
     pub fn of_registers() -> Transactions {
         let mut transactions = Transactions::default();
         transactions.record.has_registers = true;
         transactions
     }
 
-    /// Takes the next event.
+    /// Adds the next event.
     ///
     /// # Errors
-    /// It is no event of such a history.
+    /// The event is malformed, or does not pair with the previous event of its process.
     pub fn push(&mut self, event: Event) -> Result<(), TransactionError> {
         self.record.push(event)
     }
 
-    /// Takes many events at once.
+    /// Adds a batch of events.
     ///
     /// # Errors
-    /// One of them is no event of such a history.
+    /// As for [`Transactions::push`].
     pub fn push_plain(&mut self, events: &PlainEvents) -> Result<(), TransactionError> {
         self.record.push_plain(events)
     }
 
-    /// Judges what was taken. Once `should_stop` says so it ends, undecided.
+    /// Checks the history against one level. The result is undecided if `should_stop` ends the check.
     ///
     /// # Errors
-    /// As for [`Transactions::push`], of transactions that never ended.
-    pub fn judge(
-        self,
-        level: Level,
-        should_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Judgement, TransactionError> {
-        let all = Level::ALL.map(Isolation::Level);
-        let Judgement { holds, strongest, findings, doubt, counts, keys, .. } =
-            self.judge_among(level.into(), &all, should_stop)?;
-        let strongest =
-            Level::ALL.into_iter().filter(|it| strongest.contains(&(*it).into())).collect();
-        Ok(Judgement { level, holds, strongest, findings, doubt, counts, keys })
-    }
-
-    /// The same for any level.
-    ///
-    /// # Errors
-    /// As for [`Transactions::judge`].
+    /// The invocation of a transaction that never completed is malformed.
     pub fn judge_isolation(
         self,
         level: Isolation,
@@ -132,10 +116,10 @@ impl Transactions {
         self.record.keys.iter().map(|key| self.record.codes.value(key.code))
     }
 
-    /// Judges by each of [`Requirement::levels`], from an initial state.
+    /// Checks the history against each of [`Requirement::levels`], from an initial state.
     ///
     /// # Errors
-    /// As for [`Transactions::judge`].
+    /// As for [`Transactions::judge_isolation`].
     pub fn assess(
         self,
         requirement: Requirement,
@@ -145,7 +129,7 @@ impl Transactions {
         self.assess_among(requirement, initial, &Isolation::ALL, should_stop)
     }
 
-    fn judge_among(
+    pub(crate) fn judge_among(
         self,
         level: Isolation,
         all: &[Isolation],

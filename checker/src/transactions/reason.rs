@@ -1,65 +1,64 @@
-//! Why one transaction must come before another, in terms of what both did.
+//! The evidence for one edge of a cycle.
 
 use std::fmt;
 
 use crate::value::Value;
 
-/// Why a transaction must come before the next one.
+/// Why a transaction (the source) precedes the next one in a cycle (the target).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It appended `earlier`, and the next one `later`: a transaction read a list in which they stand so,
-    /// or one with `earlier` alone.
+    /// ww on a list: some read contains `earlier` before `later`, or without `later`.
     Wrote {
-        /// The list.
+        /// The key.
         key: Value,
-        /// What it appended.
+        /// The source's element.
         earlier: Value,
-        /// What the next one appended.
+        /// The target's element.
         later: Value,
-        /// The transaction that read such a list, by its place in [`Finding::transactions`](super::Finding::transactions).
+        /// The index of that reader in [`Finding::transactions`](super::Finding::transactions).
         reader: usize,
     },
-    /// The next one read what it appended.
+    /// wr: the target read the source's write.
     WasRead {
-        /// The list.
+        /// The key.
         key: Value,
-        /// What it appended.
+        /// The value that the source wrote.
         value: Value,
     },
-    /// It read a list without what the next one appended.
+    /// rw on a list: the source's read lacks the target's element.
     DidNotSee {
-        /// The list.
+        /// The key.
         key: Value,
-        /// What the next one appended.
+        /// The target's element.
         value: Value,
     },
-    /// Both appended to a list, and what they appended was never read: one of them came first. That it was
-    /// this one is assumed here, and the opposite in [`Finding::otherwise`](super::Finding::otherwise).
+    /// An assumed ww: both appended unread elements to a list, so their order is unknown.
+    /// [`Finding::otherwise`](super::Finding::otherwise) covers the opposite order.
     CameFirst {
-        /// The list.
+        /// The key.
         key: Value,
     },
-    /// It wrote an older version of a register than the next one.
+    /// ww on a register: the source wrote an older version than the target.
     IsOlder {
-        /// The register.
+        /// The key.
         key: Value,
-        /// What it wrote.
+        /// The value that the source wrote.
         older: Value,
-        /// What the next one wrote.
+        /// The value that the target wrote.
         newer: Value,
     },
-    /// It read an older version of a register than the next one wrote.
+    /// rw on a register: the source read an older version than the target wrote.
     ReadOlder {
-        /// The register.
+        /// The key.
         key: Value,
-        /// What it read.
+        /// The value that the source read.
         older: Value,
-        /// What the next one wrote.
+        /// The value that the target wrote.
         newer: Value,
     },
-    /// Its process did it first.
+    /// Process order.
     SameProcess,
-    /// It had ended when the next one began.
+    /// Real-time order: the source completed before the target was invoked.
     EndedBefore,
 }
 
@@ -77,18 +76,18 @@ impl Reason {
     }
 }
 
-/// A reason in words, for the transactions of these numbers.
-pub(crate) struct Words<'a> {
+/// Formats the reason for the edge between two transactions of a finding.
+pub(crate) struct Sentence<'a> {
     pub reason: &'a Reason,
     pub from: usize,
     pub to: usize,
-    /// What the transactions are called: T and one more than this.
+    /// By transaction: its label, where 0 is printed as T1.
     pub names: &'a [usize],
 }
 
-impl fmt::Display for Words<'_> {
+impl fmt::Display for Sentence<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |place: usize| self.names.get(place).copied().unwrap_or(place) + 1;
+        let name = |position: usize| self.names.get(position).copied().unwrap_or(position) + 1;
         let (from, to) = (name(self.from), name(self.to));
         write!(f, "T{from} comes before T{to}: ")?;
         match self.reason {
@@ -106,10 +105,7 @@ impl fmt::Display for Words<'_> {
                 write!(f, "T{from} read {key} without {value}, which T{to} appended")
             }
             Reason::CameFirst { key } => {
-                write!(
-                    f,
-                    "both appended to {key}, and it was never read: suppose T{from} came first"
-                )
+                write!(f, "both appended unread elements to {key}: assume that T{from} came first")
             }
             Reason::IsOlder { key, older, newer } => {
                 write!(f, "T{to} wrote {newer} to {key}, which is newer than T{from}'s {older}")

@@ -1,11 +1,11 @@
-//! Checks findings about transactions without trust in what found them: only the transactions that a
-//! finding shows are looked at, and each of its reasons is compared with what they did.
+//! Verifies a reported cycle independently of the checker, using only the transactions in the
+//! finding.
 
 use super::findings::{Finding, Shown};
 use super::reason::Reason;
 use crate::value::Value;
 
-/// Steps of a transaction: whether each appends, the key, and what was appended or read.
+/// The micro-operations, as (is a write, key, value).
 fn steps(of: &Shown) -> Vec<(bool, &Value, &Value)> {
     of.steps.as_list().unwrap_or_default().iter().filter_map(parts).collect()
 }
@@ -17,27 +17,22 @@ fn parts(step: &Value) -> Option<(bool, &Value, &Value)> {
     }
 }
 
-fn appends(of: &Shown, key: &Value, value: &Value) -> bool {
-    steps(of).contains(&(true, key, value))
-}
-
 fn writes(of: &Shown, key: &Value, value: &Value) -> bool {
     steps(of).contains(&(true, key, value))
 }
 
-/// The lists that a transaction read of a key.
+/// The lists that a transaction read from a key.
 fn lists<'a>(of: &'a Shown, key: &Value) -> Vec<&'a [Value]> {
     let steps = steps(of).into_iter();
     let reads = steps.filter(|(is_append, of, _)| !is_append && *of == key);
     reads.filter_map(|(_, _, list)| list.as_list()).collect()
 }
 
-/// Checks that a cycle is one: that each of its transactions must come before the next, and the last
-/// before the first. Where it is assumed that one of two came first, there must be another cycle for the
-/// opposite.
+/// Checks that the transactions justify every edge of the cycle. An assumed write order needs a
+/// second cycle for the opposite order.
 ///
 /// # Errors
-/// What does not follow from the transactions that are shown, in a sentence.
+/// A description of the first claim that the transactions do not support.
 pub fn check_cycle(finding: &Finding) -> Result<(), String> {
     let supposed = check_reasons(finding)?;
     let opposite = finding.otherwise.as_deref().map(check_reasons).transpose()?;
@@ -48,11 +43,10 @@ pub fn check_cycle(finding: &Finding) -> Result<(), String> {
     }
 }
 
-/// The lines of two transactions.
+/// Two transactions, identified by their lines.
 type Pair = ([u64; 2], [u64; 2]);
 
-/// Checks each reason of a cycle; gives the lines of those of which it is only supposed that the one came
-/// before the other.
+/// Checks each edge of a cycle. Returns the edges that are only assumed.
 fn check_reasons(finding: &Finding) -> Result<Vec<Pair>, String> {
     let length = finding.reasons.len();
     if length < 2 {
@@ -76,11 +70,11 @@ fn check_reasons(finding: &Finding) -> Result<Vec<Pair>, String> {
 }
 
 fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool {
-    // One whose outcome is unknown happened if another transaction read what it wrote.
-    let happened = |one: &Shown| {
+    // An indeterminate transaction committed if another one read its write.
+    let took_effect = |one: &Shown| {
         let wrote = |key: &Value, read: &Value| match read.as_list() {
-            Some(list) => list.iter().any(|item| appends(one, key, item)),
-            None => appends(one, key, read),
+            Some(list) => list.iter().any(|item| writes(one, key, item)),
+            None => writes(one, key, read),
         };
         let was_read = || {
             finding.transactions.iter().any(|other| {
@@ -97,30 +91,30 @@ fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool
         Reason::Wrote { key, earlier, later, reader } => {
             let reader = finding.transactions.get(*reader);
             let shows = |list: &&[Value]| {
-                let place = |value: &Value| list.iter().position(|item| item == value);
-                place(earlier).is_some_and(|at| place(later).is_none_or(|later| at < later))
+                let position = |value: &Value| list.iter().position(|item| item == value);
+                position(earlier).is_some_and(|at| position(later).is_none_or(|later| at < later))
             };
-            appends(from, key, earlier)
-                && appends(to, key, later)
-                && happened(from)
-                && happened(to)
+            writes(from, key, earlier)
+                && writes(to, key, later)
+                && took_effect(from)
+                && took_effect(to)
                 && reader.is_some_and(|reader| lists(reader, key).iter().any(shows))
         }
         Reason::WasRead { key, value } => {
             let is_read = || steps(to).contains(&(false, key, value));
             let is_in_list = || lists(to, key).iter().any(|list| list.contains(value));
-            appends(from, key, value) && (is_read() || is_in_list())
+            writes(from, key, value) && (is_read() || is_in_list())
         }
         Reason::DidNotSee { key, value } => {
             let lacks = |list: &&[Value]| !list.contains(value);
             from.is_committed == Some(true)
-                && appends(to, key, value)
-                && happened(to)
+                && writes(to, key, value)
+                && took_effect(to)
                 && lists(from, key).iter().any(lacks)
         }
         Reason::CameFirst { key } => {
             let wrote = |one| steps(one).iter().any(|(is_append, of, _)| *is_append && *of == key);
-            wrote(from) && wrote(to) && happened(from) && happened(to)
+            wrote(from) && wrote(to) && took_effect(from) && took_effect(to)
         }
         Reason::IsOlder { key, older, newer } => writes(from, key, older) && writes(to, key, newer),
         Reason::ReadOlder { key, older, newer } => {

@@ -1,44 +1,44 @@
-//! What is known of the versions of each key, whether it is a list or a register.
+//! The interface between the checks and the two data types, lists and registers.
 
 use std::rc::Rc;
 
+use super::access_index::AccessIndex;
 use super::cycles::ShouldStop;
 use super::graph::{Edge, Graph, Kind, Node};
 use super::history::record::{Access, Record, Step, Version};
-use super::levels::anomalies::Seen;
-use super::levels::level::{Kinds, Order};
+use super::levels::anomalies::Occurrence;
+use super::levels::level::{CycleClass, Order};
 use super::reason::Reason;
-use super::sight::Sight;
 use crate::value::Value;
 
-/// What follows where no cycle was found.
+/// The result of searching for a valid order when the known edges have no cycle.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Resolved {
-    /// There is an order of all transactions.
+pub(crate) enum Resolution {
+    /// A valid order exists.
     Holds,
-    /// These two wrote the same key, and neither can have come first.
-    Neither(Node, Node),
-    /// These have no order, for this reason.
+    /// The two transactions wrote the same key, and either order closes a cycle.
+    WriteConflict(Node, Node),
+    /// These transactions provably have no valid order, for this reason.
     NoOrder(Vec<Node>, String),
-    /// None was found.
-    Unclear,
+    /// The search found neither an order nor a proof that none exists.
+    Undecided,
 }
 
-/// The versions of a history.
+/// The version order of a history, and the dependencies that follow from it.
 pub(crate) trait Versions {
     fn record(&self) -> &Record;
 
-    /// The first anomaly of each kind that shows without a cycle.
-    fn anomalies(&self) -> Vec<Seen>;
+    /// The first occurrence of each non-cycle anomaly, except lost updates.
+    fn anomalies(&self) -> Vec<Occurrence>;
 
     /// Two committed transactions that read the same version of a key, and then both wrote it.
-    fn lost_update(&self) -> Option<Seen>;
+    fn lost_update(&self) -> Option<Occurrence>;
 
-    /// What must come before what, if these may not form a cycle.
-    fn graph(&self, kinds: Kinds) -> Rc<Graph>;
+    /// The dependencies that can be inferred if cycles of this class are proscribed.
+    fn graph(&self, class: CycleClass) -> Rc<Graph>;
 
-    /// The same, if one transaction came before another.
-    fn graph_with(&self, kinds: Kinds, more: &[Edge]) -> Graph;
+    /// [`Versions::graph`] with additional edges.
+    fn graph_with(&self, class: CycleClass, more: &[Edge]) -> Graph;
 
     /// The dependencies that presume no more than read committed, and `more`.
     fn certain_graph(&self, more: &[Edge]) -> Graph;
@@ -46,7 +46,7 @@ pub(crate) trait Versions {
     /// The edges that complete [`Versions::certain_graph`] if writers are ordered by `ranks`.
     fn total_order(&self, ranks: &[u32]) -> Vec<Edge>;
 
-    /// By edge: the inference about the version order that it rests on, if any.
+    /// By edge: the inference about the version order that it depends on, if any.
     fn inferences(&self, edges: &[Edge], _: Order) -> Vec<Option<Inference>> {
         vec![None; edges.len()]
     }
@@ -59,16 +59,15 @@ pub(crate) trait Versions {
         self.record().steps_of(reader).iter().filter_map(|step| self.read(reader, *step)).collect()
     }
 
-    /// Who read and wrote what.
-    fn sight(&self) -> Sight<'_>;
+    fn access_index(&self) -> AccessIndex<'_>;
 
-    /// Looks for an order of the transactions, as there is no cycle.
-    fn resolve(&self, graph: &Graph, kinds: Kinds, should_stop: ShouldStop<'_>) -> Resolved;
+    /// Searches for a valid order of the transactions, given an acyclic `graph`.
+    fn resolve(&self, graph: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution;
 
-    /// Why an edge is there, and other transactions that show it.
+    /// The reason for an edge, and a third transaction as witness if one is needed.
     fn reason(&self, edge: Edge) -> Option<(Reason, Option<u32>)>;
 
-    /// A step as the history has it.
+    /// A micro-operation in the notation of the history.
     fn step(&self, step: Step) -> Value;
 }
 

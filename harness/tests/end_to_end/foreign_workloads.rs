@@ -59,7 +59,7 @@ fn the_operations_select_the_model_unless_several_disagree() {
         0 add 3 -> ok; 1 read nil -> ok []; 1 read nil -> ok [3] | | unknown | --model g-set
         0 add 3 -> ok; 0 remove 3 -> ok; wait; 1 read nil -> ok [3] | | violation |
         0 acquire nil -> ok 5; 0 release nil -> ok; 1 acquire nil -> ok 6 | | valid | 2 checks held
-        0 lock nil -> ok 5; 0 unlock nil -> ok; 1 lock nil -> ok 4 | | unknown | tokens do not rise
+        0 lock nil -> ok 5; 0 unlock nil -> ok; 1 lock nil -> ok 4 | | unknown | tokens do not increase
         0 acquire nil -> ok 5; 1 acquire nil -> ok 6 | | violation |
     "#;
     expect("inference", "", table);
@@ -74,7 +74,7 @@ fn no_observation_is_ignored_silently() {
         0 add 1 -> ok; 0 read nil -> ok [1]; 0 read nil -> ok 7 | --model set-full | unknown | not a collection
         0 read nil -> ok [1]; 0 add 1 -> ok; 0 read nil -> ok [1] | | violation |
         0 add 1 -> ok; 0 read nil -> ok []; 0 read nil -> ok [1] | --model set-full | valid | 1 stale reads
-        0 add 1 -> ok; 0 read nil -> ok "x"; 0 read nil -> ok 1 | --model pn-counter | unknown | no integer
+        0 add 1 -> ok; 0 read nil -> ok "x"; 0 read nil -> ok 1 | --model pn-counter | unknown | not an integer
         0 acquire nil -> ok 5; 1 release nil -> info | | valid |
         0 txn [[:r 1 nil] [:w 1 1]] -> ok [[:r 1 1] [:w 1 1]] | --init unknown | valid |
         1 watch {:key "k" :revision 2} -> ok {:responses [{:progress 2}]}; 0 put {:key "j" :value 1} -> ok {:revision 2} | | violation | revision-order
@@ -113,8 +113,8 @@ fn a_bank_has_opening_balances() {
         0 read nil -> ok {0 4} | --init 4 | unknown |
         0 read nil -> ok {} | --init 4 | violation |
         0 read nil -> ok [3 5] | --init 4 | valid |
-        0 read nil -> ok {0 3, 1 5} | --init {"0":9} | violation | held 9 in the beginning
-        0 read nil -> ok nil | --init {"0":9} | violation | and then 0
+        0 read nil -> ok {0 3, 1 5} | --init {"0":9} | violation | summed to 9 in the beginning
+        0 read nil -> ok nil | --init {"0":9} | violation | and later to 0
         0 read nil -> ok {0 3, 1 5} | --init 8 | unknown | balance of each account
         0 read nil -> ok {0 -1, 1 9} | --model ledger --init 4 | valid |
         0 read nil -> ok {0 -1, 1 9} | --model bank --init 4 | violation | holds -1

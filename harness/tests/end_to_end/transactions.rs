@@ -91,7 +91,7 @@ fn a_question_is_answered_by_its_name() {
     scene.whitewater(&format!("check {file} --model bank")).expect(VALID);
     let file = scene.file("robbed.jsonl", read(100) + &read(90));
     let done = scene.whitewater(&format!("check {file} --model bank")).expect(VIOLATION);
-    assert!(done.words().contains("held 100, and then 90"), "{done}");
+    assert!(done.words().contains("summed to 100, and later to 90"), "{done}");
     let listed = scene.whitewater("list models").expect(VALID);
     for name in ["list-append", "long-fork", "total-queue"] {
         assert!(listed.words().contains(name), "{listed}");

@@ -20,7 +20,7 @@ struct Op {
     span: (usize, usize),
 }
 
-/// Judges within about two million steps.
+/// Checks a history with a budget of about two million steps.
 fn judged(ops: &[Op]) -> Judgement {
     let mut events = Vec::new();
     for (process, op) in (0..).zip(ops) {
@@ -33,8 +33,8 @@ fn judged(ops: &[Op]) -> Judgement {
         let (f, value) = (f.into(), Value::Other(value.to_string().into()));
         builder.push(Event { line, process, kind, f, key: None, value, failure: None }).unwrap();
     }
-    let asked = AtomicU32::new(0);
-    let should_stop = || asked.fetch_add(1, Ordering::Relaxed) > 1_000;
+    let polls = AtomicU32::new(0);
+    let should_stop = || polls.fetch_add(1, Ordering::Relaxed) > 1_000;
     judge(&builder.finish(), &Budget { should_stop: &should_stop, bytes_max: u64::MAX })
 }
 
@@ -121,7 +121,7 @@ fn small_histories_agree_with_brute_force() {
 }
 
 #[test]
-fn a_history_without_its_beginning_is_not_accused() {
+fn a_valid_history_stays_valid_without_its_beginning() {
     for seed in 0..200 {
         let mut ops =
             oracle::generate(&mut Random::new(seed), 100, 3, 10, ["", "none"][seed as usize % 2]);

@@ -1,99 +1,103 @@
-//! Finds the smallest sets of dependencies that have a cycle.
+//! Finds the minimal cycle classes that a history violates.
+//!
+//! Classes are tested from weakest to strongest, each with a topological sort in O(V + E) and, if
+//! that finds no cycle, a search for a valid order. A cycle of one class is also a cycle of every
+//! stronger class, so those are skipped.
 
 use crate::transactions::cycles::{Closing, Cycle, ShouldStop, shortest};
 use crate::transactions::findings::{Finding, of_cycles, without_order};
-use crate::transactions::graph::{Edge, Graph, Kind, spec};
-use crate::transactions::levels::level::{Dependencies, Kinds, Order, all_kinds, is_within};
-use crate::transactions::versions::{Resolved, Versions};
+use crate::transactions::graph::{Edge, Graph, Kind, edge_filter};
+use crate::transactions::levels::level::{CycleClass, Dependencies, Order, all_classes, is_within};
+use crate::transactions::versions::{Resolution, Versions};
 
-/// What violates a level.
+/// The proof that a cycle class is violated.
 pub(crate) enum Violation {
-    /// A cycle, or two where it is unknown which of two transactions came first.
+    /// One cycle, or two that cover both orders of a pair of writes.
     Cycles(Vec<Cycle>),
-    /// These have no order, for this reason.
+    /// These transactions provably have no valid order, for this reason.
     NoOrder(Vec<u32>, String),
 }
 
-/// Which kinds of dependencies form cycles.
+/// The results for all cycle classes.
 pub(crate) struct Cycles<'a> {
     versions: &'a dyn Versions,
     should_stop: ShouldStop<'a>,
-    /// The weakest of each chain of levels that such a cycle violates, with the cycle.
-    pub known: Vec<(Kinds, Violation)>,
-    /// Those of which it was not found out.
-    pub unclear: Vec<Kinds>,
+    /// The minimal violated classes, with their proofs.
+    pub known: Vec<(CycleClass, Violation)>,
+    /// Classes with neither a cycle nor a valid order.
+    pub undecided: Vec<CycleClass>,
 }
 
 impl<'a> Cycles<'a> {
     pub fn new(versions: &'a dyn Versions, should_stop: ShouldStop<'a>) -> Cycles<'a> {
-        let mut cycles = Cycles { versions, should_stop, known: Vec::new(), unclear: Vec::new() };
-        cycles.look();
+        let mut cycles = Cycles { versions, should_stop, known: Vec::new(), undecided: Vec::new() };
+        cycles.run();
         cycles
     }
 
-    /// Looks for cycles in ever more dependencies. What has one has it with more of them, too.
-    fn look(&mut self) {
-        // Most histories have none at all.
+    fn run(&mut self) {
+        // Fast path: most histories are strict serializable, which implies every other class.
         let all = (Dependencies::All, Order::RealTime);
         let graph = self.versions.graph(all);
         let mut of_all = None;
-        if let Ok(sorted) = graph.sorted(spec(all))
-            && graph.late(spec(all), &sorted).is_none()
+        if let Ok(sorted) = graph.sorted(edge_filter(all))
+            && graph.real_time_inversion(edge_filter(all), &sorted).is_none()
         {
-            let resolved = self.versions.resolve(&graph, all, self.should_stop);
-            if resolved == Resolved::Holds {
+            let resolution = self.versions.resolve(&graph, all, self.should_stop);
+            if resolution == Resolution::Holds {
                 return;
             }
-            of_all = Some(resolved);
+            of_all = Some(resolution);
         }
-        for kinds in all_kinds() {
-            if self.violate(kinds) {
+        for class in all_classes() {
+            if self.violate(class) {
                 continue;
             }
-            let graph = self.versions.graph(kinds);
-            let violation = match self.cycle(&graph, kinds) {
+            let graph = self.versions.graph(class);
+            let violation = match self.cycle(&graph, class) {
                 Some(cycle) => Some(Violation::Cycles(vec![cycle])),
                 None => {
-                    let known = of_all.take_if(|_| kinds == all);
-                    let resolved = known
-                        .unwrap_or_else(|| self.versions.resolve(&graph, kinds, self.should_stop));
-                    self.violation(resolved, kinds)
+                    let known = of_all.take_if(|_| class == all);
+                    let resolution = known
+                        .unwrap_or_else(|| self.versions.resolve(&graph, class, self.should_stop));
+                    self.violation(resolution, class)
                 }
             };
-            self.known.extend(violation.map(|violation| (kinds, violation)));
+            self.known.extend(violation.map(|violation| (class, violation)));
         }
     }
 
-    /// The shortest cycle of a graph.
-    fn cycle(&self, graph: &Graph, kinds: Kinds) -> Option<Cycle> {
-        let (spec, transactions) = (spec(kinds), self.versions.record().transactions.len() as u32);
-        let shortest = |closing| shortest(graph, spec, closing, transactions, self.should_stop);
-        match graph.sorted(spec) {
-            Err(stuck) => shortest(Closing::Itself(&stuck)),
-            Ok(sorted) if kinds.1 == Order::RealTime => {
-                shortest(Closing::RealTime(graph.late(spec, &sorted)?.first))
+    /// A short cycle of this class, if the graph has one.
+    fn cycle(&self, graph: &Graph, class: CycleClass) -> Option<Cycle> {
+        let (filter, transactions) =
+            (edge_filter(class), self.versions.record().transactions.len() as u32);
+        let shortest = |closing| shortest(graph, filter, closing, transactions, self.should_stop);
+        match graph.sorted(filter) {
+            Err(unsorted) => shortest(Closing::Edge(&unsorted)),
+            Ok(sorted) if class.1 == Order::RealTime => {
+                shortest(Closing::RealTime(graph.real_time_inversion(filter, &sorted)?.first))
             }
             Ok(_) => None,
         }
     }
 
-    /// What a search for an order of the transactions comes to, as there is no cycle.
-    fn violation(&mut self, resolved: Resolved, kinds: Kinds) -> Option<Violation> {
-        match resolved {
-            Resolved::Holds => None,
-            Resolved::Unclear => {
-                self.unclear.push(kinds);
+    /// Converts the result of an order search into a violation, or records it as undecided.
+    fn violation(&mut self, resolution: Resolution, class: CycleClass) -> Option<Violation> {
+        match resolution {
+            Resolution::Holds => None,
+            Resolution::Undecided => {
+                self.undecided.push(class);
                 None
             }
-            Resolved::NoOrder(transactions, why) => Some(Violation::NoOrder(transactions, why)),
-            Resolved::Neither(one, other) => {
+            Resolution::NoOrder(transactions, why) => Some(Violation::NoOrder(transactions, why)),
+            Resolution::WriteConflict(one, other) => {
                 let orders = [(one, other), (other, one)];
                 let cycle = |(from, to)| {
                     let more = [Edge { from, to, kind: Kind::Ww }];
-                    self.cycle(&self.versions.graph_with(kinds, &more), kinds)
+                    self.cycle(&self.versions.graph_with(class, &more), class)
                 };
                 let mut cycles: Vec<Cycle> = orders.into_iter().filter_map(cycle).collect();
-                // The first one names the finding, and only the weaker anomaly is certain.
+                // The first cycle names the finding, and only the weaker anomaly is certain.
                 cycles.sort_by_key(|cycle| {
                     std::cmp::Reverse(cycle.edges.iter().filter(|it| it.kind == Kind::Rw).count())
                 });
@@ -102,16 +106,16 @@ impl<'a> Cycles<'a> {
         }
     }
 
-    /// Whether these dependencies are known to have a cycle.
-    pub fn violate(&self, kinds: Kinds) -> bool {
-        self.known.iter().any(|(known, _)| is_within(*known, kinds))
+    /// Whether this class is known to be violated.
+    pub fn violate(&self, class: CycleClass) -> bool {
+        self.known.iter().any(|(known, _)| is_within(*known, class))
     }
 }
 
 impl Violation {
-    pub fn finding(&self, versions: &dyn Versions, kinds: Kinds) -> Finding {
+    pub fn finding(&self, versions: &dyn Versions, class: CycleClass) -> Finding {
         match self {
-            Violation::Cycles(cycles) => of_cycles(versions, cycles, kinds),
+            Violation::Cycles(cycles) => of_cycles(versions, cycles, class),
             Violation::NoOrder(transactions, why) => without_order(versions, transactions, why),
         }
     }

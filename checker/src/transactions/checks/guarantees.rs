@@ -10,12 +10,12 @@ use std::ops::ControlFlow;
 
 use rustc_hash::FxHashMap;
 
-use super::visible::Passed;
+use super::visible::Constraint;
+use crate::transactions::access_index::AccessIndex;
 use crate::transactions::cycles::ShouldStop;
 use crate::transactions::graph::{Edge, Kind};
-use crate::transactions::history::record::{Ending, Version};
+use crate::transactions::history::record::{Status, Version};
 use crate::transactions::levels::definition::Guarantee;
-use crate::transactions::sight::Sight;
 use crate::transactions::versions::Versions;
 
 /// The hops from the writer of a version to the transaction that must see it.
@@ -25,22 +25,22 @@ type Hops<'a> = &'a [(Kind, u32)];
 struct Accesses(FxHashMap<(i64, u32), Vec<(u32, Version)>>);
 
 impl Accesses {
-    fn new(versions: &dyn Versions, sight: &Sight<'_>, guarantee: Guarantee) -> Accesses {
+    fn new(versions: &dyn Versions, index: &AccessIndex<'_>, guarantee: Guarantee) -> Accesses {
         let mut all: FxHashMap<_, Vec<_>> = FxHashMap::default();
-        let transactions = (0..).zip(&sight.record.transactions);
-        for (number, one) in transactions.filter(|(_, one)| one.ending == Ending::Committed) {
+        let transactions = (0..).zip(&index.record.transactions);
+        for (number, one) in transactions.filter(|(_, one)| one.status == Status::Committed) {
             let accesses = match guarantee {
                 Guarantee::MonotonicAtomicView => break,
                 Guarantee::ReadYourWrites | Guarantee::MonotonicWrites => {
-                    sight.writes.of(number).to_vec()
+                    index.writes.of(number).to_vec()
                 }
                 Guarantee::MonotonicReads | Guarantee::WritesFollowReads => {
                     versions.all_reads(number)
                 }
             };
-            for access in accesses.iter().filter(|it| sight.writer(it.version).is_some()) {
+            for access in accesses.iter().filter(|it| index.writer(it.version).is_some()) {
                 let known = all.entry((one.process, access.key)).or_default();
-                if !known.last().is_some_and(|(_, last)| sight.is_settled(access.version, *last)) {
+                if !known.last().is_some_and(|(_, last)| index.is_no_newer(access.version, *last)) {
                     known.push((number, access.version));
                 }
             }
@@ -55,35 +55,36 @@ impl Accesses {
     }
 }
 
-/// Gives each read with each visible version that is not known to be older than the one read.
-pub(crate) fn passed(
+/// Emits a constraint for each read and each visible version not known to be older than the version
+/// read.
+pub(crate) fn each_constraint(
     versions: &dyn Versions,
-    sight: &Sight<'_>,
+    index: &AccessIndex<'_>,
     guarantee: Guarantee,
     should_stop: ShouldStop<'_>,
-    give: &mut dyn FnMut(Passed, Hops<'_>) -> ControlFlow<()>,
+    emit: &mut dyn FnMut(Constraint, Hops<'_>) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
     use Kind::{Process, Wr};
-    let process = |one: u32| sight.record.transactions[one as usize].process;
-    let accesses = Accesses::new(versions, sight, guarantee);
+    let process = |one: u32| index.record.transactions[one as usize].process;
+    let accesses = Accesses::new(versions, index, guarantee);
     // By reading and writing process: the latest writer observed, and its observer.
     let mut frontiers: FxHashMap<i64, BTreeMap<i64, (u32, u32)>> = FxHashMap::default();
-    for reader in 0..sight.happened.len() as u32 {
+    for reader in 0..index.took_effect.len() as u32 {
         let mut observed: Vec<u32> = Vec::new();
         for read in versions.all_reads(reader) {
             if should_stop() {
                 return ControlFlow::Break(());
             }
             let mut require = |other, hops: Hops<'_>| {
-                if sight.is_settled(other, read.version) || sight.writer(other) == Some(reader) {
+                if index.is_no_newer(other, read.version) || index.writer(other) == Some(reader) {
                     return ControlFlow::Continue(());
                 }
-                give(Passed { reader, read, other }, hops)
+                emit(Constraint { reader, read, other }, hops)
             };
-            let source = sight.writer(read.version);
+            let source = index.writer(read.version);
             match guarantee {
                 Guarantee::MonotonicAtomicView => {
-                    let written = |writer: &u32| sight.writes.version(*writer, read.key);
+                    let written = |writer: &u32| index.writes.version(*writer, read.key);
                     for other in observed.iter().filter_map(written) {
                         require(other, &[(Wr, reader)])?;
                     }
@@ -114,20 +115,20 @@ pub(crate) fn passed(
     ControlFlow::Continue(())
 }
 
-/// The path that made a version visible to a read that [`passed`] gave.
-pub(crate) fn way(
+/// The path that makes the other version of a constraint visible to its reader.
+pub(crate) fn path(
     versions: &dyn Versions,
-    sight: &Sight<'_>,
+    index: &AccessIndex<'_>,
     guarantee: Guarantee,
-    wanted: Passed,
+    wanted: Constraint,
 ) -> Vec<Edge> {
-    let mut way = Vec::new();
-    let _ = passed(versions, sight, guarantee, &|| false, &mut |found, hops| {
-        if found != wanted {
+    let mut path = Vec::new();
+    let _ = each_constraint(versions, index, guarantee, &|| false, &mut |constraint, hops| {
+        if constraint != wanted {
             return ControlFlow::Continue(());
         }
-        way = Edge::path(sight.writer(found.other).unwrap_or(found.reader), hops);
+        path = Edge::path(index.writer(constraint.other).unwrap_or(constraint.reader), hops);
         ControlFlow::Break(())
     });
-    way
+    path
 }

@@ -9,24 +9,24 @@ use std::collections::hash_map::Entry;
 
 use rustc_hash::FxHashMap;
 
-use super::views::View;
+use super::views::CheckResult;
 use super::witness;
-use crate::transactions::cycles::{Cycle, GivenUp, ShouldStop, components};
+use crate::transactions::cycles::{Cycle, GaveUp, ShouldStop, components};
 use crate::transactions::findings::of_cycles;
-use crate::transactions::graph::{Edge, Graph, Kind, Node, spec};
+use crate::transactions::graph::{Edge, Graph, Kind, Node, edge_filter};
 use crate::transactions::history::record::Step;
 use crate::transactions::levels::definition::Pattern;
-use crate::transactions::levels::level::{Dependencies, Kinds, Order};
+use crate::transactions::levels::level::{CycleClass, Dependencies, Order};
 use crate::transactions::versions::Versions;
 
-const KINDS: Kinds = (Dependencies::All, Order::Any);
+const CLASS: CycleClass = (Dependencies::All, Order::Any);
 
 /// Edges carry no keys, so [`Pattern::Monotonic`] and [`Pattern::Conflict`] are approximated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Matches {
-    /// From below, to prove a violation.
+    /// An under-approximation, to prove a violation.
     Certain,
-    /// From above, to prove that there is none.
+    /// An over-approximation, to prove that there is none.
     Possible,
 }
 
@@ -35,19 +35,19 @@ pub(crate) fn judge(
     versions: &dyn Versions,
     pattern: Pattern,
     should_stop: ShouldStop<'_>,
-) -> View {
+) -> CheckResult {
     let find =
         |graph: &Graph, matches| Search { versions, graph, pattern, matches, should_stop }.find();
     let found = match pattern {
         // The inferred version order presumes atomic reads.
         Pattern::Monotonic => find(&versions.certain_graph(&[]), Matches::Certain),
-        _ => find(&versions.graph(KINDS), Matches::Certain),
+        _ => find(&versions.graph(CLASS), Matches::Certain),
     };
     let is_clean = |graph: &Graph| find(graph, Matches::Possible) == Ok(None);
     match found {
-        Ok(Some(cycle)) => View::Violated(of_cycles(versions, &[cycle], KINDS)),
-        Ok(None) if witness::exists(versions, KINDS, &is_clean) => View::Holds,
-        _ => View::Unclear,
+        Ok(Some(cycle)) => CheckResult::Violated(of_cycles(versions, &[cycle], CLASS)),
+        Ok(None) if witness::exists(versions, CLASS, &is_clean) => CheckResult::Holds,
+        _ => CheckResult::Undecided,
     }
 }
 
@@ -60,13 +60,13 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn find(&self) -> Result<Option<Cycle>, GivenUp> {
+    fn find(&self) -> Result<Option<Cycle>, GaveUp> {
         let count = self.versions.record().transactions.len() as Node;
-        let components = components(self.graph, spec(KINDS), &|_| true);
-        let reads = spec((Dependencies::Reads, Order::Any));
+        let components = components(self.graph, edge_filter(CLASS), &|_| true);
+        let reads = edge_filter((Dependencies::Reads, Order::Any));
         let (ranks, is_acyclic) = witness::ranks(self.graph, reads, count);
         if !is_acyclic && self.matches == Matches::Possible {
-            return Err(GivenUp);
+            return Err(GaveUp);
         }
         // Without a second anti-dependency, a path only ascends in the topological order.
         let ascends = is_acyclic && !matches!(self.pattern, Pattern::Update | Pattern::Prefix);
@@ -75,7 +75,7 @@ impl Search<'_> {
                 let (node, reader) = (node as usize, reader as usize);
                 components[node] == components[reader] && (!ascends || ranks[node] <= ranks[reader])
             };
-            let next = |node| self.graph.successors(spec(KINDS), node, count, &is_inside);
+            let next = |node| self.graph.successors(edge_filter(CLASS), node, count, &is_inside);
             for (kind, to) in next(reader).into_iter().filter(|(kind, _)| *kind == Kind::Rw) {
                 if let Some(cycle) = self.close(Edge { from: reader, to, kind }, &next)? {
                     return Ok(Some(cycle));
@@ -90,13 +90,13 @@ impl Search<'_> {
         &self,
         first: Edge,
         next: &dyn Fn(Node) -> Vec<(Kind, Node)>,
-    ) -> Result<Option<Cycle>, GivenUp> {
+    ) -> Result<Option<Cycle>, GaveUp> {
         let start = (first.to, false);
         let mut parents = FxHashMap::from_iter([(start, (first, false))]);
         let mut queue = VecDeque::from([start]);
         while let Some((from, state)) = queue.pop_front() {
             if (self.should_stop)() {
-                return Err(GivenUp);
+                return Err(GaveUp);
             }
             for (kind, to) in next(from) {
                 let edge = Edge { from, to, kind };
@@ -119,7 +119,7 @@ impl Search<'_> {
         Ok(None)
     }
 
-    /// The state is whether a read-only transaction was passed (`Update`), or whether the last edge
+    /// The state is whether a read-only transaction was visited (`Update`), or whether the last edge
     /// was a read dependency (`Prefix`).
     fn transition(&self, state: bool, edge: Edge) -> Option<bool> {
         match self.pattern {

@@ -1,23 +1,23 @@
-//! Finds cycles that a waived cycle would hide.
+//! Finds cycles that a waived cycle would mask.
 //!
-//! The usual check stops at one cycle. If that one is waived, the simple cycles are enumerated by
-//! iterative deepening until one is not. Their number can be exponential, so the search is bounded,
-//! and an unfinished one leaves the level undecided. As in [`crate::transactions::graph`], a cycle has at most one
-//! real-time edge.
+//! The acyclicity check stops at one cycle. If that cycle is waived, iterative deepening enumerates
+//! simple cycles until it finds one that is not. There can be exponentially many, so the search is
+//! bounded, and an unfinished search leaves the level undecided. As in
+//! [`crate::transactions::graph`], a cycle has at most one real-time edge.
 
 use super::acyclicity::Cycles;
-use super::views::View;
+use super::views::CheckResult;
 use super::witness;
-use crate::transactions::cycles::{Cycle, GivenUp, ShouldStop, components};
+use crate::transactions::cycles::{Cycle, GaveUp, ShouldStop, components};
 use crate::transactions::findings::{name, of_cycles, order};
-use crate::transactions::graph::{Edge, Graph, Kind, Node, State, spec};
+use crate::transactions::graph::{Edge, Graph, Kind, Node, State, edge_filter};
 use crate::transactions::history::record::Record;
 use crate::transactions::levels::definition::Definition;
-use crate::transactions::levels::level::{Dependencies, Kinds, Order, all_kinds};
+use crate::transactions::levels::level::{CycleClass, Dependencies, Order, all_classes};
 use crate::transactions::levels::requirement::Waivers;
 use crate::transactions::versions::Versions;
 
-/// Edges that one search may follow: a constant, and so many for each transaction.
+/// The edge budget of one search: a constant, plus an allowance per transaction.
 const STEPS_MIN: usize = 5_000_000;
 const STEPS_PER_TRANSACTION: usize = 500;
 /// Maximum cycle length of each round.
@@ -30,37 +30,37 @@ pub(crate) fn judge(
     definition: &Definition,
     waivers: Waivers,
     should_stop: ShouldStop<'_>,
-) -> View {
-    let all = || all_kinds().filter(|it| definition.forbids(*it) && !waivers.cover(*it));
-    let is_open = |kinds: &Kinds| cycles.violate(*kinds) || cycles.unclear.contains(kinds);
+) -> CheckResult {
+    let all = || all_classes().filter(|it| definition.forbids(*it) && !waivers.cover(*it));
+    let is_open = |class: &CycleClass| cycles.violate(*class) || cycles.undecided.contains(class);
     let union = all().reduce(|one, other| (one.0.max(other.0), one.1.max(other.1)));
-    let Some(union) = union.filter(is_open) else { return View::Holds };
-    let find = |graph: &Graph, kinds| {
-        Search::new(versions.record(), graph, kinds, waivers).find(should_stop)
+    let Some(union) = union.filter(is_open) else { return CheckResult::Holds };
+    let find = |graph: &Graph, class| {
+        Search::new(versions.record(), graph, class, waivers).find(should_stop)
     };
     let certain = versions.certain_graph(&[]);
     let mut is_finished = true;
-    for kinds in all().filter(is_open) {
-        match find(&certain, kinds) {
+    for class in all().filter(is_open) {
+        match find(&certain, class) {
             Ok(Some(cycle)) => {
-                let kinds = (kinds.0, order(&cycle.edges));
-                return View::Violated(of_cycles(versions, &[cycle], kinds));
+                let class = (class.0, order(&cycle.edges));
+                return CheckResult::Violated(of_cycles(versions, &[cycle], class));
             }
             Ok(None) => {}
-            Err(GivenUp) => is_finished = false,
+            Err(GaveUp) => is_finished = false,
         }
     }
     // One version order must serve for all kinds of cycles.
-    let is_clean = |graph: &Graph| all().all(|kinds| find(graph, kinds) == Ok(None));
+    let is_clean = |graph: &Graph| all().all(|class| find(graph, class) == Ok(None));
     if is_finished && witness::exists(versions, union, &is_clean) {
-        View::Holds
+        CheckResult::Holds
     } else {
-        View::Unclear
+        CheckResult::Undecided
     }
 }
 
-/// Whether a cycle is nothing but a lost update: its transactions conflict only on keys that all of
-/// them write.
+/// Whether a cycle is only a lost update: its transactions conflict only on keys that all of them
+/// write.
 pub(crate) fn is_lost_update(record: &Record, edges: &[Edge]) -> bool {
     let is_updated = |key| edges.iter().all(|edge| record.writes(edge.from, key));
     let is_confined = |edge: &Edge| {
@@ -77,7 +77,7 @@ pub(crate) fn is_lost_update(record: &Record, edges: &[Edge]) -> bool {
 struct Search<'a> {
     record: &'a Record,
     graph: &'a Graph,
-    kinds: Kinds,
+    class: CycleClass,
     waivers: Waivers,
     /// By state.
     components: Vec<u32>,
@@ -90,23 +90,28 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn new(record: &'a Record, graph: &'a Graph, kinds: Kinds, waivers: Waivers) -> Search<'a> {
-        let spec = spec(kinds);
-        let components = components(graph, spec, &|_| true);
+    fn new(
+        record: &'a Record,
+        graph: &'a Graph,
+        class: CycleClass,
+        waivers: Waivers,
+    ) -> Search<'a> {
+        let filter = edge_filter(class);
+        let components = components(graph, filter, &|_| true);
         let component = |state: State| components[state as usize] as usize;
         let mut states: Vec<State> = (0..components.len() as State).collect();
         states.sort_unstable_by_key(|state| component(*state));
         let mut earliest = vec![u32::MAX; states.len()];
         for state in states {
-            let own = graph.span(spec.node(state)).ended.min(earliest[component(state)]);
-            let next = graph.next(spec, state).map(|(_, to)| earliest[component(to)]);
+            let own = graph.span(filter.node(state)).ended.min(earliest[component(state)]);
+            let next = graph.next(filter, state).map(|(_, to)| earliest[component(to)]);
             earliest[component(state)] = next.fold(own, u32::min);
         }
         let (is_on_path, steps, is_cut) = (vec![false; record.transactions.len()], 0, false);
-        Search { record, graph, kinds, waivers, components, earliest, is_on_path, steps, is_cut }
+        Search { record, graph, class, waivers, components, earliest, is_on_path, steps, is_cut }
     }
 
-    fn find(mut self, should_stop: ShouldStop<'_>) -> Result<Option<Cycle>, GivenUp> {
+    fn find(mut self, should_stop: ShouldStop<'_>) -> Result<Option<Cycle>, GaveUp> {
         for length in LENGTHS {
             for start in 0..self.is_on_path.len() as Node {
                 if let Some(edges) = self.through(start, length, should_stop)? {
@@ -126,11 +131,11 @@ impl<'a> Search<'a> {
         start: Node,
         length_max: usize,
         should_stop: ShouldStop<'_>,
-    ) -> Result<Option<Vec<Edge>>, GivenUp> {
-        let spec = spec(self.kinds);
+    ) -> Result<Option<Vec<Edge>>, GaveUp> {
+        let filter = edge_filter(self.class);
         let steps_max = STEPS_MIN + STEPS_PER_TRANSACTION * self.is_on_path.len();
         let mut path: Vec<Edge> = Vec::new();
-        let mut stack = vec![(start, self.next(start, spec.start(start)))];
+        let mut stack = vec![(start, self.next(start, filter.start(start)))];
         while let Some((from, untried)) = stack.last_mut() {
             let Some((kind, state)) = untried.pop() else {
                 self.is_on_path[*from as usize] = false;
@@ -139,10 +144,10 @@ impl<'a> Search<'a> {
                 continue;
             };
             if self.steps > steps_max || should_stop() {
-                return Err(GivenUp);
+                return Err(GaveUp);
             }
-            let edge = Edge { from: *from, to: spec.node(state), kind };
-            if state == spec.start(start) {
+            let edge = Edge { from: *from, to: filter.node(state), kind };
+            if state == filter.start(start) {
                 path.push(edge);
                 self.steps += path.len();
                 if !self.is_waived(&path) {
@@ -172,31 +177,32 @@ impl<'a> Search<'a> {
 
     /// The edges from a state that can lead back to `start`.
     fn next(&mut self, start: Node, state: State) -> Vec<(Kind, State)> {
-        let (spec, began) = (spec(self.kinds), self.graph.span(start).began);
-        let (from, begin) = (spec.node(state), spec.start(start));
-        let is_timed = self.kinds.1 == Order::RealTime;
+        let (filter, began) = (edge_filter(self.class), self.graph.span(start).began);
+        let (from, begin) = (filter.node(state), filter.start(start));
+        let is_timed = self.class.1 == Order::RealTime;
         let component = |state: State| self.components[state as usize];
         let leads_back = |to: State| match is_timed {
             true => self.earliest[component(to) as usize] < began,
             false => component(to) == component(begin),
         };
         let count = self.is_on_path.len() as Node;
-        let mut next = self.graph.successors(spec, state, count, &leads_back);
+        let mut next = self.graph.successors(filter, state, count, &leads_back);
         if is_timed && self.graph.span(from).ended < began {
             let process = |one: Node| self.record.transactions[one as usize].process;
             let kind = if process(from) == process(start) { Kind::Process } else { Kind::RealTime };
             next.push((kind, begin));
         }
         self.steps += next.len();
-        // Below snapshots the version order of registers is free, so it yields no edges.
+        // Below snapshot isolation any version order of registers is allowed, so ww edges are
+        // ignored.
         next.retain(|(kind, _)| {
             *kind != Kind::Ww
                 || !self.record.has_registers
-                || self.kinds.0 >= Dependencies::Snapshots
+                || self.class.0 >= Dependencies::Snapshots
         });
-        // A ww or wr edge stands for all edges parallel to it, or one cycle would have several names.
-        next.sort_unstable_by_key(|(kind, to)| (spec.node(*to), *kind));
-        next.dedup_by(|one, kept| spec.node(one.1) == spec.node(kept.1) && kept.0 <= Kind::Wr);
+        // A ww or wr edge subsumes parallel edges. Otherwise one cycle would have several names.
+        next.sort_unstable_by_key(|(kind, to)| (filter.node(*to), *kind));
+        next.dedup_by(|one, kept| filter.node(one.1) == filter.node(kept.1) && kept.0 <= Kind::Wr);
         next
     }
 }

@@ -1,4 +1,8 @@
-//! Judges the levels that ask what each transaction sees.
+//! Decides the levels that are defined by visibility.
+//!
+//! [`super::visible`] and [`super::guarantees`] emit constraints on the version order. A constraint
+//! that contradicts a known order is a stale read. The others become ww edges, and the level holds
+//! if the graph stays acyclic: O(V + E) after the constraints are collected.
 
 use std::cell::{OnceCell, RefCell};
 use std::ops::ControlFlow;
@@ -6,125 +10,137 @@ use std::ops::ControlFlow;
 use rustc_hash::FxHashMap;
 
 use super::guarantees;
-use super::visible::{Passed, passed, way};
+use super::visible::{Constraint, each_constraint, path};
+use crate::transactions::access_index::AccessIndex;
 use crate::transactions::cycles::{Closing, Cycle, ShouldStop, shortest};
-use crate::transactions::findings::{Finding, of_passed, of_versions};
-use crate::transactions::graph::{Edge, Kind, spec};
+use crate::transactions::findings::{Finding, of_stale_read, of_versions};
+use crate::transactions::graph::{Edge, Kind, edge_filter};
 use crate::transactions::levels::definition::Visibility;
 use crate::transactions::levels::level::Dependencies;
-use crate::transactions::sight::Sight;
 use crate::transactions::versions::Versions;
 
-/// Pairs of versions that are kept because it is known which one is older. Beyond that a level is undecided.
-const OLDER_MAX: usize = 1 << 24;
+/// The maximum number of constraints kept. Beyond it the level is undecided.
+const CONSTRAINTS_MAX: usize = 1 << 24;
 
-/// What comes of such a level.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum View {
+pub(crate) enum CheckResult {
     Holds,
     Violated(Finding),
-    Unclear,
+    Undecided,
 }
 
-/// Those of a history, each of which is judged when it is asked for.
-pub(crate) struct Views<'a> {
+/// Runs visibility checks on demand, and caches their results.
+pub(crate) struct VisibilityChecks<'a> {
     versions: &'a dyn Versions,
     should_stop: ShouldStop<'a>,
-    sight: OnceCell<Sight<'a>>,
-    views: RefCell<FxHashMap<Visibility, View>>,
+    index: OnceCell<AccessIndex<'a>>,
+    results: RefCell<FxHashMap<Visibility, CheckResult>>,
 }
 
-impl<'a> Views<'a> {
-    pub fn new(versions: &'a dyn Versions, should_stop: ShouldStop<'a>) -> Views<'a> {
-        Views { versions, should_stop, sight: OnceCell::new(), views: Default::default() }
+impl<'a> VisibilityChecks<'a> {
+    pub fn new(versions: &'a dyn Versions, should_stop: ShouldStop<'a>) -> VisibilityChecks<'a> {
+        VisibilityChecks {
+            versions,
+            should_stop,
+            index: OnceCell::new(),
+            results: Default::default(),
+        }
     }
 
-    /// What comes of a level without a cycle among what was written and read, and sessions if they count.
-    pub fn view(&self, sees: Visibility) -> View {
-        self.views.borrow_mut().entry(sees).or_insert_with(|| self.judge(sees)).clone()
+    /// Checks a visibility rule. Cycles of ww, wr and process edges are left to the acyclicity
+    /// check.
+    pub fn check(&self, scope: Visibility) -> CheckResult {
+        self.results.borrow_mut().entry(scope).or_insert_with(|| self.judge(scope)).clone()
     }
 
-    fn judge(&self, sees: Visibility) -> View {
+    fn judge(&self, scope: Visibility) -> CheckResult {
         let versions = self.versions;
-        let sight = self.sight.get_or_init(|| versions.sight());
-        let kinds = (Dependencies::Reads, sees.order());
-        let mut older: FxHashMap<(u32, u32), Passed> = FxHashMap::default();
-        let mut clear = None;
-        let mut take = |passed: Passed| {
-            let writers = sight.writer(passed.other).zip(sight.writer(passed.read.version));
-            match writers.filter(|_| sight.shown.is_none()) {
-                // The other one is newer for sure.
+        let index = self.index.get_or_init(|| versions.access_index());
+        let class = (Dependencies::Reads, scope.order());
+        let mut older: FxHashMap<(u32, u32), Constraint> = FxHashMap::default();
+        let mut stale_read = None;
+        let mut take = |constraint: Constraint| {
+            let writers = index.writer(constraint.other).zip(index.writer(constraint.read.version));
+            match writers.filter(|_| index.list_order.is_none()) {
+                // The visible version is certainly newer: lists fix their order, and an initial
+                // version is the oldest.
                 None => {
-                    clear = Some(passed);
+                    stale_read = Some(constraint);
                     ControlFlow::Break(())
                 }
-                Some(_) if older.len() >= OLDER_MAX => ControlFlow::Break(()),
+                Some(_) if older.len() >= CONSTRAINTS_MAX => ControlFlow::Break(()),
                 Some(writers) => {
-                    older.entry(writers).or_insert(passed);
+                    older.entry(writers).or_insert(constraint);
                     ControlFlow::Continue(())
                 }
             }
         };
-        let sorted = versions.graph(kinds).sorted(spec(kinds));
-        let ended = match (sees, &sorted) {
-            (Visibility::Incremental(guarantee), _) => {
-                guarantees::passed(versions, sight, guarantee, self.should_stop, &mut |it, _| {
-                    take(it)
-                })
+        let sorted = versions.graph(class).sorted(edge_filter(class));
+        let ended = match (scope, &sorted) {
+            (Visibility::Incremental(guarantee), _) => guarantees::each_constraint(
+                versions,
+                index,
+                guarantee,
+                self.should_stop,
+                &mut |it, _| take(it),
+            ),
+            (Visibility::Atomic(scope), Ok(sorted)) => {
+                let took_effect = |one: &u32| index.took_effect.get(*one as usize) == Some(&true);
+                let order: Vec<u32> = sorted.iter().copied().filter(took_effect).collect();
+                each_constraint(index, scope, &order, self.should_stop, &mut take)
             }
-            (Visibility::Atomic(sees), Ok(sorted)) => {
-                let happened = |one: &u32| sight.happened.get(*one as usize) == Some(&true);
-                let order: Vec<u32> = sorted.iter().copied().filter(happened).collect();
-                passed(sight, sees, &order, self.should_stop, &mut take)
-            }
-            (Visibility::Atomic(_), Err(_)) => return View::Unclear,
+            (Visibility::Atomic(_), Err(_)) => return CheckResult::Undecided,
         };
-        if let Some(passed) = clear {
-            return View::Violated(self.finding(sight, sees, passed, &[]));
+        if let Some(constraint) = stale_read {
+            return CheckResult::Violated(self.finding(index, scope, constraint, &[]));
         }
         if ended.is_break() {
-            return View::Unclear;
+            return CheckResult::Undecided;
         }
         if older.is_empty() {
-            return View::Holds;
+            return CheckResult::Holds;
         }
         if sorted.is_err() {
-            return View::Unclear;
+            return CheckResult::Undecided;
         }
         let edges = older.keys().map(|(from, to)| Edge { from: *from, to: *to, kind: Kind::Ww });
-        let graph = versions.graph_with(kinds, &edges.collect::<Vec<Edge>>());
-        let Err(stuck) = graph.sorted(spec(kinds)) else { return View::Holds };
-        let transactions = sight.happened.len() as u32;
-        let closing = Closing::Itself(&stuck);
-        let cycle = shortest(&graph, spec(kinds), closing, transactions, self.should_stop);
-        let Some(Cycle { mut edges }) = cycle else { return View::Unclear };
-        let passed = |edge: Edge| match edge.kind {
+        let graph = versions.graph_with(class, &edges.collect::<Vec<Edge>>());
+        let Err(unsorted) = graph.sorted(edge_filter(class)) else { return CheckResult::Holds };
+        let transactions = index.took_effect.len() as u32;
+        let closing = Closing::Edge(&unsorted);
+        let cycle = shortest(&graph, edge_filter(class), closing, transactions, self.should_stop);
+        let Some(Cycle { mut edges }) = cycle else { return CheckResult::Undecided };
+        let constraint = |edge: Edge| match edge.kind {
             Kind::Ww => older.get(&(edge.from, edge.to)).copied(),
             _ => None,
         };
-        let known: Vec<(usize, Passed)> =
-            edges.iter().enumerate().filter_map(|(at, edge)| Some((at, passed(*edge)?))).collect();
-        View::Violated(match known[..] {
+        let known: Vec<(usize, Constraint)> = edges
+            .iter()
+            .enumerate()
+            .filter_map(|(at, edge)| Some((at, constraint(*edge)?)))
+            .collect();
+        CheckResult::Violated(match known[..] {
             [(at, one)] => {
                 edges.rotate_left(at);
-                self.finding(sight, sees, one, &edges[1..])
+                self.finding(index, scope, one, &edges[1..])
             }
-            _ => of_versions(versions, sight, &Cycle { edges }, &passed),
+            _ => of_versions(versions, index, &Cycle { edges }, &constraint),
         })
     }
 
     fn finding(
         &self,
-        sight: &Sight<'_>,
-        sees: Visibility,
-        passed: Passed,
+        index: &AccessIndex<'_>,
+        scope: Visibility,
+        constraint: Constraint,
         older: &[Edge],
     ) -> Finding {
-        let seen = sight.writer(passed.other).unwrap_or(passed.reader);
-        let way = match sees {
-            Visibility::Atomic(sees) => way(sight, sees, seen, passed.reader),
-            Visibility::Incremental(it) => guarantees::way(self.versions, sight, it, passed),
+        let seen = index.writer(constraint.other).unwrap_or(constraint.reader);
+        let path = match scope {
+            Visibility::Atomic(scope) => path(index, scope, seen, constraint.reader),
+            Visibility::Incremental(it) => guarantees::path(self.versions, index, it, constraint),
         };
-        of_passed(self.versions, sight, passed, way, older)
+        of_stale_read(self.versions, index, constraint, path, older)
     }
 }

@@ -1,14 +1,15 @@
-//! Values as numbers: equal values have equal codes, and integers need no table.
+//! Interns values as integer codes. Equal values have equal codes, and small integers are encoded
+//! inline.
 
 use rustc_hash::FxHashMap;
 
 use super::plain::PLAIN_MAX;
 use crate::value::Value;
 
-/// A value of a history.
+/// A small integer shifted left by one bit, or a table index with the low bit set.
 pub(crate) type Code = u64;
 
-/// Integers that are their own code lie below this distance from zero.
+/// Integers in `-INLINE..INLINE` need no table entry.
 const INLINE: i64 = PLAIN_MAX;
 
 /// The code of a small integer.
@@ -16,7 +17,7 @@ pub(crate) fn of_integer(number: i64) -> Code {
     (number as u64) << 1
 }
 
-/// The values that are no small integers.
+/// The table of values other than small integers.
 #[derive(Debug, Default)]
 pub(crate) struct Codes {
     numbers: FxHashMap<Value, u32>,
@@ -24,7 +25,6 @@ pub(crate) struct Codes {
 }
 
 impl Codes {
-    /// The code of a value.
     pub fn of(&mut self, value: &Value) -> Code {
         if let Value::Int(number) = value
             && (-INLINE..INLINE).contains(number)
@@ -45,7 +45,6 @@ impl Codes {
         (self.values.len() as u64 - 1) << 1 | 1
     }
 
-    /// The value of a code.
     pub fn value(&self, code: Code) -> Value {
         match code & 1 {
             0 => Value::Int(code as i64 >> 1),
@@ -59,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_is_that_of_one_value() {
+    fn codes_are_unique_and_round_trip() {
         let mut codes = Codes::default();
         let numbers = [0, 1, -1, INLINE - 1, INLINE, -INLINE, -INLINE - 1, i64::MIN, i64::MAX];
         let others = ["a".into(), "b".into(), "1".into(), Value::Null, Value::list([1.into()])];

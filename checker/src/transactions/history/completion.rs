@@ -30,7 +30,7 @@ fn completes(invoked: &Value, completed: &Value) -> bool {
         && (name == "r" || *value == Value::Null || value == completed.2)
 }
 
-/// The function by its short name, the key and the value.
+/// The abbreviated function name, the key and the value.
 fn parts(step: &Value) -> Option<(&str, &Value, &Value)> {
     let (name, key, value) = match step.as_list()? {
         [name, key] => (name, key, &Value::Null),

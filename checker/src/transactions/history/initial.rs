@@ -6,7 +6,7 @@
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::codes::Code;
-use super::record::{Ending, Record, Step};
+use super::record::{Record, Status, Step};
 use crate::value::Value;
 
 /// The state before the first transaction. For lists, values are lists or null.
@@ -70,7 +70,7 @@ pub(crate) fn make_ambiguous(record: &mut Record, collisions: &[Collision]) {
         element.is_ambiguous = true;
         codes.insert(record.keys[*key as usize].initial[0], element.code);
     }
-    for (_, code) in &mut record.seen {
+    for (_, code) in &mut record.register_reads {
         *code = codes.get(code).copied().unwrap_or(*code);
     }
 }
@@ -89,26 +89,26 @@ fn set_registers(record: &mut Record, values: &[Code]) -> Vec<Collision> {
     let mut own_writes = FxHashSet::default();
     for (step, reader) in record.all_steps() {
         let Some(&element) = written.get(&step.key()) else { continue };
-        let Step::Saw { key, seen } = step else {
+        let Step::ReadRegister { key, slot } = step else {
             own_writes.insert((reader, step.key()));
             continue;
         };
-        if record.seen[seen as usize].1 != values[key as usize]
+        if record.register_reads[slot as usize].1 != values[key as usize]
             || own_writes.contains(&(reader, key))
         {
             continue;
         }
         let writer = &record.transactions[record.elements[element as usize].transaction as usize];
-        let is_aborted = writer.ending == Ending::Aborted;
+        let is_aborted = writer.status == Status::Aborted;
         if is_aborted || record.transactions[reader as usize].began <= writer.began {
-            initial_reads.push((key, seen));
+            initial_reads.push((key, slot));
         }
         if !is_aborted {
             collisions.push(Collision { key, element });
         }
     }
-    for (key, seen) in initial_reads {
-        record.seen[seen as usize].1 = record.keys[key as usize].initial[0];
+    for (key, slot) in initial_reads {
+        record.register_reads[slot as usize].1 = record.keys[key as usize].initial[0];
     }
     collisions
 }
@@ -127,18 +127,19 @@ fn infer_registers(record: &mut Record) -> Vec<Code> {
     let mut values = vec![(None, None); record.keys.len()];
     let mut own_writes = FxHashSet::default();
     for (step, reader) in record.all_steps() {
-        let Step::Saw { key, seen } = step else {
+        let Step::ReadRegister { key, slot } = step else {
             own_writes.insert((reader, step.key()));
             continue;
         };
-        let ((never, later), code) = (&mut values[key as usize], record.seen[seen as usize].1);
+        let ((never, later), code) =
+            (&mut values[key as usize], record.register_reads[slot as usize].1);
         match is_written_later(record, key, code, reader) {
             None => *never = never.or(Some(code)),
             Some(true) => *later = later.or(Some(code)),
             Some(false) => {
                 let writer =
                     record.elements[record.keys[key as usize].appended[&code] as usize].transaction;
-                let is_aborted = record.transactions[writer as usize].ending == Ending::Aborted;
+                let is_aborted = record.transactions[writer as usize].status == Status::Aborted;
                 if (is_aborted || writer == reader) && !own_writes.contains(&(reader, key)) {
                     *later = later.or(Some(code));
                 }

@@ -1,77 +1,79 @@
-//! Events of transactions in which keys and values are integers, side by side in memory: most histories
-//! consist of them, and making a [`Value`](crate::value::Value) of each takes longer than judging them.
+//! A flat encoding of list-append events with integer keys and values.
+//!
+//! Most histories have this form, and building a [`Value`](crate::value::Value) for each event
+//! would take longer than the check.
 
 use crate::history::EventKind;
 
-/// Integers from here on, or below its opposite, do not fit.
+/// Keys and values must lie in `-PLAIN_MAX..PLAIN_MAX`.
 pub const PLAIN_MAX: i64 = 1 << 61;
 
-/// What an event says beside its steps.
+/// An event without its micro-operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PlainEvent {
     pub line: u64,
     pub process: i64,
     pub kind: EventKind,
-    /// Its steps end here, and those of the next event begin.
+    /// The end of its range in `PlainEvents::steps`, and the start of the next event's.
     pub end: u32,
 }
 
-/// A step.
+/// A micro-operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PlainStep {
     Append {
         key: i64,
         value: i64,
     },
-    /// Nothing is said of what was read.
+    /// A read without a result.
     Unread {
         key: i64,
     },
-    /// The next so many items.
+    /// A read whose result is the next `length` items.
     Read {
         key: i64,
         length: u32,
     },
 }
 
-/// Events of transactions, one after the other.
+/// A batch of events. Add an event's micro-operations, then call [`PlainEvents::end`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlainEvents {
     pub(crate) events: Vec<PlainEvent>,
     pub(crate) steps: Vec<PlainStep>,
-    /// What was read, list after list.
+    /// The concatenated results of all reads.
     pub(crate) items: Vec<i64>,
 }
 
 impl PlainEvents {
-    /// No events, in the same memory.
+    /// Removes all events, keeping the allocations.
     pub fn clear(&mut self) {
         self.events.clear();
         self.steps.clear();
         self.items.clear();
     }
 
-    /// Whether there are none.
+    /// Whether the batch has no events.
     pub fn is_empty(&self) -> bool {
         self.events.is_empty()
     }
 
-    /// The next event appends a value; [`PlainEvents::end`] ends it.
+    /// Adds an append to the current event.
     pub fn append(&mut self, key: i64, value: i64) {
         self.steps.push(PlainStep::Append { key, value });
     }
 
-    /// It reads a list, and nothing is said of what it read.
+    /// Adds a read without a result.
     pub fn unread(&mut self, key: i64) {
         self.steps.push(PlainStep::Unread { key });
     }
 
-    /// It read a list, of the items that follow.
+    /// Adds a read. [`PlainEvents::item`] supplies its result.
     pub fn read(&mut self, key: i64) {
         self.steps.push(PlainStep::Read { key, length: 0 });
     }
 
-    /// An item of the list that was read last.
+    /// Adds an element to the result of the last read.
     pub fn item(&mut self, item: i64) {
         if let Some(PlainStep::Read { length, .. }) = self.steps.last_mut() {
             *length += 1;
@@ -79,13 +81,13 @@ impl PlainEvents {
         }
     }
 
-    /// Ends an event: its steps are those that came since the one before.
+    /// Completes the current event.
     pub fn end(&mut self, line: u64, process: i64, kind: EventKind) {
         let end = self.steps.len() as u32;
         self.events.push(PlainEvent { line, process, kind, end });
     }
 
-    /// How many events there are of a kind.
+    /// The number of events of a kind.
     pub fn count(&self, kind: EventKind) -> u64 {
         self.events.iter().filter(|event| event.kind == kind).count() as u64
     }
@@ -95,7 +97,7 @@ impl PlainEvents {
         self.events.last().map(|event| event.line)
     }
 
-    /// Counts lines from another one on.
+    /// Adds an offset to all line numbers.
     pub fn shift(&mut self, lines: u64) {
         self.events.iter_mut().for_each(|event| event.line += lines);
     }

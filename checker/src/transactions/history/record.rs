@@ -1,8 +1,8 @@
-//! Takes the events of a history of transactions, and keeps what the levels turn on.
+//! Pairs the events of a history into a compact record of transactions.
 //!
-//! Events are paired here: what a transaction did stands in its completion, or in its invocation if it
-//! failed or its outcome is unknown. Of a list that was read only its length is kept, as long as the
-//! lists that are read of a key begin like each other.
+//! The micro-operations of a committed transaction come from its completion, those of any other
+//! from its invocation. The reads of a list are normally prefixes of one another, so only the
+//! longest is stored, and each read is reduced to its length.
 
 use rustc_hash::FxHashMap;
 
@@ -13,90 +13,88 @@ use crate::history::{Event, EventKind};
 use crate::transactions::graph::NODES_MAX;
 use crate::value::Value;
 
-/// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum Status {
     Committed,
     Aborted,
-    /// It may have committed or not.
+    /// Indeterminate.
     Unknown,
 }
 
-/// A transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Transaction {
     pub process: i64,
-    pub ending: Ending,
-    /// Positions of its events.
+    pub status: Status,
+    /// The history positions of its invocation and commit; `ended` is `u32::MAX` without a commit.
     pub began: u32,
     pub ended: u32,
-    /// Lines of its events; 0 for one that is not there.
+    /// The lines of its invocation and completion; 0 for a missing completion.
     pub lines: [u64; 2],
-    /// Where its steps begin. They end where those of the next one begin.
+    /// The index of its first step in `Record::steps`.
     pub steps: u32,
 }
 
-/// A step of a transaction.
+/// A micro-operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// An element is appended: its number.
+    /// An append to a list, or a write of a register. `element` indexes `Record::elements`.
     Append { key: u32, element: u32 },
-    /// A list of so many elements is read, the first ones of `branch`.
+    /// A read of a list that returned the first `length` elements of `branch`.
     Read { key: u32, length: u32, branch: u32 },
-    /// A register is read: the number of what was seen.
-    Saw { key: u32, seen: u32 },
+    /// A read of a register. `slot` indexes `Record::register_reads`.
+    ReadRegister { key: u32, slot: u32 },
 }
 
 impl Step {
     pub fn key(self) -> u32 {
-        let (Step::Append { key, .. } | Step::Read { key, .. } | Step::Saw { key, .. }) = self;
+        let (Step::Append { key, .. } | Step::Read { key, .. } | Step::ReadRegister { key, .. }) =
+            self;
         key
     }
 }
 
-/// Something that a transaction appended.
+/// A written value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Element {
     pub code: Code,
     pub transaction: u32,
-    /// The same transaction appended more to the key.
+    /// The same transaction wrote the key again later.
     pub is_intermediate: bool,
-    /// Another transaction appended the same, so its writer is unknown.
+    /// The value was written to the key more than once, so reads do not identify the writer.
     pub is_ambiguous: bool,
 }
 
-/// Lists that begin like each other.
+/// Reads of a list that are prefixes of one another.
 #[derive(Debug, Default)]
 pub(crate) struct Branch {
-    /// The longest of them.
+    /// The longest of these reads.
     pub list: Vec<Code>,
-    /// A transaction that read it.
+    /// The transaction that made that read.
     pub reader: u32,
 }
 
-/// A list by its key.
+/// A list or a register.
 #[derive(Debug, Default)]
 pub(crate) struct Key {
     pub code: Code,
-    /// One, unless lists were read that cannot be one after the other.
+    /// More than one only if reads have incompatible orders.
     pub branches: Vec<Branch>,
-    /// The longest list that is of none of them, where there are too many.
+    /// The longest read that exceeded `BRANCHES_MAX`.
     pub longest: Option<Branch>,
     /// The initial elements of a list, or the one initial value of a register.
     pub initial: Vec<Code>,
-    /// The numbers of the elements that were appended.
+    /// The index of the element with each written value.
     pub appended: FxHashMap<Code, u32>,
-    /// The element that was appended last, in the order of the completions.
+    /// The last element written, in completion order.
     last: Option<u32>,
 }
 
 impl Key {
-    /// All branches.
+    /// All branches, with their indices.
     pub fn branches(&self) -> impl Iterator<Item = (&Branch, u32)> {
         self.branches.iter().chain(&self.longest).zip(0..)
     }
 
-    /// The branch of this number.
     pub fn branch(&self, number: u32) -> Option<&Branch> {
         self.branches
             .get(number as usize)
@@ -104,16 +102,16 @@ impl Key {
     }
 }
 
-/// How many lists of a key are kept that contradict each other. Reads of further ones are not judged, so a
-/// level that allows them is undecided: [`Record::unjudged`].
+/// The maximum number of branches per key. Reads of further branches are not checked, which leaves
+/// a level that allows incompatible orders undecided ([`Record::unjudged`]).
 const BRANCHES_MAX: usize = 32;
-/// In the place of a branch that is not kept.
+/// The branch of a read that exceeded `BRANCHES_MAX`.
 pub(crate) const NO_BRANCH: u32 = u32::MAX;
 
-/// Why an event is none of such a history. The text fits after "failed to judge the history: ".
+/// A malformed history. The text follows "failed to judge the history: ".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    /// The value is no list of steps.
+    /// The value is not a list of micro-operations.
     #[error(
         "line {line}: {found} is not a transaction; expected a list such as \
          [[\"append\",\"x\",1],[\"r\",\"y\",null]]"
@@ -124,17 +122,17 @@ pub enum TransactionError {
         /// Its value.
         found: Value,
     },
-    /// A step is none that lists have.
+    /// A micro-operation is not valid for the data type.
     #[error("line {line}: {found} is not a micro-operation of a transaction on {wanted}")]
     NoStep {
-        /// What there are keys of, and their steps.
+        /// The data type and its micro-operations.
         wanted: &'static str,
         /// The event's line.
         line: u64,
-        /// The step.
+        /// The invalid micro-operation.
         found: Value,
     },
-    /// The transactions are those of several stores, which have nothing to do with each other.
+    /// The history covers several independent stores.
     #[error(
         "line {line}: the transaction belongs to the key {key}: several independent stores cannot be judged \
          together, so write the transactions of each key to a file of its own"
@@ -145,37 +143,37 @@ pub enum TransactionError {
         /// The key.
         key: Value,
     },
-    /// A process does two things at once, or completes something that it did not invoke.
+    /// Invocations and completions of a process do not match.
     #[error("line {line}: process {process} {what}")]
     NotPaired {
         /// The event's line.
         line: u64,
         /// The process.
         process: i64,
-        /// What it does.
+        /// The mismatch, as a predicate of the process.
         what: String,
     },
-    /// More than can be numbered.
+    /// The dependency graph would have too many nodes.
     #[error(
         "line {line}: more transactions than can be judged at once: about 100 million, with two writes each"
     )]
     TooLong {
-        /// The line of the first one that does not fit.
+        /// The line of the first transaction beyond the limit.
         line: u64,
     },
 }
 
-/// A transaction that has not ended.
+/// A transaction that has not completed.
 #[derive(Debug)]
-struct Open {
+struct Pending {
     began: u32,
     line: u64,
-    steps: Given,
+    steps: Invoked,
 }
 
-/// What a transaction was to do.
+/// The micro-operations of an invocation.
 #[derive(Debug)]
-enum Given {
+enum Invoked {
     Value(Value),
     Plain(Vec<Argument>),
 }
@@ -197,12 +195,12 @@ fn as_value(steps: impl Iterator<Item = Argument>) -> Value {
     }))
 }
 
-impl Open {
+impl Pending {
     /// Checks that the `ok` on `line` completes this invocation.
     fn expect(self, completed: &Value, line: u64, process: i64) -> Result<(), TransactionError> {
         let invoked = match self.steps {
-            Given::Value(value) => value,
-            Given::Plain(steps) => as_value(steps.into_iter()),
+            Invoked::Value(value) => value,
+            Invoked::Plain(steps) => as_value(steps.into_iter()),
         };
         let Some(how) = mismatch(&invoked, completed) else { return Ok(()) };
         let what =
@@ -211,7 +209,7 @@ impl Open {
     }
 }
 
-/// What was seen of a history.
+/// A parsed history. Transactions are numbered in completion order.
 #[derive(Debug, Default)]
 pub(crate) struct Record {
     pub transactions: Vec<Transaction>,
@@ -219,55 +217,53 @@ pub(crate) struct Record {
     pub elements: Vec<Element>,
     pub keys: Vec<Key>,
     pub codes: Codes,
-    /// What was read of registers, with their keys.
-    pub seen: Vec<(u32, Code)>,
-    /// Whether keys are registers. Else they are lists.
+    /// The key and result of each register read.
+    pub register_reads: Vec<(u32, Code)>,
+    /// Whether keys are registers rather than lists.
     pub has_registers: bool,
     numbers: FxHashMap<Code, u32>,
-    open: FxHashMap<i64, Open>,
+    open: FxHashMap<i64, Pending>,
     positions: u32,
-    /// Memory for the steps of the next transactions.
-    room: Vec<Vec<Argument>>,
+    /// Buffers to reuse for invocations.
+    buffers: Vec<Vec<Argument>>,
 }
 
 impl Record {
-    /// Takes the next event.
     pub fn push(&mut self, event: Event) -> Result<(), TransactionError> {
         let Event { line, process, kind, value, key, .. } = event;
         if let Some(key) = key {
             return Err(TransactionError::HasKey { line, key });
         }
         if kind == EventKind::Invoke {
-            return self.open(line, process, Given::Value(value));
+            return self.open(line, process, Invoked::Value(value));
         }
         let open = self.close(line, process, kind)?;
         if kind != EventKind::Ok {
-            return self.add_given(open.steps, open.line);
+            return self.add_invoked(open.steps, open.line);
         }
-        // What is answered is the whole transaction with what was read.
+        // A successful completion repeats the transaction, with the results of its reads.
         self.add(&value, line)?;
         open.expect(&value, line, process)
     }
 
-    /// Takes the next events.
     pub fn push_plain(&mut self, events: &PlainEvents) -> Result<(), TransactionError> {
         let (mut begin, mut items) = (0, &events.items[..]);
         for PlainEvent { line, process, kind, end } in &events.events {
             let steps = &events.steps[begin as usize..*end as usize];
             begin = *end;
             if *kind == EventKind::Invoke {
-                let mut invoked = self.room.pop().unwrap_or_default();
+                let mut invoked = self.buffers.pop().unwrap_or_default();
                 invoked.extend(steps.iter().map(argument));
-                self.open(*line, *process, Given::Plain(invoked))?;
+                self.open(*line, *process, Invoked::Plain(invoked))?;
                 continue;
             }
             let open = self.close(*line, *process, *kind)?;
             let completed = || steps.iter().map(argument);
             match open.steps {
-                _ if *kind != EventKind::Ok => self.add_given(open.steps, open.line)?,
-                Given::Plain(mut invoked) if completed().eq(invoked.iter().copied()) => {
+                _ if *kind != EventKind::Ok => self.add_invoked(open.steps, open.line)?,
+                Invoked::Plain(mut invoked) if completed().eq(invoked.iter().copied()) => {
                     invoked.clear();
-                    self.room.push(invoked);
+                    self.buffers.push(invoked);
                 }
                 _ => open.expect(&as_value(completed()), *line, *process)?,
             }
@@ -295,26 +291,26 @@ impl Record {
         Ok(())
     }
 
-    /// Nothing more comes: what is open may have happened or not.
+    /// Ends the history. Pending transactions become indeterminate.
     pub fn finish(&mut self) -> Result<(), TransactionError> {
-        let mut open: Vec<(i64, Open)> = self.open.drain().collect();
+        let mut open: Vec<(i64, Pending)> = self.open.drain().collect();
         open.sort_unstable_by_key(|(_, open)| open.began);
-        for (process, Open { began, line, steps }) in open {
-            self.begin(process, Ending::Unknown, [began, u32::MAX], [line, 0]);
-            self.add_given(steps, line)?;
+        for (process, Pending { began, line, steps }) in open {
+            self.begin(process, Status::Unknown, [began, u32::MAX], [line, 0]);
+            self.add_invoked(steps, line)?;
         }
         Ok(())
     }
 
-    /// A process begins a transaction.
-    fn open(&mut self, line: u64, process: i64, steps: Given) -> Result<(), TransactionError> {
-        // There is a node for each transaction, and up to two for what was written.
+    /// Records an invocation.
+    fn open(&mut self, line: u64, process: i64, steps: Invoked) -> Result<(), TransactionError> {
+        // The graph has a node per transaction, and up to two virtual nodes per write.
         if self.transactions.len() + self.open.len() + 2 * self.elements.len() >= NODES_MAX {
             return Err(TransactionError::TooLong { line });
         }
         let began = self.positions;
         self.positions += 1;
-        match self.open.insert(process, Open { began, line, steps }) {
+        match self.open.insert(process, Pending { began, line, steps }) {
             None => Ok(()),
             Some(before) => {
                 let what =
@@ -324,44 +320,44 @@ impl Record {
         }
     }
 
-    /// A process ends its transaction, whose steps are added next.
+    /// Records a completion. The caller adds the transaction's steps next.
     fn close(
         &mut self,
         line: u64,
         process: i64,
         kind: EventKind,
-    ) -> Result<Open, TransactionError> {
+    ) -> Result<Pending, TransactionError> {
         let position = self.positions;
         self.positions += 1;
         let Some(open) = self.open.remove(&process) else {
             let what = "ends a transaction that it did not begin".to_owned();
             return Err(TransactionError::NotPaired { line, process, what });
         };
-        let (ending, ended) = match kind {
-            EventKind::Ok => (Ending::Committed, position),
-            EventKind::Fail => (Ending::Aborted, u32::MAX),
-            EventKind::Info | EventKind::Invoke => (Ending::Unknown, u32::MAX),
+        let (status, ended) = match kind {
+            EventKind::Ok => (Status::Committed, position),
+            EventKind::Fail => (Status::Aborted, u32::MAX),
+            EventKind::Info | EventKind::Invoke => (Status::Unknown, u32::MAX),
         };
-        self.begin(process, ending, [open.began, ended], [open.line, line]);
+        self.begin(process, status, [open.began, ended], [open.line, line]);
         Ok(open)
     }
 
-    /// Begins the steps of a transaction.
-    fn begin(&mut self, process: i64, ending: Ending, span: [u32; 2], lines: [u64; 2]) {
+    /// Adds a transaction without steps.
+    fn begin(&mut self, process: i64, status: Status, span: [u32; 2], lines: [u64; 2]) {
         let ([began, ended], steps) = (span, self.steps.len() as u32);
-        self.transactions.push(Transaction { process, ending, began, ended, lines, steps });
+        self.transactions.push(Transaction { process, status, began, ended, lines, steps });
     }
 
-    /// Adds what a transaction was to do that did not commit, or may not have. What it read says nothing.
-    fn add_given(&mut self, steps: Given, line: u64) -> Result<(), TransactionError> {
+    /// Adds the writes of an aborted or indeterminate transaction. Its reads have no results.
+    fn add_invoked(&mut self, steps: Invoked, line: u64) -> Result<(), TransactionError> {
         match steps {
-            Given::Value(value) => self.add(&value, line),
-            Given::Plain(mut steps) => {
+            Invoked::Value(value) => self.add(&value, line),
+            Invoked::Plain(mut steps) => {
                 for (key, value) in steps.drain(..).filter_map(|(key, it)| Some((key, it?))) {
                     let key = self.key(of_integer(key));
                     self.append(key, of_integer(value));
                 }
-                self.room.push(steps);
+                self.buffers.push(steps);
                 Ok(())
             }
         }
@@ -370,7 +366,7 @@ impl Record {
     /// Adds the steps of the last transaction.
     fn add(&mut self, value: &Value, line: u64) -> Result<(), TransactionError> {
         let is_committed =
-            self.transactions.last().map(|one| one.ending) == Some(Ending::Committed);
+            self.transactions.last().map(|one| one.status) == Some(Status::Committed);
         if let Some([key, transaction]) = value.as_list()
             && key.as_list().is_none()
             && transaction.as_list().is_some()
@@ -396,9 +392,9 @@ impl Record {
                     self.append(key, value);
                 }
                 Some("r" | "read") if self.has_registers && is_committed => {
-                    let (key, seen) = (self.key(key), self.seen.len() as u32);
-                    self.seen.push((key, self.codes.of(given)));
-                    self.steps.push(Step::Saw { key, seen });
+                    let (key, slot) = (self.key(key), self.register_reads.len() as u32);
+                    self.register_reads.push((key, self.codes.of(given)));
+                    self.steps.push(Step::ReadRegister { key, slot });
                 }
                 Some("append") if !self.has_registers => {
                     let (key, value) = (self.key(key), self.codes.of(given));
@@ -417,7 +413,7 @@ impl Record {
         Ok(())
     }
 
-    /// The number of a list.
+    /// Interns a key.
     fn key(&mut self, code: Code) -> u32 {
         let next = self.keys.len() as u32;
         *self.numbers.entry(code).or_insert_with(|| {
@@ -426,7 +422,7 @@ impl Record {
         })
     }
 
-    /// The last transaction appends an element.
+    /// Adds a write to the last transaction.
     fn append(&mut self, number: u32, code: Code) {
         let transaction = self.transactions.len() as u32 - 1;
         let next = self.elements.len() as u32;
@@ -442,14 +438,14 @@ impl Record {
         if *known == next {
             return;
         }
-        let ending = |element: u32| {
+        let status = |element: u32| {
             let of = self.elements[element as usize].transaction;
-            self.transactions[of as usize].ending
+            self.transactions[of as usize].status
         };
-        // One that failed is often tried again with the same value.
-        match (ending(*known), ending(next)) {
-            (Ending::Aborted, _) => *known = next,
-            (_, Ending::Aborted) => {}
+        // Clients often retry an aborted transaction with the same value.
+        match (status(*known), status(next)) {
+            (Status::Aborted, _) => *known = next,
+            (_, Status::Aborted) => {}
             _ => {
                 self.elements[*known as usize].is_ambiguous = true;
                 self.elements[next as usize].is_ambiguous = true;
@@ -457,14 +453,14 @@ impl Record {
         }
     }
 
-    /// The last transaction read a list.
+    /// Adds a list read to the last transaction.
     fn read(&mut self, key: Code, list: impl ExactSizeIterator<Item = Code> + Clone) {
         let (key, length) = (self.key(key), list.len() as u32);
         let branch = if length == 0 { 0 } else { self.branch(key, list) };
         self.steps.push(Step::Read { key, length, branch });
     }
 
-    /// The branch of a list that was read.
+    /// Finds, extends or creates the branch that contains a read.
     fn branch(&mut self, key: u32, list: impl ExactSizeIterator<Item = Code> + Clone) -> u32 {
         let transaction = self.transactions.len() as u32 - 1;
         let branches = &mut self.keys[key as usize].branches;
@@ -490,7 +486,7 @@ impl Record {
         branches.len() as u32 - 1
     }
 
-    /// A key of which some reads are not judged, as too many lists contradict each other.
+    /// A key with unchecked reads, because it exceeded `BRANCHES_MAX`.
     pub fn unjudged(&self) -> Option<&Key> {
         self.keys.iter().find(|key| key.longest.is_some())
     }
@@ -500,7 +496,7 @@ impl Record {
         self.elements.get(version as usize).map(|element| element.transaction)
     }
 
-    /// The value of a version; of a list, its last element.
+    /// The value of a version; for a list, its last element.
     pub fn value(&self, key: u32, version: u32) -> Value {
         let written = self.elements.get(version as usize).map(|element| &element.code);
         let code = written.or(self.keys[key as usize].initial.last());
@@ -522,7 +518,6 @@ impl Record {
         transactions.flat_map(|one| self.steps_of(one).iter().map(move |step| (*step, one)))
     }
 
-    /// The steps of a transaction.
     pub fn steps_of(&self, transaction: u32) -> &[Step] {
         let begin = self.transactions[transaction as usize].steps as usize;
         let end = self.transactions.get(transaction as usize + 1);
@@ -530,10 +525,10 @@ impl Record {
     }
 }
 
-/// A version of a key: that of an element, or behind all of these the first one of each key.
+/// An index into `Record::elements`, or `elements.len() + key` for the initial version of a key.
 pub(crate) type Version = u32;
 
-/// What a transaction read of a key before it wrote it, or left there.
+/// A version of a key that a transaction read or wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Access {
     pub key: u32,

@@ -1,37 +1,37 @@
-//! What can be wrong without any cycle: single reads and writes that no order of transactions explains.
+//! Non-cycle anomalies.
 
 use super::definition::Definition;
 use super::isolation::Isolation;
 use super::level::{Dependencies, Level};
 use crate::transactions::history::codes::Code;
 
-/// An anomaly, by the name that Elle gives it.
+/// A non-cycle anomaly, named as in Elle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Anomaly {
-    /// A value is read that was never written.
+    /// A read returns a value that was never written.
     GarbageRead,
-    /// A list holds an element twice that was appended once.
+    /// A read contains an element twice, although it was appended once.
     DuplicateElements,
-    /// Two lists were read of one key, and neither begins with the other.
+    /// Neither of two reads of a list is a prefix of the other.
     IncompatibleOrder,
-    /// A transaction reads what one wrote that did not commit.
+    /// Aborted read: a transaction reads a write of an aborted transaction.
     G1a,
-    /// A transaction commits on top of what one wrote that did not commit.
+    /// A committed append follows an append of an aborted transaction.
     DirtyUpdate,
-    /// A transaction reads what another wrote and wrote over itself.
+    /// Intermediate read: a transaction reads a version that its writer later overwrote.
     G1b,
-    /// A transaction reads what it writes later.
+    /// A transaction reads one of its own later writes.
     FutureRead,
-    /// A transaction does not see its own writes, or not the same twice.
+    /// A read contradicts the earlier reads or writes of its transaction.
     Internal,
-    /// A transaction reads a register twice, and it changed in between.
+    /// Non-repeatable read: a register changes between two reads of one transaction.
     FuzzyRead,
-    /// Two transactions read the same version and both wrote the next one.
+    /// Two transactions read the same version of a key, and both write the key.
     LostUpdate,
 }
 
 impl Anomaly {
-    /// Every one, the worst first.
+    /// All anomalies, most severe first.
     pub const ALL: [Anomaly; 10] = [
         Anomaly::GarbageRead,
         Anomaly::DuplicateElements,
@@ -45,7 +45,7 @@ impl Anomaly {
         Anomaly::LostUpdate,
     ];
 
-    /// Its name.
+    /// The name in findings.
     pub fn name(self) -> &'static str {
         match self {
             Anomaly::GarbageRead => "garbage-read",
@@ -61,7 +61,7 @@ impl Anomaly {
         }
     }
 
-    /// Whether a level forbids it.
+    /// Whether a level proscribes the anomaly.
     pub fn is_forbidden_by(self, level: Level) -> bool {
         self.is_forbidden(level.into())
     }
@@ -82,17 +82,23 @@ impl Anomaly {
     }
 }
 
-/// Where an anomaly shows.
+/// An instance of a non-cycle anomaly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct Occurrence {
     pub anomaly: Anomaly,
     pub key: u32,
-    /// The transaction that shows it.
+    /// T1 in the finding.
     pub transaction: u32,
-    /// Another one that it is about.
+    /// T2 in the finding.
     pub other: Option<u32>,
-    /// The element that it is about.
+    /// The write involved.
     pub element: Option<u32>,
-    /// The value that it is about, if no element has it.
+    /// The value involved, if no transaction wrote it.
     pub value: Option<Code>,
+}
+
+impl Occurrence {
+    pub fn new(anomaly: Anomaly, key: u32, transaction: u32) -> Occurrence {
+        Occurrence { anomaly, key, transaction, other: None, element: None, value: None }
+    }
 }

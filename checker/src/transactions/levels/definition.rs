@@ -1,22 +1,22 @@
 //! The phenomena that each isolation level proscribes.
 
 use super::isolation::Isolation;
-use super::level::{Dependencies, Kinds, Level, Order, is_within};
+use super::level::{CycleClass, Dependencies, Level, Order, is_within};
 
 /// The writes that a read must reflect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Visibility {
     /// The same for all reads of a transaction.
-    Atomic(Sees),
+    Atomic(Scope),
     /// Growing from read to read.
     Incremental(Guarantee),
 }
 
 impl Visibility {
-    /// The order that versions follow beside the dependencies.
+    /// The order that constrains versions in addition to the dependencies.
     pub fn order(self) -> Order {
         match self {
-            Visibility::Atomic(Sees { session: false, .. }) | MONOTONIC => Order::Any,
+            Visibility::Atomic(Scope { session: false, .. }) | MONOTONIC => Order::Any,
             _ => Order::Session,
         }
     }
@@ -26,11 +26,11 @@ impl Visibility {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Definition {
     /// Dependencies that must be acyclic.
-    pub acyclic: Kinds,
-    /// Further ones.
-    pub also_acyclic: Option<Kinds>,
+    pub acyclic: CycleClass,
+    /// A second class that must be acyclic.
+    pub also_acyclic: Option<CycleClass>,
     /// Only some cycles of these are proscribed, so a cycle leaves the level undecided.
-    pub undecided_if_cyclic: Option<Kinds>,
+    pub undecided_if_cyclic: Option<CycleClass>,
     pub visibility: &'static [Visibility],
     /// Proscribed cycles with anti-dependencies.
     pub pattern: Option<Pattern>,
@@ -41,7 +41,8 @@ pub(crate) struct Definition {
     pub unobservable: Option<&'static str>,
 }
 
-pub(crate) const ATOMIC: Visibility = Visibility::Atomic(Sees { session: false, past: false });
+pub(crate) const ATOMIC: Visibility =
+    Visibility::Atomic(Scope { session: false, transitive: false });
 const MONOTONIC: Visibility = Visibility::Incremental(Guarantee::MonotonicAtomicView);
 
 const COMMITTED: Definition = Definition {
@@ -67,14 +68,14 @@ const CONSISTENT_VIEW: Definition = Definition {
     forbids_lost_update: true,
     ..READ_ATOMIC
 };
-const SESSION_READS: Kinds = (Dependencies::Reads, Order::Session);
-const SESSION_WRITES: Kinds = (Dependencies::Writes, Order::Session);
+const SESSION_READS: CycleClass = (Dependencies::Reads, Order::Session);
+const SESSION_WRITES: CycleClass = (Dependencies::Writes, Order::Session);
 
 impl Definition {
     /// Whether cycles of these dependencies are proscribed.
-    pub fn forbids(&self, kinds: Kinds) -> bool {
+    pub fn forbids(&self, class: CycleClass) -> bool {
         let mut all = [self.acyclic].into_iter().chain(self.also_acyclic);
-        all.any(|acyclic| is_within(kinds, acyclic))
+        all.any(|acyclic| is_within(class, acyclic))
     }
 
     fn of_level(level: Level) -> Definition {
@@ -96,13 +97,13 @@ impl Definition {
             Isolation::Level(level) => Definition::of_level(level),
             Isolation::ReadAtomic => READ_ATOMIC,
             Isolation::StrongSessionReadAtomic => {
-                atomic(SESSION_READS, &[Atomic(Sees { session: true, past: false })])
+                atomic(SESSION_READS, &[Atomic(Scope { session: true, transitive: false })])
             }
             Isolation::Causal => {
-                atomic(SESSION_READS, &[Atomic(Sees { session: true, past: true })])
+                atomic(SESSION_READS, &[Atomic(Scope { session: true, transitive: true })])
             }
             Isolation::CausalCerone => {
-                atomic(COMMITTED.acyclic, &[Atomic(Sees { session: false, past: true })])
+                atomic(COMMITTED.acyclic, &[Atomic(Scope { session: false, transitive: true })])
             }
             Isolation::CursorStability => Definition {
                 forbids_lost_update: true,
@@ -186,17 +187,17 @@ pub(crate) enum Pattern {
     Prefix,
 }
 
-/// What a transaction sees.
+/// The transactions visible to a reader, besides those that it reads from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Sees {
-    /// What its process did before.
+pub(crate) struct Scope {
+    /// The earlier transactions of its process.
     pub session: bool,
-    /// What those that it sees had seen.
-    pub past: bool,
+    /// All transactions visible to a visible transaction.
+    pub transitive: bool,
 }
 
 impl Isolation {
-    /// The next stronger levels, for those that are no [`Level`].
+    /// The next stronger levels. Empty for a [`Level`], which has its own order.
     fn implied_by(self) -> &'static [Isolation] {
         match self {
             Self::Level(_) => &[],
@@ -223,7 +224,7 @@ impl Isolation {
         }
     }
 
-    /// Whether everything that holds `self` holds `other`, too.
+    /// Whether every history that satisfies `self` satisfies `other`.
     pub fn implies(self, other: Isolation) -> bool {
         match (self, other) {
             (Self::Level(level), Self::Level(other)) => level.implies(other),

@@ -1,9 +1,8 @@
-//! All levels by which transactions are judged: those of [`Level`], and those that ask what a transaction sees
-//! of others.
+//! All isolation levels: those defined by cycles ([`Level`]), and those defined by visibility.
 //!
-//! Read atomic is that of P. Bailis et al., "Scalable Atomic Visibility with RAMP Transactions" (SIGMOD 2014),
-//! causal that of R. Biswas and C. Enea, "On the Complexity of Checking Transactional Consistency"
-//! (OOPSLA 2019), which other tools call transactional causal consistency.
+//! Read atomic follows P. Bailis et al., "Scalable Atomic Visibility with RAMP Transactions"
+//! (SIGMOD 2014). Causal follows R. Biswas and C. Enea, "On the Complexity of Checking
+//! Transactional Consistency" (OOPSLA 2019); other tools call it transactional causal consistency.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,13 +14,13 @@ use Isolation::{Causal, ReadAtomic, StrongSessionReadAtomic};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Isolation {
-    /// One that is defined by cycles of dependencies.
+    /// A level defined by dependency cycles.
     Level(Level),
-    /// What a transaction reads of another one, it reads with all that this one wrote.
+    /// A transaction observes all writes of another transaction, or none.
     ReadAtomic,
-    /// The same, and it sees what its process did before.
+    /// Read atomic, with the earlier transactions of the same process visible.
     StrongSessionReadAtomic,
-    /// The same, and all that these transactions had seen.
+    /// Strong session read atomic, with transitive visibility.
     Causal,
     /// PL-CS: read committed without lost updates.
     CursorStability,
@@ -71,7 +70,7 @@ impl Isolation {
         all
     };
 
-    /// Every level, in the order in which lists show them.
+    /// Every level, in display order.
     pub fn all() -> impl Iterator<Item = Isolation> {
         Isolation::ALL.into_iter().chain([
             Self::CursorStability,
@@ -93,7 +92,7 @@ impl Isolation {
         ])
     }
 
-    /// The name that flags use.
+    /// The name in flags and verdicts.
     pub fn name(self) -> &'static str {
         match self {
             Isolation::Level(level) => level.name(),
@@ -130,7 +129,7 @@ const ADYA_NAMES: [(&str, Isolation); 6] = [
     ("PL-3U", Isolation::UpdateSerializable),
 ];
 
-/// The strongest one.
+/// Strict serializability.
 impl Default for Isolation {
     fn default() -> Isolation {
         Isolation::Level(Level::StrictSerializable)
@@ -163,11 +162,11 @@ impl FromStr for Isolation {
     }
 }
 
-/// A name that is no level's.
+/// An unrecognised level name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no isolation level {name:?}; there are {}", Isolation::all().map(Isolation::name).collect::<Vec<_>>().join(", "))]
 pub struct UnknownLevel {
-    /// The name that was asked for.
+    /// The name that was given.
     pub name: String,
 }
 
@@ -188,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_transaction_sees_lies_between_read_committed_and_snapshots() {
+    fn visibility_levels_lie_between_read_committed_and_snapshot_isolation() {
         let level = Isolation::Level;
         for one in Isolation::all() {
             assert_eq!(one.name().parse(), Ok(one));
@@ -204,9 +203,9 @@ mod tests {
         ] {
             assert!(stronger.implies(weaker) && !weaker.implies(stronger), "{stronger}, {weaker}");
         }
-        // Serializable transactions need not see what their process did.
+        // Serializability does not imply process order.
         assert!(!level(Level::Serializable).implies(Causal));
-        // Repeatable read does not ask that a transaction sees its own writes.
+        // Repeatable read does not require internal consistency.
         assert!(!level(Level::RepeatableRead).implies(ReadAtomic));
     }
 }

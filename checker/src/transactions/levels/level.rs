@@ -1,10 +1,10 @@
-//! Isolation levels, and what each forbids.
+//! The isolation levels that are defined by dependency cycles.
 //!
-//! Names and definitions are those of A. Adya, "Weak Consistency: A Generalized Theory and Optimistic
-//! Implementations for Distributed Transactions" (MIT, 1999), with snapshot isolation as A. Cerone and
-//! A. Gotsman define it ("Analysing Snapshot Isolation", PODC 2016). The levels of a session and the
-//! strong ones also demand that transactions follow the order of their session, or real time: K. Daudjee
-//! and K. Salem, "Lazy Database Replication with Snapshot Isolation" (VLDB 2006). Elle uses the same names.
+//! Names and definitions follow A. Adya, "Weak Consistency: A Generalized Theory and Optimistic
+//! Implementations for Distributed Transactions" (MIT, 1999). Snapshot isolation follows A. Cerone
+//! and A. Gotsman, "Analysing Snapshot Isolation" (PODC 2016). The strong session levels add
+//! process order, and the strong levels add real-time order: K. Daudjee and K. Salem, "Lazy
+//! Database Replication with Snapshot Isolation" (VLDB 2006). Elle uses the same names.
 
 use std::fmt;
 
@@ -15,38 +15,38 @@ use Level::{
     StrongSnapshotIsolation,
 };
 
-/// What dependencies may not form a cycle.
+/// The dependency edges that must be acyclic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Dependencies {
-    /// Writes over writes.
+    /// ww edges (G0).
     Writes,
-    /// The same, and reads of what others wrote.
+    /// ww and wr edges (G1c).
     Reads,
-    /// The same, and single writes over what others had read: no two of these in a row.
+    /// ww, wr and non-adjacent rw edges (G-single, G-nonadjacent).
     Snapshots,
-    /// The same, and any writes over what others had read.
+    /// ww, wr and rw edges (G2).
     All,
 }
 
 impl Dependencies {
-    /// From the fewest to the most.
+    /// From weakest to strongest.
     pub const ALL: [Dependencies; 4] =
         [Dependencies::Writes, Dependencies::Reads, Dependencies::Snapshots, Dependencies::All];
 }
 
-/// Which order transactions follow beside their dependencies.
+/// The order that transactions must respect in addition to their dependencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Order {
-    /// None.
+    /// No additional order.
     Any,
-    /// That of the process that does them.
+    /// Process order.
     Session,
-    /// One that ended before another began comes first.
+    /// Real-time order: a transaction precedes all that are invoked after it completes.
     RealTime,
 }
 
 impl Order {
-    /// From the weakest to the strongest.
+    /// From weakest to strongest.
     pub const ALL: [Order; 3] = [Order::Any, Order::Session, Order::RealTime];
 }
 
@@ -63,25 +63,25 @@ pub enum Level {
     SnapshotIsolation,
     /// PL-3.
     Serializable,
-    /// PL-1 in the order of each session.
+    /// PL-1 with process order.
     StrongSessionReadUncommitted,
-    /// PL-2 in the order of each session.
+    /// PL-2 with process order.
     StrongSessionReadCommitted,
-    /// PL-SI in the order of each session.
+    /// PL-SI with process order.
     StrongSessionSnapshotIsolation,
-    /// PL-3 in the order of each session.
+    /// PL-3 with process order.
     StrongSessionSerializable,
-    /// PL-1 in real time.
+    /// PL-1 with real-time order.
     StrongReadUncommitted,
-    /// PL-2 in real time.
+    /// PL-2 with real-time order.
     StrongReadCommitted,
-    /// PL-SI in real time.
+    /// PL-SI with real-time order.
     StrongSnapshotIsolation,
-    /// PL-SS: PL-3 in real time.
+    /// PL-SS: PL-3 with real-time order.
     StrictSerializable,
 }
 
-/// Other names, as Elle's users know them.
+/// Elle's other names for levels.
 pub(crate) const ALIASES: [(&str, Level); 17] = [
     ("PL-1", ReadUncommitted),
     ("PL-2", ReadCommitted),
@@ -105,7 +105,7 @@ pub(crate) const ALIASES: [(&str, Level); 17] = [
 ];
 
 impl Level {
-    /// Every level, in the order in which lists show them.
+    /// Every level, in display order.
     pub const ALL: [Level; 13] = [
         ReadUncommitted,
         ReadCommitted,
@@ -122,7 +122,7 @@ impl Level {
         StrictSerializable,
     ];
 
-    /// The name that flags use.
+    /// The name in flags and verdicts.
     pub fn name(self) -> &'static str {
         match self {
             ReadUncommitted => "read-uncommitted",
@@ -141,7 +141,7 @@ impl Level {
         }
     }
 
-    /// What may not form a cycle.
+    /// The edges that must be acyclic.
     pub fn acyclic(self) -> (Dependencies, Order) {
         let dependencies = match self {
             ReadUncommitted | StrongSessionReadUncommitted | StrongReadUncommitted => {
@@ -171,13 +171,13 @@ impl Level {
         (dependencies, order)
     }
 
-    /// Whether a transaction must see its own writes, and the same each time that it reads. Repeatable
-    /// read leaves that to its dependencies.
+    /// Whether the level requires internal consistency: reads agree with the earlier reads and
+    /// writes of their transaction. Repeatable read is defined by its cycles alone.
     pub(crate) fn needs_internal_order(self) -> bool {
         self.acyclic().0 >= Dependencies::Snapshots && self != RepeatableRead
     }
 
-    /// Whether everything that holds `self` holds `other`, too.
+    /// Whether every history that satisfies `self` satisfies `other`.
     pub fn implies(self, other: Level) -> bool {
         let ((has, in_order), (needs, of_order)) = (self.acyclic(), other.acyclic());
         let is_internal = self.needs_internal_order() || !other.needs_internal_order();
@@ -191,20 +191,20 @@ impl fmt::Display for Level {
     }
 }
 
-/// Dependencies that form a cycle, or may not.
-pub(crate) type Kinds = (Dependencies, Order);
+/// A class of cycles, given by the edges that they may use.
+pub(crate) type CycleClass = (Dependencies, Order);
 
-/// All of them, each after those within it.
-pub(crate) fn all_kinds() -> impl Iterator<Item = Kinds> {
+/// All classes, each after the classes that it contains.
+pub(crate) fn all_classes() -> impl Iterator<Item = CycleClass> {
     Dependencies::ALL.into_iter().flat_map(|of| Order::ALL.map(|order| (of, order)))
 }
 
-/// Whether every cycle of `kinds` is one of `others`.
-pub(crate) fn is_within(kinds: Kinds, others: Kinds) -> bool {
-    kinds.0 <= others.0 && kinds.1 <= others.1
+/// Whether every cycle of `class` belongs to `others`.
+pub(crate) fn is_within(class: CycleClass, others: CycleClass) -> bool {
+    class.0 <= others.0 && class.1 <= others.1
 }
 
-/// The suffix of the names of cycles that rest on an order.
+/// Elle's suffix for the name of a cycle that depends on an order.
 pub(crate) fn suffix(order: Order) -> &'static str {
     match order {
         Order::Any => "",

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use super::anomalies::Anomaly;
 use super::isolation::Isolation;
-use super::level::{Dependencies, Kinds, Order, all_kinds, suffix};
+use super::level::{CycleClass, Dependencies, Order, all_classes, suffix};
 
 /// A set of isolation levels, with waivers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub struct Waivers {
     bits: u32,
 }
 
-/// A name that no anomaly has.
+/// An unrecognised anomaly name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no anomaly {name:?} to waive; there are {}", NAMES.join(", "))]
 #[non_exhaustive]
@@ -64,18 +64,18 @@ pub struct UnknownAnomaly {
 
 static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
     let others = Anomaly::ALL.map(Anomaly::name).into_iter().chain(["cyclic-versions"]);
-    all_kinds().flat_map(cycle_names).chain(others.map(str::to_owned)).collect()
+    all_classes().flat_map(cycle_names).chain(others.map(str::to_owned)).collect()
 });
 
-/// The names of the cycles that need all of `kinds`.
-fn cycle_names(kinds: Kinds) -> impl Iterator<Item = String> {
-    let names: &[&str] = match kinds.0 {
+/// The names of the cycles that belong to `class` and to no weaker class.
+fn cycle_names(class: CycleClass) -> impl Iterator<Item = String> {
+    let names: &[&str] = match class.0 {
         Dependencies::Writes => &["G0"],
         Dependencies::Reads => &["G1c"],
         Dependencies::Snapshots => &["G-single-item", "G-nonadjacent-item"],
         Dependencies::All => &["G2-item"],
     };
-    names.iter().map(move |name| format!("{name}{}", suffix(kinds.1)))
+    names.iter().map(move |name| format!("{name}{}", suffix(class.1)))
 }
 
 impl Waivers {
@@ -94,12 +94,12 @@ impl Waivers {
 
     /// Whether any cycle is waived.
     pub(crate) fn has_cycles(self) -> bool {
-        all_kinds().flat_map(cycle_names).any(|name| self.contains(&name))
+        all_classes().flat_map(cycle_names).any(|name| self.contains(&name))
     }
 
-    /// Whether all cycles that need all of `kinds` are waived.
-    pub(crate) fn cover(self, kinds: Kinds) -> bool {
-        cycle_names(kinds).all(|name| self.contains(&name))
+    /// Whether all cycles that belong to `class` and to no weaker class are waived.
+    pub(crate) fn cover(self, class: CycleClass) -> bool {
+        cycle_names(class).all(|name| self.contains(&name))
     }
 
     /// Whether G-single is waived with every order up to this one.

@@ -1,12 +1,12 @@
 //! Explains a dependency edge by the appends and reads behind it.
 
 use super::order::{Lists, is_usable};
+use crate::transactions::access_index::UNREAD;
 use crate::transactions::graph::{Edge, Kind};
-use crate::transactions::history::record::{Ending, Step};
+use crate::transactions::history::record::{Status, Step};
 use crate::transactions::reason::Reason;
-use crate::transactions::sight::UNREAD;
 
-/// An edge's reason, and a transaction that shows it, if it takes one more.
+/// An edge's reason, and a third transaction as witness if one is needed.
 pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)> {
     let Edge { from, to, kind } = edge;
     let record = lists.record;
@@ -20,13 +20,16 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
     };
     match kind {
         Kind::Ww => {
-            let place = |element: u32| lists.places[element as usize];
+            let position = |element: u32| lists.positions[element as usize];
             let wrote = |(key, later): (u32, u32)| {
                 let is_before = |(other, earlier): &(u32, u32)| {
-                    *other == key && place(*earlier) != UNREAD && place(*earlier) < place(later)
+                    *other == key
+                        && position(*earlier) != UNREAD
+                        && position(*earlier) < position(later)
                 };
-                // The last of them stands next to it.
-                let (_, earlier) = appends(from).filter(is_before).max_by_key(|it| place(it.1))?;
+                // The source's last such append is the closest to `later`.
+                let (_, earlier) =
+                    appends(from).filter(is_before).max_by_key(|it| position(it.1))?;
                 let order = &lists.orders[key as usize];
                 let reader = record.keys[key as usize].branch(order.branch)?.reader;
                 let (key, earlier, later) = (name(key), value(earlier), value(later));
@@ -50,16 +53,16 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
             let Step::Read { key, length, branch } = *step else { return None };
             lists.orders[key as usize].count(length, branch)?;
             let is_missing = |(other, element): &(u32, u32)| {
-                *other == key && lists.places[*element as usize] >= length
+                *other == key && lists.positions[*element as usize] >= length
             };
             let (_, missing) = appends(to).find(is_missing)?;
-            // That one happened whose end is unknown shows only where it was read.
-            let is_known = record.transactions[to as usize].ending == Ending::Committed;
+            // For an indeterminate writer, cite a reader as proof that it committed.
+            let is_known = record.transactions[to as usize].status == Status::Committed;
             let reason = Reason::DidNotSee { key: name(key), value: value(missing) };
             Some((reason, if is_known { None } else { lists.reader_of(to) }))
         }),
         Kind::Process => Some((Reason::SameProcess, None)),
         Kind::RealTime => Some((Reason::EndedBefore, None)),
-        Kind::Onward => None,
+        Kind::Virtual => None,
     }
 }

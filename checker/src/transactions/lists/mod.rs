@@ -1,9 +1,10 @@
-//! The order in which elements came into each list, and what follows from it.
+//! Infers the version order and the dependencies of list-append histories.
 //!
-//! A list that was read shows all that had been appended to its key, in order. So the longest list of a
-//! key is the order of its versions, elements that are in no list came later than all that are, and each
-//! transaction depends on those that wrote what it read, or wrote next to it. See K. Kingsbury and P.
-//! Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations" (VLDB 2020), section 4.
+//! A read returns all earlier appends to its key, in order. The longest read of a key is therefore
+//! a prefix of its version order, and unread elements follow that prefix. The ww, wr and rw edges
+//! connect neighbours in this order, so the graph is linear in the size of the history. K.
+//! Kingsbury and P. Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations"
+//! (VLDB 2020), section 4.
 
 pub(super) mod explain;
 pub(super) mod order;
@@ -12,14 +13,14 @@ pub(super) mod unread;
 
 use std::rc::Rc;
 
+use super::access_index::{AccessIndex, AccessTable, ListOrder};
 use super::cycles::ShouldStop;
-use super::graph::{Edge, Graph, Kind, Node, spec};
+use super::graph::{Edge, Graph, Kind, Node, edge_filter};
 use super::history::record::{Access, Record, Step};
-use super::levels::anomalies::Seen;
-use super::levels::level::{Dependencies, Kinds};
+use super::levels::anomalies::Occurrence;
+use super::levels::level::{CycleClass, Dependencies};
 use super::reason::Reason;
-use super::sight::{Rows, Shown, Sight};
-use super::versions::{Resolved, Versions};
+use super::versions::{Resolution, Versions};
 use crate::value::Value;
 use order::{Lists, is_usable};
 
@@ -28,20 +29,20 @@ impl Versions for Lists<'_> {
         self.record
     }
 
-    fn anomalies(&self) -> Vec<Seen> {
+    fn anomalies(&self) -> Vec<Occurrence> {
         scan::find(self)
     }
 
-    fn lost_update(&self) -> Option<Seen> {
+    fn lost_update(&self) -> Option<Occurrence> {
         scan::lost_update(self.record)
     }
 
-    /// The same for all levels: a list shows its order.
-    fn graph(&self, _: Kinds) -> Rc<Graph> {
+    /// Reads fix the version order, so all levels share one graph.
+    fn graph(&self, _: CycleClass) -> Rc<Graph> {
         Rc::clone(self.graph.get_or_init(|| Rc::new(self.graph_and(&[]))))
     }
 
-    fn graph_with(&self, _: Kinds, more: &[Edge]) -> Graph {
+    fn graph_with(&self, _: CycleClass, more: &[Edge]) -> Graph {
         self.graph_and(more)
     }
 
@@ -64,12 +65,12 @@ impl Versions for Lists<'_> {
         self.version(key, length, branch, reader)
     }
 
-    fn sight(&self) -> Sight<'_> {
+    fn access_index(&self) -> AccessIndex<'_> {
         let record = self.record;
-        let (mut reads, mut writes) = (Rows::default(), Rows::default());
-        for (one, happened) in (0..).zip(&self.happened) {
+        let (mut reads, mut writes) = (AccessTable::default(), AccessTable::default());
+        for (one, took_effect) in (0..).zip(&self.took_effect) {
             let (mut read, mut wrote): (Vec<Access>, Vec<Access>) = Default::default();
-            for step in record.steps_of(one).iter().filter(|_| *happened) {
+            for step in record.steps_of(one).iter().filter(|_| *took_effect) {
                 match *step {
                     Step::Read { key, length, branch } => {
                         read.extend(self.version(key, length, branch, one));
@@ -88,16 +89,16 @@ impl Versions for Lists<'_> {
         for pair in self.orders.iter().flat_map(|order| order.elements.windows(2)) {
             before[pair[1] as usize] = Some(pair[0]);
         }
-        let shown = Some(Shown { places: self.places.clone(), before });
-        let happened = self.happened.clone();
-        Sight { record, happened, reads, writes, shown, before: self.before.clone() }
+        let list_order = Some(ListOrder { positions: self.positions.clone(), before });
+        let took_effect = self.took_effect.clone();
+        AccessIndex { record, took_effect, reads, writes, list_order, before: self.before.clone() }
     }
 
     /// The order of unread elements matters for snapshot isolation only.
-    fn resolve(&self, graph: &Graph, kinds: Kinds, _: ShouldStop<'_>) -> Resolved {
-        match kinds.0 {
-            Dependencies::Snapshots => unread::resolve(self, graph, spec(kinds), kinds.1),
-            _ => Resolved::Holds,
+    fn resolve(&self, graph: &Graph, class: CycleClass, _: ShouldStop<'_>) -> Resolution {
+        match class.0 {
+            Dependencies::Snapshots => unread::resolve(self, graph, edge_filter(class), class.1),
+            _ => Resolution::Holds,
         }
     }
 
@@ -120,7 +121,7 @@ impl Versions for Lists<'_> {
                 let list = list.iter().map(|code| record.codes.value(*code));
                 Value::list(["r".into(), key, Value::list(list)])
             }
-            Step::Saw { .. } => Value::list(["r".into(), key, Value::Null]),
+            Step::ReadRegister { .. } => Value::list(["r".into(), key, Value::Null]),
         }
     }
 }

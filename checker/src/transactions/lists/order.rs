@@ -3,53 +3,53 @@
 use std::cell::OnceCell;
 use std::rc::Rc;
 
+use crate::transactions::access_index::{UNREAD, sessions};
 use crate::transactions::graph::{Edge, Graph, Kind, Node, Span};
 use crate::transactions::history::record::{
-    Access, Branch, Ending, NO_BRANCH, Record, Step, Version,
+    Access, Branch, NO_BRANCH, Record, Status, Step, Version,
 };
-use crate::transactions::sight::{UNREAD, sessions};
 
-/// The lists of a history.
+/// The version orders of a list-append history.
 pub(crate) struct Lists<'a> {
     pub record: &'a Record,
-    /// By element: its place in the order of its key.
-    pub places: Vec<u32>,
+    /// By element: its position in its list, or `UNREAD`.
+    pub positions: Vec<u32>,
     /// By key.
     pub orders: Vec<Order>,
-    /// By transaction: whether it happened, as far as anybody can tell.
-    pub happened: Vec<bool>,
-    /// By transaction: the one that its process did before, if that had ended.
+    /// By transaction: whether it committed, or one of its appends was read.
+    pub took_effect: Vec<bool>,
+    /// By transaction: the previous committed transaction of its process.
     pub before: Vec<Option<u32>>,
-    /// How many nodes there are.
+    /// The number of nodes, including virtual ones.
     nodes: u32,
     pub graph: OnceCell<Rc<Graph>>,
 }
 
-/// The order of a key's versions.
+/// The version order of one key.
 #[derive(Debug, Default)]
 pub(crate) struct Order {
-    /// The branch that it was taken from.
+    /// The longest branch, which defines the order.
     pub branch: u32,
-    /// The elements whose writer is known and may have committed.
+    /// The usable elements of that branch (see [`is_usable`]).
     pub elements: Vec<u32>,
-    /// How many of these the first so many places hold, where not all do.
+    /// By prefix length: the number of usable elements. `None` if all elements are usable.
     counts: Option<Vec<u32>>,
-    /// Of each other branch, how many places it shares with this one.
+    /// By branch: the length of its common prefix with the longest one.
     shared: Vec<u32>,
-    /// Transactions whose elements are in no list, in the order of their numbers.
+    /// The transactions with unread appends, in ascending order.
     unread: Vec<u32>,
-    /// The first of the nodes that stand for several of these.
+    /// The first virtual node for `unread`.
     groups: Node,
-    /// The first place whose writer aborted.
+    /// The first position whose writer aborted.
     pub aborted: Option<u32>,
-    /// The first place whose value was never appended.
-    pub foreign: Option<u32>,
-    /// The first place whose value stands before it already.
+    /// The first position whose value was never appended.
+    pub garbage: Option<u32>,
+    /// The first position that repeats an earlier value.
     pub repeated: Option<u32>,
 }
 
 impl Order {
-    /// How many elements a list has that was read; `None` if it is none of this order's.
+    /// The number of usable elements in a read; `None` if the read is not a prefix of this order.
     pub fn count(&self, length: u32, branch: u32) -> Option<u32> {
         let is_here = branch == self.branch
             || self.shared.get(branch as usize).is_some_and(|shared| length <= *shared);
@@ -58,29 +58,29 @@ impl Order {
     }
 }
 
-/// Whether the writer of an element is known, and did not commit.
+/// Whether an element has a unique writer, which aborted.
 pub(crate) fn has_aborted(record: &Record, element: u32) -> bool {
     let element = record.elements[element as usize];
     !element.is_ambiguous
-        && record.transactions[element.transaction as usize].ending == Ending::Aborted
+        && record.transactions[element.transaction as usize].status == Status::Aborted
 }
 
-/// Whether the writer of an element is known, and may have committed.
+/// Whether an element has a unique writer, which may have committed.
 pub(crate) fn is_usable(record: &Record, element: u32) -> bool {
     let element = record.elements[element as usize];
     let writer = &record.transactions[element.transaction as usize];
-    !element.is_ambiguous && writer.ending != Ending::Aborted
+    !element.is_ambiguous && writer.status != Status::Aborted
 }
 
 impl<'a> Lists<'a> {
     pub fn new(record: &'a Record) -> Lists<'a> {
-        let mut places = vec![UNREAD; record.elements.len()];
-        let mut happened: Vec<bool> =
-            record.transactions.iter().map(|one| one.ending == Ending::Committed).collect();
+        let mut positions = vec![UNREAD; record.elements.len()];
+        let mut took_effect: Vec<bool> =
+            record.transactions.iter().map(|one| one.status == Status::Committed).collect();
         let mut orders = Vec::with_capacity(record.keys.len());
         for key in &record.keys {
             let longest = key.branches().max_by_key(|(branch, at)| {
-                // Of equally long ones the first.
+                // The first branch wins a tie.
                 (branch.list.len(), std::cmp::Reverse(*at))
             });
             let Some((longest, branch)) = longest else {
@@ -94,30 +94,30 @@ impl<'a> Lists<'a> {
             let shared = key.branches().map(|(branch, _)| shares(branch)).collect();
             let mut elements = Vec::with_capacity(longest.list.len());
             let mut counts: Option<Vec<u32>> = None;
-            let (mut aborted, mut foreign, mut repeated) = (None, None, None);
-            for (place, code) in longest.list.iter().enumerate() {
+            let (mut aborted, mut garbage, mut repeated) = (None, None, None);
+            for (position, code) in longest.list.iter().enumerate() {
                 let element = key.appended.get(code).copied();
-                let is_first = element.is_some_and(|one| places[one as usize] == UNREAD);
+                let is_first = element.is_some_and(|one| positions[one as usize] == UNREAD);
                 if let Some(element) = element.filter(|_| is_first) {
-                    places[element as usize] = place as u32;
+                    positions[element as usize] = position as u32;
                     if is_usable(record, element) {
-                        happened[record.elements[element as usize].transaction as usize] = true;
+                        took_effect[record.elements[element as usize].transaction as usize] = true;
                         elements.push(element);
                     }
                 }
-                let odd = match element {
-                    None if key.initial.get(place) == Some(code) => None,
-                    None => Some(&mut foreign),
+                let anomaly = match element {
+                    None if key.initial.get(position) == Some(code) => None,
+                    None => Some(&mut garbage),
                     Some(_) if !is_first => Some(&mut repeated),
                     Some(element) if has_aborted(record, element) => Some(&mut aborted),
                     Some(_) => None,
                 };
-                if let Some(odd) = odd {
-                    odd.get_or_insert(place as u32);
+                if let Some(anomaly) = anomaly {
+                    anomaly.get_or_insert(position as u32);
                 }
-                if elements.len() <= place && counts.is_none() {
-                    // Up to here there was an element at each place.
-                    counts = Some((0..=place as u32).collect::<Vec<u32>>());
+                if elements.len() <= position && counts.is_none() {
+                    // All earlier elements were usable.
+                    counts = Some((0..=position as u32).collect::<Vec<u32>>());
                 }
                 if let Some(counts) = &mut counts {
                     counts.push(elements.len() as u32);
@@ -129,51 +129,52 @@ impl<'a> Lists<'a> {
                 counts,
                 shared,
                 aborted,
-                foreign,
+                garbage,
                 repeated,
                 ..Order::default()
             });
         }
         let mut lists = Lists {
             record,
-            places,
+            positions,
             orders,
-            happened,
+            took_effect,
             before: Vec::new(),
             nodes: 0,
             graph: OnceCell::new(),
         };
-        lists.see_other_branches();
+        lists.scan_other_branches();
         lists.find_unread();
-        lists.before = sessions(record, &lists.happened);
+        lists.before = sessions(record, &lists.took_effect);
         lists
     }
 
-    /// Who wrote an element that was read happened, whatever else is wrong with the list.
-    fn see_other_branches(&mut self) {
+    /// A read proves that its writers took effect, even if its order is incompatible.
+    fn scan_other_branches(&mut self) {
         for (key, order) in self.record.keys.iter().zip(&self.orders) {
             for (branch, _) in key.branches().filter(|(_, at)| *at != order.branch) {
                 for element in branch.list.iter().filter_map(|code| key.appended.get(code)) {
                     if is_usable(self.record, *element) {
                         let writer = self.record.elements[*element as usize].transaction;
-                        self.happened[writer as usize] = true;
+                        self.took_effect[writer as usize] = true;
                     }
                 }
             }
         }
     }
 
-    /// Finds the elements that are in no list, and numbers the nodes that stand for them.
+    /// Finds the unread appends, and allocates their virtual nodes.
     fn find_unread(&mut self) {
         for (step, transaction) in self.record.all_steps() {
             let Step::Append { key, element } = step else { continue };
             let order = &mut self.orders[key as usize];
-            let is_unread = self.places[element as usize] == UNREAD;
+            let is_unread = self.positions[element as usize] == UNREAD;
             let is_new = order.unread.last() != Some(&transaction);
-            // Where lists contradict each other, it may have been in one that was not kept.
-            let is_clear = self.record.keys[key as usize].branches().count() < 2;
-            let is_usable = is_usable(self.record, element) && self.happened[transaction as usize];
-            if is_unread && is_new && is_clear && is_usable {
+            // With incompatible orders, the element may have been read in another branch.
+            let is_compatible = self.record.keys[key as usize].branches().count() < 2;
+            let is_usable =
+                is_usable(self.record, element) && self.took_effect[transaction as usize];
+            if is_unread && is_new && is_compatible && is_usable {
                 order.unread.push(transaction);
             }
         }
@@ -186,10 +187,10 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// A transaction that read something which this one wrote.
+    /// A transaction that read one of this transaction's appends.
     pub fn reader_of(&self, transaction: u32) -> Option<u32> {
         self.record.steps_of(transaction).iter().find_map(|step| match *step {
-            Step::Append { key, element } if self.places[element as usize] != UNREAD => {
+            Step::Append { key, element } if self.positions[element as usize] != UNREAD => {
                 let branch = self.orders[key as usize].branch;
                 Some(self.record.keys[key as usize].branch(branch)?.reader)
             }
@@ -197,120 +198,130 @@ impl<'a> Lists<'a> {
         })
     }
 
-    /// Who wrote an element.
     pub fn writer(&self, element: u32) -> u32 {
         self.record.elements[element as usize].transaction
     }
 
-    /// Transactions that wrote the same list without anybody reading what they wrote.
+    /// For each key with several writers of unread elements: those writers.
     pub fn unread(&self) -> impl Iterator<Item = &[u32]> {
         self.orders.iter().map(|order| &order.unread[..]).filter(|unread| unread.len() > 1)
     }
 
-    /// The dependencies of all transactions that happened, and these.
+    /// The dependency graph, with additional edges.
     pub fn graph_and(&self, more: &[Edge]) -> Graph {
-        let spans = self.record.transactions.iter().zip(&self.happened);
-        let spans = spans.map(|(one, happened)| match happened {
+        let spans = self.record.transactions.iter().zip(&self.took_effect);
+        let spans = spans.map(|(one, took_effect)| match took_effect {
             true => Span { began: one.began, ended: one.ended },
             false => Span::NONE,
         });
         let mut spans: Vec<Span> = spans.collect();
         spans.resize(self.nodes as usize, Span::NONE);
-        Graph::new(spans, |give| {
-            self.gather(give);
-            more.iter().for_each(|edge| give(*edge));
+        Graph::new(spans, |emit| {
+            self.emit_edges(emit);
+            more.iter().for_each(|edge| emit(*edge));
         })
     }
 
-    fn gather(&self, give: &mut dyn FnMut(Edge)) {
+    fn emit_edges(&self, emit: &mut dyn FnMut(Edge)) {
         for (transaction, before) in (0..).zip(&self.before) {
             if let Some(before) = before {
-                give(Edge { from: *before, to: transaction, kind: Kind::Process });
+                emit(Edge { from: *before, to: transaction, kind: Kind::Process });
             }
-            if self.happened[transaction as usize] {
+            if self.took_effect[transaction as usize] {
                 for step in self.record.steps_of(transaction) {
                     match *step {
-                        Step::Append { element, key } => self.over(transaction, key, element, give),
-                        Step::Read { key, length, branch } => {
-                            self.after(transaction, key, length, branch, give);
+                        Step::Append { element, key } => {
+                            self.emit_ww(transaction, key, element, emit)
                         }
-                        Step::Saw { .. } => {}
+                        Step::Read { key, length, branch } => {
+                            self.emit_wr_and_rw(transaction, key, length, branch, emit);
+                        }
+                        Step::ReadRegister { .. } => {}
                     }
                 }
             }
         }
         for order in &self.orders {
             if let Some(last) = order.elements.last() {
-                self.before_unread(self.writer(*last), order, Kind::Ww, give);
+                self.before_unread(self.writer(*last), order, Kind::Ww, emit);
             }
             if order.unread.len() < 2 {
                 continue;
             }
-            // A node for these and all that follow, and one for these and all before.
+            // Virtual nodes for each suffix and each prefix of `unread`. Two edges then reach all
+            // of these writers but one.
             let count = order.unread.len() as Node;
             for (at, transaction) in (0..).zip(&order.unread) {
                 let (onward, back) = (order.groups + at, order.groups + count + at);
-                let mut give = |from, to| give(Edge { from, to, kind: Kind::Onward });
-                give(onward, *transaction);
-                give(back, *transaction);
+                let mut emit = |from, to| emit(Edge { from, to, kind: Kind::Virtual });
+                emit(onward, *transaction);
+                emit(back, *transaction);
                 if at + 1 < count {
-                    give(onward, onward + 1);
+                    emit(onward, onward + 1);
                 }
                 if at > 0 {
-                    give(back, back - 1);
+                    emit(back, back - 1);
                 }
             }
         }
     }
 
-    /// What was appended comes behind what stands before it.
-    fn over(&self, transaction: u32, key: u32, element: u32, give: &mut dyn FnMut(Edge)) {
-        let place = self.places[element as usize];
+    /// Emits the ww edge from the writer of the preceding element.
+    fn emit_ww(&self, transaction: u32, key: u32, element: u32, emit: &mut dyn FnMut(Edge)) {
+        let position = self.positions[element as usize];
         let order = &self.orders[key as usize];
-        if place == UNREAD || !is_usable(self.record, element) {
+        if position == UNREAD || !is_usable(self.record, element) {
             return;
         }
-        let Some(count) = order.count(place, order.branch).filter(|count| *count > 0) else {
+        let Some(count) = order.count(position, order.branch).filter(|count| *count > 0) else {
             return;
         };
         let from = self.writer(order.elements[count as usize - 1]);
         if from != transaction {
-            give(Edge { from, to: transaction, kind: Kind::Ww });
+            emit(Edge { from, to: transaction, kind: Kind::Ww });
         }
     }
 
-    /// Who read a list comes behind its last writer, and before the next one.
-    fn after(&self, to: u32, key: u32, length: u32, branch: u32, give: &mut dyn FnMut(Edge)) {
+    /// Emits a read's wr edge from the last writer, and its rw edge to the next one.
+    fn emit_wr_and_rw(
+        &self,
+        to: u32,
+        key: u32,
+        length: u32,
+        branch: u32,
+        emit: &mut dyn FnMut(Edge),
+    ) {
         let order = &self.orders[key as usize];
         let Some(count) = order.count(length, branch) else {
             if let Some(from) = self.last_writer(key, length, branch, to) {
-                give(Edge { from, to, kind: Kind::Wr });
+                emit(Edge { from, to, kind: Kind::Wr });
             }
             return;
         };
         let others = self.without_own(order, count, to);
         if others > 0 {
             let from = self.writer(order.elements[others - 1]);
-            give(Edge { from, to, kind: Kind::Wr });
+            emit(Edge { from, to, kind: Kind::Wr });
         }
-        // What it read of its own stands where it belongs.
+        // A read that ends in the reader's own appends has no rw edge: the ww edges cover it.
         if others < count as usize {
             return;
         }
         match order.elements.get(others) {
             Some(next) if self.writer(*next) == to => {}
-            Some(next) => give(Edge { from: to, to: self.writer(*next), kind: Kind::Rw }),
-            None => self.before_unread(to, order, Kind::Rw, give),
+            Some(next) => emit(Edge { from: to, to: self.writer(*next), kind: Kind::Rw }),
+            None => self.before_unread(to, order, Kind::Rw, emit),
         }
     }
 
-    /// How many of the first elements are left if those at the end do not count that a transaction wrote itself.
+    /// The length of a prefix of `count` elements, without the trailing appends of transaction
+    /// `of`.
     fn without_own(&self, order: &Order, count: u32, of: u32) -> usize {
         let is_other = |element: &u32| self.writer(*element) != of;
         order.elements[..count as usize].iter().rposition(is_other).map_or(0, |last| last + 1)
     }
 
-    /// The last version that others wrote of a list that was read.
+    /// The version that a read observed, ignoring the reader's own trailing appends.
     pub fn version(&self, key: u32, length: u32, branch: u32, reader: u32) -> Option<Access> {
         let order = &self.orders[key as usize];
         let others = self.without_own(order, order.count(length, branch)?, reader);
@@ -319,7 +330,7 @@ impl<'a> Lists<'a> {
         Some(Access { key, version })
     }
 
-    /// Who wrote last in a list that is none of the order's, other than its reader.
+    /// The writer of the last element of an incompatible read, unless it is the reader.
     fn last_writer(&self, key: u32, length: u32, branch: u32, reader: u32) -> Option<u32> {
         if branch == NO_BRANCH {
             return None;
@@ -330,22 +341,22 @@ impl<'a> Lists<'a> {
         Some(self.writer(*last)).filter(|writer| *writer != reader)
     }
 
-    /// A transaction comes before all others whose elements are in no list.
-    fn before_unread(&self, from: u32, order: &Order, kind: Kind, give: &mut dyn FnMut(Edge)) {
+    /// Emits edges from a transaction to all other writers of unread elements.
+    fn before_unread(&self, from: u32, order: &Order, kind: Kind, emit: &mut dyn FnMut(Edge)) {
         let count = order.unread.len() as Node;
-        let mut give = |to| give(Edge { from, to, kind });
+        let mut emit = |to| emit(Edge { from, to, kind });
         match (&order.unread[..], order.unread.binary_search(&from)) {
             ([], _) => {}
             ([only], _) if *only == from => {}
-            ([only], _) => give(*only),
-            (_, Err(_)) => give(order.groups),
+            ([only], _) => emit(*only),
+            (_, Err(_)) => emit(order.groups),
             (_, Ok(at)) => {
                 let at = at as Node;
                 if at + 1 < count {
-                    give(order.groups + at + 1);
+                    emit(order.groups + at + 1);
                 }
                 if at > 0 {
-                    give(order.groups + count + at - 1);
+                    emit(order.groups + count + at - 1);
                 }
             }
         }

@@ -1,108 +1,95 @@
-//! Finds the non-cycle anomalies of list-append histories.
+//! Finds the non-cycle anomalies of list-append histories, in one pass over the transactions and
+//! one over the keys.
 
 use super::order::{Lists, has_aborted};
-use crate::transactions::history::record::{Ending, NO_BRANCH, Record, Step};
-use crate::transactions::levels::anomalies::{Anomaly, Seen};
-use crate::transactions::sight::UNREAD;
+use crate::transactions::access_index::UNREAD;
+use crate::transactions::history::record::{NO_BRANCH, Record, Status, Step};
+use crate::transactions::levels::anomalies::{Anomaly, Occurrence};
 
-/// What a transaction did to a key so far.
+/// The current transaction's accesses to one key.
 #[derive(Clone, Copy, Debug)]
-struct Before {
+struct KeyState {
     transaction: u32,
-    /// The length of the list that it read last.
+    /// The length of its last read.
     read: Option<u32>,
-    /// The longest list that it read.
+    /// The length of its longest read.
     longest: u32,
-    /// What it appended since: how many, and the place of the last one.
+    /// The number of its appends since the last read.
     appended: u32,
+    /// The position of the last of these appends.
     last: u32,
-    /// Whether these stand in a row.
-    is_row: bool,
+    /// Whether these appends are adjacent in the list.
+    is_contiguous: bool,
 }
 
-impl Before {
-    fn nothing(transaction: u32) -> Before {
-        Before { transaction, read: None, longest: 0, appended: 0, last: 0, is_row: true }
+impl KeyState {
+    fn new(transaction: u32) -> KeyState {
+        KeyState { transaction, read: None, longest: 0, appended: 0, last: 0, is_contiguous: true }
     }
 }
 
-/// The first anomaly of each kind but lost updates.
-pub(crate) fn find(lists: &Lists<'_>) -> Vec<Seen> {
+/// The first occurrence of each anomaly, except lost updates.
+pub(crate) fn find(lists: &Lists<'_>) -> Vec<Occurrence> {
     let record = lists.record;
-    let mut first: [Option<Seen>; Anomaly::ALL.len()] = Default::default();
-    let mut see = |seen: Seen| {
-        first[seen.anomaly as usize].get_or_insert(seen);
+    let mut first: [Option<Occurrence>; Anomaly::ALL.len()] = Default::default();
+    let mut report = |occurrence: Occurrence| {
+        first[occurrence.anomaly as usize].get_or_insert(occurrence);
     };
-    let mut before = vec![Before::nothing(u32::MAX); record.keys.len()];
+    let mut state = vec![KeyState::new(u32::MAX); record.keys.len()];
     for transaction in 0..record.transactions.len() as u32 {
-        if record.transactions[transaction as usize].ending != Ending::Committed {
+        if record.transactions[transaction as usize].status != Status::Committed {
             continue;
         }
         for step in record.steps_of(transaction) {
             let key = step.key();
-            let before = &mut before[key as usize];
-            if before.transaction != transaction {
-                *before = Before::nothing(transaction);
+            let state = &mut state[key as usize];
+            if state.transaction != transaction {
+                *state = KeyState::new(transaction);
             }
-            let seen = |anomaly| Seen {
-                anomaly,
-                key,
-                transaction,
-                other: None,
-                element: None,
-                value: None,
-            };
+            let base = |anomaly| Occurrence::new(anomaly, key, transaction);
             match *step {
                 Step::Append { element, .. } => {
-                    let place = lists.places[element as usize];
-                    if place < before.longest {
-                        see(Seen { element: Some(element), ..seen(Anomaly::FutureRead) });
+                    let position = lists.positions[element as usize];
+                    if position < state.longest {
+                        report(Occurrence { element: Some(element), ..base(Anomaly::FutureRead) });
                     }
-                    let follows = before.appended == 0 || place == before.last.wrapping_add(1);
-                    before.is_row &= follows && place != UNREAD;
-                    before.appended += 1;
-                    before.last = place;
+                    let follows = state.appended == 0 || position == state.last.wrapping_add(1);
+                    state.is_contiguous &= follows && position != UNREAD;
+                    state.appended += 1;
+                    state.last = position;
                 }
                 Step::Read { length, branch, .. } => {
-                    look_at_read(lists, transaction, key, length, branch, &mut see);
+                    check_read(lists, transaction, key, length, branch, &mut report);
                     if lists.orders[key as usize].count(length, branch).is_none() {
                         continue;
                     }
-                    let own = before.appended;
-                    let ends_with_own = own == 0 || before.is_row && before.last + 1 == length;
-                    let is_same = before.read.is_none_or(|read| read + own == length);
+                    let own = state.appended;
+                    let ends_with_own = own == 0 || state.is_contiguous && state.last + 1 == length;
+                    let is_same = state.read.is_none_or(|read| read + own == length);
                     if !ends_with_own || !is_same {
-                        see(seen(Anomaly::Internal));
+                        report(base(Anomaly::Internal));
                     }
-                    let longest = before.longest.max(length);
-                    *before =
-                        Before { read: Some(length), longest, ..Before::nothing(transaction) };
+                    let longest = state.longest.max(length);
+                    *state = KeyState { read: Some(length), longest, ..KeyState::new(transaction) };
                 }
-                Step::Saw { .. } => {}
+                Step::ReadRegister { .. } => {}
             }
         }
     }
-    look_at_keys(lists, &mut see);
+    check_keys(lists, &mut report);
     first.into_iter().flatten().collect()
 }
 
-/// Anomalies in the longest lists of each key.
-fn look_at_keys(lists: &Lists<'_>, see: &mut impl FnMut(Seen)) {
+/// Finds the anomalies in the longest read of each branch.
+fn check_keys(lists: &Lists<'_>, report: &mut impl FnMut(Occurrence)) {
     let record = lists.record;
     for (number, key) in (0..).zip(&record.keys) {
         let order = &lists.orders[number as usize];
         let Some(branch) = key.branch(order.branch) else { continue };
-        let seen = |anomaly| Seen {
-            anomaly,
-            key: number,
-            transaction: branch.reader,
-            other: None,
-            element: None,
-            value: None,
-        };
-        let at = |place: u32| key.appended.get(&branch.list[place as usize]).copied();
-        if let Some(place) = order.repeated {
-            see(Seen { element: at(place), ..seen(Anomaly::DuplicateElements) });
+        let base = |anomaly| Occurrence::new(anomaly, number, branch.reader);
+        let at = |position: u32| key.appended.get(&branch.list[position as usize]).copied();
+        if let Some(position) = order.repeated {
+            report(Occurrence { element: at(position), ..base(Anomaly::DuplicateElements) });
         }
         for (other, _) in key.branches().filter(|(_, at)| *at != order.branch) {
             let mut read = rustc_hash::FxHashSet::default();
@@ -110,90 +97,89 @@ fn look_at_keys(lists: &Lists<'_>, see: &mut impl FnMut(Seen)) {
             let is_unique = |element: u32| !record.elements[element as usize].is_ambiguous;
             if let element @ Some(_) = elements.find(|it| is_unique(*it) && !read.insert(*it)) {
                 let transaction = other.reader;
-                see(Seen { element, transaction, ..seen(Anomaly::DuplicateElements) });
+                report(Occurrence { element, transaction, ..base(Anomaly::DuplicateElements) });
             }
         }
         if let Some(other) = key.branches().find(|(_, at)| *at != order.branch) {
-            see(Seen { other: Some(other.0.reader), ..seen(Anomaly::IncompatibleOrder) });
+            report(Occurrence { other: Some(other.0.reader), ..base(Anomaly::IncompatibleOrder) });
         }
         let committed = |element: &&u32| {
             let writer = lists.writer(**element) as usize;
-            record.transactions[writer].ending == Ending::Committed
+            record.transactions[writer].status == Status::Committed
         };
-        if let Some(place) = order.aborted
+        if let Some(position) = order.aborted
             && let Some(over) = order.elements.iter().rev().find(committed)
-            && lists.places[*over as usize] > place
+            && lists.positions[*over as usize] > position
         {
-            let element = at(place);
+            let element = at(position);
             let other = element.map(|element| lists.writer(element));
             let transaction = lists.writer(*over);
-            see(Seen { element, other, transaction, ..seen(Anomaly::DirtyUpdate) });
+            report(Occurrence { element, other, transaction, ..base(Anomaly::DirtyUpdate) });
         }
     }
 }
 
-/// Who wrote what was read.
-fn look_at_read(
+/// Finds the anomalies of one read: a wrong initial prefix, garbage, G1a and G1b.
+fn check_read(
     lists: &Lists<'_>,
     transaction: u32,
     key: u32,
     length: u32,
     branch: u32,
-    see: &mut impl FnMut(Seen),
+    report: &mut impl FnMut(Occurrence),
 ) {
     let (record, order) = (lists.record, &lists.orders[key as usize]);
-    let seen =
-        |anomaly| Seen { anomaly, key, transaction, other: None, element: None, value: None };
+    let base = |anomaly| Occurrence::new(anomaly, key, transaction);
     if branch == NO_BRANCH {
         return;
     }
     let known = &record.keys[key as usize];
     let list = known.branch(branch).map_or(&[][..], |it| &it.list[..length as usize]);
     if !list.starts_with(&known.initial) {
-        see(seen(Anomaly::IncompatibleOrder));
+        report(base(Anomaly::IncompatibleOrder));
     }
     if list.is_empty() {
         return;
     }
-    let (aborted, foreign) = match order.count(length, branch) {
+    let (aborted, garbage) = match order.count(length, branch) {
         Some(_) => {
-            let within = |place: Option<u32>| place.filter(|place| *place < length);
-            (within(order.aborted), within(order.foreign))
+            let within = |position: Option<u32>| position.filter(|position| *position < length);
+            (within(order.aborted), within(order.garbage))
         }
         None => {
             let find = |is: &dyn Fn(Option<&u32>) -> bool| {
-                let mut places =
+                let mut positions =
                     (0..list.len()).filter(|at| known.initial.get(*at) != list.get(*at));
-                places.find(|at| is(known.appended.get(&list[*at]))).map(|at| at as u32)
+                positions.find(|at| is(known.appended.get(&list[*at]))).map(|at| at as u32)
             };
             let is_aborted = |it: Option<&u32>| it.is_some_and(|it| has_aborted(record, *it));
             (find(&is_aborted), find(&|it| it.is_none()))
         }
     };
-    if let Some(place) = foreign {
-        see(Seen { value: Some(list[place as usize]), ..seen(Anomaly::GarbageRead) });
+    if let Some(position) = garbage {
+        report(Occurrence { value: Some(list[position as usize]), ..base(Anomaly::GarbageRead) });
     }
-    let at = |place: u32| known.appended.get(&list[place as usize]).copied();
+    let at = |position: u32| known.appended.get(&list[position as usize]).copied();
     if let Some(element) = aborted.and_then(at) {
         let other = Some(lists.writer(element));
-        see(Seen { other, element: Some(element), ..seen(Anomaly::G1a) });
+        report(Occurrence { other, element: Some(element), ..base(Anomaly::G1a) });
     }
     if let Some(element) = at(length - 1) {
         let last = record.elements[element as usize];
         let is_other = last.transaction != transaction && !last.is_ambiguous;
         if is_other && last.is_intermediate && !has_aborted(record, element) {
             let other = Some(last.transaction);
-            see(Seen { other, element: Some(element), ..seen(Anomaly::G1b) });
+            report(Occurrence { other, element: Some(element), ..base(Anomaly::G1b) });
         }
     }
 }
 
 /// Two committed transactions that read the same version of a key, and then both wrote it.
-pub(crate) fn lost_update(record: &Record) -> Option<Seen> {
+pub(crate) fn lost_update(record: &Record) -> Option<Occurrence> {
     let mut updates = rustc_hash::FxHashMap::default();
     let mut read = vec![(u32::MAX, 0, 0); record.keys.len()];
     for transaction in 0..record.transactions.len() as u32 {
-        if record.transactions[transaction as usize].ending != Ending::Committed {
+        if record.transactions[transaction as usize].status != Status::Committed {
             continue;
         }
         for step in record.steps_of(transaction) {
@@ -206,7 +192,7 @@ pub(crate) fn lost_update(record: &Record) -> Option<Seen> {
                 }
                 Step::Append { key, element } => {
                     let (reader, length, branch) = read[key as usize];
-                    // Of an empty list every branch is the first.
+                    // An empty read is a prefix of every branch.
                     let version = (key, length, if length == 0 { 0 } else { branch });
                     if reader != transaction {
                         read[key as usize] = (transaction, u32::MAX, NO_BRANCH);
@@ -215,18 +201,11 @@ pub(crate) fn lost_update(record: &Record) -> Option<Seen> {
                         && other != transaction
                     {
                         let (other, element) = (Some(other), Some(element));
-                        let anomaly = Anomaly::LostUpdate;
-                        return Some(Seen {
-                            anomaly,
-                            key,
-                            transaction,
-                            other,
-                            element,
-                            value: None,
-                        });
+                        let base = Occurrence::new(Anomaly::LostUpdate, key, transaction);
+                        return Some(Occurrence { other, element, ..base });
                     }
                 }
-                Step::Saw { .. } => {}
+                Step::ReadRegister { .. } => {}
             }
         }
     }

@@ -1,30 +1,37 @@
-//! Snapshot isolation where it is unknown which of several transactions wrote a list first.
+//! Orders unread appends for snapshot isolation.
 //!
-//! Elements that were never read may have been written in any order. For most levels any order will do that
-//! follows from the rest; snapshot isolation also forbids that two transactions write the same list
-//! without the one having seen the other's. So an order is looked for that leaves no cycle: first that in
-//! which the transactions ended, then one that avoids those that are impossible. If both orders of two
-//! transactions are, the level is violated; if neither an order nor such two are found, the level is undecided.
+//! The order of unread elements is unknown. Most levels accept any order that agrees with the other
+//! edges, but under snapshot isolation the missing ww edges can close a proscribed cycle. This
+//! heuristic of our own first tries completion order, and then an order that respects reachability
+//! between each pair of writers. An acyclic result proves the level. A pair that reaches each other
+//! refutes it. Otherwise the level is undecided.
+//!
+//! Each pair costs O(V + E), within fixed budgets.
 
 use super::order::Lists;
-use crate::transactions::graph::{Edge, Graph, Kind, Node, Span, Spec, State};
+use crate::transactions::graph::{Edge, EdgeFilter, Graph, Kind, Node, Span, State};
 use crate::transactions::levels::level::Order;
-use crate::transactions::versions::Resolved;
+use crate::transactions::versions::Resolution;
 
-/// Pairs of transactions that are looked at.
+/// The maximum number of writer pairs.
 const PAIRS_MAX: usize = 2_000;
-/// Nodes and edges that may be gone through for them.
+/// The budget of edge traversals for all pairs.
 const STEPS_MAX: usize = 50_000_000;
 
-/// Looks for an order of unread elements that violates nothing.
-pub(crate) fn resolve(lists: &Lists<'_>, graph: &Graph, spec: Spec, order: Order) -> Resolved {
+/// Searches for an order of the unread appends that closes no cycle.
+pub(crate) fn resolve(
+    lists: &Lists<'_>,
+    graph: &Graph,
+    filter: EdgeFilter,
+    order: Order,
+) -> Resolution {
     let ended = |node: &Node| {
         let one = &lists.record.transactions[*node as usize];
         (one.ended, one.began)
     };
     let mut groups: Vec<Vec<Node>> = lists.unread().map(<[Node]>::to_vec).collect();
     if groups.is_empty() {
-        return Resolved::Holds;
+        return Resolution::Holds;
     }
     groups.iter_mut().for_each(|group| group.sort_by_key(ended));
     let holds = |groups: &[Vec<Node>], forced: &[Edge]| {
@@ -32,11 +39,13 @@ pub(crate) fn resolve(lists: &Lists<'_>, graph: &Graph, spec: Spec, order: Order
         let edge = |pair: &[Node]| Edge { from: pair[0], to: pair[1], kind: Kind::Ww };
         let edges: Vec<Edge> = rows.map(edge).chain(forced.iter().copied()).collect();
         let graph = lists.graph_and(&edges);
-        let sorted = graph.sorted(spec);
-        sorted.is_ok_and(|sorted| order != Order::RealTime || graph.late(spec, &sorted).is_none())
+        let sorted = graph.sorted(filter);
+        sorted.is_ok_and(|sorted| {
+            order != Order::RealTime || graph.real_time_inversion(filter, &sorted).is_none()
+        })
     };
     if holds(&groups, &[]) {
-        return Resolved::Holds;
+        return Resolution::Holds;
     }
     let pairs = |group: &Vec<Node>| {
         let group = group.clone();
@@ -47,49 +56,49 @@ pub(crate) fn resolve(lists: &Lists<'_>, graph: &Graph, spec: Spec, order: Order
     };
     let open: Vec<(Node, Node)> = groups.iter().flat_map(pairs).take(PAIRS_MAX + 1).collect();
     if open.len() > PAIRS_MAX {
-        return Resolved::Unclear;
+        return Resolution::Undecided;
     }
     let mut forced: Vec<Edge> = Vec::new();
-    let mut reach = Reach::new(graph, spec, order);
+    let mut reach = Reach::new(graph, filter, order);
     for (one, other) in open {
         let edge = |from, to| Edge { from, to, kind: Kind::Ww };
         match (reach.leads(one, other), reach.leads(other, one)) {
-            (true, true) => return Resolved::Neither(one, other),
+            (true, true) => return Resolution::WriteConflict(one, other),
             (true, false) => forced.push(edge(one, other)),
             (false, true) => forced.push(edge(other, one)),
             (false, false) => {}
         }
         if reach.steps > STEPS_MAX {
-            return Resolved::Unclear;
+            return Resolution::Undecided;
         }
     }
-    // What must come first does; the others keep the order of their ends.
+    // Sort topologically by the forced edges, breaking ties by completion order.
     for group in &mut groups {
         let mut rest = std::mem::take(group);
         while !rest.is_empty() {
             let is_next = |one: &Node| {
                 !forced.iter().any(|edge| edge.to == *one && rest.contains(&edge.from))
             };
-            let Some(at) = rest.iter().position(is_next) else { return Resolved::Unclear };
+            let Some(at) = rest.iter().position(is_next) else { return Resolution::Undecided };
             group.push(rest.remove(at));
         }
     }
-    if holds(&groups, &forced) { Resolved::Holds } else { Resolved::Unclear }
+    if holds(&groups, &forced) { Resolution::Holds } else { Resolution::Undecided }
 }
 
-/// Whether one transaction must come before another.
+/// Reachability queries by depth-first search.
 struct Reach<'a> {
     graph: &'a Graph,
-    spec: Spec,
-    /// In real time: the transactions by their beginnings, the latest first.
+    filter: EdgeFilter,
+    /// The nodes by descending invocation. Empty unless real-time order applies.
     by_beginning: Vec<(u32, Node)>,
-    seen: Vec<u32>,
+    visited: Vec<u32>,
     number: u32,
     steps: usize,
 }
 
 impl<'a> Reach<'a> {
-    fn new(graph: &'a Graph, spec: Spec, order: Order) -> Reach<'a> {
+    fn new(graph: &'a Graph, filter: EdgeFilter, order: Order) -> Reach<'a> {
         let mut by_beginning = Vec::new();
         if order == Order::RealTime {
             by_beginning.extend(graph.nodes().map(|node| (graph.span(node).began, node)));
@@ -97,9 +106,9 @@ impl<'a> Reach<'a> {
         }
         Reach {
             graph,
-            spec,
+            filter,
             by_beginning,
-            seen: vec![0; 2 * graph.nodes().len()],
+            visited: vec![0; 2 * graph.nodes().len()],
             number: 0,
             steps: 0,
         }
@@ -107,25 +116,25 @@ impl<'a> Reach<'a> {
 
     fn leads(&mut self, from: Node, to: Node) -> bool {
         self.number += 1;
-        let mut open: Vec<State> = vec![self.spec.start(from)];
+        let mut open: Vec<State> = vec![self.filter.start(from)];
         let mut later = self.by_beginning.iter().peekable();
         while let Some(state) = open.pop() {
-            let node = self.spec.node(state);
+            let node = self.filter.node(state);
             if node == to {
                 return true;
             }
             let Span { ended, .. } = self.graph.span(node);
-            // All that began after it had ended comes behind it, whatever led here.
+            // Real-time edges, which may follow an edge of any kind.
             while let Some((_, next)) = later.next_if(|(began, _)| *began > ended) {
                 self.steps += 1;
-                let next = self.spec.start(*next);
-                if std::mem::replace(&mut self.seen[next as usize], self.number) != self.number {
+                let next = self.filter.start(*next);
+                if std::mem::replace(&mut self.visited[next as usize], self.number) != self.number {
                     open.push(next);
                 }
             }
-            for (_, next) in self.graph.next(self.spec, state) {
+            for (_, next) in self.graph.next(self.filter, state) {
                 self.steps += 1;
-                if std::mem::replace(&mut self.seen[next as usize], self.number) != self.number {
+                if std::mem::replace(&mut self.visited[next as usize], self.number) != self.number {
                     open.push(next);
                 }
             }

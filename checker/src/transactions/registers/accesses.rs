@@ -5,43 +5,44 @@ use std::cell::OnceCell;
 use rustc_hash::FxHashMap;
 
 use crate::transactions::graph::Span;
-use crate::transactions::history::record::{Access, Ending, Record, Step, Version};
+use crate::transactions::history::record::{Access, Record, Status, Step, Version};
 
-/// The registers of a history.
+/// The read and write sets of a history on registers.
 pub(crate) struct Registers<'a> {
     pub record: &'a Record,
-    pub happened: Vec<bool>,
-    /// By transaction: where its reads and its writes begin.
+    /// By transaction: whether it committed, or one of its writes was read.
+    pub took_effect: Vec<bool>,
+    /// By transaction: the start of its range in `all_reads` and `all_writes`.
     reads: Vec<u32>,
     writes: Vec<u32>,
     all_reads: Vec<Access>,
     all_writes: Vec<Access>,
-    /// By transaction: further versions that it read of keys that it had accessed before.
+    /// By transaction: further versions that it read from keys that it had already accessed.
     pub rereads: FxHashMap<u32, Vec<Access>>,
-    /// By version: who read it, without those that wrote the key themselves, and some that did.
+    /// By version: the transactions whose first access to the key read it.
     pub readers: Vec<Vec<u32>>,
-    /// By key: who wrote it, in the order of their beginnings.
+    /// By key: the final write of each writer, in invocation order.
     pub writers: Vec<Vec<Access>>,
-    /// Whether there is an order for snapshot isolation in real time, which is one for its weaker forms, too.
-    pub has_snapshots_in_time: OnceCell<bool>,
+    /// Whether strong snapshot isolation was proved, which also proves its weaker forms.
+    pub has_strong_snapshots: OnceCell<bool>,
 }
 
 impl<'a> Registers<'a> {
     pub fn new(record: &'a Record) -> Registers<'a> {
         let count = record.transactions.len();
-        let is_committed = |one: usize| record.transactions[one].ending == Ending::Committed;
-        let mut happened: Vec<bool> = (0..count).map(is_committed).collect();
-        for &(key, code) in &record.seen {
+        let is_committed = |one: usize| record.transactions[one].status == Status::Committed;
+        let mut took_effect: Vec<bool> = (0..count).map(is_committed).collect();
+        for &(key, code) in &record.register_reads {
             if let Some(element) = record.keys[key as usize].appended.get(&code) {
                 let element = record.elements[*element as usize];
                 let writer = element.transaction as usize;
-                let is_aborted = record.transactions[writer].ending == Ending::Aborted;
-                happened[writer] |= !is_aborted && !element.is_ambiguous;
+                let is_aborted = record.transactions[writer].status == Status::Aborted;
+                took_effect[writer] |= !is_aborted && !element.is_ambiguous;
             }
         }
         let mut registers = Registers {
             record,
-            happened,
+            took_effect,
             reads: vec![0],
             writes: vec![0],
             all_reads: Vec::new(),
@@ -49,7 +50,7 @@ impl<'a> Registers<'a> {
             rereads: FxHashMap::default(),
             readers: vec![Vec::new(); record.elements.len() + record.keys.len()],
             writers: vec![Vec::new(); record.keys.len()],
-            has_snapshots_in_time: OnceCell::new(),
+            has_strong_snapshots: OnceCell::new(),
         };
         for transaction in 0..count as u32 {
             registers.add(transaction);
@@ -66,7 +67,7 @@ impl<'a> Registers<'a> {
 
     fn add(&mut self, transaction: u32) {
         let (reads, writes) = (self.all_reads.len(), self.all_writes.len());
-        if self.happened[transaction as usize] {
+        if self.took_effect[transaction as usize] {
             for step in self.record.steps_of(transaction) {
                 match *step {
                     Step::Append { key, element } => {
@@ -76,11 +77,11 @@ impl<'a> Registers<'a> {
                             None => self.all_writes.push(write),
                         }
                     }
-                    Step::Saw { key, seen } => {
+                    Step::ReadRegister { key, slot } => {
                         let known = |all: &[Access]| all.iter().any(|it| it.key == key);
                         let is_first =
                             !known(&self.all_reads[reads..]) && !known(&self.all_writes[writes..]);
-                        if let Some(version) = self.version(key, seen).filter(|_| is_first) {
+                        if let Some(version) = self.version(key, slot).filter(|_| is_first) {
                             self.all_reads.push(Access { key, version });
                             self.readers[version as usize].push(transaction);
                         } else if let Some(read) = self.external_read(transaction, *step)
@@ -102,8 +103,8 @@ impl<'a> Registers<'a> {
 
     /// The version that a step read, unless the reader wrote it.
     pub fn external_read(&self, reader: u32, step: Step) -> Option<Access> {
-        let Step::Saw { key, seen } = step else { return None };
-        let version = self.version(key, seen)?;
+        let Step::ReadRegister { key, slot } = step else { return None };
+        let version = self.version(key, slot)?;
         (self.writer(version) != Some(reader)).then_some(Access { key, version })
     }
 
@@ -111,21 +112,21 @@ impl<'a> Registers<'a> {
         self.record.keys.len() as u32
     }
 
-    /// The first version of a key.
+    /// The initial version of a key.
     pub fn first(&self, key: u32) -> Version {
         self.record.elements.len() as Version + key
     }
 
-    /// The version that was read; `None` if its writer is unknown or did not commit.
-    fn version(&self, key: u32, seen: u32) -> Option<Version> {
-        let (_, code) = self.record.seen[seen as usize];
+    /// The version that a read returned; `None` if its writer is unknown or aborted.
+    fn version(&self, key: u32, slot: u32) -> Option<Version> {
+        let (_, code) = self.record.register_reads[slot as usize];
         let known = &self.record.keys[key as usize];
         match known.appended.get(&code) {
             Some(element) => {
                 let one = self.record.elements[*element as usize];
                 let writer = &self.record.transactions[one.transaction as usize];
-                let is_usable = !one.is_ambiguous && writer.ending != Ending::Aborted;
-                // One that was written over by its own writer is another anomaly.
+                let is_usable = !one.is_ambiguous && writer.status != Status::Aborted;
+                // An intermediate read is reported as G1b instead.
                 (is_usable && !one.is_intermediate).then_some(*element)
             }
             None if known.initial == [code] => Some(self.first(key)),
@@ -143,7 +144,7 @@ impl<'a> Registers<'a> {
         &self.all_writes[self.writes[at] as usize..self.writes[at + 1] as usize]
     }
 
-    /// Who wrote a version; `None` for the first one.
+    /// The writer of a version; `None` for an initial one.
     pub fn writer(&self, version: Version) -> Option<u32> {
         self.record.writer(version)
     }
@@ -154,7 +155,7 @@ impl<'a> Registers<'a> {
     }
 
     pub fn transactions(&self) -> impl Iterator<Item = u32> + use<'_> {
-        (0..self.happened.len() as u32).filter(|one| self.happened[*one as usize])
+        (0..self.took_effect.len() as u32).filter(|one| self.took_effect[*one as usize])
     }
 
     pub fn versions(&self) -> usize {

@@ -1,36 +1,42 @@
-//! Infers the version order of registers, and remembers the basis of each inference.
+//! Infers a partial version order of registers, with the evidence for each inference.
+//!
+//! The rules resemble those of Elle's rw-register analysis: initial versions come first, writes
+//! follow reads, and versions respect process or real-time order. A further rule assumes atomic
+//! visibility. Each inference holds in every valid order of the level. The pairwise rules compare a
+//! bounded number of accesses per read.
 
 use rustc_hash::FxHashMap;
 
 use super::accesses::Registers;
 use crate::transactions::graph::{Edge, Kind};
-use crate::transactions::history::record::{Access, Ending, Version};
+use crate::transactions::history::record::{Access, Status, Version};
 use crate::transactions::levels::level::Order;
 use crate::transactions::versions::{Basis, Inference};
 
-/// Reads of one transaction that are compared with each other.
+/// The maximum number of accesses in a pairwise comparison.
 const COMPARED_MAX: usize = 64;
 
-type Give<'a> = &'a mut dyn FnMut(Access, Version, Basis);
+type Emit<'a> = &'a mut dyn FnMut(Access, Version, Basis);
 
 impl Registers<'_> {
-    /// Gives the inferences that snapshots in this order allow; without an order, the certain ones.
-    pub fn infer(&self, order: Option<Order>, give: Give<'_>) {
+    /// Emits the inferences that hold under snapshot isolation with `order`. Without an order,
+    /// emits only the certain ones.
+    pub fn infer(&self, order: Option<Order>, emit: Emit<'_>) {
         for (key, writers) in (0..).zip(&self.writers) {
             let first = Access { key, version: self.first(key) };
-            writers.iter().for_each(|write| give(first, write.version, Basis::Certain));
+            writers.iter().for_each(|write| emit(first, write.version, Basis::Certain));
         }
         for one in self.transactions() {
-            self.by_updates(one, give);
+            self.by_updates(one, emit);
             if order.is_some() {
-                self.by_other_reads(one, give);
+                self.by_other_reads(one, emit);
             }
             if order == Some(Order::RealTime) {
-                self.by_time(one, give);
+                self.by_time(one, emit);
             }
         }
         if order == Some(Order::Session) {
-            self.by_sessions(give);
+            self.by_sessions(emit);
         }
     }
 
@@ -61,32 +67,33 @@ impl Registers<'_> {
         found
     }
 
-    /// What a transaction read of a key is older than what it then wrote.
-    fn by_updates(&self, one: u32, give: Give<'_>) {
+    /// Writes follow reads: the version that a transaction read precedes the version that it wrote.
+    fn by_updates(&self, one: u32, emit: Emit<'_>) {
         for write in self.writes(one) {
             if let Some(read) = self.reads(one).iter().find(|read| read.key == write.key) {
-                give(*read, write.version, Basis::Certain);
+                emit(*read, write.version, Basis::Certain);
             }
         }
     }
 
-    /// Who read something that a transaction wrote has seen all that it wrote.
-    fn by_other_reads(&self, one: u32, give: Give<'_>) {
+    /// Atomic visibility: a reader of one write of a transaction observes its other writes, or
+    /// newer versions.
+    fn by_other_reads(&self, one: u32, emit: Emit<'_>) {
         let reads = &self.reads(one)[..self.reads(one).len().min(COMPARED_MAX)];
         for writer in reads.iter().filter_map(|read| self.writer(read.version)) {
             for read in reads.iter().filter(|read| self.writer(read.version) != Some(writer)) {
                 let other = self.writes(writer).iter().find(|write| write.key == read.key);
                 if let Some(other) = other {
                     let basis = Basis::Follows { earlier: writer, kind: Kind::Wr, later: one };
-                    give(*other, read.version, basis);
+                    emit(*other, read.version, basis);
                 }
             }
         }
     }
 
-    /// What was written after another write had ended is newer, and what is read is newer than all whose
-    /// writers had ended by then.
-    fn by_time(&self, one: u32, give: Give<'_>) {
+    /// Real time: a write is newer than every write that completed before its invocation, and a read
+    /// returns no version older than such a write.
+    fn by_time(&self, one: u32, emit: Emit<'_>) {
         let span = self.span(one);
         for read in self.reads(one) {
             let wrote = self.writer(read.version).map(|writer| self.span(writer));
@@ -101,36 +108,37 @@ impl Registers<'_> {
                     break;
                 }
                 if wrote.is_some() {
-                    give(*read, write.version, Basis::Overwritten { reader: one });
+                    emit(*read, write.version, Basis::Overwritten { reader: one });
                 }
                 if self.span(to).ended < span.began {
                     break;
                 }
             }
-            // Those that ran beside the writer and had ended when this one began.
+            // Writers that overlap the writer of the version read, and completed before the reader
+            // began.
             let Some(wrote) = wrote else { continue };
             for write in writers[..first].iter().rev().take(COMPARED_MAX) {
                 let Some(earlier) = self.writer(write.version) else { continue };
                 if (wrote.began..span.began).contains(&self.span(earlier).ended) {
                     let basis = Basis::Follows { earlier, kind: Kind::RealTime, later: one };
-                    give(*write, read.version, basis);
+                    emit(*write, read.version, basis);
                 }
             }
         }
     }
 
-    /// A process never sees an older version than it saw or wrote before.
-    fn by_sessions(&self, give: Give<'_>) {
+    /// Process order: a process never accesses an older version than it did before.
+    fn by_sessions(&self, emit: Emit<'_>) {
         let mut last: FxHashMap<(i64, u32), (u32, Version)> = FxHashMap::default();
         for later in self.transactions() {
             let one = &self.record.transactions[later as usize];
             for access in self.reads(later).iter().chain(self.writes(later)) {
                 if let Some(&(earlier, version)) = last.get(&(one.process, access.key)) {
                     let basis = Basis::Follows { earlier, kind: Kind::Process, later };
-                    give(Access { version, ..*access }, access.version, basis);
+                    emit(Access { version, ..*access }, access.version, basis);
                 }
                 // An indeterminate transaction may commit after its successors.
-                if one.ending == Ending::Committed {
+                if one.status == Status::Committed {
                     last.insert((one.process, access.key), (later, access.version));
                 }
             }

@@ -1,17 +1,17 @@
-//! The versions of registers, of which a read shows only the last.
+//! Infers the version order and the dependencies of histories on registers.
 //!
-//! A transaction depends on those that wrote what it read. Of two versions of a register the older one is
-//! known if a transaction read it and then wrote the other, and for all levels from snapshot isolation on also
-//! from what else a transaction saw, and from the order of sessions or of real time where the level asks for
-//! that: the opposite would be a cycle. Whatever is still open is settled by looking for an order of the
-//! transactions ([`super::registers::schedule`]).
+//! A read reveals only the latest version, so the version order is partial, as in Elle's
+//! rw-register analysis. Reads give the wr edges. A version precedes another if a transaction read
+//! the first and wrote the second. From snapshot isolation upwards, [`inference`] adds the orders
+//! whose opposite would close a proscribed cycle. Every cycle among these edges is a violation.
+//! Acyclicity alone proves nothing, so [`schedule`] and [`real_time`] search for a valid order.
 //!
-//! Read committed asks nothing of the order of versions but that it agrees with who read what, so there any
-//! order will do that follows from it, and below that any at all.
+//! Read committed accepts any version order that agrees with the wr edges, and read uncommitted
+//! accepts any at all, so neither needs a search.
 
 pub(super) mod accesses;
-pub(super) mod in_time;
 pub(super) mod inference;
+pub(super) mod real_time;
 pub(super) mod schedule;
 
 use std::rc::Rc;
@@ -19,14 +19,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustc_hash::FxHashMap;
 
+use super::access_index::{AccessIndex, AccessTable, sessions};
 use super::cycles::ShouldStop;
 use super::graph::{Edge, Graph, Kind, Node, Span};
-use super::history::record::{Access, Ending, Record, Step, Version};
-use super::levels::anomalies::{Anomaly, Seen};
-use super::levels::level::{Dependencies, Kinds, Order};
+use super::history::record::{Access, Record, Status, Step, Version};
+use super::levels::anomalies::{Anomaly, Occurrence};
+use super::levels::level::{CycleClass, Dependencies, Order};
 use super::reason::Reason;
-use super::sight::{Rows, Sight, sessions};
-use super::versions::{Basis, Inference, Resolved, Versions};
+use super::versions::{Basis, Inference, Resolution, Versions};
 use crate::budget::Budget;
 use crate::history::{History, Operation, Outcome, Point};
 use crate::model::{ModelKind, ModelSpec};
@@ -34,11 +34,11 @@ use crate::value::Value;
 use crate::verdict::Verdict;
 use accesses::Registers;
 
-/// Memory that the search for an order may take, in bytes.
+/// The memory limit of the fallback to the linearizability checker.
 const SEARCH_BYTES_MAX: u64 = 1 << 30;
-/// How often the search asks whether to stop before it is given up.
-const SEARCH_ASKED_MAX: u32 = 2_000;
-/// Transactions up to which it is worth it: it takes quadratic time.
+/// Its time limit, in polls of `should_stop`.
+const SEARCH_POLLS_MAX: u32 = 2_000;
+/// The maximum number of transactions for that fallback, which takes quadratic time.
 const SEARCHED_MAX: usize = 1_000;
 
 impl Registers<'_> {
@@ -46,49 +46,56 @@ impl Registers<'_> {
         self.writes(transaction).iter().any(|write| write.key == key)
     }
 
-    /// One version of a key is older than another.
-    fn older(&self, older: Access, newer: Version, give: &mut dyn FnMut(Edge)) {
+    /// Emits the ww and rw edges implied by `older` preceding `newer` in the version order.
+    fn older(&self, older: Access, newer: Version, emit: &mut dyn FnMut(Edge)) {
         let Some(to) = self.writer(newer).filter(|_| older.version != newer) else { return };
         if let Some(from) = self.writer(older.version).filter(|from| *from != to) {
-            give(Edge { from, to, kind: Kind::Ww });
+            emit(Edge { from, to, kind: Kind::Ww });
         }
         if self.readers[older.version as usize].is_empty() {
             return;
         }
-        // A node for all that read it, but those that wrote the key as well: `to` may be one.
-        let from = self.happened.len() as Node + older.version;
-        give(Edge { from, to, kind: Kind::Onward });
+        // The virtual node stands for the readers of `older` that do not write the key. Up to two others
+        // get direct edges, because `to` may be one of them.
+        let from = self.took_effect.len() as Node + older.version;
+        emit(Edge { from, to, kind: Kind::Virtual });
         let readers = &self.readers[older.version as usize];
         let updates = readers.iter().filter(|one| self.writes_key(**one, older.key)).take(2);
         for &from in updates.filter(|from| **from != to) {
-            give(Edge { from, to, kind: Kind::Rw });
+            emit(Edge { from, to, kind: Kind::Rw });
         }
     }
 
     /// The graph with the inferences of [`Registers::infer`], and `more`.
     fn build(&self, dependencies: Dependencies, order: Option<Order>, more: &[Edge]) -> Graph {
-        let span = |one: u32| if self.happened[one as usize] { self.span(one) } else { Span::NONE };
-        let mut spans: Vec<Span> = (0..self.happened.len() as u32).map(span).collect();
-        spans.resize(self.happened.len() + self.versions(), Span::NONE);
-        Graph::new(spans, |give| {
-            self.gather(dependencies, order, give);
-            more.iter().for_each(|edge| give(*edge));
+        let span =
+            |one: u32| if self.took_effect[one as usize] { self.span(one) } else { Span::NONE };
+        let mut spans: Vec<Span> = (0..self.took_effect.len() as u32).map(span).collect();
+        spans.resize(self.took_effect.len() + self.versions(), Span::NONE);
+        Graph::new(spans, |emit| {
+            self.emit_edges(dependencies, order, emit);
+            more.iter().for_each(|edge| emit(*edge));
         })
     }
 
-    fn gather(&self, dependencies: Dependencies, order: Option<Order>, give: &mut dyn FnMut(Edge)) {
+    fn emit_edges(
+        &self,
+        dependencies: Dependencies,
+        order: Option<Order>,
+        emit: &mut dyn FnMut(Edge),
+    ) {
         let mut last: FxHashMap<i64, u32> = FxHashMap::default();
         for to in self.transactions() {
             for read in self.reads(to).iter().chain(self.rereads.get(&to).into_iter().flatten()) {
                 if let Some(from) = self.writer(read.version).filter(|from| *from != to) {
-                    give(Edge { from, to, kind: Kind::Wr });
+                    emit(Edge { from, to, kind: Kind::Wr });
                 }
             }
             let one = &self.record.transactions[to as usize];
             if let Some(from) = last.get(&one.process) {
-                give(Edge { from: *from, to, kind: Kind::Process });
+                emit(Edge { from: *from, to, kind: Kind::Process });
             }
-            if one.ending == Ending::Committed {
+            if one.status == Status::Committed {
                 last.insert(one.process, to);
             }
         }
@@ -96,29 +103,29 @@ impl Registers<'_> {
             return;
         }
         for (version, readers) in (0..).zip(&self.readers) {
-            let to = self.happened.len() as Node + version;
+            let to = self.took_effect.len() as Node + version;
             for &from in readers {
                 let key = self.reads(from).iter().find(|read| read.version == version);
                 if key.is_some_and(|read| !self.writes_key(from, read.key)) {
-                    give(Edge { from, to, kind: Kind::Rw });
+                    emit(Edge { from, to, kind: Kind::Rw });
                 }
             }
         }
         self.infer(order, &mut |older, newer, basis| match (basis, self.writer(newer)) {
             (Basis::Overwritten { reader }, Some(to)) => {
-                give(Edge { from: reader, to, kind: Kind::Rw })
+                emit(Edge { from: reader, to, kind: Kind::Rw })
             }
-            _ => self.older(older, newer, give),
+            _ => self.older(older, newer, emit),
         });
     }
 
-    /// Whether all transactions are linearizable, as operations on one object of many registers.
-    fn search(&self, should_stop: ShouldStop<'_>) -> Resolved {
+    /// Checks strict serializability as the linearizability of one multi-register object.
+    fn search(&self, should_stop: ShouldStop<'_>) -> Resolution {
         let record = self.record;
-        let steps = |one: u32, is_answer: bool| {
+        let steps = |one: u32, with_results: bool| {
             Value::list(record.steps_of(one).iter().map(|step| match (self.step(*step), step) {
                 (step, Step::Append { .. }) => step,
-                (step, _) if is_answer => step,
+                (step, _) if with_results => step,
                 (step, _) => {
                     let key = step.as_list().and_then(|step| step.get(1)).cloned();
                     Value::list(["r".into(), key.unwrap_or(Value::Null), Value::Null])
@@ -126,14 +133,14 @@ impl Registers<'_> {
             }))
         };
         let may_have_happened =
-            |one: &u32| record.transactions[*one as usize].ending != Ending::Aborted;
+            |one: &u32| record.transactions[*one as usize].status != Status::Aborted;
         let mut numbers: Vec<u32> =
-            (0..self.happened.len() as u32).filter(may_have_happened).collect();
+            (0..self.took_effect.len() as u32).filter(may_have_happened).collect();
         numbers.sort_by_key(|one| record.transactions[*one as usize].began);
         let operations = numbers.iter().map(|&number| {
             let one = &record.transactions[number as usize];
             let point = |position: u32, line| Point { position: position.into(), line };
-            let is_committed = one.ending == Ending::Committed;
+            let is_committed = one.status == Status::Committed;
             Operation {
                 process: one.process,
                 f: "txn".into(),
@@ -148,16 +155,16 @@ impl Registers<'_> {
             }
         });
         let history = History::from_operations(operations.collect());
-        // Asked every few thousand steps.
-        let asked = AtomicU32::new(0);
-        let is_over = || should_stop() || asked.fetch_add(1, Ordering::Relaxed) > SEARCH_ASKED_MAX;
+        // The checker polls every few thousand steps.
+        let polls = AtomicU32::new(0);
+        let is_over = || should_stop() || polls.fetch_add(1, Ordering::Relaxed) > SEARCH_POLLS_MAX;
         let budget = Budget { should_stop: &is_over, bytes_max: SEARCH_BYTES_MAX };
         let initial = record.keys.iter().zip(0..).map(|(known, key)| {
             Value::list([record.codes.value(known.code), record.value(key, self.first(key))])
         });
         let model = ModelSpec { kind: ModelKind::MultiRegister, init: Some(Value::list(initial)) };
         match crate::check(&history, &model, &budget) {
-            Ok(Verdict::Valid(_)) => Resolved::Holds,
+            Ok(Verdict::Valid(_)) => Resolution::Holds,
             Ok(Verdict::Violation(found)) => {
                 let began = |operation: &Operation| operation.invoked.position;
                 let shown = found.operations.iter().map(began);
@@ -167,9 +174,9 @@ impl Registers<'_> {
                         .copied()
                         .find(|one| u64::from(record.transactions[*one as usize].began) == position)
                 };
-                Resolved::NoOrder(shown.filter_map(number).collect(), found.why.clone())
+                Resolution::NoOrder(shown.filter_map(number).collect(), found.why.clone())
             }
-            Ok(Verdict::Unknown(_)) | Err(_) => Resolved::Unclear,
+            Ok(Verdict::Unknown(_)) | Err(_) => Resolution::Undecided,
         }
     }
 }
@@ -179,16 +186,16 @@ impl Versions for Registers<'_> {
         self.record
     }
 
-    fn anomalies(&self) -> Vec<Seen> {
+    fn anomalies(&self) -> Vec<Occurrence> {
         let record = self.record;
-        let mut first: [Option<Seen>; Anomaly::ALL.len()] = Default::default();
-        let mut see = |seen: Seen| {
-            first[seen.anomaly as usize].get_or_insert(seen);
+        let mut first: [Option<Occurrence>; Anomaly::ALL.len()] = Default::default();
+        let mut report = |occurrence: Occurrence| {
+            first[occurrence.anomaly as usize].get_or_insert(occurrence);
         };
-        // What each transaction must see of a key, as it wrote or read it before.
+        // By key: the value that the transaction last wrote or read, and whether it read it.
         let mut expected: FxHashMap<u32, (u64, bool)> = FxHashMap::default();
         for transaction in 0..record.transactions.len() as u32 {
-            if record.transactions[transaction as usize].ending != Ending::Committed {
+            if record.transactions[transaction as usize].status != Status::Committed {
                 continue;
             }
             expected.clear();
@@ -199,26 +206,26 @@ impl Versions for Registers<'_> {
                         last_written = Some(element);
                         expected.insert(key, (record.elements[element as usize].code, false));
                     }
-                    Step::Saw { key, seen } => {
-                        let (_, code) = record.seen[seen as usize];
+                    Step::ReadRegister { key, slot } => {
+                        let (_, code) = record.register_reads[slot as usize];
                         let element = record.keys[key as usize].appended.get(&code).copied();
                         let writer = element.map(|it| record.elements[it as usize].transaction);
                         let other = writer.filter(|writer| *writer != transaction);
-                        let code_seen = Some(code);
-                        let seen = |anomaly| Seen {
+                        let value = Some(code);
+                        let occurrence = |anomaly| Occurrence {
                             anomaly,
                             key,
                             transaction,
                             other,
                             element,
-                            value: code_seen,
+                            value,
                         };
                         let is_known = expected.get(&key);
                         let is_own = element.is_some() && other.is_none();
                         if let Some((known, is_read)) = is_known
                             && *known != code
                         {
-                            see(seen(if *is_read {
+                            report(occurrence(if *is_read {
                                 Anomaly::FuzzyRead
                             } else {
                                 Anomaly::Internal
@@ -226,19 +233,19 @@ impl Versions for Registers<'_> {
                         }
                         let is_unique = |it: u32| !record.elements[it as usize].is_ambiguous;
                         if is_own && element > last_written && element.is_some_and(is_unique) {
-                            see(seen(Anomaly::FutureRead));
+                            report(occurrence(Anomaly::FutureRead));
                         }
                         expected.insert(key, (code, true));
                         match element.map(|element| record.elements[element as usize]) {
                             None if record.keys[key as usize].initial != [code] => {
-                                see(seen(Anomaly::GarbageRead))
+                                report(occurrence(Anomaly::GarbageRead))
                             }
                             Some(one) if other.is_some() && !one.is_ambiguous => {
                                 let writer = &record.transactions[one.transaction as usize];
-                                if writer.ending == Ending::Aborted {
-                                    see(seen(Anomaly::G1a));
+                                if writer.status == Status::Aborted {
+                                    report(occurrence(Anomaly::G1a));
                                 } else if one.is_intermediate {
-                                    see(seen(Anomaly::G1b));
+                                    report(occurrence(Anomaly::G1b));
                                 }
                             }
                             _ => {}
@@ -251,40 +258,33 @@ impl Versions for Registers<'_> {
         // A fuzzy read is an internal anomaly, too.
         if let Some(fuzzy) = first[Anomaly::FuzzyRead as usize] {
             first[Anomaly::Internal as usize]
-                .get_or_insert(Seen { anomaly: Anomaly::Internal, ..fuzzy });
+                .get_or_insert(Occurrence { anomaly: Anomaly::Internal, ..fuzzy });
         }
         first.into_iter().flatten().collect()
     }
 
-    fn lost_update(&self) -> Option<Seen> {
+    fn lost_update(&self) -> Option<Occurrence> {
         let mut updates: FxHashMap<Version, u32> = FxHashMap::default();
         for transaction in self.transactions() {
             for read in self.reads(transaction) {
                 let write = self.writes(transaction).iter().find(|write| write.key == read.key);
                 let Some(write) = write else { continue };
                 if let Some(other) = updates.insert(read.version, transaction) {
-                    let (key, element) = (read.key, Some(write.version));
-                    let anomaly = Anomaly::LostUpdate;
-                    return Some(Seen {
-                        anomaly,
-                        key,
-                        transaction,
-                        other: Some(other),
-                        element,
-                        value: None,
-                    });
+                    let (other, element) = (Some(other), Some(write.version));
+                    let base = Occurrence::new(Anomaly::LostUpdate, read.key, transaction);
+                    return Some(Occurrence { other, element, ..base });
                 }
             }
         }
         None
     }
 
-    fn graph(&self, kinds: Kinds) -> Rc<Graph> {
-        Rc::new(self.graph_with(kinds, &[]))
+    fn graph(&self, class: CycleClass) -> Rc<Graph> {
+        Rc::new(self.graph_with(class, &[]))
     }
 
-    fn graph_with(&self, kinds: Kinds, more: &[Edge]) -> Graph {
-        self.build(kinds.0, Some(kinds.1), more)
+    fn graph_with(&self, class: CycleClass, more: &[Edge]) -> Graph {
+        self.build(class.0, Some(class.1), more)
     }
 
     fn certain_graph(&self, more: &[Edge]) -> Graph {
@@ -321,39 +321,39 @@ impl Versions for Registers<'_> {
         self.external_read(reader, step)
     }
 
-    fn sight(&self) -> Sight<'_> {
-        let (mut reads, mut writes) = (Rows::default(), Rows::default());
-        for one in 0..self.happened.len() as u32 {
+    fn access_index(&self) -> AccessIndex<'_> {
+        let (mut reads, mut writes) = (AccessTable::default(), AccessTable::default());
+        for one in 0..self.took_effect.len() as u32 {
             reads.push(self.reads(one).to_vec());
             writes.push(self.writes(one).to_vec());
         }
-        let (record, happened) = (self.record, self.happened.clone());
-        let before = sessions(record, &happened);
-        Sight { record, happened, reads, writes, shown: None, before }
+        let (record, took_effect) = (self.record, self.took_effect.clone());
+        let before = sessions(record, &took_effect);
+        AccessIndex { record, took_effect, reads, writes, list_order: None, before }
     }
 
-    fn resolve(&self, graph: &Graph, kinds: Kinds, should_stop: ShouldStop<'_>) -> Resolved {
-        let holds = match kinds.0 {
+    fn resolve(&self, graph: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution {
+        let holds = match class.0 {
             Dependencies::Writes | Dependencies::Reads => true,
             Dependencies::Snapshots => {
-                let in_time = || in_time::has_order(self, in_time::SNAPSHOTS, should_stop);
-                schedule::snapshots(self, graph, kinds)
-                    || *self.has_snapshots_in_time.get_or_init(in_time)
+                let is_strong = || real_time::has_order(self, real_time::SNAPSHOTS, should_stop);
+                schedule::snapshots(self, graph, class)
+                    || *self.has_strong_snapshots.get_or_init(is_strong)
             }
-            Dependencies::All if kinds.1 == Order::RealTime => {
-                in_time::has_order(self, in_time::SERIAL, should_stop)
+            Dependencies::All if class.1 == Order::RealTime => {
+                real_time::has_order(self, real_time::SERIAL, should_stop)
             }
-            Dependencies::All => schedule::serial(self, graph, kinds.1),
+            Dependencies::All => schedule::serial(self, graph, class.1),
         };
-        match kinds {
-            _ if holds => Resolved::Holds,
+        match class {
+            _ if holds => Resolution::Holds,
             // The search would report an anomalous read a second time, even a waived one.
             (Dependencies::All, Order::RealTime)
-                if self.happened.len() <= SEARCHED_MAX && self.anomalies().is_empty() =>
+                if self.took_effect.len() <= SEARCHED_MAX && self.anomalies().is_empty() =>
             {
                 self.search(should_stop)
             }
-            _ => Resolved::Unclear,
+            _ => Resolution::Undecided,
         }
     }
 
@@ -388,7 +388,7 @@ impl Versions for Registers<'_> {
             }
             Kind::Process => (Reason::SameProcess, None),
             Kind::RealTime => (Reason::EndedBefore, None),
-            Kind::Onward => return None,
+            Kind::Virtual => return None,
         })
     }
 
@@ -400,8 +400,8 @@ impl Versions for Registers<'_> {
                 let code = record.elements[element as usize].code;
                 Value::list(["w".into(), key(of), record.codes.value(code)])
             }
-            Step::Saw { key: of, seen } => {
-                let (_, code) = record.seen[seen as usize];
+            Step::ReadRegister { key: of, slot } => {
+                let (_, code) = record.register_reads[slot as usize];
                 Value::list(["r".into(), key(of), record.codes.value(code)])
             }
             Step::Read { key: of, .. } => Value::list(["r".into(), key(of), Value::Null]),

@@ -1,61 +1,70 @@
-//! Looks for an order of transactions on registers that explains all reads.
+//! Greedy schedulers that search for a valid order of register transactions.
 //!
-//! It is a proof: whatever led to the order, each transaction is checked against it. Where none is found
-//! there may be one all the same, since to find one is NP-complete (C. Papadimitriou, "The Serializability of
-//! Concurrent Database Updates", Journal of the ACM 26(4), 1979). With no value written twice the choices
-//! are few: a version cannot be overwritten while a transaction has yet to read it.
+//! Deciding serializability is NP-complete (C. Papadimitriou, "The Serializability of Concurrent
+//! Database Updates", Journal of the ACM 26(4), 1979). These heuristics of our own extend a
+//! topological sort and never backtrack. Unique values leave few choices: a version cannot be
+//! overwritten while it has outstanding readers.
+//!
+//! Every read is validated against the order, so success is a proof, and failure proves nothing.
+//! The cost is O(E + V log V), plus the retries of blocked transactions.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::accesses::Registers;
-use crate::transactions::graph::{Graph, Kind, Node, Spec, spec};
+use crate::transactions::graph::{EdgeFilter, Graph, Kind, Node, edge_filter};
 use crate::transactions::history::record::{Access, Version};
-use crate::transactions::levels::level::{Dependencies, Kinds, Order};
+use crate::transactions::levels::level::{CycleClass, Dependencies, Order};
 
-/// Transactions by their ends: the order in which most stores commit.
+/// A min-heap of transactions by completion, the order in which most stores commit.
 type ByEnd = BinaryHeap<Reverse<(u32, u32)>>;
 
-/// A transaction by its end, with the key for whose sake it is tried again, if it is.
-type Tried = (Reverse<(u64, u32)>, Option<u32>);
+/// A transaction with its priority, and the key that woke it if it was blocked.
+type Candidate = (Reverse<(u64, u32)>, Option<u32>);
 
-/// What has to come before each transaction, as they are taken one after the other.
-struct Before<'a> {
+/// An incremental topological sort (Kahn's algorithm), optionally constrained by real time.
+struct Frontier<'a> {
     graph: &'a Graph,
-    spec: Spec,
-    missing: Vec<u32>,
-    /// In real time: the transactions by their ends, without the first ones that were taken.
+    filter: EdgeFilter,
+    in_degree: Vec<u32>,
+    /// For real-time order: the transactions by completion, and the index of the first unscheduled
+    /// one.
     by_end: Option<(Vec<(u32, u32)>, usize)>,
     taken: Vec<bool>,
-    /// Those that wait for real time alone, by their beginnings.
-    early: BinaryHeap<Reverse<(u32, u32)>>,
+    /// Transactions that only real-time order still blocks, by invocation.
+    waiting: BinaryHeap<Reverse<(u32, u32)>>,
     count: u32,
 }
 
-impl<'a> Before<'a> {
-    fn new(registers: &Registers<'_>, graph: &'a Graph, spec: Spec, order: Order) -> Before<'a> {
-        let mut missing = vec![0; graph.nodes().len()];
+impl<'a> Frontier<'a> {
+    fn new(
+        registers: &Registers<'_>,
+        graph: &'a Graph,
+        filter: EdgeFilter,
+        order: Order,
+    ) -> Frontier<'a> {
+        let mut in_degree = vec![0; graph.nodes().len()];
         for node in graph.nodes() {
-            graph.next(spec, node).for_each(|(_, to)| missing[to as usize] += 1);
+            graph.next(filter, node).for_each(|(_, to)| in_degree[to as usize] += 1);
         }
         let ended = |one: u32| (registers.span(one).ended, one);
         let mut by_end: Vec<(u32, u32)> = registers.transactions().map(ended).collect();
         by_end.sort_unstable();
-        Before {
+        Frontier {
             graph,
-            spec,
-            missing,
+            filter,
+            in_degree,
             by_end: (order == Order::RealTime).then_some((by_end, 0)),
             taken: vec![false; graph.nodes().len()],
-            early: BinaryHeap::new(),
-            count: registers.happened.len() as u32,
+            waiting: BinaryHeap::new(),
+            count: registers.took_effect.len() as u32,
         }
     }
 
-    /// Those that nothing has to come before.
+    /// The transactions that are ready initially.
     fn begin(&mut self, registers: &Registers<'_>) -> Vec<u32> {
         let free: Vec<Node> =
-            self.graph.nodes().filter(|node| self.missing[*node as usize] == 0).collect();
+            self.graph.nodes().filter(|node| self.in_degree[*node as usize] == 0).collect();
         let mut ready = Vec::new();
         for node in free {
             self.free(registers, node, &mut ready);
@@ -66,22 +75,22 @@ impl<'a> Before<'a> {
 
     fn free(&mut self, registers: &Registers<'_>, node: Node, ready: &mut Vec<u32>) {
         if node >= self.count {
-            // It stands for several transactions, and is done with them.
-            self.pass(registers, node, ready);
-        } else if self.by_end.is_some() && registers.happened[node as usize] {
-            self.early.push(Reverse((registers.span(node).began, node)));
-        } else if registers.happened[node as usize] {
+            // A virtual node is scheduled at once.
+            self.release_successors(registers, node, ready);
+        } else if self.by_end.is_some() && registers.took_effect[node as usize] {
+            self.waiting.push(Reverse((registers.span(node).began, node)));
+        } else if registers.took_effect[node as usize] {
             ready.push(node);
         }
     }
 
-    fn pass(&mut self, registers: &Registers<'_>, node: Node, ready: &mut Vec<u32>) {
+    fn release_successors(&mut self, registers: &Registers<'_>, node: Node, ready: &mut Vec<u32>) {
         let mut open = vec![node];
         while let Some(node) = open.pop() {
-            let next: Vec<Node> = self.graph.next(self.spec, node).map(|(_, to)| to).collect();
+            let next: Vec<Node> = self.graph.next(self.filter, node).map(|(_, to)| to).collect();
             for to in next {
-                self.missing[to as usize] -= 1;
-                if self.missing[to as usize] != 0 {
+                self.in_degree[to as usize] -= 1;
+                if self.in_degree[to as usize] != 0 {
                     continue;
                 }
                 if to >= self.count { open.push(to) } else { self.free(registers, to, ready) }
@@ -89,16 +98,17 @@ impl<'a> Before<'a> {
         }
     }
 
-    /// Those that may be taken once this one was.
+    /// Schedules a transaction, and returns those that become ready.
     fn take(&mut self, registers: &Registers<'_>, one: u32) -> Vec<u32> {
         self.taken[one as usize] = true;
         let mut ready = Vec::new();
-        self.pass(registers, one, &mut ready);
+        self.release_successors(registers, one, &mut ready);
         ready.extend(self.by_time());
         ready
     }
 
-    /// Those that began before the first end of what was not taken.
+    /// Releases the waiting transactions that were invoked before the earliest unscheduled
+    /// completion.
     fn by_time(&mut self) -> Vec<u32> {
         let Some((by_end, at)) = &mut self.by_end else { return Vec::new() };
         while by_end.get(*at).is_some_and(|(_, one)| self.taken[*one as usize]) {
@@ -106,70 +116,71 @@ impl<'a> Before<'a> {
         }
         let end = by_end.get(*at).map_or(u32::MAX, |(end, _)| *end);
         let mut ready = Vec::new();
-        while let Some(Reverse((began, one))) = self.early.peek().copied() {
+        while let Some(Reverse((began, one))) = self.waiting.peek().copied() {
             if began >= end {
                 break;
             }
-            self.early.pop();
+            self.waiting.pop();
             ready.push(one);
         }
         ready
     }
 }
 
-/// By transaction: which of several that may be taken is. What is never read can be written over at once, so
-/// it comes first; of the others that for which the first reader waits.
-pub(crate) fn urgencies(registers: &Registers<'_>) -> Vec<u64> {
+/// By transaction: its scheduling priority, lowest first. Transactions whose writes are never read
+/// come first, because they block no later writer. The others are ordered by the completion of
+/// their earliest reader.
+pub(crate) fn priorities(registers: &Registers<'_>) -> Vec<u64> {
     const IS_READ: u64 = 1 << 32;
-    let urgency = |one: u32| {
+    let priority = |one: u32| {
         let readers =
             registers.writes(one).iter().flat_map(|write| registers.readers(write.version));
         let first = readers.map(|reader| registers.span(*reader).ended).min();
         first.map_or(registers.span(one).ended.into(), |first| IS_READ + u64::from(first))
     };
-    (0..registers.happened.len() as u32).map(urgency).collect()
+    (0..registers.took_effect.len() as u32).map(priority).collect()
 }
 
-/// Whether there is an order in which each transaction reads what the ones before it left.
+/// Whether a serial order was found in which every read returns the current version.
 pub(crate) fn serial(registers: &Registers<'_>, graph: &Graph, order: Order) -> bool {
-    let spec = spec((Dependencies::All, order));
-    let mut before = Before::new(registers, graph, spec, order);
+    let filter = edge_filter((Dependencies::All, order));
+    let mut frontier = Frontier::new(registers, graph, filter, order);
     let keys = registers.keys();
     let mut current: Vec<Version> = (0..keys).map(|key| registers.first(key)).collect();
-    // Who has yet to read a version.
+    // By version: the number of outstanding readers.
     let mut readers: Vec<u32> =
         (0..registers.versions() as Version).map(|it| registers.readers(it).len() as u32).collect();
     let mut for_version: Vec<Vec<u32>> = vec![Vec::new(); registers.versions()];
     let mut for_key = vec![BinaryHeap::new(); keys as usize];
-    let urgencies = urgencies(registers);
-    let by_end = |one: u32| Reverse((urgencies[one as usize], one));
-    let mut ready: BinaryHeap<Tried> =
-        before.begin(registers).into_iter().map(|one| (by_end(one), None)).collect();
+    let priorities = priorities(registers);
+    let ranked = |one: u32| Reverse((priorities[one as usize], one));
+    let mut ready: BinaryHeap<Candidate> =
+        frontier.begin(registers).into_iter().map(|one| (ranked(one), None)).collect();
     let mut left = registers.transactions().count();
-    while let Some((Reverse((_, one)), tried_for)) = ready.pop() {
+    while let Some((Reverse((_, one)), woken_by)) = ready.pop() {
         let reads = registers.reads(one);
-        let is_current = |read: &&Access| current[read.key as usize] != read.version;
-        let late = reads.iter().find(is_current);
+        let is_not_current = |read: &&Access| current[read.key as usize] != read.version;
+        let premature = reads.iter().find(is_not_current);
         let is_update = |key: u32| reads.iter().any(|read| read.key == key);
         let is_needed = |write: &&Access| {
             let others = readers[current[write.key as usize] as usize];
             others > u32::from(is_update(write.key))
         };
         let needed = registers.writes(one).iter().find(is_needed);
-        if late.is_some() || needed.is_some() {
-            let blocked_on = match (late, needed) {
+        if premature.is_some() || needed.is_some() {
+            let blocked_on = match (premature, needed) {
                 (Some(read), _) => {
                     for_version[read.version as usize].push(one);
                     None
                 }
                 (None, Some(write)) => {
-                    for_key[write.key as usize].push(by_end(one));
+                    for_key[write.key as usize].push(ranked(one));
                     Some(write.key)
                 }
                 (None, None) => None,
             };
-            // The next one that waits for that key may do better.
-            if let Some(key) = tried_for.filter(|key| Some(*key) != blocked_on) {
+            // Wake the next transaction that waits for the same key.
+            if let Some(key) = woken_by.filter(|key| Some(*key) != blocked_on) {
                 ready.extend(for_key[key as usize].pop().map(|next| (next, Some(key))));
             }
             continue;
@@ -181,61 +192,61 @@ pub(crate) fn serial(registers: &Registers<'_>, graph: &Graph, order: Order) -> 
         for write in registers.writes(one) {
             current[write.key as usize] = write.version;
             let waiting = std::mem::take(&mut for_version[write.version as usize]);
-            ready.extend(waiting.into_iter().map(|one| (by_end(one), None)));
+            ready.extend(waiting.into_iter().map(|one| (ranked(one), None)));
         }
         for access in reads.iter().chain(registers.writes(one)) {
             let next = for_key[access.key as usize].pop();
             ready.extend(next.map(|next| (next, Some(access.key))));
         }
-        let next = before.take(registers, one);
-        ready.extend(next.into_iter().map(|one| (by_end(one), None)));
+        let next = frontier.take(registers, one);
+        ready.extend(next.into_iter().map(|one| (ranked(one), None)));
     }
     left == 0
 }
 
-/// Whether there is an order of commits, and for each transaction a moment before its own at which it saw
-/// all that it read, and after which no other transaction wrote what it wrote.
-pub(crate) fn snapshots(registers: &Registers<'_>, graph: &Graph, kinds: Kinds) -> bool {
-    // What was read or written over was committed before.
-    let reads = Spec { dependencies: Dependencies::Reads, ..spec(kinds) };
-    let mut before = Before::new(registers, graph, reads, kinds.1);
+/// Whether a commit order was found in which every transaction has a valid snapshot: a point before
+/// its commit that explains its reads, with no conflicting write in between.
+pub(crate) fn snapshots(registers: &Registers<'_>, graph: &Graph, class: CycleClass) -> bool {
+    // The commit order must respect the ww and wr edges.
+    let reads = EdgeFilter { dependencies: Dependencies::Reads, ..edge_filter(class) };
+    let mut frontier = Frontier::new(registers, graph, reads, class.1);
     let mut ready: ByEnd =
-        before.begin(registers).into_iter().map(|one| by_end(registers, one)).collect();
-    let mut places = vec![u32::MAX; registers.happened.len()];
+        frontier.begin(registers).into_iter().map(|one| by_end(registers, one)).collect();
+    let mut positions = vec![u32::MAX; registers.took_effect.len()];
     let mut commits = Vec::new();
     while let Some(Reverse((_, one))) = ready.pop() {
-        places[one as usize] = commits.len() as u32;
+        positions[one as usize] = commits.len() as u32;
         commits.push(one);
-        let next = before.take(registers, one);
+        let next = frontier.take(registers, one);
         ready.extend(next.into_iter().map(|one| by_end(registers, one)));
     }
     if commits.len() != registers.transactions().count() {
         return false;
     }
-    // When each version was written, and written over.
+    // By version: the commits that created it, overwrote it, and created its predecessor.
     let mut written = vec![0_u32; registers.versions()];
     let mut replaced = vec![u32::MAX; registers.versions()];
     let mut replaces = vec![0_u32; registers.versions()];
     let mut current: Vec<Version> = (0..registers.keys()).map(|key| registers.first(key)).collect();
-    for (place, one) in (1..).zip(&commits) {
+    for (position, one) in (1..).zip(&commits) {
         for write in registers.writes(*one) {
             let before = std::mem::replace(&mut current[write.key as usize], write.version);
-            replaced[before as usize] = place;
-            written[write.version as usize] = place;
+            replaced[before as usize] = position;
+            written[write.version as usize] = position;
             replaces[write.version as usize] = written[before as usize];
         }
     }
-    let seen = Seen::new(registers, graph, &places, kinds.1);
-    (1..).zip(&commits).all(|(place, one)| {
+    let floors = SnapshotFloors::new(registers, graph, &positions, class.1);
+    (1..).zip(&commits).all(|(position, one)| {
         let reads = registers.reads(*one).iter();
-        let (from, to) = reads.fold((0, place), |(from, to), read| {
+        let (from, to) = reads.fold((0, position), |(from, to), read| {
             let version = read.version as usize;
             (from.max(written[version]), to.min(replaced[version]))
         });
         let writes = registers.writes(*one).iter();
         let from = writes.fold(from, |from, write| from.max(replaces[write.version as usize]));
-        // The moment lies behind the commit numbered `from`, and before those numbered `to` and `place`.
-        from.max(seen.before(*one)) < to
+        // The snapshot must follow commit `from` and precede commit `to`.
+        from.max(floors.before(*one)) < to
     })
 }
 
@@ -243,36 +254,42 @@ fn by_end(registers: &Registers<'_>, one: u32) -> Reverse<(u32, u32)> {
     Reverse((registers.span(one).ended, one))
 }
 
-/// The commits that a transaction must have seen whatever it read.
-struct Seen<'a> {
+/// The last commit that each snapshot must include because of process or real-time order.
+struct SnapshotFloors<'a> {
     registers: &'a Registers<'a>,
     order: Order,
-    /// In real time: ends, and the last of all commits up to there.
+    /// For real-time order: each completion, and the last commit among those completed by then.
     by_end: Vec<(u32, u32)>,
-    /// In the order of sessions: the commit before, of the same process.
+    /// For process order: the commit of the previous transaction of the same process.
     sessions: Vec<u32>,
 }
 
-impl<'a> Seen<'a> {
-    fn new(registers: &'a Registers<'a>, graph: &Graph, places: &[u32], order: Order) -> Seen<'a> {
-        let ended = |one: u32| (registers.span(one).ended, places[one as usize] + 1);
+impl<'a> SnapshotFloors<'a> {
+    fn new(
+        registers: &'a Registers<'a>,
+        graph: &Graph,
+        positions: &[u32],
+        order: Order,
+    ) -> SnapshotFloors<'a> {
+        let ended = |one: u32| (registers.span(one).ended, positions[one as usize] + 1);
         let mut by_end: Vec<(u32, u32)> = registers.transactions().map(ended).collect();
         by_end.sort_unstable();
         let mut last = 0;
-        for (_, place) in &mut by_end {
-            last = last.max(*place);
-            *place = last;
+        for (_, position) in &mut by_end {
+            last = last.max(*position);
+            *position = last;
         }
-        let mut sessions = vec![0; places.len()];
+        let mut sessions = vec![0; positions.len()];
         for one in registers.transactions() {
-            let sessions_only = Spec { dependencies: Dependencies::Writes, with_sessions: true };
+            let sessions_only =
+                EdgeFilter { dependencies: Dependencies::Writes, with_sessions: true };
             for (kind, to) in graph.next(sessions_only, one) {
                 if kind == Kind::Process {
-                    sessions[to as usize] = places[one as usize] + 1;
+                    sessions[to as usize] = positions[one as usize] + 1;
                 }
             }
         }
-        Seen { registers, order, by_end, sessions }
+        SnapshotFloors { registers, order, by_end, sessions }
     }
 
     fn before(&self, one: u32) -> u32 {

@@ -1,5 +1,5 @@
-//! All levels on random histories with arbitrarily stale reads: against the axioms of Cerone, Bernardi
-//! and Gotsman by brute force, and against each other.
+//! Tests all levels on random histories with arbitrarily stale reads: against each other, and by
+//! brute force against the axioms of Cerone, Bernardi and Gotsman.
 
 use super::super::verify::check_cycle;
 use super::super::{Assessment, InitialState, Isolation, Level, Requirement, Waivers};
@@ -41,7 +41,8 @@ fn assess(keys: Keys, history: &[Transaction], initial: &InitialState) -> Vec<As
     recorded(keys, history).assess(all, initial, &|| false).unwrap()
 }
 
-/// Whether an arbitration order with visible sets, of which `done` is the start, satisfies the axioms.
+/// Whether `done`, a prefix of an arbitration order with visibility sets, extends to one that
+/// satisfies the axioms.
 fn explains(history: &[Transaction], level: Isolation, done: &[(usize, u32)]) -> bool {
     let writes = |one: usize| {
         history[one].steps.iter().filter_map(|step| match step {

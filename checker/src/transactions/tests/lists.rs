@@ -1,11 +1,12 @@
-//! Lists of one key that contradict each other.
+//! Reads of one list with incompatible orders.
 
-use super::super::{Judgement, Level, Transactions};
+use super::super::{Isolation, Judgement, Level, Transactions};
 use crate::history::{Event, EventKind};
 use crate::value::Value;
 
-/// So many values are appended, each is read as if it were alone, and at last one that was never written.
-fn contradicting(count: i64, level: Level) -> Judgement {
+/// Appends `count` values, reads each as a singleton list, and finally reads a value that was never
+/// written.
+fn contradicting(count: i64, level: Level) -> Judgement<Isolation> {
     let step = |name: &str, value: Value| Value::list([name.into(), Value::Int(1), value]);
     let appends = (1..=count).map(|it| [step("append", it.into()), step("append", it.into())]);
     let reads = (1..=count)
@@ -19,11 +20,11 @@ fn contradicting(count: i64, level: Level) -> Judgement {
         let event = Event { line, process: 0, kind, f, key: None, value, failure: None };
         judged.push(event).unwrap();
     }
-    judged.judge(level, &|| false).unwrap()
+    judged.judge_isolation(level.into(), &|| false).unwrap()
 }
 
 #[test]
-fn a_value_that_was_never_written_is_not_overlooked_among_many_contradictions() {
+fn a_garbage_read_among_many_incompatible_orders_never_passes() {
     assert_eq!(contradicting(10, Level::ReadUncommitted).holds, Some(false));
     let many = contradicting(100, Level::ReadUncommitted);
     assert_eq!((many.holds, many.strongest), (None, Vec::new()));

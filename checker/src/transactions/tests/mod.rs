@@ -1,4 +1,4 @@
-//! Histories of transactions with known verdicts, and many small ones judged by trying everything.
+//! Histories with known verdicts, and small random histories checked against brute force.
 
 mod levels;
 mod lists;

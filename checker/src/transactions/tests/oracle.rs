@@ -1,9 +1,8 @@
-//! Small random histories, judged by trying every order of their transactions.
+//! A brute-force oracle for serializability and snapshot isolation, on small random histories.
 //!
-//! The oracle knows nothing of dependencies. It looks for an order of commits, and for each transaction
-//! a moment at which it took its snapshot, that explain all that was read: for serializable
-//! transactions the snapshot is the state before their commit, for snapshot isolation any earlier one
-//! after which no other transaction wrote what they write.
+//! The oracle uses no dependency graph. It tries every commit order, and every snapshot for each
+//! transaction. Under serializability the snapshot is the state just before the commit. Under
+//! snapshot isolation it is any earlier state with no conflicting write since.
 
 use super::super::verify::check_cycle;
 use super::super::{Isolation, Judgement, Level, Transactions};
@@ -45,11 +44,11 @@ pub(super) struct Transaction {
     pub ended: usize,
 }
 
-/// What keys hold.
+/// The data type of the keys.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Keys {
     Lists,
-    /// A write replaces what was there.
+    /// Modelled as lists of at most one element.
     Registers,
 }
 
@@ -62,7 +61,7 @@ impl Keys {
     }
 }
 
-/// Does the steps on what a transaction sees.
+/// Executes the steps on a snapshot, filling in the results of reads.
 fn run(keys: Keys, steps: &mut [Step], sees: &mut Lists) {
     for step in steps {
         match step {
@@ -72,7 +71,7 @@ fn run(keys: Keys, steps: &mut [Step], sees: &mut Lists) {
     }
 }
 
-/// A history of a store that is right more often than not.
+/// A history of a store that is usually correct.
 pub(super) fn history(keys: Keys, draw: &mut Draw) -> Vec<Transaction> {
     let count = 2 + draw.below(4);
     let mut states: Vec<Lists> = vec![Default::default()];
@@ -89,10 +88,10 @@ pub(super) fn history(keys: Keys, draw: &mut Draw) -> Vec<Transaction> {
                 false => Step::Read(key, Vec::new()),
             });
         }
-        // It may see an old state, and then write to the newest one.
+        // The transaction may read a stale snapshot, but writes to the latest state.
         let newest = states.len() - 1;
-        let seen = if draw.chance(looseness) { draw.below(newest + 1) } else { newest };
-        run(keys, &mut steps, &mut states[seen].clone());
+        let snapshot = if draw.chance(looseness) { draw.below(newest + 1) } else { newest };
+        run(keys, &mut steps, &mut states[snapshot].clone());
         let kind = match draw.below(10) {
             0 => EventKind::Fail,
             1 => EventKind::Info,
@@ -112,13 +111,13 @@ pub(super) fn history(keys: Keys, draw: &mut Draw) -> Vec<Transaction> {
             }
         }
         states.push(state);
-        // Events have room for each other; some are far from when it happened.
+        // Neighbouring transactions often overlap, and a few spans are much wider.
         let reach = if draw.chance(10) { 40 } else { 15 };
         let middle = 100 + 10 * number;
         let (began, ended) = (middle - draw.below(reach), middle + 1 + draw.below(reach));
         transactions.push(Transaction { process: 0, kind, steps, began, ended });
     }
-    // A process does one thing after the other, and none after one whose end is unknown.
+    // A process is sequential, and stops after an indeterminate transaction.
     transactions.sort_by_key(|one| one.began);
     let mut free: Vec<usize> = Vec::new();
     for one in &mut transactions {
@@ -142,7 +141,7 @@ pub(super) fn judge(
 }
 
 pub(super) fn recorded(keys: Keys, transactions: &[Transaction]) -> Transactions {
-    let steps = |one: &Transaction, is_answer: bool| {
+    let steps = |one: &Transaction, with_results: bool| {
         Value::list(one.steps.iter().map(|step| match step {
             Step::Append(key, value) => {
                 let name = if keys == Keys::Lists { "append" } else { "w" };
@@ -153,7 +152,7 @@ pub(super) fn recorded(keys: Keys, transactions: &[Transaction]) -> Transactions
                     Keys::Lists => Value::list(list.iter().copied().map(Value::Int)),
                     Keys::Registers => list.first().copied().map_or(Value::Null, Value::Int),
                 };
-                let list = if is_answer { list } else { Value::Null };
+                let list = if with_results { list } else { Value::Null };
                 Value::list(["r".into(), (*key as i64).into(), list])
             }
         }))
@@ -176,9 +175,9 @@ pub(super) fn recorded(keys: Keys, transactions: &[Transaction]) -> Transactions
     judged
 }
 
-/// Which transactions come before others whatever they read and wrote.
+/// The order that the oracle enforces in addition to the reads.
 #[derive(Clone, Copy, PartialEq)]
-enum Before {
+enum ExtraOrder {
     Nothing,
     Session,
     RealTime,
@@ -187,7 +186,7 @@ enum Before {
 struct Oracle<'a> {
     keys: Keys,
     transactions: &'a [Transaction],
-    before: Before,
+    before: ExtraOrder,
     is_snapshot: bool,
 }
 
@@ -196,22 +195,22 @@ impl Oracle<'_> {
         let open: Vec<usize> = (0..self.transactions.len())
             .filter(|at| self.transactions[*at].kind != EventKind::Fail)
             .collect();
-        self.goes_on(&open, &mut vec![Default::default()], &mut Vec::new())
+        self.can_complete(&open, &mut vec![Default::default()], &mut Vec::new())
     }
 
     fn must_precede(&self, one: usize, other: usize) -> bool {
         let (one, other) = (&self.transactions[one], &self.transactions[other]);
         let has_ended = one.kind == EventKind::Ok && one.ended <= other.began;
         match self.before {
-            Before::Nothing => false,
-            Before::Session => has_ended && one.process == other.process,
-            Before::RealTime => has_ended,
+            ExtraOrder::Nothing => false,
+            ExtraOrder::Session => has_ended && one.process == other.process,
+            ExtraOrder::RealTime => has_ended,
         }
     }
 
-    /// Whether what is `open` can be committed in some order, after what is `done`.
-    fn goes_on(&self, open: &[usize], states: &mut Vec<Lists>, done: &mut Vec<usize>) -> bool {
-        // Those whose end is unknown may never have happened.
+    /// Whether the `open` transactions can commit in some order after those in `done`.
+    fn can_complete(&self, open: &[usize], states: &mut Vec<Lists>, done: &mut Vec<usize>) -> bool {
+        // Indeterminate transactions need not commit.
         if open.iter().all(|at| self.transactions[*at].kind == EventKind::Info) {
             return true;
         }
@@ -222,9 +221,9 @@ impl Oracle<'_> {
             }
             let one = &self.transactions[next];
             let oldest = if self.is_snapshot { 0 } else { done.len() };
-            for seen in (oldest..=done.len()).rev() {
-                let is_too_old = done[seen..].iter().any(|at| self.must_precede(*at, next));
-                let Some(state) = self.commit(one, &states[seen], &states[done.len()]) else {
+            for snapshot in (oldest..=done.len()).rev() {
+                let is_too_old = done[snapshot..].iter().any(|at| self.must_precede(*at, next));
+                let Some(state) = self.commit(one, &states[snapshot], &states[done.len()]) else {
                     continue;
                 };
                 if is_too_old {
@@ -232,7 +231,7 @@ impl Oracle<'_> {
                 }
                 states.push(state);
                 done.push(next);
-                let explains = self.goes_on(&rest, states, done);
+                let explains = self.can_complete(&rest, states, done);
                 done.pop();
                 states.pop();
                 if explains {
@@ -243,14 +242,14 @@ impl Oracle<'_> {
         false
     }
 
-    /// The state after a transaction that saw an older one; `None` if it read something else, or another
-    /// transaction wrote the same lists since.
-    fn commit(&self, one: &Transaction, seen: &Lists, newest: &Lists) -> Option<Lists> {
-        let (mut sees, mut state) = (seen.clone(), newest.clone());
+    /// The state after a commit; `None` if a read contradicts the snapshot, or on a write-write
+    /// conflict.
+    fn commit(&self, one: &Transaction, snapshot: &Lists, newest: &Lists) -> Option<Lists> {
+        let (mut sees, mut state) = (snapshot.clone(), newest.clone());
         for step in &one.steps {
             match step {
                 Step::Append(key, value) => {
-                    if seen[*key] != newest[*key] {
+                    if snapshot[*key] != newest[*key] {
                         return None;
                     }
                     self.keys.write(&mut sees[*key], *value);
@@ -267,18 +266,18 @@ impl Oracle<'_> {
     }
 }
 
-/// Levels that the oracle knows.
-const LEVELS: [(Level, Before, bool); 6] = [
-    (Level::Serializable, Before::Nothing, false),
-    (Level::StrongSessionSerializable, Before::Session, false),
-    (Level::StrictSerializable, Before::RealTime, false),
-    (Level::SnapshotIsolation, Before::Nothing, true),
-    (Level::StrongSessionSnapshotIsolation, Before::Session, true),
-    (Level::StrongSnapshotIsolation, Before::RealTime, true),
+/// The levels that the oracle decides.
+const LEVELS: [(Level, ExtraOrder, bool); 6] = [
+    (Level::Serializable, ExtraOrder::Nothing, false),
+    (Level::StrongSessionSerializable, ExtraOrder::Session, false),
+    (Level::StrictSerializable, ExtraOrder::RealTime, false),
+    (Level::SnapshotIsolation, ExtraOrder::Nothing, true),
+    (Level::StrongSessionSnapshotIsolation, ExtraOrder::Session, true),
+    (Level::StrongSnapshotIsolation, ExtraOrder::RealTime, true),
 ];
 
-/// Judges as many histories as `HISTORIES` says; gives how many verdicts were open, and of how many
-/// histories.
+/// Compares the checker with the oracle on `HISTORIES` histories. Returns the numbers of undecided
+/// verdicts and of histories.
 fn compare(keys: Keys, usual: u64) -> (u64, u64) {
     let histories: u64 = std::env::var("HISTORIES").map_or(usual, |text| text.parse().unwrap());
     let (mut held, mut open) = ([0; LEVELS.len()], 0);
@@ -306,13 +305,13 @@ fn compare(keys: Keys, usual: u64) -> (u64, u64) {
 }
 
 #[test]
-fn every_order_is_tried_and_says_the_same_of_lists() {
+fn lists_agree_with_brute_force() {
     let (open, histories) = compare(Keys::Lists, 3_000);
     assert!(open <= histories / 10_000, "{open}");
 }
 
 #[test]
-fn every_order_is_tried_and_says_nothing_else_of_registers() {
+fn registers_never_contradict_brute_force() {
     let (open, histories) = compare(Keys::Registers, 3_000);
     assert!(open <= histories / 25, "{open}");
 }

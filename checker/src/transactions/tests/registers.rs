@@ -1,16 +1,16 @@
-//! Long histories of registers: an order is found for those of a correct store.
+//! Tests the order search on long register histories of a simulated store.
 
 use super::oracle::Draw;
 use crate::history::{Event, EventKind};
 use crate::transactions::history::initial;
 use crate::transactions::registers::accesses::Registers;
-use crate::transactions::registers::in_time::{SERIAL, SNAPSHOTS, has_order};
+use crate::transactions::registers::real_time::{SERIAL, SNAPSHOTS, has_order};
 use crate::transactions::{InitialState, Level, Transactions};
 use crate::value::Value;
 
 const TRANSACTIONS: usize = 3_000;
 const PROCESSES: usize = 12;
-/// Keys in use at a time, and how many transactions use them before others take their place.
+/// The number of live keys, and the number of transactions after which they are replaced.
 const KEYS: usize = 5;
 const KEYS_LAST: usize = 60;
 
@@ -20,24 +20,25 @@ enum Step {
     Read(usize, Value),
 }
 
-/// What a process does.
+/// The state of a process.
 #[derive(Clone)]
 enum Phase {
     Idle,
     Began(Vec<Step>),
-    /// It read, and its writes follow.
+    /// The transaction has read, but not yet written.
     Read(Vec<Step>),
     Ended(Vec<Step>, EventKind),
 }
 
-/// How the store does transactions.
+/// The store's concurrency control.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Store {
-    /// At one moment.
+    /// Transactions execute atomically.
     Serial,
-    /// They read at one moment and write at another; one that would write the same meanwhile is aborted.
+    /// Reads and writes happen at two points, and a conflicting writer in between aborts.
     Snapshots,
-    /// At one moment, but this one reads what was there before it all began.
+    /// Like `Serial`, but reads return the initial state while exactly this many transactions have
+    /// begun.
     Stale(usize),
 }
 
@@ -118,7 +119,7 @@ fn holds(store: Store, seed: u64, level: Level) -> Option<bool> {
             phases[process] = Phase::Ended(steps.clone(), EventKind::Ok);
         }
     }
-    judged.judge(level, &|| false).unwrap().holds
+    judged.judge_isolation(level.into(), &|| false).unwrap().holds
 }
 
 #[test]
@@ -131,8 +132,8 @@ fn an_order_is_found_for_a_correct_store() {
 }
 
 #[test]
-fn none_is_found_if_a_transaction_read_the_past() {
-    // One that read nothing, or what was never written, is right all the same.
+fn no_order_is_found_after_a_stale_read() {
+    // The fault is harmless if the transaction reads nothing, or only unwritten keys.
     let is_noticed = |seed: &u64| {
         let stale = Store::Stale(TRANSACTIONS / 2 + KEYS_LAST / 2);
         holds(stale, *seed, Level::StrictSerializable) != Some(true)
@@ -142,21 +143,21 @@ fn none_is_found_if_a_transaction_read_the_past() {
 }
 
 #[test]
-fn snapshots_are_not_called_serializable() {
+fn snapshot_isolation_is_not_accepted_as_serializable() {
     assert_eq!(holds(Store::Snapshots, 1, Level::Serializable), Some(false));
 }
 
-/// The name of a step, its key, and what it writes or reads.
-type Given = (&'static str, i64, Option<i64>);
+/// A micro-operation: function, key and value.
+type MicroOp = (&'static str, i64, Option<i64>);
 
-/// Whether the search alone, without any known dependency, finds an order: of serial transactions, and of
-/// snapshots. Each event has a process and its steps; the first one of a process begins the transaction.
-fn orders(events: [(i64, &[Given]); 4]) -> (bool, bool) {
+/// Whether the search, without a dependency graph, finds an order for serializability and for
+/// snapshot isolation. A process's first event is its invocation, and its second the completion.
+fn orders(events: [(i64, &[MicroOp]); 4]) -> (bool, bool) {
     let mut transactions = Transactions::of_registers();
     for (at, (process, steps)) in events.iter().enumerate() {
         let is_begun = events[..at].iter().any(|before| before.0 == *process);
         let kind = if is_begun { EventKind::Ok } else { EventKind::Invoke };
-        let step = |(name, key, value): &Given| {
+        let step = |(name, key, value): &MicroOp| {
             let value = value.filter(|_| is_begun || *name == "w").map_or(Value::Null, Value::Int);
             Value::list([(*name).into(), Value::Int(*key), value])
         };
@@ -173,14 +174,14 @@ fn orders(events: [(i64, &[Given]); 4]) -> (bool, bool) {
 }
 
 #[test]
-fn the_search_alone_keeps_to_what_was_read() {
+fn the_real_time_search_validates_reads() {
     let (write, read) = ([("w", 1, Some(5))], [("r", 1, Some(5))]);
     assert_eq!(orders([(1, &read), (2, &write), (1, &read), (2, &write)]), (true, true));
     assert_eq!(orders([(1, &read), (1, &read), (2, &write), (2, &write)]), (false, false));
-    // Each reads what the other one writes: only snapshots allow that.
+    // Write skew, which only snapshot isolation allows.
     let (one, other) = ([("r", 1, None), ("w", 2, Some(5))], [("r", 2, None), ("w", 1, Some(5))]);
     assert_eq!(orders([(1, &one), (2, &other), (1, &one), (2, &other)]), (false, true));
-    // Both write what both have read.
+    // Lost update.
     let (one, other) = ([("r", 1, None), ("w", 1, Some(5))], [("r", 1, None), ("w", 1, Some(6))]);
     assert_eq!(orders([(1, &one), (2, &other), (1, &one), (2, &other)]), (false, false));
 }

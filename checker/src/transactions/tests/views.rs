@@ -1,65 +1,69 @@
-//! What transactions see, judged by trying every order of small histories and everything that each could see.
+//! A brute-force oracle for the visibility levels: it tries every commit order and every visibility
+//! relation of small histories.
 
 use super::oracle::{Draw, KEYS, Keys, Lists, Step, Transaction, history, judge};
 use crate::history::{Event, EventKind};
-use crate::transactions::levels::definition::Sees;
+use crate::transactions::levels::definition::Scope;
 use crate::transactions::verify::check_cycle;
 use crate::transactions::{Isolation, Level, Transactions};
 use crate::value::Value;
 
-/// A transaction that was committed.
-struct Done {
+/// A committed transaction.
+struct Commit {
     at: usize,
-    /// The places of those that it saw, as bits.
-    saw: u32,
-    /// All that was written up to it.
+    /// A bit set of the commits visible to it.
+    visible: u32,
+    /// The state after its commit.
     state: Lists,
 }
 
 struct Oracle<'a> {
     keys: Keys,
     transactions: &'a [Transaction],
-    sees: Sees,
+    scope: Scope,
 }
 
 impl Oracle<'_> {
-    /// Whether what is `open` can be committed in some order, after what is `done`.
-    fn goes_on(&self, open: &[usize], done: &mut Vec<Done>) -> bool {
+    /// Whether the `open` transactions can commit in some order after those in `done`.
+    fn can_complete(&self, open: &[usize], done: &mut Vec<Commit>) -> bool {
         if open.iter().all(|at| self.transactions[*at].kind == EventKind::Info) {
             return true;
         }
         open.iter().any(|&next| {
             let rest: Vec<usize> = open.iter().copied().filter(|at| *at != next).collect();
-            let is_late = rest.iter().any(|at| self.sees.session && self.did_before(*at, next));
+            let is_late = rest.iter().any(|at| self.scope.session && self.precedes(*at, next));
             !is_late
-                && (0..1 << done.len()).rev().any(|saw: u32| {
-                    let Some(state) = self.commit(next, saw, done) else { return false };
-                    done.push(Done { at: next, saw, state });
-                    let goes_on = self.goes_on(&rest, done);
+                && (0..1 << done.len()).rev().any(|visible: u32| {
+                    let Some(state) = self.commit(next, visible, done) else { return false };
+                    done.push(Commit { at: next, visible, state });
+                    let can_complete = self.can_complete(&rest, done);
                     done.pop();
-                    goes_on
+                    can_complete
                 })
         })
     }
 
-    /// Whether the process of a transaction had done another one before.
-    fn did_before(&self, one: usize, other: usize) -> bool {
+    /// Whether `one` precedes `other` in process order.
+    fn precedes(&self, one: usize, other: usize) -> bool {
         let (one, other) = (&self.transactions[one], &self.transactions[other]);
         one.kind == EventKind::Ok && one.ended <= other.began && one.process == other.process
     }
 
-    fn writes(&self, done: &Done, key: usize) -> bool {
+    fn writes(&self, done: &Commit, key: usize) -> bool {
         let steps = &self.transactions[done.at].steps;
         steps.iter().any(|step| matches!(step, Step::Append(of, _) if *of == key))
     }
 
-    /// The state after a transaction that saw these; `None` if it read something else, or must have seen others.
-    fn commit(&self, next: usize, saw: u32, done: &[Done]) -> Option<Lists> {
-        let did_see = |place: usize| saw >> place & 1 == 1;
-        for (place, before) in done.iter().enumerate() {
+    /// The state after a commit with this visible set; `None` if the set contradicts a read or the
+    /// scope.
+    fn commit(&self, next: usize, visible: u32, done: &[Commit]) -> Option<Lists> {
+        let is_visible = |position: usize| visible >> position & 1 == 1;
+        for (position, before) in done.iter().enumerate() {
             let is_missing =
-                !did_see(place) && self.sees.session && self.did_before(before.at, next);
-            if is_missing || did_see(place) && self.sees.past && before.saw & !saw != 0 {
+                !is_visible(position) && self.scope.session && self.precedes(before.at, next);
+            if is_missing
+                || is_visible(position) && self.scope.transitive && before.visible & !visible != 0
+            {
                 return None;
             }
         }
@@ -68,11 +72,11 @@ impl Oracle<'_> {
         let mut sees = Lists::default();
         let mut is_complete = [true; KEYS];
         for key in 0..KEYS {
-            let wrote = |place: &usize| self.writes(&done[*place], key);
-            let last = (0..done.len()).rev().filter(|place| did_see(*place)).find(wrote);
+            let wrote = |position: &usize| self.writes(&done[*position], key);
+            let last = (0..done.len()).rev().filter(|position| is_visible(*position)).find(wrote);
             if let Some(last) = last {
                 sees[key].clone_from(&done[last].state[key]);
-                is_complete[key] = (0..last).filter(wrote).all(did_see);
+                is_complete[key] = (0..last).filter(wrote).all(is_visible);
             }
         }
         let one = &self.transactions[next];
@@ -80,14 +84,15 @@ impl Oracle<'_> {
         for step in &one.steps {
             match step {
                 Step::Append(key, value) => {
-                    // Behind what it did not see, a list is another one than it could read.
+                    // After appending to a stale list, no read of that list can be consistent.
                     is_stale[*key] |= self.keys == Keys::Lists && sees[*key] != state[*key];
                     self.keys.write(&mut sees[*key], *value);
                     self.keys.write(&mut state[*key], *value);
                 }
                 Step::Read(key, list) if one.kind == EventKind::Ok => {
-                    // For causal, who reads a list has seen all who wrote it.
-                    let lacks = self.keys == Keys::Lists && self.sees.past && !is_complete[*key];
+                    // Under causal consistency, all writers of a list are visible to its reader.
+                    let lacks =
+                        self.keys == Keys::Lists && self.scope.transitive && !is_complete[*key];
                     if *list != sees[*key] || is_stale[*key] || lacks {
                         return None;
                     }
@@ -111,10 +116,12 @@ fn compare(keys: Keys, usual: u64) {
             .filter(|at| transactions[*at].kind != EventKind::Fail)
             .collect();
         for (at, level) in LEVELS.into_iter().enumerate() {
-            let sees =
-                Sees { session: level != Isolation::ReadAtomic, past: level == Isolation::Causal };
-            let oracle = Oracle { keys, transactions: &transactions, sees };
-            let explains = oracle.goes_on(&open, &mut Vec::new());
+            let scope = Scope {
+                session: level != Isolation::ReadAtomic,
+                transitive: level == Isolation::Causal,
+            };
+            let oracle = Oracle { keys, transactions: &transactions, scope };
+            let explains = oracle.can_complete(&open, &mut Vec::new());
             let judged = judge(keys, &transactions, level);
             held[at] += u64::from(explains);
             if judged.holds != Some(explains) {
@@ -132,20 +139,20 @@ fn compare(keys: Keys, usual: u64) {
 }
 
 #[test]
-fn everything_that_could_be_seen_of_lists_says_the_same() {
+fn visibility_on_lists_agrees_with_brute_force() {
     compare(Keys::Lists, 2_000);
 }
 
 #[test]
-fn everything_that_could_be_seen_of_registers_says_the_same() {
+fn visibility_on_registers_agrees_with_brute_force() {
     compare(Keys::Registers, 2_000);
 }
 
 /// A process, and the steps of its transaction.
-type Did<'a> = (i64, &'a [(&'a str, &'a str, i64)]);
+type Txn<'a> = (i64, &'a [(&'a str, &'a str, i64)]);
 
-/// Judges transactions on registers that were done one after the other.
-fn registers(history: &[Did<'_>], level: Isolation) -> Vec<(String, Vec<String>)> {
+/// The names and sentences of the findings for a sequential history on registers.
+fn registers(history: &[Txn<'_>], level: Isolation) -> Vec<(String, Vec<String>)> {
     let mut transactions = Transactions::of_registers();
     let mut line = 0;
     for (process, steps) in history {
@@ -175,8 +182,8 @@ fn registers(history: &[Did<'_>], level: Isolation) -> Vec<(String, Vec<String>)
 }
 
 #[test]
-fn a_transaction_that_is_seen_in_part_is_explained() {
-    let history: &[Did<'_>] = &[
+fn a_fractured_read_is_explained() {
+    let history: &[Txn<'_>] = &[
         (1, &[("w", "x", 1), ("w", "y", 1)]),
         (2, &[("r", "x", 1), ("w", "x", 2), ("w", "y", 2)]),
         (3, &[("r", "y", 2), ("r", "x", 1)]),
@@ -195,8 +202,8 @@ fn a_transaction_that_is_seen_in_part_is_explained() {
 }
 
 #[test]
-fn only_causal_asks_for_what_others_had_seen() {
-    let history: &[Did<'_>] = &[
+fn only_causal_requires_transitive_visibility() {
+    let history: &[Txn<'_>] = &[
         (1, &[("w", "x", 1)]),
         (1, &[("w", "x", 2)]),
         (2, &[("r", "x", 2), ("w", "y", 1)]),
@@ -207,8 +214,8 @@ fn only_causal_asks_for_what_others_had_seen() {
 }
 
 #[test]
-fn two_versions_that_are_each_older_than_the_other_are_shown() {
-    let history: &[Did<'_>] = &[
+fn a_cyclic_version_order_is_reported() {
+    let history: &[Txn<'_>] = &[
         (1, &[("w", "x", 1), ("w", "y", 1)]),
         (2, &[("w", "x", 2), ("w", "z", 2)]),
         (3, &[("r", "y", 1), ("r", "x", 2)]),

@@ -1,4 +1,5 @@
-//! A waiver hides no other anomaly: compared with the levels that allow exactly the waived ones.
+//! A waiver must not mask other anomalies. Compares waivers with the levels that allow exactly the
+//! waived anomalies.
 
 use super::super::verify::check_cycle;
 use super::super::{InitialState, Isolation, Level, Requirement, Waivers};

@@ -119,9 +119,13 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
     ("ledger", BANK),
     (
         "lock",
-        &[("at once", "two-holders"), ("do not rise", "token-order"), ("was refused", "refusal")],
+        &[
+            ("mutual exclusion", "two-holders"),
+            ("do not increase", "token-order"),
+            ("was refused", "refusal"),
+        ],
     ),
-    ("g-set", &[("still lacks", "lost-element"), (", which was ", "unexpected-element")]),
+    ("g-set", &[("lost elements", "lost-element"), (", which was ", "unexpected-element")]),
     (
         "set-full",
         &[
@@ -136,8 +140,8 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
         &[
             ("still lacks", "lost-change"),
             ("never seen", "lost-change"),
-            ("got number", "gap"),
-            ("came twice", "duplicate"),
+            ("gap in a watch", "gap"),
+            ("delivered twice", "duplicate"),
             ("for one watcher", "divergence"),
             ("seen after it", "reordering"),
             ("was seen", "unexpected-change"),

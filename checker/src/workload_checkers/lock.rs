@@ -1,42 +1,45 @@
-//! Whether a lock had two holders at once, and whether its tokens rise.
+//! Checks a lock with fencing tokens: mutual exclusion, increasing tokens, and no spurious refusal.
 //!
-//! Tokens rise in the order in which `acquire` operations end: at its end, each client holds the lock.
-//! A client holds the lock for sure from when its `acquire` has ended until its `release` begins, and may hold it
-//! from when the one began until the other has ended. Nothing ends that but the client itself: a lock that expires is
-//! another object. An `acquire` that was refused because the lock was held is wrong if no client can have held it.
+//! A client definitely holds the lock from the completion of its `acquire` to the invocation of its
+//! `release`. These intervals must be disjoint, and tokens must increase in the order of `acquire`
+//! completions. A client possibly holds the lock from the invocation of its `acquire` to the
+//! completion of its `release`. An `acquire` refused because the lock is held must overlap such an
+//! interval. Locks that expire are not modelled.
+//!
+//! Two sorted sweeps, O(n log n).
 
 use rustc_hash::FxHashMap;
 
-use super::{Answer, Asked, HasSettled};
+use super::{CheckOutcome, Checker, HasSettled};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
 #[derive(Default)]
 pub(super) struct Lock {
     acquired: Vec<Operation>,
-    /// Where operations began that may have got the lock under a token that is not known.
-    perhaps: Vec<u64>,
-    /// Where the first release of each token ended that left the lock free.
+    /// The invocation positions of indeterminate acquires.
+    indeterminate: Vec<u64>,
+    /// By token: the earliest completion of a release that left the lock free.
     free: FxHashMap<Value, u64>,
     refused: Vec<Operation>,
-    /// Where the first release of each token began.
+    /// By token: the earliest invocation of a release.
     released: FxHashMap<Value, u64>,
-    /// The last token of each process, which a release without one refers to.
+    /// The last token of each process, for releases that name none.
     tokens: FxHashMap<i64, Value>,
-    odd: Option<String>,
+    malformed: Option<String>,
 }
 
 impl Lock {
-    /// An `acquire` that found the lock held when no client can have held it.
-    fn stuck(&self) -> Option<Operation> {
+    /// The first `acquire` that was refused while no client can have held the lock.
+    fn spurious_refusal(&self) -> Option<Operation> {
         let token = |operation: &Operation| match &operation.outcome {
             Outcome::Ok(token) => self.free.get(token).copied().unwrap_or(u64::MAX),
             _ => u64::MAX,
         };
-        // From where to where the lock may have been held.
+        // The intervals in which the lock was possibly held.
         let mut holds: Vec<(u64, u64)> =
             self.acquired.iter().map(|it| (it.invoked.position, token(it))).collect();
-        holds.extend(self.perhaps.iter().map(|began| (*began, u64::MAX)));
+        holds.extend(self.indeterminate.iter().map(|began| (*began, u64::MAX)));
         holds.sort_unstable();
         let mut latest = 0;
         for (_, end) in &mut holds {
@@ -53,8 +56,8 @@ impl Lock {
     }
 }
 
-impl Asked for Lock {
-    fn see(&mut self, mut operation: Operation) {
+impl Checker for Lock {
+    fn observe(&mut self, mut operation: Operation) {
         let f = if matches!(&*operation.f, "release" | "unlock") { "release" } else { "acquire" };
         if f == "release" && operation.input == Value::Null {
             let holds = self.tokens.contains_key(&operation.process);
@@ -73,20 +76,19 @@ impl Asked for Lock {
             ("acquire", Outcome::Ok(Value::Bool(false))) => self.refused.push(operation),
             ("acquire", Outcome::Ok(other)) => {
                 let line = operation.invoked.line;
-                self.odd.get_or_insert_with(|| {
-                    format!("line {line}: {other} is no token, which is an integer")
-                });
+                self.malformed
+                    .get_or_insert_with(|| format!("line {line}: {other} is not an integer token"));
             }
-            ("acquire", Outcome::Unknown) => self.perhaps.push(operation.invoked.position),
+            ("acquire", Outcome::Unknown) => self.indeterminate.push(operation.invoked.position),
             ("acquire", Outcome::Failed(Some(_))) => self.refused.push(operation),
             ("release", _) if operation.input.as_int().is_none() => {
                 let (line, input) = (operation.invoked.line, &operation.input);
-                self.odd.get_or_insert_with(|| {
-                    format!("line {line}: a release names its token, which is an integer, and not {input}")
+                self.malformed.get_or_insert_with(|| {
+                    format!("line {line}: a release needs an integer token, not {input}")
                 });
             }
-            // One that was refused because nothing was held may have been the second try of one that worked. One
-            // that was refused for another reason did not happen.
+            // A release refused as "not held" may be the retry of one that succeeded. A release
+            // refused for another reason had no effect.
             ("release", Outcome::Ok(_) | Outcome::Unknown | Outcome::Failed(Some(_))) => {
                 if let (Some(end), true) =
                     (operation.completed, operation.outcome != Outcome::Unknown)
@@ -101,21 +103,21 @@ impl Asked for Lock {
         }
     }
 
-    fn answer(self: Box<Self>, _: HasSettled<'_>) -> Answer {
-        let stuck = self.stuck();
-        let Lock { mut acquired, released, odd, .. } = *self;
-        if let Some(odd) = odd {
-            return Answer::Unknown(odd);
+    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+        let spurious_refusal = self.spurious_refusal();
+        let Lock { mut acquired, released, malformed, .. } = *self;
+        if let Some(malformed) = malformed {
+            return CheckOutcome::Unknown(malformed);
         }
         let token = |operation: &Operation| match &operation.outcome {
             Outcome::Ok(Value::Int(token)) => *token,
-            _ => unreachable!("only these are kept"),
+            _ => unreachable!("`acquired` has only integer tokens"),
         };
         let ended =
             |operation: &Operation| operation.completed.map_or(u64::MAX, |end| end.position);
         acquired.sort_by_key(ended);
         let count = acquired.len();
-        // The holder that goes on holding it longest, and the greatest token so far.
+        // The holder whose release is invoked last, and the holder of the greatest token.
         let mut longest: Option<(u64, Operation)> = None;
         let mut greatest: Option<Operation> = None;
         for operation in acquired {
@@ -123,22 +125,22 @@ impl Asked for Lock {
                 && *until > ended(&operation)
             {
                 let why = format!(
-                    "two clients held the lock at once: the one with token {} had not begun to release it when \
-                     another got token {}",
+                    "mutual exclusion violated: the holder of token {} had not invoked its release when \
+                     another client acquired token {}",
                     token(holder),
                     token(&operation)
                 );
-                return Answer::Violated { why, operations: vec![holder.clone(), operation] };
+                return CheckOutcome::Violated { why, operations: vec![holder.clone(), operation] };
             }
             if let Some(before) = &greatest
                 && token(before) >= token(&operation)
             {
                 let why = format!(
-                    "tokens do not rise: {} was followed by {}",
+                    "fencing tokens do not increase: {} was followed by {}",
                     token(before),
                     token(&operation)
                 );
-                return Answer::Violated { why, operations: vec![before.clone(), operation] };
+                return CheckOutcome::Violated { why, operations: vec![before.clone(), operation] };
             }
             let until = released.get(&Value::Int(token(&operation))).copied().unwrap_or(u64::MAX);
             if longest.as_ref().is_none_or(|(longest, _)| *longest < until) {
@@ -148,13 +150,13 @@ impl Asked for Lock {
                 greatest = Some(operation);
             }
         }
-        if let Some(refused) = stuck {
+        if let Some(refused) = spurious_refusal {
             let why = "an acquire was refused although no client can have held the lock".to_owned();
-            return Answer::Violated { why, operations: vec![refused] };
+            return CheckOutcome::Violated { why, operations: vec![refused] };
         }
         match count {
-            0 => Answer::Holds("the lock was never acquired".to_owned()),
-            _ => Answer::Holds(format!("{count} holders, one after the other")),
+            0 => CheckOutcome::Holds("the lock was never acquired".to_owned()),
+            _ => CheckOutcome::Holds(format!("{count} holders, none concurrent")),
         }
     }
 }

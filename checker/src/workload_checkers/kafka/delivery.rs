@@ -1,4 +1,4 @@
-//! Whether every committed message reached a consumer.
+//! Checks that every committed message reached a consumer.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,13 @@ use super::Anomaly;
 use super::client::Client;
 use super::logs::Logs;
 use super::request::Request;
-use crate::questions::{Answer, HasSettled, MAY_COME};
+use crate::value::Value;
+use crate::workload_checkers::{CheckOutcome, HasSettled, NOT_CONVERGED};
 
-/// A message that no consumer saw, although one that keeps its own position polled beyond it.
-/// `timed_out` has the keys on which a poll's result is unknown: it may have consumed the message
-/// and committed its offset.
-pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option<Answer> {
+/// A message that no consumer received, although a consumer that tracks its own position polled
+/// beyond it. `timed_out` lists the keys with an indeterminate poll, which may have consumed the
+/// message and committed its offset.
+pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option<CheckOutcome> {
     let mut highest: FxHashMap<&str, (i64, &Request)> = FxHashMap::default();
     let mut consumed = FxHashSet::default();
     for poll in logs.requests.iter().filter(|it| it.batches.iter().all(|it| it.from.is_none())) {
@@ -31,7 +32,7 @@ pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option
         let why = format!("{message} at offset {offset} was never polled, but offset {beyond} was");
         let anomaly = Anomaly::of("lost-write", key, &why, [sender, poll]);
         Some(match timed_out.contains(key) || consumed.contains(&(key, offset)) {
-            true => Answer::Unknown(format!(
+            true => CheckOutcome::Unknown(format!(
                 "{}; an unsuccessful poll may have consumed it",
                 anomaly.why
             )),
@@ -40,13 +41,13 @@ pub(super) fn lost_write(logs: &Logs<'_>, timed_out: &FxHashSet<&str>) -> Option
     }))
 }
 
-/// A message that a client's final poll asked for and did not get.
+/// A message that a client's final poll should have returned.
 pub(super) fn unseen<'a>(
     logs: &Logs<'a>,
     clients: &FxHashMap<i64, Client<'a>>,
     final_polls: &[&'a Request],
     has_settled: HasSettled<'_>,
-) -> Option<Answer> {
+) -> Option<CheckOutcome> {
     let mut unseen = BTreeMap::new();
     for (send, sender) in logs.unseen() {
         unseen.entry(&*send.key).or_insert((&send.message, sender));
@@ -56,26 +57,29 @@ pub(super) fn unseen<'a>(
     let found = worst(final_polls.iter().filter(is_empty).filter_map(|&poll| {
         let anomaly = match poll.batches.first().and_then(|batch| batch.from) {
             Some(from) => {
-                let (at, message, witness) = logs.records.range(("", from)..).find_map(|((key, at), (message, _))| {
-    Some((at, message, logs.sender((key, message)).filter(|send| send.is_ok())?))
-})?;
+                let committed = |((key, at), (message, _)): (&(&'a str, i64), &(&'a Value, _))| {
+                    Some((*at, *message, logs.sender((key, message)).filter(|send| send.is_ok())?))
+                };
+                let (at, message, witness) =
+                    logs.records.range(("", from)..).find_map(committed)?;
                 let why = format!(
-                    "in the end a poll from offset {from} still gives nothing, but offset {at} has {message}"
+                    "the final poll from offset {from} is empty, but offset {at} has {message}"
                 );
                 Anomaly::of("unseen", "", &why, [witness, poll])
             }
             None => {
-                let client = clients.get(&poll.operation.process).filter(|it| !it.is_subscribed())?;
+                let client =
+                    clients.get(&poll.operation.process).filter(|it| !it.is_subscribed())?;
                 let (_, keys) = client.assignment.as_ref().filter(|(it, _)| it.precedes(poll))?;
                 let key = keys.iter().filter(|key| unseen.contains_key(*key)).min()?;
                 let (message, sender) = unseen[key];
-                let why = format!("{message} was never polled, and the final poll gives nothing");
+                let why = format!("{message} was never polled, and the final poll is empty");
                 Anomaly::of("unseen", key, &why, [sender, poll])
             }
         };
         Some(match has_settled(&poll.operation) {
             true => anomaly.into(),
-            false => Answer::Unknown(format!("{}{MAY_COME}", anomaly.why)),
+            false => CheckOutcome::Unknown(format!("{}{NOT_CONVERGED}", anomaly.why)),
         })
     }));
     // Jepsen's workload ends by polling everything. Some versions of Maelstrom do not record the
@@ -84,17 +88,17 @@ pub(super) fn unseen<'a>(
     found.or_else(|| {
         let (key, (message, _)) =
             unseen.iter().find(|(key, _)| !key.is_empty() && !is_unrecorded)?;
-        Some(Answer::Unknown(format!(
+        Some(CheckOutcome::Unknown(format!(
             "{message} of key {key} was never polled, and no final poll reached the end of that log"
         )))
     })
 }
 
-/// The first violation, else the first answer.
-pub(super) fn worst(answers: impl Iterator<Item = Answer>) -> Option<Answer> {
+/// The first violation, or else the first result.
+pub(super) fn worst(answers: impl Iterator<Item = CheckOutcome>) -> Option<CheckOutcome> {
     let mut first = None;
     for answer in answers {
-        if matches!(answer, Answer::Violated { .. }) {
+        if matches!(answer, CheckOutcome::Violated { .. }) {
             return Some(answer);
         }
         first.get_or_insert(answer);

@@ -1,4 +1,4 @@
-//! The content of the logs, reconstructed from sends and polls, and the anomalies in it.
+//! Reconstructs the logs from sends and polls, and finds anomalies in their contents.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ impl<'a> Logs<'a> {
     /// Indexes the messages.
     ///
     /// # Errors
-    /// The reason for an `unknown` answer, if they are not unique.
+    /// The reason for an unknown result, if the messages are not unique.
     pub fn new(requests: &'a [Request]) -> Result<Logs<'a>, String> {
         let mut senders = FxHashMap::default();
         for (at, request) in requests.iter().enumerate() {
@@ -34,7 +34,7 @@ impl<'a> Logs<'a> {
                 if let Some(other) = senders.insert((&**key, message), at) {
                     let line = requests[other].operation.invoked.line;
                     return Err(format!(
-                        "{message} was sent more than once (line {line}): messages need to differ"
+                        "{message} was sent more than once (line {line}): messages must be unique"
                     ));
                 }
             }
@@ -92,8 +92,9 @@ impl<'a> Logs<'a> {
                 }
                 let other = *self.offsets.entry((key, message)).or_insert(offset);
                 if other != offset {
-                    let why =
-                        format!("{message} came twice: at offset {other} and at offset {offset}");
+                    let why = format!(
+                        "{message} appears twice: at offset {other} and at offset {offset}"
+                    );
                     let (_, first) = self.records[&(key, other)];
                     return Err(Anomaly::of("duplicate", key, &why, [first, request]));
                 }
@@ -102,7 +103,8 @@ impl<'a> Logs<'a> {
         Ok(())
     }
 
-    /// Every polled message was committed before, by another transaction.
+    /// Checks that every polled message was committed earlier by another transaction, and that wr
+    /// edges form no cycle (G1c).
     pub fn check_origins(&self) -> Result<(), Anomaly> {
         let mut read_from = vec![Vec::new(); self.requests.len()];
         for (at, poll) in self.requests.iter().enumerate() {

@@ -1,47 +1,50 @@
-//! Whether all clients that follow a log see every change once, in the same order.
+//! Checks that all watchers of a log see each change once, in the same order.
 //!
-//! `append` makes a change, and `watch` answers the changes behind the first so many, as pairs of a number
-//! (from 1) and a value. What a watcher sees may be old, but is never wrong: so a change that is missing is
-//! only held against the system if a later one was seen, or if it had the time to show it.
+//! `append` makes a change. `watch n` returns the changes after the first n, as pairs of a sequence
+//! number (from 1) and a value. The sequence must agree with the real-time order of the appends. A
+//! watcher may lag, so a missing change is a violation only if a later one was seen, or the system
+//! had time to converge. O(n log n), plus a scan of the appends per final watch.
 
 use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::last_reads::{LastReads, Part};
-use super::{Answer, Asked, HasSettled, MAY_COME, answered};
+use super::final_reads::{FinalReads, Role};
+use super::{CheckOutcome, Checker, HasSettled, NOT_CONVERGED, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
 #[derive(Default)]
 pub(super) struct Watch {
-    /// What was appended, or may have been, by its value.
+    /// Appends by value, whatever their outcome.
     appended: FxHashMap<Value, Operation>,
-    /// Every change that was seen, by its number, with who saw it first.
+    /// By sequence number: the value, and the first watch that returned it.
     seen: BTreeMap<i64, (Value, Operation)>,
     numbers: FxHashMap<Value, i64>,
-    last_watches: LastReads,
-    wrong: Option<(String, Vec<Operation>)>,
-    odd: Option<String>,
+    last_watches: FinalReads,
+    violation: Option<(String, Vec<Operation>)>,
+    malformed: Option<String>,
 }
 
 impl Watch {
     fn watched(&mut self, operation: &Operation) {
-        let Some(answer) = answered(operation) else { return };
+        let Some(answer) = ok_value(operation) else { return };
         let pairs =
             answer.items().map(|changes| changes.iter().map(pair).collect::<Option<Vec<_>>>());
         let (Some(after), Some(Some(changes))) = (operation.input.as_int(), pairs) else {
             let line = operation.invoked.line;
-            self.odd.get_or_insert_with(|| {
-                format!("line {line}: a watch is given a number, and answers pairs of a number and a value")
+            self.malformed.get_or_insert_with(|| {
+                format!("line {line}: a watch takes an integer and returns [number, value] pairs")
             });
             return;
         };
         for (due, (number, value)) in (after.saturating_add(1)..).zip(changes) {
             if number != due {
-                let why =
-                    format!("a watcher that had seen {} changes got number {number} next", due - 1);
-                return self.is_wrong(why, vec![operation.clone()]);
+                let why = format!(
+                    "gap in a watch: after {} changes, change {number} was returned",
+                    due - 1
+                );
+                return self.report(why, vec![operation.clone()]);
             }
             if let Some((other, first)) = self.seen.get(&number)
                 && *other != value
@@ -49,26 +52,28 @@ impl Watch {
                 let why =
                     format!("change {number} was {other} for one watcher and {value} for another");
                 let first = first.clone();
-                return self.is_wrong(why, vec![first, operation.clone()]);
+                return self.report(why, vec![first, operation.clone()]);
             }
             if let Some(other) = self.numbers.get(&value).copied().filter(|other| *other != number)
             {
                 let first = self.seen.get(&other).map(|(_, first)| first.clone());
-                let why = format!("{value} came twice: as change {other} and as change {number}");
-                return self.is_wrong(why, first.into_iter().chain([operation.clone()]).collect());
+                let why = format!(
+                    "{value} was delivered twice: as change {other} and as change {number}"
+                );
+                return self.report(why, first.into_iter().chain([operation.clone()]).collect());
             }
             self.numbers.insert(value.clone(), number);
             self.seen.entry(number).or_insert_with(|| (value, operation.clone()));
         }
     }
 
-    fn is_wrong(&mut self, why: String, operations: Vec<Operation>) {
-        self.wrong.get_or_insert((why, operations));
+    fn report(&mut self, why: String, operations: Vec<Operation>) {
+        self.violation.get_or_insert((why, operations));
     }
 
-    /// What the order of the changes says of those who made them.
+    /// Checks the sequence of changes against the appends.
     fn order(&self) -> Option<(String, Vec<Operation>)> {
-        // From the last change back: when the changes from here on had all begun, at the earliest.
+        // Scans backwards, tracking the earliest completion among the appends of later changes.
         let mut earliest: Option<(u64, &Value)> = None;
         for (number, (value, seen)) in self.seen.iter().rev() {
             let Some(append) = self.appended.get(value) else {
@@ -98,8 +103,8 @@ impl Watch {
                 earliest = Some((ended, value));
             }
         }
-        // All changes up to the last are known if some watcher saw them from the beginning.
-        let is_whole = self.seen.keys().zip(1..).all(|(number, due)| *number == due);
+        // A change is provably lost only if the observed sequence has no holes.
+        let is_contiguous = self.seen.keys().zip(1..).all(|(number, due)| *number == due);
         let latest = self
             .seen
             .values()
@@ -112,13 +117,14 @@ impl Watch {
         };
         let lost = self.appended.values().filter(is_lost).min_by_key(|append| append.invoked)?;
         let why = format!("{} was appended before {latest}, and was never seen", lost.input);
-        is_whole.then(|| (why, vec![lost.clone(), self.appended[latest].clone()]))
+        is_contiguous.then(|| (why, vec![lost.clone(), self.appended[latest].clone()]))
     }
 
-    /// A change that a watcher still lacks although it got an empty answer.
+    /// An acknowledged change that a watcher has not seen, although its final watch returned
+    /// nothing.
     fn missing(&self) -> Option<(String, &Operation, &Operation)> {
-        self.last_watches.in_the_end().into_iter().find_map(|watch| {
-            let is_empty = answered(watch)?.items().is_some_and(<[Value]>::is_empty);
+        self.last_watches.finals().into_iter().find_map(|watch| {
+            let is_empty = ok_value(watch)?.items().is_some_and(<[Value]>::is_empty);
             let seen = watch.input.as_int().filter(|_| is_empty)?;
             let is_missing = |append: &&Operation| {
                 matches!(append.outcome, Outcome::Ok(_))
@@ -127,8 +133,10 @@ impl Watch {
             let missing = self.appended.values().filter(is_missing);
             let first = missing.min_by_key(|append| append.invoked)?;
             let value = &first.input;
-            let why =
-                format!("in the end a watcher that has seen {seen} changes still lacks {value}");
+            let why = format!(
+                "lost change: after its final watch, a client has seen {seen} changes and \
+                 still lacks {value}"
+            );
             Some((why, first, watch))
         })
     }
@@ -141,15 +149,15 @@ fn pair(change: &Value) -> Option<(i64, Value)> {
     }
 }
 
-impl Asked for Watch {
-    fn see(&mut self, operation: Operation) {
-        let part = if &*operation.f == "append" { Part::Changes } else { Part::Reads };
-        self.last_watches.see(&operation, part);
+impl Checker for Watch {
+    fn observe(&mut self, operation: Operation) {
+        let role = if &*operation.f == "append" { Role::Update } else { Role::Read };
+        self.last_watches.observe(&operation, role);
         match &*operation.f {
             "append" => {
                 if let Some(other) = self.appended.insert(operation.input.clone(), operation) {
                     let (value, line) = (&other.input, other.invoked.line);
-                    self.odd.get_or_insert_with(|| {
+                    self.malformed.get_or_insert_with(|| {
                         format!("{value} was appended more than once (line {line}): changes need different values")
                     });
                 }
@@ -158,21 +166,22 @@ impl Asked for Watch {
         }
     }
 
-    fn answer(self: Box<Self>, has_settled: HasSettled<'_>) -> Answer {
-        if let Some(odd) = self.odd {
-            return Answer::Unknown(odd);
+    fn finish(self: Box<Self>, has_settled: HasSettled<'_>) -> CheckOutcome {
+        if let Some(malformed) = self.malformed {
+            return CheckOutcome::Unknown(malformed);
         }
-        if let Some((why, operations)) = self.wrong.clone().or_else(|| self.order()) {
-            return Answer::Violated { why, operations };
+        if let Some((why, operations)) = self.violation.clone().or_else(|| self.order()) {
+            return CheckOutcome::Violated { why, operations };
         }
         match self.missing() {
             Some((why, append, watch)) if has_settled(watch) => {
-                Answer::Violated { why, operations: vec![append.clone(), watch.clone()] }
+                CheckOutcome::Violated { why, operations: vec![append.clone(), watch.clone()] }
             }
-            Some((why, ..)) => Answer::Unknown(format!("{why}{MAY_COME}")),
-            None => {
-                Answer::Holds(format!("{} changes, each seen once in one order", self.seen.len()))
-            }
+            Some((why, ..)) => CheckOutcome::Unknown(format!("{why}{NOT_CONVERGED}")),
+            None => CheckOutcome::Holds(format!(
+                "{} changes, each seen once in one order",
+                self.seen.len()
+            )),
         }
     }
 }

@@ -1,8 +1,11 @@
-//! Whether transfers between accounts keep their sum.
+//! Jepsen's bank checker: every read returns the same total.
+//!
+//! Unless overdrafts are allowed, no balance may be negative or nil. Money must not appear in an
+//! account that no transfer names. One pass, with memory proportional to the number of accounts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Answer, Asked, HasSettled, answered};
+use super::{CheckOutcome, Checker, HasSettled, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 
@@ -28,7 +31,7 @@ impl Opening {
     pub fn of(value: &Value) -> Option<Opening> {
         let amount = |(account, balance)| match balance {
             Balance::Amount(amount) => Some((account, amount)),
-            Balance::Nothing | Balance::Odd(_) => None,
+            Balance::Nil | Balance::Malformed(_) => None,
         };
         Some(Opening(match Balance::of(&value.to_string()) {
             Balance::Amount(each) => Start::Each(each),
@@ -37,7 +40,7 @@ impl Opening {
     }
 }
 
-/// An account without a row holds 0.
+/// An account that a read omits has the balance 0.
 #[derive(Default)]
 pub(super) struct Bank {
     allows_overdrafts: bool,
@@ -46,16 +49,16 @@ pub(super) struct Bank {
     totals: Vec<(i128, Operation)>,
     /// Every account that was read or used, with the first read of a balance other than 0.
     read: BTreeMap<String, Option<Operation>>,
-    /// Accounts that were there at the start, or that a transfer names.
+    /// Accounts that existed at the start, or that a transfer names.
     expected: BTreeSet<String>,
     /// A transfer does not name its accounts `from` and `to`.
     has_opaque_transfer: bool,
     reads: u64,
-    /// Reads without any account, before the first with one.
+    /// Empty reads before the first non-empty one.
     early_reads: u64,
-    wrong: Option<(String, Operation)>,
-    /// A balance that is no amount.
-    odd: Option<String>,
+    bad_balance: Option<(String, Operation)>,
+    /// The first balance that is not a number.
+    malformed: Option<String>,
 }
 
 impl Bank {
@@ -69,19 +72,18 @@ impl Bank {
     }
 }
 
-/// Amounts are counted in parts of this: decimals have so many digits.
+/// Amounts are fixed-point numbers with this many decimal places.
 const DIGITS: usize = 9;
 
-/// What an account holds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Balance {
-    Nothing,
+    Nil,
     Amount(i128),
-    Odd(String),
+    Malformed(String),
 }
 
 impl Balance {
-    /// An integer or a decimal, as JSON and EDN write them.
+    /// Parses an integer or a decimal in JSON or EDN notation.
     fn of(text: &str) -> Balance {
         let amount = || {
             let number = text.trim_end_matches(['N', 'M']);
@@ -91,7 +93,7 @@ impl Balance {
             };
             let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
             let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-            // So many digits fit 128 bits, with room for the sum.
+            // The limit leaves room for the total in 128 bits.
             if !is_plain(whole)
                 || !is_plain(part)
                 || part.len() > DIGITS
@@ -103,13 +105,13 @@ impl Balance {
             Some(Balance::Amount(sign * amount))
         };
         match text {
-            "nil" | "null" => Balance::Nothing,
-            _ => amount().unwrap_or_else(|| Balance::Odd(text.to_owned())),
+            "nil" | "null" => Balance::Nil,
+            _ => amount().unwrap_or_else(|| Balance::Malformed(text.to_owned())),
         }
     }
 }
 
-/// The balances by account: of a map, a list of pairs, or a list in the order of the accounts.
+/// Parses balances from a map, a list of pairs, or a list indexed by account.
 fn balances(value: &Value) -> Option<Vec<(String, Balance)>> {
     let row =
         |account: &Value, balance: &Value| (account.as_label(), Balance::of(&balance.to_string()));
@@ -124,8 +126,8 @@ fn balances(value: &Value) -> Option<Vec<(String, Balance)>> {
     })
 }
 
-/// An amount as people write it.
-fn shown(amount: i128) -> String {
+/// Formats an amount as a decimal.
+fn format_amount(amount: i128) -> String {
     let sign = if amount < 0 { "-" } else { "" };
     let digits = format!("{:0>width$}", amount.unsigned_abs(), width = DIGITS + 1);
     let (whole, part) = digits.split_at(digits.len() - DIGITS);
@@ -134,12 +136,12 @@ fn shown(amount: i128) -> String {
 }
 
 impl Bank {
-    fn see_transfer(&mut self, transfer: &Operation) {
+    fn observe_transfer(&mut self, transfer: &Operation) {
         for end in ["from", "to"] {
             match transfer.input.field(end) {
                 Some(account) => {
                     self.expected.insert(account.as_label());
-                    if answered(transfer).is_some() {
+                    if ok_value(transfer).is_some() {
                         self.read.entry(account.as_label()).or_default();
                     }
                 }
@@ -148,7 +150,7 @@ impl Bank {
         }
     }
 
-    fn wrong_total(&self) -> Option<Answer> {
+    fn wrong_total(&self) -> Option<CheckOutcome> {
         let (first, first_read) = self.totals.first()?;
         let total = match &self.start {
             Start::Unknown => *first,
@@ -157,19 +159,19 @@ impl Bank {
         };
         let (sum, read) = self.totals.iter().find(|(sum, _)| *sum != total)?;
         if matches!(self.start, Start::Each(each) if each == *first) && self.totals.len() == 1 {
-            return Some(Answer::Unknown(format!(
+            return Some(CheckOutcome::Unknown(format!(
                 "every read totals {}, which was given as the balance of each account: give the \
                  opening balances by account",
-                shown(*first)
+                format_amount(*first)
             )));
         }
         let (before, when) = match self.start {
             Start::Unknown => (Some(first_read), ""),
             _ => (None, " in the beginning"),
         };
-        let (total, sum) = (shown(total), shown(*sum));
-        let why = format!("wrong total: all accounts together held {total}{when}, and then {sum}");
-        Some(Answer::Violated {
+        let (total, sum) = (format_amount(total), format_amount(*sum));
+        let why = format!("wrong total: the balances summed to {total}{when}, and later to {sum}");
+        Some(CheckOutcome::Violated {
             why,
             operations: before.into_iter().chain([read]).cloned().collect(),
         })
@@ -192,14 +194,15 @@ impl Bank {
     }
 }
 
-impl Asked for Bank {
-    fn see(&mut self, operation: Operation) {
+impl Checker for Bank {
+    fn observe(&mut self, operation: Operation) {
         if &*operation.f == "transfer" {
-            return self.see_transfer(&operation);
+            return self.observe_transfer(&operation);
         }
-        let Some(value) = answered(&operation) else { return };
+        let Some(value) = ok_value(&operation) else { return };
         let Some(balances) = balances(value) else {
-            self.odd.get_or_insert_with(|| format!("{value} are no accounts with balances"));
+            self.malformed
+                .get_or_insert_with(|| format!("{value} is not a collection of balances"));
             return;
         };
         if self.totals.is_empty() && matches!(self.start, Start::Unknown) {
@@ -214,16 +217,18 @@ impl Asked for Bank {
         let mut sum = 0;
         for (account, balance) in balances {
             let (amount, problem) = match balance {
-                Balance::Amount(amount) => (amount, (amount < 0).then(|| shown(amount))),
-                Balance::Nothing => (0, Some("nil".to_owned())),
-                Balance::Odd(text) => {
-                    self.odd.get_or_insert_with(|| format!("{text} is no amount"));
+                Balance::Amount(amount) => (amount, (amount < 0).then(|| format_amount(amount))),
+                Balance::Nil => (0, Some("nil".to_owned())),
+                Balance::Malformed(text) => {
+                    self.malformed.get_or_insert_with(|| format!("{text} is not an amount"));
                     return;
                 }
             };
-            if let Some(held) = problem.filter(|_| !self.allows_overdrafts && self.wrong.is_none())
+            if let Some(held) =
+                problem.filter(|_| !self.allows_overdrafts && self.bad_balance.is_none())
             {
-                self.wrong = Some((format!("account {account} holds {held}"), operation.clone()));
+                self.bad_balance =
+                    Some((format!("account {account} holds {held}"), operation.clone()));
             }
             sum += amount;
             let first = self.read.entry(account).or_default();
@@ -245,14 +250,16 @@ impl Asked for Bank {
         opening.into_iter().chain(early).collect()
     }
 
-    fn answer(self: Box<Self>, _: HasSettled<'_>) -> Answer {
-        let wrong = self.wrong.clone().or_else(|| self.unexpected_account());
-        match (self.wrong_total(), wrong, self.odd) {
-            (Some(total @ Answer::Violated { .. }), ..) | (Some(total), None, _) => total,
-            (_, Some((why, read)), _) => Answer::Violated { why, operations: vec![read] },
-            (None, None, Some(odd)) => Answer::Unknown(odd),
-            _ if self.reads == 0 => Answer::Unknown("the accounts were never read".to_owned()),
-            _ => Answer::Holds(format!("{} reads show the same sum", self.reads)),
+    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+        let bad_balance = self.bad_balance.clone().or_else(|| self.unexpected_account());
+        match (self.wrong_total(), bad_balance, self.malformed) {
+            (Some(total @ CheckOutcome::Violated { .. }), ..) | (Some(total), None, _) => total,
+            (_, Some((why, read)), _) => CheckOutcome::Violated { why, operations: vec![read] },
+            (None, None, Some(malformed)) => CheckOutcome::Unknown(malformed),
+            _ if self.reads == 0 => {
+                CheckOutcome::Unknown("the accounts were never read".to_owned())
+            }
+            _ => CheckOutcome::Holds(format!("{} reads returned the same total", self.reads)),
         }
     }
 }

@@ -1,28 +1,28 @@
-//! The origin of elements: an element is observed only after an operation began to add it.
+//! Finds elements that were observed before any add of them was invoked.
 
 use rustc_hash::FxHashMap;
 
-use super::Answer;
+use super::CheckOutcome;
 use crate::history::{Operation, Outcome, Point};
 use crate::value::Value;
 
-/// For each element, the earliest invocation of an addition that did not fail.
+/// For each element, the earliest invocation of an add that did not fail.
 #[derive(Default)]
 pub(super) struct Attempts(FxHashMap<Value, Point>);
 
 impl Attempts {
-    pub fn see(&mut self, add: &Operation) {
+    pub fn observe(&mut self, add: &Operation) {
         if !matches!(add.outcome, Outcome::Failed(_)) {
             let first = self.0.entry(add.input.clone()).or_insert(add.invoked);
             *first = add.invoked.min(*first);
         }
     }
 
-    /// The first observation of an element without an origin, as a violation.
+    /// The first observation of an element that no earlier add explains, as a violation.
     pub fn unexplained<'a>(
         &self,
         observed: impl Iterator<Item = (&'a Value, &'a Operation)>,
-    ) -> Option<Answer> {
+    ) -> Option<CheckOutcome> {
         let unexplained = observed
             .filter(|(value, read)| self.0.get(value).is_none_or(|at| read.completed < Some(*at)));
         let (value, read) = unexplained.min_by_key(|(value, read)| (read.invoked, *value))?;
@@ -30,7 +30,7 @@ impl Attempts {
             .0
             .get(value)
             .map_or("never added".to_owned(), |at| format!("added only on line {}", at.line));
-        let why = format!("a {} shows {value}, which was {when}", read.f);
-        Some(Answer::Violated { why, operations: vec![read.clone()] })
+        let why = format!("unexpected element: a {} returned {value}, which was {when}", read.f);
+        Some(CheckOutcome::Violated { why, operations: vec![read.clone()] })
     }
 }

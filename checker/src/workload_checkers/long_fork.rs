@@ -1,37 +1,38 @@
-//! Whether two readers saw two writes in opposite orders.
+//! Jepsen's long-fork checker: no two reads observe two writes in opposite orders.
 //!
-//! Each key is written once, so what reads show of a group of keys can only grow. Two reads of which
-//! neither shows all that the other does contradict each other.
+//! Each key is written once, so the reads of a group of keys must be totally ordered by the set of
+//! writes that they observe. Two incomparable reads are a fork. Each read is compared with the
+//! distinct earlier reads of its group: at most k + 1 for k keys.
 
 use std::collections::BTreeMap;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{Answer, Asked, HasSettled, answered};
+use super::{CheckOutcome, Checker, HasSettled, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::transactions::mismatch;
 use crate::value::Value;
 
-/// What was read of a group of keys: of each whether it was written, and the first read that showed so much.
-type Seen = Vec<(Vec<bool>, Operation)>;
+/// The distinct reads of a key group: which keys were non-nil, and the first such read.
+type GroupReads = Vec<(Vec<bool>, Operation)>;
 
 #[derive(Default)]
 pub(super) struct LongFork {
-    groups: BTreeMap<Vec<Value>, Seen>,
+    groups: BTreeMap<Vec<Value>, GroupReads>,
     written: FxHashSet<Value>,
     /// A key that was written twice.
-    twice: Option<Value>,
+    duplicate: Option<Value>,
     fork: Option<[Operation; 2]>,
     reads: u64,
     /// The value of each key, with the first operation that wrote or read it.
     values: FxHashMap<Value, (Value, Operation)>,
-    two_values: Option<Answer>,
+    two_values: Option<CheckOutcome>,
     /// A transaction both reads and writes.
     has_mixed: bool,
-    odd: Option<String>,
+    malformed: Option<String>,
 }
 
-/// The steps of a transaction: whether each writes, its key, and its value.
+/// The micro-operations of a transaction, as (is a write, key, value).
 fn steps(value: &Value) -> Option<Vec<(bool, &Value, &Value)>> {
     let steps = value.as_list()?.iter().map(|step| {
         let [name, key, value] = step.as_list()? else { return None };
@@ -44,23 +45,23 @@ fn steps(value: &Value) -> Option<Vec<(bool, &Value, &Value)>> {
     steps.collect()
 }
 
-impl Asked for LongFork {
-    fn see(&mut self, operation: Operation) {
+impl Checker for LongFork {
+    fn observe(&mut self, operation: Operation) {
         let value = match &operation.outcome {
             Outcome::Ok(value) => value,
             Outcome::Unknown => &operation.input,
             Outcome::Failed(_) => return,
         };
         let Some(mut steps) = steps(value) else {
-            if answered(&operation).is_some() {
+            if ok_value(&operation).is_some() {
                 let line = operation.invoked.line;
-                self.odd
+                self.malformed
                     .get_or_insert_with(|| format!("line {line}: {value} is not a transaction"));
             }
             return;
         };
         if let Some(how) = mismatch(&operation.input, value) {
-            self.odd.get_or_insert_with(|| format!("line {}: {how}", operation.invoked.line));
+            self.malformed.get_or_insert_with(|| format!("line {}: {how}", operation.invoked.line));
             return;
         }
         for &(_, key, value) in steps.iter().filter(|(.., value)| **value != Value::Null) {
@@ -69,17 +70,17 @@ impl Asked for LongFork {
             if known != value && self.two_values.is_none() {
                 let why = format!("{key} is written once, but has the values {known} and {value}");
                 let operations = vec![first.clone(), operation.clone()];
-                self.two_values = Some(Answer::Violated { why, operations });
+                self.two_values = Some(CheckOutcome::Violated { why, operations });
             }
         }
         for (_, key, _) in steps.iter().filter(|(is_write, ..)| *is_write) {
             if !self.written.insert((*key).clone()) {
-                self.twice.get_or_insert((*key).clone());
+                self.duplicate.get_or_insert((*key).clone());
             }
         }
         let is_read = steps.iter().all(|(is_write, ..)| !is_write);
         self.has_mixed |= !is_read && steps.iter().any(|(is_write, ..)| !is_write);
-        if steps.is_empty() || !is_read || answered(&operation).is_none() || self.fork.is_some() {
+        if steps.is_empty() || !is_read || ok_value(&operation).is_none() || self.fork.is_some() {
             return;
         }
         self.reads += 1;
@@ -109,19 +110,19 @@ impl Asked for LongFork {
         limits.into_iter().filter(|(applies, _)| *applies).map(named).collect()
     }
 
-    fn answer(self: Box<Self>, _: HasSettled<'_>) -> Answer {
-        match (self.twice, self.fork) {
-            (Some(key), _) => Answer::Unknown(format!(
-                "{key} was written twice: this question is for keys written once"
+    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+        match (self.duplicate, self.fork) {
+            (Some(key), _) => CheckOutcome::Unknown(format!(
+                "{key} was written twice: long-fork requires one write per key"
             )),
-            (None, Some(operations)) => Answer::Violated {
-                why: "each of two reads shows a write that the other lacks".to_owned(),
+            (None, Some(operations)) => CheckOutcome::Violated {
+                why: "long fork: two reads each observed a write that the other missed".to_owned(),
                 operations: operations.into(),
             },
-            (None, None) => self.two_values.unwrap_or(match (self.odd, self.reads) {
-                (Some(odd), _) => Answer::Unknown(odd),
-                (None, 0) => Answer::Unknown("nothing was read".to_owned()),
-                (None, reads) => Answer::Holds(format!("{reads} reads")),
+            (None, None) => self.two_values.unwrap_or(match (self.malformed, self.reads) {
+                (Some(malformed), _) => CheckOutcome::Unknown(malformed),
+                (None, 0) => CheckOutcome::Unknown("nothing was read".to_owned()),
+                (None, reads) => CheckOutcome::Holds(format!("{reads} reads")),
             }),
         }
     }

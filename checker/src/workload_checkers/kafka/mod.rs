@@ -1,7 +1,9 @@
-//! Whether clients that poll a log get all of its messages.
+//! Checks Kafka-style logs: offsets are consistent, and consumers receive every committed message
+//! in order.
 //!
-//! Offsets may have gaps. The anomalies are named as in `jepsen.tests.kafka`. As there, the sends of
-//! different transactions may interleave, so cycles with write-write dependencies are allowed.
+//! The anomalies are those of `jepsen.tests.kafka`. Offsets may have gaps. As in Jepsen, the sends
+//! of different transactions may interleave, so cycles with ww edges are allowed. O(n log n) in the
+//! number of sent and polled records.
 
 mod client;
 mod commits;
@@ -11,8 +13,8 @@ mod request;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::last_reads::{LastReads, Part};
-use super::{Answer, Asked, HasSettled, answered};
+use super::final_reads::{FinalReads, Role};
+use super::{CheckOutcome, Checker, HasSettled, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 use client::Client;
@@ -24,7 +26,7 @@ use request::Request;
 pub(super) struct Kafka {
     /// In the order of their completions.
     requests: Vec<Request>,
-    last_polls: LastReads,
+    last_polls: FinalReads,
     commits: Commits,
     /// The line of the first operation in neither notation.
     malformed: Option<u64>,
@@ -59,9 +61,9 @@ impl Anomaly {
     }
 }
 
-impl From<Anomaly> for Answer {
-    fn from(Anomaly { why, operations }: Anomaly) -> Answer {
-        Answer::Violated { why, operations }
+impl From<Anomaly> for CheckOutcome {
+    fn from(Anomaly { why, operations }: Anomaly) -> CheckOutcome {
+        CheckOutcome::Violated { why, operations }
     }
 }
 
@@ -70,17 +72,17 @@ impl Kafka {
     fn take(&mut self, operation: Operation, result: &Value) {
         let line = operation.invoked.line;
         let parsed = if matches!(&*operation.f, "commit" | "committed") {
-            self.last_polls.see(&operation, Part::Other);
-            self.commits.see(operation)
+            self.last_polls.observe(&operation, Role::Other);
+            self.commits.observe(operation)
         } else {
             Request::parse(operation, result).map(|request| {
-                let part = match &*request.operation.f {
-                    _ if !request.sends.is_empty() => Some(Part::Changes),
-                    "poll" | "txn" => Some(Part::Reads),
+                let role = match &*request.operation.f {
+                    _ if !request.sends.is_empty() => Some(Role::Update),
+                    "poll" | "txn" => Some(Role::Read),
                     _ => None,
                 };
-                if let Some(part) = part {
-                    self.last_polls.see(&request.operation, part);
+                if let Some(role) = role {
+                    self.last_polls.observe(&request.operation, role);
                 }
                 self.requests.push(request);
             })
@@ -92,43 +94,48 @@ impl Kafka {
         &'a self,
         mut logs: Logs<'a>,
         has_settled: HasSettled<'_>,
-    ) -> Result<Answer, Anomaly> {
+    ) -> Result<CheckOutcome, Anomaly> {
         logs.place()?;
         let mut clients: FxHashMap<i64, Client<'_>> = FxHashMap::default();
         let mut timed_out = FxHashSet::default();
         for request in &self.requests {
             let client = clients.entry(request.operation.process).or_default();
-            client.see(request, &logs)?;
+            client.observe(request, &logs)?;
             if request.has_unrecorded_poll && !request.is_ok() {
                 timed_out.extend(client.assignment.iter().flat_map(|(_, keys)| keys).copied());
             }
         }
         logs.check_origins()?;
         self.commits.beyond_commits().map_or(Ok(()), Err)?;
-        let last: FxHashSet<_> = self.last_polls.in_the_end().iter().map(|it| it.invoked).collect();
+        let last: FxHashSet<_> = self.last_polls.finals().iter().map(|it| it.invoked).collect();
         let is_final = |request: &&Request| last.contains(&request.operation.invoked);
         let final_polls: Vec<&Request> = self.requests.iter().filter(is_final).collect();
         if logs.records.is_empty() && self.requests.iter().any(|it| it.assigns.is_some()) {
-            return Ok(Answer::Unknown("no message was sent or polled".to_owned()));
+            return Ok(CheckOutcome::Unknown("no message was sent or polled".to_owned()));
         }
+        let rewound = clients.values().filter_map(|client| client.rewound).min().map(|line| {
+            let unless = format!("unless the assign on line {line} was a seek to the beginning");
+            CheckOutcome::Unknown(format!("nonmonotonic-poll, {unless}"))
+        });
         let found = [
             delivery::lost_write(&logs, &timed_out),
             delivery::unseen(&logs, &clients, &final_polls, has_settled),
-clients.values().filter_map(|client| client.rewound).min().map(|line| Answer::Unknown(format!("nonmonotonic-poll, unless the assign on line {line} was a seek to the beginning"))),
+            rewound,
         ];
-        let holds =
-            || Answer::Holds(format!("{} messages, and none was skipped", logs.records.len()));
+        let holds = || {
+            CheckOutcome::Holds(format!("{} messages, and none was skipped", logs.records.len()))
+        };
         Ok(delivery::worst(found.into_iter().flatten()).unwrap_or_else(holds))
     }
 }
 
-impl Asked for Kafka {
-    fn see(&mut self, operation: Operation) {
-        let result = answered(&operation).cloned().unwrap_or(Value::Null);
+impl Checker for Kafka {
+    fn observe(&mut self, operation: Operation) {
+        let result = ok_value(&operation).cloned().unwrap_or(Value::Null);
         self.take(operation, &result);
     }
 
-    fn see_unsuccessful(&mut self, operation: Operation, recorded: Value) {
+    fn observe_unsuccessful(&mut self, operation: Operation, recorded: Value) {
         self.take(operation, &recorded);
     }
 
@@ -141,15 +148,15 @@ impl Asked for Kafka {
         unseen.into_iter().chain(subscribes.then(|| rebalances.to_owned())).collect()
     }
 
-    fn answer(self: Box<Self>, has_settled: HasSettled<'_>) -> Answer {
+    fn finish(self: Box<Self>, has_settled: HasSettled<'_>) -> CheckOutcome {
         if let Some(line) = self.malformed {
-            return Answer::Unknown(format!(
-                "line {line}: a send answers an offset, and a poll pairs of an offset and a message"
+            return CheckOutcome::Unknown(format!(
+                "line {line}: a send must return an offset, and a poll [offset, message] pairs"
             ));
         }
         match Logs::new(&self.requests) {
-            Ok(logs) => self.check(logs, has_settled).unwrap_or_else(Answer::from),
-            Err(why) => Answer::Unknown(why),
+            Ok(logs) => self.check(logs, has_settled).unwrap_or_else(CheckOutcome::from),
+            Err(why) => CheckOutcome::Unknown(why),
         }
     }
 }

@@ -1,23 +1,27 @@
-//! Whether all that was put into a queue came out.
+//! Jepsen's total-queue checker: every enqueued element is dequeued, in any order.
+//!
+//! An element is lost only if the queue was found empty after its enqueue, and indeterminate
+//! dequeues cannot account for all missing elements. Duplicates are counted, but allowed. O(n log
+//! n).
 
 use rustc_hash::FxHashMap;
 
 use super::attempts::Attempts;
-use super::{Answer, Asked, HasSettled, elements, listed};
+use super::{CheckOutcome, Checker, HasSettled, elements, listed};
 use crate::history::{Failure, Operation, Outcome};
 use crate::value::Value;
 
-/// What became of a value.
+/// The enqueues and dequeues of one value.
 #[derive(Default)]
 struct Element {
-    /// How often it was put in, perhaps.
+    /// Enqueues that did not fail.
     attempts: u64,
-    /// How often it was put in for sure.
+    /// Acknowledged enqueues.
     enqueued: u64,
     dequeued: u64,
-    /// The last operation that put it in for sure.
+    /// The last acknowledged enqueue.
     put: Option<Operation>,
-    /// The last one that took it out.
+    /// The dequeue that was invoked last.
     taken: Option<Operation>,
     first_taken: Option<Operation>,
 }
@@ -28,9 +32,9 @@ pub(super) struct TotalQueue {
     attempts: Attempts,
     /// A drain recorded something other than enqueued elements.
     has_opaque_drain: bool,
-    /// When the queue was last found empty, as the position of what found it so.
+    /// The invocation position of the last operation that found the queue empty.
     emptied: Option<u64>,
-    /// Dequeues of unknown outcome: each may have taken one element.
+    /// Indeterminate dequeues: each may have removed one element.
     unknown: u64,
     /// The line of a drain that may have taken any number of elements without naming them.
     unknown_drain: Option<u64>,
@@ -47,18 +51,18 @@ impl TotalQueue {
     }
 }
 
-impl Asked for TotalQueue {
-    fn see(&mut self, operation: Operation) {
+impl Checker for TotalQueue {
+    fn observe(&mut self, operation: Operation) {
         let empties = Some(operation.invoked.position);
         match (&*operation.f, &operation.outcome) {
             ("enqueue", Outcome::Failed(_)) => {}
             ("enqueue", outcome) => {
-                self.attempts.see(&operation);
-                let is_sure = matches!(outcome, Outcome::Ok(_));
+                self.attempts.observe(&operation);
+                let is_acknowledged = matches!(outcome, Outcome::Ok(_));
                 let element = self.elements.entry(operation.input.clone()).or_default();
                 element.attempts += 1;
-                element.enqueued += u64::from(is_sure);
-                if is_sure {
+                element.enqueued += u64::from(is_acknowledged);
+                if is_acknowledged {
                     element.put = Some(operation);
                 }
             }
@@ -84,7 +88,7 @@ impl Asked for TotalQueue {
         }
     }
 
-    fn see_unsuccessful(&mut self, operation: Operation, recorded: Value) {
+    fn observe_unsuccessful(&mut self, operation: Operation, recorded: Value) {
         let has_failed = matches!(operation.outcome, Outcome::Failed(_));
         let says_empty = recorded.as_name().is_some() && recorded.may_be_nothing();
         if has_failed && says_empty && &*operation.f != "enqueue" {
@@ -98,28 +102,28 @@ impl Asked for TotalQueue {
                 self.has_opaque_drain = true;
             }
         }
-        self.see(operation);
+        self.observe(operation);
     }
 
     fn not_covered(&self) -> Vec<String> {
-        let twice = self
+        let duplicate = self
             .elements
             .values()
             .filter(|it| it.attempts > 0 && it.dequeued > it.attempts)
             .count();
-        let twice = (twice > 0).then(|| {
-            format!("{twice} elements that came out twice (--model unordered-queue forbids that)")
+        let duplicate = (duplicate > 0).then(|| {
+            format!("{duplicate} elements that were dequeued twice (--model unordered-queue forbids that)")
         });
         let opaque = self
             .has_opaque_drain
             .then(|| "results of drains that are not enqueued elements".to_owned());
-        twice.into_iter().chain(opaque).collect()
+        duplicate.into_iter().chain(opaque).collect()
     }
 
-    fn answer(mut self: Box<Self>, _: HasSettled<'_>) -> Answer {
+    fn finish(mut self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
         let mut elements: Vec<(Value, Element)> = self.elements.into_iter().collect();
         elements.sort_by(|(one, _), (other, _)| one.cmp(other));
-        // A word such as `:empty` is an element only if it was enqueued.
+        // A keyword such as `:empty` is an element only if it was enqueued.
         let is_word =
             |(value, it): &mut (Value, Element)| it.attempts == 0 && value.may_be_nothing();
         for (_, word) in elements.extract_if(.., is_word) {
@@ -135,11 +139,11 @@ impl Asked for TotalQueue {
         let Some((value, _)) = lost.first() else {
             let count: u64 = elements.iter().map(|(_, it)| it.dequeued).sum();
             return match count {
-                0 => Answer::Unknown("nothing came out".to_owned()),
-                count => Answer::Holds(format!("{count} elements came out")),
+                0 => CheckOutcome::Unknown("nothing was dequeued".to_owned()),
+                count => CheckOutcome::Holds(format!("{count} elements were dequeued")),
             };
         };
-        // What was put in later may still be there.
+        // An element enqueued after the queue was last empty may still be in it.
         let is_emptied = |(_, element): &&&(Value, Element)| {
             let end = element.put.as_ref().and_then(|put| put.completed);
             end.zip(self.emptied).is_some_and(|(end, emptied)| end.position < emptied)
@@ -149,28 +153,28 @@ impl Asked for TotalQueue {
         };
         let gone: Vec<&(Value, Element)> = lost.iter().filter(is_emptied).copied().collect();
         let Some((first, put)) = gone.first().map(|(value, element)| (value, &element.put)) else {
-            return Answer::Unknown(format!(
-                "{} elements did not come out, such as {value}, but the queue was not found empty after \
-                 they were put in: drain it at the end",
+            return CheckOutcome::Unknown(format!(
+                "{} elements were not dequeued, such as {value}, but the queue was not found empty after \
+                 they were enqueued: drain it at the end",
                 count(&lost)
             ));
         };
         let missing = count(&gone);
         if let Some(line) = self.unknown_drain {
-            return Answer::Unknown(format!(
-                "{missing} elements did not come out, such as {first}, but the drain of line {line} may \
+            return CheckOutcome::Unknown(format!(
+                "{missing} elements were not dequeued, such as {first}, but the drain of line {line} may \
                  have taken them"
             ));
         }
         if missing <= self.unknown {
-            return Answer::Unknown(format!(
-                "{missing} elements did not come out, such as {first}, but {} operations that take \
-                 something out have an unknown outcome",
+            return CheckOutcome::Unknown(format!(
+                "{missing} elements were not dequeued, such as {first}, but {} indeterminate dequeues \
+                 may have taken them",
                 self.unknown
             ));
         }
         let names = listed(gone.iter().map(|(value, _)| value));
-        let why = format!("lost elements: {names} were enqueued and never came out");
-        Answer::Violated { why, operations: put.iter().cloned().collect() }
+        let why = format!("lost elements: {names} were enqueued but never dequeued");
+        CheckOutcome::Violated { why, operations: put.iter().cloned().collect() }
     }
 }

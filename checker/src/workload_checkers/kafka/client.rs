@@ -1,4 +1,4 @@
-//! The order that one client observes: its sends get rising offsets, and its polls skip nothing.
+//! Per-client order: sends get increasing offsets, and polls skip no record.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -21,7 +21,7 @@ pub(super) struct Client<'a> {
 
 impl<'a> Client<'a> {
     /// Checks the client's next request.
-    pub fn see(&mut self, request: &'a Request, logs: &Logs<'a>) -> Result<(), Anomaly> {
+    pub fn observe(&mut self, request: &'a Request, logs: &Logs<'a>) -> Result<(), Anomaly> {
         if let Some(keys) = &request.assigns {
             let keys: FxHashSet<&str> = keys.iter().map(String::as_str).collect();
             if self.is_subscribed() {
@@ -94,7 +94,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// A batch, which is not empty, has every known record from its start to its last offset.
+/// Checks that a non-empty batch contains every known record from its start to its last offset.
 fn check_batch<'a>(
     poll: &'a Request,
     batch: &'a Batch,
@@ -106,10 +106,12 @@ fn check_batch<'a>(
     let from = batch.from.or(before.map(|(offset, _)| offset.saturating_add(1))).unwrap_or(first);
     let polls = before.map(|(_, earlier)| earlier).into_iter().chain([poll]);
     if first < from || !records.is_sorted_by(|one, next| one.0 < next.0) {
-        let why = format!("a poll from offset {from} gave offsets that do not rise from there");
+        let why = format!(
+            "a poll from offset {from} returned an earlier offset, or offsets out of order"
+        );
         return Err(Anomaly::of("nonmonotonic-poll", key, &why, polls));
     }
-    // Both rise, and every polled record is known.
+    // Both sequences are sorted, and every polled record is in `logs.records`.
     let mut given = records.iter().map(|(offset, _)| offset);
     let mut known = logs.records.range((key, from)..=(key, last));
     let Some(((_, offset), (message, witness))) =

@@ -1,46 +1,48 @@
-//! Whether elements vanished from a set.
+//! Jepsen's set-full checker: a set loses, duplicates and invents no element.
 //!
-//! An element is known to be there once its `add` has ended, or a read has shown it. It is lost if the last
-//! read that was begun lacks it, and was begun after that.
+//! An element is known once its `add` or a read that returns it has completed. It is lost if the
+//! last read was invoked after that point and lacks it. Stale reads are counted, but allowed.
+//! Expected time is linear in the total size of the reads, apart from sorting.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::attempts::Attempts;
-use super::{Answer, Asked, HasSettled, answered, elements, listed};
+use super::{CheckOutcome, Checker, HasSettled, elements, listed, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 
 #[derive(Default)]
 pub(super) struct SetFull {
-    /// Since which position each element is known to be there, and the add or read that shows it.
+    /// By element: the position from which it is known, and the add or read that proves it.
     known: FxHashMap<Value, (u64, Operation)>,
     attempts: Attempts,
     /// The positions in `known`, ascending.
     since: Vec<u64>,
     stale_reads: u64,
-    /// The read that was begun last.
+    /// The successful read that was invoked last.
     last: Option<Operation>,
-    twice: Option<(Value, Operation)>,
-    odd: Option<String>,
+    duplicate: Option<(Value, Operation)>,
+    malformed: Option<String>,
 }
 
 impl SetFull {
     /// Known elements that the last read lacks, oldest first.
     fn missing(&self, last: &Operation) -> Vec<(&Value, &(u64, Operation))> {
-        let there: FxHashSet<&Value> = elements(last).unwrap_or_default().iter().collect();
-        let mut missing: Vec<_> = self.known.iter().filter(|(it, _)| !there.contains(it)).collect();
+        let present: FxHashSet<&Value> = elements(last).unwrap_or_default().iter().collect();
+        let mut missing: Vec<_> =
+            self.known.iter().filter(|(it, _)| !present.contains(it)).collect();
         missing.sort_by_key(|(value, (since, _))| (*since, *value));
         missing
     }
 }
 
-impl Asked for SetFull {
-    fn see(&mut self, operation: Operation) {
+impl Checker for SetFull {
+    fn observe(&mut self, operation: Operation) {
         let adds = &*operation.f != "read";
         if adds {
-            self.attempts.see(&operation);
+            self.attempts.observe(&operation);
         }
-        let Some(end) = answered(&operation).and(operation.completed) else { return };
+        let Some(end) = ok_value(&operation).and(operation.completed) else { return };
         let end = end.position;
         if adds {
             self.known.entry(operation.input.clone()).or_insert((end, operation));
@@ -49,15 +51,15 @@ impl Asked for SetFull {
         }
         let items = match elements(&operation) {
             Ok(items) => items,
-            Err(odd) => {
-                self.odd.get_or_insert(odd);
+            Err(malformed) => {
+                self.malformed.get_or_insert(malformed);
                 return;
             }
         };
         let mut seen = FxHashSet::default();
         for item in items {
-            if !seen.insert(item) && self.twice.is_none() {
-                self.twice = Some((item.clone(), operation.clone()));
+            if !seen.insert(item) && self.duplicate.is_none() {
+                self.duplicate = Some((item.clone(), operation.clone()));
             }
             if !self.known.contains_key(item) {
                 self.known.insert(item.clone(), (end, operation.clone()));
@@ -83,35 +85,37 @@ impl Asked for SetFull {
         late.into_iter().chain(stale).collect()
     }
 
-    fn answer(self: Box<Self>, _: HasSettled<'_>) -> Answer {
-        if let Some((value, read)) = self.twice {
-            let why = format!("a read shows {value} twice");
-            return Answer::Violated { why, operations: vec![read] };
+    fn finish(self: Box<Self>, _: HasSettled<'_>) -> CheckOutcome {
+        if let Some((value, read)) = self.duplicate {
+            let why = format!("duplicate element: a read returned {value} twice");
+            return CheckOutcome::Violated { why, operations: vec![read] };
         }
         let observed = self.known.iter().map(|(value, (_, first))| (value, first));
         if let Some(violation) = self.attempts.unexplained(observed) {
             return violation;
         }
-        if let Some(odd) = self.odd {
-            return Answer::Unknown(odd);
+        if let Some(malformed) = self.malformed {
+            return CheckOutcome::Unknown(malformed);
         }
         let Some(last) = &self.last else {
-            return Answer::Unknown("the set was never read".to_owned());
+            return CheckOutcome::Unknown("the set was never read".to_owned());
         };
         let mut lost = self.missing(last);
         lost.retain(|(_, (since, _))| *since < last.invoked.position);
         let Some((_, (_, witness))) = lost.first() else {
             return match elements(last).unwrap_or_default().len() {
-                0 => {
-                    Answer::Unknown("the last read shows nothing, and nothing was there".to_owned())
+                0 => CheckOutcome::Unknown(
+                    "the last read is empty, and no element was expected".to_owned(),
+                ),
+                count => {
+                    CheckOutcome::Holds(format!("{count} elements in the last read, none lost"))
                 }
-                count => Answer::Holds(format!("{count} elements are still there")),
             };
         };
         let why = format!(
             "lost elements: the last read lacks {}, acknowledged or read before it began",
             listed(lost.iter().map(|(value, _)| *value))
         );
-        Answer::Violated { why, operations: vec![witness.clone(), last.clone()] }
+        CheckOutcome::Violated { why, operations: vec![witness.clone(), last.clone()] }
     }
 }

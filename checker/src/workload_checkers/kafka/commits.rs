@@ -14,7 +14,7 @@ pub(super) struct Commits {
 
 impl Commits {
     /// Takes a `commit` or `committed`; `None` if it is malformed.
-    pub fn see(&mut self, operation: Operation) -> Option<()> {
+    pub fn observe(&mut self, operation: Operation) -> Option<()> {
         match (&*operation.f, &operation.outcome) {
             (_, Outcome::Failed(_)) => {}
             ("commit", _) => {
@@ -26,8 +26,8 @@ impl Commits {
         Some(())
     }
 
-    /// An answer beyond all that clients had committed by then. Some systems keep the next offset to read, so one
-    /// more is right, too.
+    /// A reported offset beyond all commits invoked by then. Some systems store the next offset to
+    /// read, so one more is allowed.
     pub fn beyond_commits(&self) -> Option<Anomaly> {
         let mut commits = self.commits.clone();
         commits.sort_unstable();
@@ -41,12 +41,12 @@ impl Commits {
             let count = commits.partition_point(|(began, _)| *began < end);
             let greatest = count.checked_sub(1).map(|last| commits[last].1);
             let is_beyond = greatest.is_none_or(|greatest| *offset > greatest.saturating_add(1));
-            // A system may say that nothing was committed by the first offset.
+            // A system may report offset 0 when nothing was committed.
             (is_beyond && *offset > 0).then(|| {
                 let known =
                     greatest.map_or("nothing".to_owned(), |it| format!("offset {it} at most"));
                 let why = format!(
-                    "offset {offset} counts as committed, but clients had committed {known}"
+                    "offset {offset} is reported as committed, but clients had committed {known}"
                 );
                 Anomaly::new("uncommitted-offset", "", &why, [operation])
             })
