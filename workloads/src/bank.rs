@@ -1,36 +1,36 @@
-//! `bank`: money moves between accounts, and all accounts are read at once. Their sum never changes.
+//! `bank`: transfers between accounts, and atomic reads of all balances. The total is invariant.
 //!
-//! Accounts begin with 0 and may be overdrawn, so that no set-up is needed: the sum is always 0.
+//! Accounts start at 0 and may be overdrawn, so no setup is needed and the total is always 0.
 
 use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Map, Value as Json, json};
 
-use crate::behaviour::{Behaviour, JudgedBy, Start};
-use crate::live_keys::Names;
-use crate::turns::{Turn, Turns};
-use crate::{Meaning, Operation, Outcome, transactions};
+use crate::client_streams::{ClientStreams, OpContext};
+use crate::generator::{Generator, ModelRef, Start};
+use crate::live_keys::KeyNames;
+use crate::{Operation, Outcome, ReplyOutcome, transactions};
 
 const TRANSFER_SHARE: f64 = 0.6;
 const AMOUNT_MAX: u64 = 5;
-/// With fewer there is nothing to transfer to.
+/// Lower bound on the number of accounts, which otherwise follows `Settings::keys`.
 const ACCOUNTS_MIN: u64 = 3;
 
 pub(crate) struct Bank {
-    turns: Turns,
-    names: Names,
+    streams: ClientStreams,
+    names: KeyNames,
     accounts: u64,
-    /// Clients that have read all accounts in the end.
+    /// By client: whether its final read succeeded. `None` before the final phase.
     have_read: Option<Vec<bool>>,
 }
 
 impl Bank {
-    pub fn begin(start: &Start<'_>) -> Box<dyn Behaviour> {
+    pub fn begin(start: &Start<'_>) -> Box<dyn Generator> {
         let Start { settings, names, .. } = *start;
         let accounts = (settings.keys as u64).max(ACCOUNTS_MIN);
-        Box::new(Bank { turns: Turns::new(settings), names, accounts, have_read: None })
+        Box::new(Bank { streams: ClientStreams::new(settings), names, accounts, have_read: None })
     }
 
-    /// The steps that an operation comes to.
+    /// The micro-operations that implement an operation.
     fn steps(&self, operation: &Operation) -> Json {
         let value = &operation.value;
         match operation.f {
@@ -45,17 +45,17 @@ impl Bank {
 
 const READ: Operation = Operation { f: "read", key: None, value: Json::Null };
 
-impl Behaviour for Bank {
+impl Generator for Bank {
     fn reseed(&mut self, seed: u64) {
-        self.turns.reseed(seed);
+        self.streams.reseed(seed);
     }
 
-    fn judged_by(&self) -> JudgedBy {
-        JudgedBy::model("ledger")
+    fn judged_by(&self) -> ModelRef {
+        ModelRef::model("ledger")
     }
 
     fn next(&mut self, client: usize) -> Operation {
-        let Turn { mut draw, .. } = self.turns.take(client);
+        let OpContext { mut draw, .. } = self.streams.take(client);
         if !draw.chance(TRANSFER_SHARE) {
             return READ;
         }
@@ -71,20 +71,20 @@ impl Behaviour for Bank {
         transactions::request(&self.steps(operation))
     }
 
-    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
-        let meaning = transactions::interpret(&self.steps(operation), reply);
-        let Meaning::Done(Outcome::Ok(steps)) = meaning else { return meaning };
+    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
+        let result = transactions::interpret(&self.steps(operation), reply);
+        let ReplyOutcome::Done(Outcome::Ok(steps)) = result else { return result };
         if operation.f == "transfer" {
-            return Meaning::Done(Outcome::Ok(operation.value.clone()));
+            return ReplyOutcome::Done(Outcome::Ok(operation.value.clone()));
         }
         let mut balances = Map::new();
         for step in steps.as_array().into_iter().flatten() {
             let name = step[1].as_str().map_or_else(|| step[1].to_string(), str::to_owned);
-            // An account that nothing was moved to or from is not there yet.
+            // An account does not exist before its first transfer.
             let balance = if step[2].is_null() { 0.into() } else { step[2].clone() };
             balances.insert(name, balance);
         }
-        Meaning::Done(Outcome::Ok(balances.into()))
+        ReplyOutcome::Done(Outcome::Ok(balances.into()))
     }
 
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
@@ -104,7 +104,7 @@ impl Behaviour for Bank {
     }
 
     fn last(&mut self, client: usize) -> Option<Operation> {
-        let clients = self.turns.clients();
+        let clients = self.streams.clients();
         let have_read = self.have_read.get_or_insert_with(|| vec![false; clients]);
         (!have_read[client]).then_some(READ)
     }

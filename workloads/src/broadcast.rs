@@ -1,15 +1,15 @@
-//! `broadcast`: Maelstrom's workload of the same name. A message that one node gets
-//! reaches all others in the end.
+//! `broadcast`: Maelstrom's workload. A message sent to one node eventually reaches all nodes.
 //!
-//! First each node is sent a `topology`, which names its neighbours in a grid, as in Maelstrom. Nodes may ignore it.
+//! As in Maelstrom, each node first receives a `topology` with its neighbours in a grid. Nodes may
+//! ignore it.
 
 use protocol::NodeId;
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
+use crate::client_streams::OpContext;
 use crate::converging::Elements;
-use crate::object::{Act, Object, list};
-use crate::turns::Turn;
+use crate::object::{Object, Op, list};
 
 const BROADCAST_SHARE: f64 = 0.5;
 
@@ -18,7 +18,7 @@ pub(crate) struct Broadcast {
     messages: Elements,
 }
 
-/// The neighbours of each node in a grid that is about as wide as it is high.
+/// The neighbours of each node in a roughly square grid.
 fn grid(nodes: &[NodeId]) -> Json {
     let width = (nodes.len() as f64).sqrt().ceil() as usize;
     let neighbours = |at: usize| {
@@ -37,11 +37,11 @@ fn grid(nodes: &[NodeId]) -> Json {
 
 impl Object for Broadcast {
     const MODEL: &'static str = "g-set";
-    const IS_COPIED: bool = true;
+    const IS_REPLICATED: bool = true;
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        match turn.draw.chance(BROADCAST_SHARE) {
-            true => ("broadcast", turn.fresh.into()),
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        match context.draw.chance(BROADCAST_SHARE) {
+            true => ("broadcast", context.fresh.into()),
             false => ("read", Json::Null),
         }
     }
@@ -54,14 +54,14 @@ impl Object for Broadcast {
         }
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
         match f {
             "read" => list(body, "messages"),
             _ => Some(value.clone()),
         }
     }
 
-    fn ended(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
+    fn completed(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
         match f {
             "broadcast" => self.messages.added(value, outcome),
             _ => self.messages.read(client, outcome),
@@ -69,15 +69,15 @@ impl Object for Broadcast {
         false
     }
 
-    fn last(&mut self, turn: &mut Turn) -> Option<Act> {
-        self.messages.are_due(turn.client).then_some(("read", Json::Null))
+    fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
+        self.messages.needs_final_read(context.client).then_some(("read", Json::Null))
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("read", Json::Null))
     }
 
-    fn probe(nodes: &[NodeId]) -> Act {
+    fn probe(nodes: &[NodeId]) -> Op {
         ("topology", grid(nodes))
     }
 }
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_lie_beside_or_above_each_other() {
+    fn grid_neighbours_are_horizontally_or_vertically_adjacent() {
         let nodes: Vec<NodeId> = (1..=5).map(|at| NodeId::new(format!("n{at}"))).collect();
         let expected = json!({
             "n1": ["n2", "n4"], "n2": ["n1", "n3", "n5"], "n3": ["n2"], "n4": ["n5", "n1"], "n5": ["n4", "n2"]

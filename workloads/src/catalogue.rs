@@ -1,45 +1,45 @@
-//! All workloads by name.
+//! The built-in workloads, by name.
 
 use protocol::NodeId;
 
-pub use crate::behaviour::Start;
-use crate::behaviour::{Behaviour, Behaviours, Plain};
 use crate::broadcast::Broadcast;
 use crate::counter::Counter;
 use crate::echo::Echo;
 use crate::g_set::GSet;
-use crate::live_keys::Names;
+pub use crate::generator::Start;
+use crate::generator::{Generator, Generators};
+use crate::live_keys::KeyNames;
 use crate::lock::Lock;
 use crate::log::Log;
-use crate::object::{Object, Objects};
+use crate::object::{Object, ObjectGenerator};
 use crate::pn_counter::{GCounter, PnCounter};
 use crate::queue::Queue;
+use crate::register::Register;
 use crate::revisioned::Revisioned;
 use crate::set::{EventualSet, Set};
+use crate::transactions::Transactions;
 use crate::unique_ids::UniqueIds;
 use crate::watch::Watched;
-use crate::{
-    Description, Keys, ReadWrite, Register, Settings, bank, kafka, list_append, rw_register,
-};
+use crate::{Description, Keys, Settings, bank, kafka};
 
-/// Puts clients to work.
-type Begin = fn(&Start<'_>) -> Box<dyn Behaviour>;
+/// A generator's constructor.
+type Begin = fn(&Start<'_>) -> Box<dyn Generator>;
 
-/// What a workload needs from the system. It is not run with a system that does not promise that.
+/// The guarantee that a workload requires. It is not run on a system that does not promise it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Need {
-    /// Reads that show all that was acknowledged before they began.
+    /// Reads reflect all writes acknowledged before their invocation.
     FreshReads,
-    /// Several steps at one instant, as far as the isolation level goes that the system promises.
+    /// Atomic transactions, at the isolation level that the system promises.
     Transactions,
-    /// Transactions that read all of one state.
+    /// Transactions that read from a consistent snapshot.
     Snapshots,
-    /// Only that nothing acknowledged is lost.
+    /// Acknowledged operations are never lost.
     Acknowledged,
 }
 
 impl Need {
-    /// As the rest of "it needs …".
+    /// The guarantee as the object of "it needs …".
     pub fn name(self) -> &'static str {
         match self {
             Need::FreshReads => "linearizable reads",
@@ -50,24 +50,24 @@ impl Need {
     }
 }
 
-/// A workload.
+/// A workload of the catalogue.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// What it is called, and does.
+    /// Its name, summary and model.
     pub description: Description,
-    /// What it relies on.
+    /// The guarantee that it requires.
     pub need: Need,
-    /// What the names of its keys begin with.
+    /// The prefix of its keys.
     prefix: &'static str,
-    /// Whether each node has a copy of its own, and clients that speak with it alone.
+    /// Whether each node holds a replica of a single object, and clients are sticky.
     pub is_copied: bool,
     begin: Begin,
-    /// The same where reads may show any old state; `None`: nothing could be judged.
+    /// The variant for systems with arbitrarily stale reads, if there is one.
     begin_with_stale_reads: Option<Begin>,
 }
 
 impl Entry {
-    /// Whether it can be judged where reads may show any old state.
+    /// Whether the workload can be checked on a system with arbitrarily stale reads.
     pub fn bears_stale_reads(&self) -> bool {
         self.need != Need::FreshReads || self.begin_with_stale_reads.is_some()
     }
@@ -85,12 +85,12 @@ const fn entry(
     Entry { description, need, prefix, is_copied: false, begin, begin_with_stale_reads: None }
 }
 
-const fn of_objects<O: Object>(name: &'static str, summary: &'static str, need: Need) -> Entry {
-    let entry = entry(name, O::MODEL, summary, need, name, Objects::<O>::begin);
-    Entry { is_copied: O::IS_COPIED, ..entry }
+const fn objects<O: Object>(name: &'static str, summary: &'static str, need: Need) -> Entry {
+    let entry = entry(name, O::MODEL, summary, need, name, ObjectGenerator::<O>::begin);
+    Entry { is_copied: O::IS_REPLICATED, ..entry }
 }
 
-/// All workloads. A new one is a file and an entry here.
+/// All built-in workloads.
 pub const CATALOGUE: &[Entry] = &[
     entry(
         "register",
@@ -98,10 +98,7 @@ pub const CATALOGUE: &[Entry] = &[
         "reads, writes and compare-and-sets of unique values on a few keys at once",
         Need::FreshReads,
         "k",
-        |start| {
-            let register = Register::with_names(start.settings, start.names);
-            Box::new(Plain::new(Box::new(register), start.settings.clients))
-        },
+        |start| Box::new(Register::new(start.settings, start.names)),
     ),
     entry(
         "read-write",
@@ -109,10 +106,7 @@ pub const CATALOGUE: &[Entry] = &[
         "register reads and writes, for systems without compare-and-set",
         Need::FreshReads,
         "k",
-        |start| {
-            let register = ReadWrite::with_names(start.settings, start.names);
-            Box::new(Plain::new(Box::new(register), start.settings.clients))
-        },
+        |start| Box::new(Register::new(start.settings, start.names).without_cas()),
     ),
     entry(
         "list-append",
@@ -120,7 +114,7 @@ pub const CATALOGUE: &[Entry] = &[
         "transactions that append to lists and read them",
         Need::Transactions,
         "list",
-        list_append::begin,
+        |start| Transactions::begin("append", "list-append", start),
     ),
     entry(
         "rw-register",
@@ -128,7 +122,7 @@ pub const CATALOGUE: &[Entry] = &[
         "transactions that write registers and read them",
         Need::Transactions,
         "x",
-        rw_register::begin,
+        |start| Transactions::begin("w", "rw-register", start),
     ),
     entry(
         "bank",
@@ -139,45 +133,45 @@ pub const CATALOGUE: &[Entry] = &[
         bank::Bank::begin,
     ),
     Entry {
-        begin_with_stale_reads: Some(Objects::<EventualSet>::begin),
-        ..of_objects::<Set>("set", "adds and reads on sets", Need::FreshReads)
+        begin_with_stale_reads: Some(ObjectGenerator::<EventualSet>::begin),
+        ..objects::<Set>("set", "adds and reads on sets", Need::FreshReads)
     },
-    of_objects::<Log>("log", "appends and reads on logs", Need::FreshReads),
-    of_objects::<Counter>("counter", "adds and reads on counters", Need::FreshReads),
-    of_objects::<Queue>("queue", "enqueues and dequeues on FIFO queues", Need::Acknowledged),
-    of_objects::<Lock>(
+    objects::<Log>("log", "appends and reads on logs", Need::FreshReads),
+    objects::<Counter>("counter", "adds and reads on counters", Need::FreshReads),
+    objects::<Queue>("queue", "enqueues and dequeues on FIFO queues", Need::Acknowledged),
+    objects::<Lock>(
         "lock",
         "acquires and releases of locks with fencing tokens",
         Need::Acknowledged,
     ),
-    of_objects::<Watched>(
+    objects::<Watched>(
         "watch",
         "watches on logs: each client sees every change exactly once, in order",
         Need::Acknowledged,
     ),
-    // Maelstrom's.
-    of_objects::<Echo>("echo", "nodes echo each request", Need::Acknowledged),
-    of_objects::<UniqueIds>("unique-ids", "nodes give identifiers, none twice", Need::Acknowledged),
-    of_objects::<Broadcast>(
+    // Maelstrom's workloads.
+    objects::<Echo>("echo", "nodes echo each request", Need::Acknowledged),
+    objects::<UniqueIds>("unique-ids", "nodes generate unique identifiers", Need::Acknowledged),
+    objects::<Broadcast>(
         "broadcast",
         "broadcast messages eventually reach every node",
         Need::Acknowledged,
     ),
-    of_objects::<GSet>("g-set", "adds and reads on a replicated grow-only set", Need::Acknowledged),
-    of_objects::<GCounter>(
+    objects::<GSet>("g-set", "adds and reads on a replicated grow-only set", Need::Acknowledged),
+    objects::<GCounter>(
         "g-counter",
         "increments and reads on a replicated grow-only counter",
         Need::Acknowledged,
     ),
-    of_objects::<PnCounter>(
+    objects::<PnCounter>(
         "pn-counter",
         "increments, decrements and reads on a replicated counter",
         Need::Acknowledged,
     ),
     Entry {
-        // As Maelstrom calls them: `"0"`, `"1"` and so on.
+        // Maelstrom's keys are `"0"`, `"1"` and so on.
         prefix: "",
-        ..of_objects::<kafka::Log>(
+        ..objects::<kafka::Log>(
             "kafka",
             "Kafka-style logs: sends, and polls from an offset",
             Need::Acknowledged,
@@ -193,38 +187,38 @@ pub const CATALOGUE: &[Entry] = &[
     ),
 ];
 
-/// Other names, as Maelstrom's users know them.
+/// Maelstrom's names for workloads.
 const ALIASES: [(&str, &str); 3] = [
     ("lin-kv", "register"),
     ("txn-list-append", "list-append"),
     ("txn-rw-register", "rw-register"),
 ];
 
-/// The workload of this name.
+/// Looks up a workload by name or alias.
 pub fn named(name: &str) -> Option<&'static Entry> {
     let alias = ALIASES.iter().find(|(alias, _)| *alias == name);
     let name = alias.map_or(name, |(_, name)| name);
     CATALOGUE.iter().find(|entry| entry.description.name == name)
 }
 
-/// In a run of several workloads, numbers of keys that could be the same begin so far apart.
-const KEYS_APART: u64 = 1_000_000;
+/// The offset between the key numbers of concurrent workloads whose keys could collide.
+const KEY_OFFSET: u64 = 1_000_000;
 
-/// What a run of several workloads has in common.
+/// The settings that the workloads of a run share.
 #[derive(Clone, Debug)]
 pub struct Common<'a> {
     /// The settings of the run.
     pub settings: &'a Settings,
-    /// What clients call their keys.
+    /// The JSON type of keys.
     pub keys: Keys,
     /// The nodes of the cluster.
     pub nodes: &'a [NodeId],
-    /// Whether reads may show any old state.
+    /// Whether reads may be arbitrarily stale.
     pub has_stale_reads: bool,
 }
 
 impl Common<'_> {
-    /// The settings of the workload number `at` of `count`, which has its share of the clients.
+    /// The settings of workload `at` of `count`, with its own seed and its share of the clients.
     ///
     /// # Panics
     /// If there are fewer clients than workloads.
@@ -235,14 +229,14 @@ impl Common<'_> {
         Settings { clients, seed, ..self.settings.clone() }
     }
 
-    /// The workload number `at` of these; `None` stands for one that is not from here.
-    pub fn begin(&self, entries: &[Option<&Entry>], at: usize) -> Option<Box<dyn Behaviour>> {
+    /// Creates the generator of `entries[at]`. A `None` entry stands for an external workload.
+    pub fn begin(&self, entries: &[Option<&Entry>], at: usize) -> Option<Box<dyn Generator>> {
         let entry = entries[at]?;
         let mut others = entries[..at].iter().flatten();
-        let is_apart =
+        let needs_offset =
             self.keys == Keys::Integers || others.any(|other| other.prefix == entry.prefix);
-        let first = if is_apart { at as u64 * KEYS_APART } else { 0 };
-        let names = Names { keys: self.keys, prefix: entry.prefix, first };
+        let first = if needs_offset { at as u64 * KEY_OFFSET } else { 0 };
+        let names = KeyNames { keys: self.keys, prefix: entry.prefix, first };
         let stale = entry.begin_with_stale_reads.filter(|_| self.has_stale_reads);
         let settings = &self.settings_of(at, entries.len());
         let begin = stale.unwrap_or(entry.begin);
@@ -250,16 +244,16 @@ impl Common<'_> {
     }
 }
 
-/// These workloads side by side, each with its share of the clients.
+/// Creates the generators of concurrent workloads, each with its share of the clients.
 ///
 /// # Panics
-/// If there is none, or fewer clients than workloads.
-pub fn begin(entries: &[&Entry], common: &Common<'_>) -> Behaviours {
+/// If `entries` is empty, or there are fewer clients than workloads.
+pub fn begin(entries: &[&Entry], common: &Common<'_>) -> Generators {
     let all: Vec<Option<&Entry>> = entries.iter().map(|entry| Some(*entry)).collect();
     let part = |(at, entry): (usize, &&Entry)| {
         Some((entry.description.name.to_owned(), common.begin(&all, at)?))
     };
-    Behaviours::new(entries.iter().enumerate().filter_map(part).collect())
+    Generators::new(entries.iter().enumerate().filter_map(part).collect())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Elements that every copy of a set shows in the end.
+//! Tracks the convergence of an eventually consistent set.
 
 use std::collections::HashSet;
 
@@ -6,38 +6,38 @@ use serde_json::Value as Json;
 
 use crate::Outcome;
 
-/// What clients know of a set whose copies may be behind.
+/// The elements that every replica must eventually contain.
 #[derive(Default)]
 pub(crate) struct Elements {
-    /// What was acknowledged, or shown by a copy, as text.
+    /// Acknowledged or observed elements, as JSON text.
     added: HashSet<String>,
-    /// Clients that have seen all of it in the end.
-    are_through: HashSet<usize>,
+    /// Clients whose final read returned all of them.
+    converged: HashSet<usize>,
     is_last: bool,
 }
 
 impl Elements {
-    /// An element was added, perhaps.
+    /// Records the outcome of an add.
     pub fn added(&mut self, element: &Json, outcome: &Outcome) {
         if matches!(outcome, Outcome::Ok(_)) {
             self.added.insert(element.to_string());
         }
     }
 
-    /// A client has read the set.
+    /// Records the outcome of a read.
     pub fn read(&mut self, client: usize, outcome: &Outcome) {
         let Outcome::Ok(Json::Array(elements)) = outcome else { return };
         let seen: HashSet<String> = elements.iter().map(Json::to_string).collect();
-        // One of unknown outcome is there once a copy shows it.
+        // An indeterminate add took effect if any replica returns its element.
         self.added.extend(seen.iter().cloned());
         if self.is_last && self.added.iter().all(|element| seen.contains(element)) {
-            self.are_through.insert(client);
+            self.converged.insert(client);
         }
     }
 
-    /// Nothing is added any more. Whether the client still lacks something.
-    pub fn are_due(&mut self, client: usize) -> bool {
+    /// Enters the final phase. Returns whether the client has yet to read all elements.
+    pub fn needs_final_read(&mut self, client: usize) -> bool {
         self.is_last = true;
-        !self.are_through.contains(&client)
+        !self.converged.contains(&client)
     }
 }

@@ -1,26 +1,26 @@
-//! `counter`: numbers are added to counters, and counters are read. Each addition counts once.
+//! `counter`: adds and reads on counters. Each add takes effect exactly once.
 
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
-use crate::object::{Act, LastLook, Object};
-use crate::turns::Turn;
+use crate::client_streams::OpContext;
+use crate::object::{FinalOp, Object, Op};
 
 const ADD_SHARE: f64 = 0.6;
-/// So that a sum shows which additions are in it, more often than not.
+/// Deltas vary widely, so that a sum usually identifies the adds that it includes.
 const ADDED_MAX: u64 = 100;
 
 #[derive(Default)]
 pub(crate) struct Counter {
-    last: LastLook,
+    final_op: FinalOp,
 }
 
 impl Object for Counter {
     const MODEL: &'static str = "counter";
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        match turn.draw.chance(ADD_SHARE) {
-            true => ("add", turn.draw.range(1..ADDED_MAX + 1).into()),
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        match context.draw.chance(ADD_SHARE) {
+            true => ("add", context.draw.range(1..ADDED_MAX + 1).into()),
             false => ("read", Json::Null),
         }
     }
@@ -32,30 +32,30 @@ impl Object for Counter {
         }
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
         match f {
             "add" => Some(value.clone()),
             _ => match body.get("value")? {
-                Json::Null => Self::nothing(f),
+                Json::Null => Self::absent_value(f),
                 value => value.is_i64().then(|| value.clone()),
             },
         }
     }
 
-    fn nothing(f: &str) -> Option<Json> {
+    fn absent_value(f: &str) -> Option<Json> {
         (f == "read").then(|| 0.into())
     }
 
-    fn ended(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
-        self.last.ended(outcome);
+    fn completed(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
+        self.final_op.completed(outcome);
         false
     }
 
-    fn last(&mut self, _: &mut Turn) -> Option<Act> {
-        self.last.take(("read", Json::Null))
+    fn final_op(&mut self, _: &mut OpContext) -> Option<Op> {
+        self.final_op.take(("read", Json::Null))
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("read", Json::Null))
     }
 }

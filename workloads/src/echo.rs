@@ -1,43 +1,43 @@
-//! `echo`: Maelstrom's workload of the same name. A node sends back what it was sent.
+//! `echo`: Maelstrom's workload. A node returns the payload of each request.
 
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
-use crate::object::{Act, LastLook, Object};
-use crate::turns::Turn;
+use crate::client_streams::OpContext;
+use crate::object::{FinalOp, Object, Op};
 
 #[derive(Default)]
 pub(crate) struct Echo {
-    last: LastLook,
+    final_op: FinalOp,
 }
 
 impl Object for Echo {
     const MODEL: &'static str = "echo";
-    const IS_COPIED: bool = true;
+    const IS_REPLICATED: bool = true;
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        ("echo", format!("Please echo {}", turn.fresh).into())
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        ("echo", format!("Please echo {}", context.fresh).into())
     }
 
     fn request(_: &str, value: &Json) -> (&'static str, Json) {
         ("echo", json!({ "echo": value }))
     }
 
-    fn answered(_: &str, _: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(_: &str, _: &Json, body: &Map<String, Json>) -> Option<Json> {
         body.get("echo").cloned()
     }
 
-    fn ended(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
-        self.last.ended(outcome);
+    fn completed(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
+        self.final_op.completed(outcome);
         false
     }
 
-    fn last(&mut self, turn: &mut Turn) -> Option<Act> {
-        let act = self.next(turn);
-        self.last.take(act)
+    fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
+        let op = self.next(context);
+        self.final_op.take(op)
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("echo", "Are you there?".into()))
     }
 }

@@ -1,41 +1,41 @@
-//! `g-set`: Maelstrom's workload of the same name. Each node has a copy of one set, and in the end every copy
-//! shows all elements.
+//! `g-set`: Maelstrom's workload. Each node holds a replica of a grow-only set, and every replica
+//! eventually contains all elements.
 
 use serde_json::{Map, Value as Json};
 
 use crate::Outcome;
-use crate::object::{Act, Object};
+use crate::client_streams::OpContext;
+use crate::object::{Object, Op};
 use crate::set::EventualSet;
-use crate::turns::Turn;
 
 #[derive(Default)]
 pub(crate) struct GSet(EventualSet);
 
 impl Object for GSet {
     const MODEL: &'static str = EventualSet::MODEL;
-    const IS_COPIED: bool = true;
+    const IS_REPLICATED: bool = true;
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        self.0.next(turn)
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        self.0.next(context)
     }
 
     fn request(f: &str, value: &Json) -> (&'static str, Json) {
         EventualSet::request(f, value)
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
-        EventualSet::answered(f, value, body)
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+        EventualSet::parse_reply(f, value, body)
     }
 
-    fn ended(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
-        self.0.ended(client, f, value, outcome)
+    fn completed(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
+        self.0.completed(client, f, value, outcome)
     }
 
-    fn last(&mut self, turn: &mut Turn) -> Option<Act> {
-        self.0.last(turn)
+    fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
+        self.0.final_op(context)
     }
 
-    fn look() -> Option<Act> {
-        EventualSet::look()
+    fn read_op() -> Option<Op> {
+        EventualSet::read_op()
     }
 }

@@ -1,7 +1,8 @@
-//! `kafka`: Maelstrom's workload of the same name. Clients send messages to logs, and poll them from
-//! the offset after the last message that they have. A message keeps its offset, and no poll skips one.
+//! `kafka`: Maelstrom's workload. Clients send messages to logs, and poll from the offset after the
+//! last message received. A message keeps its offset, and no poll skips one.
 //!
-//! In the end a last message is sent to each log, and all clients poll until they have it.
+//! The final phase sends a sentinel message to each log, and every client polls until it receives
+//! the sentinel.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -9,8 +10,8 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
-use crate::object::{Act, Object, list};
-use crate::turns::Turn;
+use crate::client_streams::OpContext;
+use crate::object::{Object, Op, list};
 
 const SEND_SHARE: f64 = 0.45;
 const POLL_SHARE: f64 = 0.9;
@@ -20,10 +21,10 @@ const COMMIT_SHARE: f64 = 0.95;
 pub(crate) struct Log {
     /// The offset that each client polls next.
     next: HashMap<usize, u64>,
-    /// The last message, once it is sent, and its offset.
-    mark: Option<Json>,
-    /// Clients that have it.
-    are_through: HashSet<usize>,
+    /// The sentinel message, once it is sent.
+    sentinel: Option<Json>,
+    /// Clients that have polled the sentinel.
+    converged: HashSet<usize>,
 }
 
 impl Log {
@@ -34,13 +35,13 @@ impl Log {
 
 impl Object for Log {
     const MODEL: &'static str = "kafka";
-    const STAYS: bool = true;
+    const IS_STICKY: bool = true;
     const HAS_TEXT_KEYS: bool = true;
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        let (kind, next) = (turn.draw.unit(), Log::next(self, turn.client));
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        let (kind, next) = (context.draw.unit(), Log::next(self, context.client));
         if kind < SEND_SHARE {
-            ("send", turn.fresh.into())
+            ("send", context.fresh.into())
         } else if kind < POLL_SHARE || next == 0 {
             ("poll", next.into())
         } else if kind < COMMIT_SHARE {
@@ -59,8 +60,8 @@ impl Object for Log {
         }
     }
 
-    /// The key stands where Maelstrom has it.
-    fn address(f: &str, fields: &mut Json, key: &Json) {
+    /// Maelstrom's requests each carry the key in a different field.
+    fn set_key(f: &str, fields: &mut Json, key: &Json) {
         let name = key.as_str().unwrap_or_default().to_owned();
         match f {
             "send" => fields["key"] = key.clone(),
@@ -69,20 +70,20 @@ impl Object for Log {
         }
     }
 
-    /// Maelstrom's answers are about several keys at once. One that is absent has nothing.
-    fn about<'a>(body: &'a Map<String, Json>, key: &Json) -> Cow<'a, Map<String, Json>> {
+    /// Maelstrom's replies are maps by key. A missing key counts as null.
+    fn reply_for_key<'a>(body: &'a Map<String, Json>, key: &Json) -> Cow<'a, Map<String, Json>> {
         let name = key.as_str().unwrap_or_default();
-        let mut about = body.clone();
+        let mut projected = body.clone();
         for field in ["msgs", "offsets"] {
-            if let Some(Json::Object(by_key)) = about.get_mut(field) {
+            if let Some(Json::Object(by_key)) = projected.get_mut(field) {
                 let own = by_key.remove(name).unwrap_or_default();
-                about.insert(field.to_owned(), own);
+                projected.insert(field.to_owned(), own);
             }
         }
-        Cow::Owned(about)
+        Cow::Owned(projected)
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
         match f {
             "send" => body.get("offset").filter(|offset| offset.is_u64()).cloned(),
             "poll" => {
@@ -97,40 +98,41 @@ impl Object for Log {
         }
     }
 
-    fn ended(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
+    fn completed(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
         let Outcome::Ok(answer) = outcome else {
-            // The next last message is another one.
-            self.mark = self.mark.take().filter(|mark| f != "send" || mark != value);
+            // If the sentinel's send did not succeed, a new sentinel is sent.
+            self.sentinel =
+                self.sentinel.take().filter(|sentinel| f != "send" || sentinel != value);
             return false;
         };
         if f == "poll" {
             for message in answer.as_array().into_iter().flatten() {
                 let offset = message[0].as_u64().unwrap_or(0);
                 self.next.insert(client, offset + 1);
-                if self.mark.as_ref() == Some(&message[1]) {
-                    self.are_through.insert(client);
+                if self.sentinel.as_ref() == Some(&message[1]) {
+                    self.converged.insert(client);
                 }
             }
         }
         false
     }
 
-    const IS_SEEN_BY_ALL: bool = true;
-    // What is lost shows only in the last looks, and those are at all that is in use.
+    const ALL_CLIENTS_READ: bool = true;
+    // Only final reads reveal a loss, and they cover live keys only.
     const RETIRES: bool = false;
 
-    fn last(&mut self, turn: &mut Turn) -> Option<Act> {
-        if self.are_through.contains(&turn.client) {
+    fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
+        if self.converged.contains(&context.client) {
             return None;
         }
-        if self.mark.is_none() {
-            self.mark = Some(turn.fresh.into());
-            return Some(("send", turn.fresh.into()));
+        if self.sentinel.is_none() {
+            self.sentinel = Some(context.fresh.into());
+            return Some(("send", context.fresh.into()));
         }
-        Some(("poll", Log::next(self, turn.client).into()))
+        Some(("poll", Log::next(self, context.client).into()))
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("poll", 0.into()))
     }
 }

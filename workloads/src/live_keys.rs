@@ -1,7 +1,7 @@
-//! Keys that are in use: a fixed number at a time, each replaced by a fresh one when it retires.
+//! A fixed number of live keys, each replaced by a fresh key when it retires.
 //!
-//! A key retires after a number of operations, or of operations of unknown outcome: what is pending never
-//! piles up on one key.
+//! A key retires after a number of operations, or of indeterminate operations. This bounds the
+//! concurrency that the checker faces on one key.
 
 use std::collections::HashMap;
 
@@ -10,18 +10,18 @@ use serde_json::Value as Json;
 use crate::random::Draw;
 use crate::{Keys, Settings};
 
-/// What the keys of a workload are called.
+/// Maps key numbers to names and back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Names {
+pub struct KeyNames {
     /// Text or integers.
     pub keys: Keys,
-    /// What a text begins with.
+    /// The prefix of text keys.
     pub prefix: &'static str,
-    /// The first number.
+    /// The offset of key numbers.
     pub first: u64,
 }
 
-impl Names {
+impl KeyNames {
     /// The name of the key with this number.
     pub(crate) fn name(self, number: u64) -> Json {
         match self.keys {
@@ -39,46 +39,46 @@ impl Names {
         number.checked_sub(self.first)
     }
 
-    /// A key that no operation is about: to ask for it changes nothing that counts.
+    /// A key that no operation uses, for health checks.
     pub(crate) fn spare(self) -> Json {
         match self.keys {
             Keys::Integers => (self.first + SPARE).into(),
-            // These are numbers in text, and nothing else.
+            // Without a prefix, keys must be decimal numbers.
             Keys::Text if self.prefix.is_empty() => (self.first + SPARE).to_string().into(),
             Keys::Text => format!("{}-spare", self.prefix).into(),
         }
     }
 }
 
-/// The number of a key that is never reached.
+/// A key number that runs do not reach.
 const SPARE: u64 = 999_999;
 
-/// The keys in use, each with what is known of it.
+/// The live keys, each with the workload's state for it.
 pub(crate) struct LiveKeys<T> {
-    names: Names,
+    names: KeyNames,
     ops_per_key: u64,
     unknowns_per_key: u64,
     /// The key that lives in each slot.
     live: Vec<u64>,
-    known: HashMap<u64, Known<T>>,
+    states: HashMap<u64, KeyState<T>>,
     next: u64,
 }
 
 #[derive(Default)]
-struct Known<T> {
+struct KeyState<T> {
     operations: u64,
     unknowns: u64,
-    what: T,
+    state: T,
 }
 
 impl<T: Default> LiveKeys<T> {
-    pub fn new(settings: &Settings, names: Names) -> LiveKeys<T> {
+    pub fn new(settings: &Settings, names: KeyNames) -> LiveKeys<T> {
         let mut keys = LiveKeys {
             names,
             ops_per_key: settings.ops_per_key,
             unknowns_per_key: settings.unknowns_per_key,
             live: Vec::new(),
-            known: HashMap::new(),
+            states: HashMap::new(),
             next: 0,
         };
         for _ in 0..settings.keys {
@@ -91,11 +91,11 @@ impl<T: Default> LiveKeys<T> {
     fn fresh(&mut self) -> u64 {
         let key = self.next;
         self.next += 1;
-        self.known.insert(key, Known::default());
+        self.states.insert(key, KeyState::default());
         key
     }
 
-    /// The keys in use, by their slots.
+    /// The live keys, by slot.
     pub fn live(&self) -> &[u64] {
         &self.live
     }
@@ -105,44 +105,44 @@ impl<T: Default> LiveKeys<T> {
         0..self.next
     }
 
-    /// A key in use, each equally likely.
+    /// A uniformly chosen live key.
     pub fn draw(&self, draw: &mut Draw) -> u64 {
         self.live[draw.below(self.live.len() as u64) as usize]
     }
 
-    /// What is known of a key; `None` once it has retired.
+    /// The state of a key; `None` once it has retired.
     pub fn get(&mut self, key: u64) -> Option<&mut T> {
-        self.known.get_mut(&key).map(|known| &mut known.what)
+        self.states.get_mut(&key).map(|entry| &mut entry.state)
     }
 
-    /// One more operation is about it.
+    /// Counts an operation on the key.
     pub fn used(&mut self, key: u64) {
-        if let Some(known) = self.known.get_mut(&key) {
-            known.operations += 1;
+        if let Some(entry) = self.states.get_mut(&key) {
+            entry.operations += 1;
             self.retire_if_due(key);
         }
     }
 
-    /// One of them ended with an unknown outcome.
+    /// Counts an indeterminate operation on the key.
     pub fn unknown(&mut self, key: u64) {
-        if let Some(known) = self.known.get_mut(&key) {
-            known.unknowns += 1;
+        if let Some(entry) = self.states.get_mut(&key) {
+            entry.unknowns += 1;
             self.retire_if_due(key);
         }
     }
 
     fn retire_if_due(&mut self, key: u64) {
-        let is_due = |known: &Known<T>| {
-            known.operations >= self.ops_per_key || known.unknowns >= self.unknowns_per_key
+        let is_due = |entry: &KeyState<T>| {
+            entry.operations >= self.ops_per_key || entry.unknowns >= self.unknowns_per_key
         };
-        if self.known.get(&key).is_some_and(is_due) {
+        if self.states.get(&key).is_some_and(is_due) {
             self.retire(key);
         }
     }
 
-    /// A fresh key takes its place.
+    /// Replaces the key with a fresh one.
     pub fn retire(&mut self, key: u64) {
-        if self.known.remove(&key).is_none() {
+        if self.states.remove(&key).is_none() {
             return;
         }
         let fresh = self.fresh();
@@ -165,9 +165,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_known_again_by_their_names() {
+    fn key_names_round_trip() {
         for (keys, name) in [(Keys::Text, Json::from("set2003")), (Keys::Integers, 2_003.into())] {
-            let names = Names { keys, prefix: "set", first: 2_000 };
+            let names = KeyNames { keys, prefix: "set", first: 2_000 };
             assert_eq!(names.name(3), name);
             assert_eq!(names.number(&name), Some(3));
             assert_eq!(names.number(&"k3".into()), None);

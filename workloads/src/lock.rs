@@ -1,5 +1,5 @@
-//! `lock`: clients acquire locks and release them. A lock has one holder at a time, and each holder gets a
-//! greater token than all before it (a fencing token: a storage can refuse requests with an older one).
+//! `lock`: clients acquire and release locks. A lock has one holder at a time, and each holder gets
+//! a fencing token greater than all earlier ones.
 
 use std::collections::HashMap;
 
@@ -7,20 +7,20 @@ use protocol::NodeId;
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
-use crate::object::{Act, Object};
-use crate::turns::Turn;
+use crate::client_streams::OpContext;
+use crate::object::{Object, Op};
 
 #[derive(Default)]
 pub(crate) struct Lock {
-    /// The tokens under which clients hold it, as far as they know.
+    /// The token of each client that believes it holds the lock.
     held: HashMap<usize, Json>,
 }
 
 impl Object for Lock {
     const MODEL: &'static str = "lock";
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        match self.held.get(&turn.client) {
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        match self.held.get(&context.client) {
             Some(token) => ("release", token.clone()),
             None => ("acquire", Json::Null),
         }
@@ -37,21 +37,21 @@ impl Object for Lock {
         }
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
         match f {
             "acquire" => body.get("token").filter(|token| token.is_u64()).cloned(),
             _ => Some(value.clone()),
         }
     }
 
-    fn ended(&mut self, client: usize, f: &str, _: &Json, outcome: &Outcome) -> bool {
+    fn completed(&mut self, client: usize, f: &str, _: &Json, outcome: &Outcome) -> bool {
         match (f, outcome) {
             ("acquire", Outcome::Ok(token)) => {
                 self.held.insert(client, token.clone());
             }
-            // The lock may be held under a token that no client knows. Then it is never released.
+            // The lock may now be held under a token that no client knows, so the key retires.
             ("acquire", Outcome::Info(_)) => return true,
-            // After an unknown outcome the client asks again: it may still hold the lock.
+            // An indeterminate release is retried: the client may still hold the lock.
             ("release", Outcome::Ok(_)) => {
                 self.held.remove(&client);
             }
@@ -63,17 +63,17 @@ impl Object for Lock {
         false
     }
 
-    fn last(&mut self, turn: &mut Turn) -> Option<Act> {
-        self.held.get(&turn.client).map(|token| ("release", token.clone()))
+    fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
+        self.held.get(&context.client).map(|token| ("release", token.clone()))
     }
 
-    const IS_SEEN_BY_ALL: bool = true;
+    const ALL_CLIENTS_READ: bool = true;
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         None
     }
 
-    fn probe(_: &[NodeId]) -> Act {
+    fn probe(_: &[NodeId]) -> Op {
         ("acquire", Json::Null)
     }
 }

@@ -1,24 +1,24 @@
-//! `log`: values are appended to logs, and logs are read from their beginning. Nothing moves or vanishes.
+//! `log`: appends to logs, and reads of whole logs. No entry moves or disappears.
 
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
-use crate::object::{Act, LastLook, Object, list};
-use crate::turns::Turn;
+use crate::client_streams::OpContext;
+use crate::object::{FinalOp, Object, Op, list};
 
 const APPEND_SHARE: f64 = 0.6;
 
 #[derive(Default)]
 pub(crate) struct Log {
-    last: LastLook,
+    final_op: FinalOp,
 }
 
 impl Object for Log {
     const MODEL: &'static str = "log";
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        match turn.draw.chance(APPEND_SHARE) {
-            true => ("append", turn.fresh.into()),
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        match context.draw.chance(APPEND_SHARE) {
+            true => ("append", context.fresh.into()),
             false => ("read", Json::Null),
         }
     }
@@ -30,7 +30,7 @@ impl Object for Log {
         }
     }
 
-    fn answered(f: &str, _: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(f: &str, _: &Json, body: &Map<String, Json>) -> Option<Json> {
         match f {
             // The index is optional.
             "append" => match body.get("index") {
@@ -41,20 +41,20 @@ impl Object for Log {
         }
     }
 
-    fn nothing(f: &str) -> Option<Json> {
+    fn absent_value(f: &str) -> Option<Json> {
         (f == "read").then(|| json!([]))
     }
 
-    fn ended(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
-        self.last.ended(outcome);
+    fn completed(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
+        self.final_op.completed(outcome);
         false
     }
 
-    fn last(&mut self, _: &mut Turn) -> Option<Act> {
-        self.last.take(("read", Json::Null))
+    fn final_op(&mut self, _: &mut OpContext) -> Option<Op> {
+        self.final_op.take(("read", Json::Null))
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("read", Json::Null))
     }
 }

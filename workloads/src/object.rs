@@ -1,4 +1,8 @@
-//! Workloads on objects of one kind, one a key: what they have in common.
+//! A helper for workloads that keep one independent object per key.
+//!
+//! [`ObjectGenerator`] implements [`Generator`] once for all of them: key choice and retirement,
+//! error replies, health checks, and the distribution of final reads. A workload supplies only its
+//! operations and their encoding, as an [`Object`].
 
 use std::borrow::Cow;
 
@@ -7,84 +11,84 @@ use protocol::message::Reply;
 use protocol::{NodeId, error_code};
 use serde_json::{Map, Value as Json};
 
-use crate::behaviour::{Behaviour, JudgedBy, Start};
-use crate::live_keys::{LiveKeys, Names};
-use crate::turns::{Turn, Turns};
-use crate::{Keys, Meaning, Operation, Outcome, meaning};
+use crate::client_streams::{ClientStreams, OpContext};
+use crate::generator::{Generator, ModelRef, Start};
+use crate::live_keys::{KeyNames, LiveKeys};
+use crate::{Keys, Operation, Outcome, ReplyOutcome, reply};
 
-/// An operation on an object: its name and its argument.
-pub(crate) type Act = (&'static str, Json);
+/// An operation without its key: `f` and the argument.
+pub(crate) type Op = (&'static str, Json);
 
-/// An object under test, and what clients know of it while its key is in use.
+/// A type of object under test. An instance is the clients' state for one live key.
 pub(crate) trait Object: Default + Send + 'static {
-    /// What judges it.
+    /// The model that checks the history.
     const MODEL: &'static str;
 
-    /// What a client does to it next.
-    fn next(&mut self, turn: &mut Turn) -> Act;
+    /// A client's next operation on the object.
+    fn next(&mut self, context: &mut OpContext) -> Op;
 
-    /// Whether the client holds something of it that it is to give back first.
+    /// Whether the client holds the object. If so, its next operation uses this key.
     fn is_held_by(&self, _client: usize) -> bool {
         false
     }
 
-    /// The request for an operation: its type, and its fields but the key.
+    /// The type and fields of an operation's request, without the key.
     fn request(f: &str, value: &Json) -> (&'static str, Json);
 
-    /// Puts the key into the request.
-    fn address(_f: &str, fields: &mut Json, key: &Json) {
+    /// Adds the key to the request.
+    fn set_key(_f: &str, fields: &mut Json, key: &Json) {
         fields["key"] = key.clone();
     }
 
-    /// The completion's value, from the body of the answer; `None` if something is missing there.
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json>;
+    /// Extracts the completion's value from a reply; `None` if the body is malformed.
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json>;
 
-    /// What an answer says of this key, where answers name keys.
-    fn about<'a>(body: &'a Map<String, Json>, _key: &Json) -> Cow<'a, Map<String, Json>> {
+    /// The part of a reply that concerns `key`, for replies that cover several keys.
+    fn reply_for_key<'a>(body: &'a Map<String, Json>, _key: &Json) -> Cow<'a, Map<String, Json>> {
         Cow::Borrowed(body)
     }
 
-    /// The completion's value where the key was never written; `None`: that is no answer.
-    fn nothing(_f: &str) -> Option<Json> {
+    /// The completion's value for `key-does-not-exist`; `None` treats that reply as an error.
+    fn absent_value(_f: &str) -> Option<Json> {
         None
     }
 
-    /// An operation of a client ended so. Gives whether the object is of no more use.
-    fn ended(&mut self, _client: usize, _f: &str, _value: &Json, _outcome: &Outcome) -> bool {
+    /// Records an outcome. Returns `true` to retire the key.
+    fn completed(&mut self, _client: usize, _f: &str, _value: &Json, _outcome: &Outcome) -> bool {
         false
     }
 
-    /// Whether in the end every client looks at every object, and not one client at each.
-    const IS_SEEN_BY_ALL: bool = false;
+    /// Whether every client makes final reads of every key. Otherwise each key has one reader.
+    const ALL_CLIENTS_READ: bool = false;
 
-    /// Whether there is only one, which needs no key, and of which each node has a copy of its own.
-    const IS_COPIED: bool = false;
+    /// Whether there is a single object without a key, of which each node holds a replica.
+    const IS_REPLICATED: bool = false;
 
-    /// Whether every client stays with its node.
-    const STAYS: bool = Self::IS_COPIED;
+    /// Whether each client uses one node only.
+    const IS_STICKY: bool = Self::IS_REPLICATED;
 
-    /// Whether nodes may show old states, so that in the end each of them is looked at.
-    const HAS_OLD_COPIES: bool = false;
+    /// Whether reads may be stale. Final reads are then sticky, so that they reach every node.
+    const HAS_STALE_READS: bool = false;
 
-    /// Whether keys are text, whatever the system is used to.
+    /// Whether keys are text regardless of the system's key type.
     const HAS_TEXT_KEYS: bool = false;
 
-    /// Whether a key is ever replaced by another.
+    /// Whether keys retire.
     const RETIRES: bool = true;
 
-    /// What a client does to it in the end; asked again and again until there is nothing more.
-    fn last(&mut self, turn: &mut Turn) -> Option<Act>;
+    /// A client's next final operation on the object; `None` when it has finished.
+    fn final_op(&mut self, context: &mut OpContext) -> Option<Op>;
 
-    /// An operation that shows what others did.
-    fn look() -> Option<Act>;
+    /// An operation that observes the object, if there is one.
+    fn read_op() -> Option<Op>;
 
-    /// An operation that shows, on a key of its own, whether a node serves.
-    fn probe(_nodes: &[NodeId]) -> Act {
-        Self::look().expect("there is one, or a probe of its own")
+    /// The health check, which is sent with a spare key.
+    fn probe(_nodes: &[NodeId]) -> Op {
+        Self::read_op().expect("an object without a read defines its own probe")
     }
 }
 
-/// A field that is a list. Libraries of some languages write an empty one as null.
+/// A list field. Some languages' libraries encode an empty list as null.
 pub(crate) fn list(body: &Map<String, Json>, field: &str) -> Option<Json> {
     match body.get(field)? {
         Json::Null => Some(Json::Array(Vec::new())),
@@ -92,32 +96,32 @@ pub(crate) fn list(body: &Map<String, Json>, field: &str) -> Option<Json> {
     }
 }
 
-/// Clients that work on such objects.
-pub(crate) struct Objects<O: Object> {
-    turns: Turns,
+/// The generator of an [`Object`] workload.
+pub(crate) struct ObjectGenerator<O: Object> {
+    streams: ClientStreams,
     clients: usize,
     keys: LiveKeys<O>,
-    names: Names,
+    names: KeyNames,
     nodes: Vec<NodeId>,
-    /// The keys that each client still looks at in the end.
+    /// By client: the keys with outstanding final reads. `None` before the final phase.
     last: Option<Vec<Vec<u64>>>,
 }
 
-impl<O: Object> Objects<O> {
-    pub fn begin(start: &Start<'_>) -> Box<dyn Behaviour> {
+impl<O: Object> ObjectGenerator<O> {
+    pub fn begin(start: &Start<'_>) -> Box<dyn Generator> {
         let mut settings = start.settings.clone();
-        if O::IS_COPIED {
+        if O::IS_REPLICATED {
             settings.keys = 1;
         }
         let mut names = start.names;
         if O::HAS_TEXT_KEYS {
             names.keys = Keys::Text;
         }
-        if O::IS_COPIED || !O::RETIRES {
+        if O::IS_REPLICATED || !O::RETIRES {
             (settings.ops_per_key, settings.unknowns_per_key) = (u64::MAX, u64::MAX);
         }
-        Box::new(Objects::<O> {
-            turns: Turns::new(&settings),
+        Box::new(ObjectGenerator::<O> {
+            streams: ClientStreams::new(&settings),
             clients: settings.clients,
             keys: LiveKeys::new(&settings, names),
             names,
@@ -126,12 +130,12 @@ impl<O: Object> Objects<O> {
         })
     }
 
-    /// What the key is called in the history and in messages.
+    /// The key as it appears in histories and requests.
     fn name(&self, key: u64) -> Option<Json> {
-        (!O::IS_COPIED).then(|| self.keys.name(key))
+        (!O::IS_REPLICATED).then(|| self.keys.name(key))
     }
 
-    /// A key on which the client has something to give back.
+    /// A key whose object the client holds.
     fn held_by(&mut self, client: usize) -> Option<u64> {
         let live = self.keys.live().to_vec();
         live.into_iter()
@@ -140,27 +144,27 @@ impl<O: Object> Objects<O> {
 
     fn keys_by_client(&self) -> Vec<Vec<u64>> {
         let keys = self.keys.live().to_vec();
-        match O::IS_SEEN_BY_ALL || O::IS_COPIED {
+        match O::ALL_CLIENTS_READ || O::IS_REPLICATED {
             true => vec![keys; self.clients],
-            false => crate::behaviour::shares(keys, self.clients),
+            false => crate::generator::round_robin(keys, self.clients),
         }
     }
 }
 
-impl<O: Object> Behaviour for Objects<O> {
+impl<O: Object> Generator for ObjectGenerator<O> {
     fn reseed(&mut self, seed: u64) {
-        self.turns.reseed(seed);
+        self.streams.reseed(seed);
     }
 
-    fn judged_by(&self) -> JudgedBy {
-        JudgedBy::model(O::MODEL)
+    fn judged_by(&self) -> ModelRef {
+        ModelRef::model(O::MODEL)
     }
 
     fn next(&mut self, client: usize) -> Operation {
-        let mut turn = self.turns.take(client);
-        let any = self.keys.draw(&mut turn.draw);
+        let mut context = self.streams.take(client);
+        let any = self.keys.draw(&mut context.draw);
         let key = self.held_by(client).unwrap_or(any);
-        let (f, value) = self.keys.get(key).expect("it is in use").next(&mut turn);
+        let (f, value) = self.keys.get(key).expect("the key is live").next(&mut context);
         self.keys.used(key);
         Operation { f, key: self.name(key), value }
     }
@@ -168,23 +172,25 @@ impl<O: Object> Behaviour for Objects<O> {
     fn request(&self, _: usize, operation: &Operation) -> AnyRequest {
         let (kind, mut fields) = O::request(operation.f, &operation.value);
         if let Some(key) = &operation.key {
-            O::address(operation.f, &mut fields, key);
+            O::set_key(operation.f, &mut fields, key);
         }
         AnyRequest::new(kind, fields)
     }
 
-    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
+    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
         let (kind, _) = O::request(operation.f, &operation.value);
         if let AnyReply::Known(Reply::Error { code: error_code::KEY_DOES_NOT_EXIST, .. }) = reply
-            && let Some(nothing) = O::nothing(operation.f)
+            && let Some(value) = O::absent_value(operation.f)
         {
-            return Meaning::Done(Outcome::Ok(nothing));
+            return ReplyOutcome::Done(Outcome::Ok(value));
         }
         let value = |body: &Map<String, Json>| match &operation.key {
-            Some(key) => O::answered(operation.f, &operation.value, &O::about(body, key)),
-            None => O::answered(operation.f, &operation.value, body),
+            Some(key) => {
+                O::parse_reply(operation.f, &operation.value, &O::reply_for_key(body, key))
+            }
+            None => O::parse_reply(operation.f, &operation.value, body),
         };
-        meaning::of_reply(reply, &format!("{kind}_ok"), value)
+        reply::of_reply(reply, &format!("{kind}_ok"), value)
     }
 
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
@@ -194,7 +200,7 @@ impl<O: Object> Behaviour for Objects<O> {
         };
         let Some(key) = key else { return };
         let Some(object) = self.keys.get(key) else { return };
-        if object.ended(client, operation.f, &operation.value, outcome) {
+        if object.completed(client, operation.f, &operation.value, outcome) {
             self.keys.retire(key);
         } else if matches!(outcome, Outcome::Info(_)) {
             self.keys.unknown(key);
@@ -202,12 +208,12 @@ impl<O: Object> Behaviour for Objects<O> {
     }
 
     fn stays(&self, is_last: bool) -> bool {
-        O::STAYS || is_last && O::HAS_OLD_COPIES
+        O::IS_STICKY || is_last && O::HAS_STALE_READS
     }
 
     fn probe(&self) -> AnyRequest {
         let (f, value) = O::probe(&self.nodes);
-        let key = (!O::IS_COPIED).then(|| self.names.spare());
+        let key = (!O::IS_REPLICATED).then(|| self.names.spare());
         self.request(0, &Operation { f, key, value })
     }
 
@@ -217,10 +223,10 @@ impl<O: Object> Behaviour for Objects<O> {
         }
         loop {
             let key = *self.last.as_ref()?[client].last()?;
-            let mut turn = self.turns.take(client);
-            // One that has retired meanwhile was looked at often enough.
-            let act = self.keys.get(key).and_then(|object| object.last(&mut turn));
-            if let Some((f, value)) = act {
+            let mut context = self.streams.take(client);
+            // A key that has retired in the meantime needs no final read.
+            let op = self.keys.get(key).and_then(|object| object.final_op(&mut context));
+            if let Some((f, value)) = op {
                 return Some(Operation { f, key: self.name(key), value });
             }
             self.last.as_mut()?[client].pop();
@@ -228,27 +234,27 @@ impl<O: Object> Behaviour for Objects<O> {
     }
 
     fn look(&self, operation: &Operation) -> Option<Operation> {
-        let (f, value) = O::look()?;
+        let (f, value) = O::read_op()?;
         Some(Operation { f, key: operation.key.clone(), value })
     }
 }
 
-/// One look at an object in the end.
+/// A single final operation, retried until it succeeds.
 #[derive(Default)]
-pub(crate) struct LastLook {
+pub(crate) struct FinalOp {
     is_due: bool,
     is_done: bool,
 }
 
-impl LastLook {
-    /// The look, until there was an answer to it.
-    pub fn take(&mut self, act: Act) -> Option<Act> {
+impl FinalOp {
+    /// Enters the final phase. Returns `op` unless it has succeeded.
+    pub fn take(&mut self, op: Op) -> Option<Op> {
         self.is_due = true;
-        (!self.is_done).then_some(act)
+        (!self.is_done).then_some(op)
     }
 
-    /// It was looked at, with this outcome.
-    pub fn ended(&mut self, outcome: &Outcome) {
+    /// Records the outcome of an operation on the object.
+    pub fn completed(&mut self, outcome: &Outcome) {
         self.is_done |= self.is_due && matches!(outcome, Outcome::Ok(_));
     }
 }

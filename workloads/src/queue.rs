@@ -1,17 +1,16 @@
-//! `queue`: values are put into queues and taken out. What is taken out first was put in first, and nothing
-//! comes out twice or stays behind.
+//! `queue`: enqueues and dequeues on FIFO queues. No element is reordered, duplicated or lost.
 
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
-use crate::object::{Act, Object};
-use crate::turns::Turn;
+use crate::client_streams::OpContext;
+use crate::object::{Object, Op};
 
 const ENQUEUE_SHARE: f64 = 0.5;
 
 #[derive(Default)]
 pub(crate) struct Queue {
-    /// Emptied in the end: until one finds nothing.
+    /// A dequeue of the final phase found the queue empty.
     is_emptied: bool,
     is_last: bool,
 }
@@ -19,9 +18,9 @@ pub(crate) struct Queue {
 impl Object for Queue {
     const MODEL: &'static str = "queue";
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        match turn.draw.chance(ENQUEUE_SHARE) {
-            true => ("enqueue", turn.fresh.into()),
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        match context.draw.chance(ENQUEUE_SHARE) {
+            true => ("enqueue", context.fresh.into()),
             false => ("dequeue", Json::Null),
         }
     }
@@ -33,28 +32,28 @@ impl Object for Queue {
         }
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
         match f {
             "enqueue" => Some(value.clone()),
             _ => body.get("value").cloned(),
         }
     }
 
-    fn nothing(f: &str) -> Option<Json> {
+    fn absent_value(f: &str) -> Option<Json> {
         (f == "dequeue").then_some(Json::Null)
     }
 
-    fn ended(&mut self, _: usize, f: &str, _: &Json, outcome: &Outcome) -> bool {
+    fn completed(&mut self, _: usize, f: &str, _: &Json, outcome: &Outcome) -> bool {
         self.is_emptied |= self.is_last && f == "dequeue" && *outcome == Outcome::Ok(Json::Null);
         false
     }
 
-    fn last(&mut self, _: &mut Turn) -> Option<Act> {
+    fn final_op(&mut self, _: &mut OpContext) -> Option<Op> {
         self.is_last = true;
         (!self.is_emptied).then_some(("dequeue", Json::Null))
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("dequeue", Json::Null))
     }
 }

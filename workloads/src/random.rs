@@ -1,10 +1,10 @@
 //! Random decisions keyed by (seed, stream, counter).
 //!
-//! Each client, link and node, and the nemesis, has a stream of its own; the n-th decision of a
-//! stream depends on nothing but the seed, the stream's name and n. Taking one event away
-//! therefore leaves all others as they were, which replay and shrinking rest on. ChaCha8 is fixed
-//! by its algorithm; the way from bits to values is this module's own, since crates change theirs
-//! between releases, and is held by golden tests.
+//! The nemesis and each client, link and node have separate streams. The n-th decision of a stream
+//! depends only on the seed, the stream's name and n, so removing one event leaves the others
+//! unchanged. Replay and shrinking rely on this. ChaCha8's output is fixed by its specification.
+//! The mapping from bits to values is implemented here and pinned by golden tests, because crates
+//! change theirs between releases.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};
@@ -44,7 +44,7 @@ impl Draw {
         self.rng.next_u64()
     }
 
-    /// A number in `0..n`, each equally likely (Lemire's multiplication with rejection).
+    /// A uniform number in `0..n` (Lemire's multiplication with rejection).
     ///
     /// # Panics
     /// If `n` is 0.
@@ -76,12 +76,12 @@ impl Draw {
         self.unit() < p
     }
 
-    /// One element, each equally likely; `None` of an empty slice.
+    /// A uniformly chosen element; `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         if from.is_empty() { None } else { from.get(self.below(from.len() as u64) as usize) }
     }
 
-    /// Puts the slice in random order (Fisher and Yates).
+    /// Fisher-Yates shuffle.
     pub fn shuffle<T>(&mut self, slice: &mut [T]) {
         for last in (1..slice.len()).rev() {
             slice.swap(last, self.below(last as u64 + 1) as usize);
@@ -93,7 +93,7 @@ impl Draw {
 mod tests {
     use super::*;
 
-    /// Saved seeds depend on these figures: if one changes, the change is wrong.
+    /// Saved seeds depend on these values, which must never change.
     #[test]
     fn golden_draws() {
         let stream = Stream::new(42, "client-0");
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn every_face_of_a_die_comes_up() {
+    fn below_is_roughly_uniform() {
         let stream = Stream::new(0, "die");
         let mut counts = [0u32; 6];
         for counter in 0..6_000 {

@@ -1,128 +1,102 @@
-//! `register`: reads, writes and CAS on a few live keys, unique written values.
+//! `register` and `read-write`: reads, writes and optionally CAS on a few live keys.
 //!
-//! Every value is written at most once in a run, which makes histories easy to judge and easy to
-//! read. A key retires after a number of operations, or of operations of unknown outcome, and a
-//! fresh one takes its place: pending operations never pile up on one key.
+//! No value is written twice in a run, which makes histories cheap to check and easy to read.
 
-use checker::model::{ModelKind, ModelSpec};
+use checker::model::ModelKind;
+use protocol::any::{AnyReply, AnyRequest};
 use protocol::error_code;
 use protocol::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
-use crate::live_keys::{LiveKeys, Names};
-use crate::meaning;
+use crate::client_streams::{ClientStreams, OpContext};
+use crate::generator::{FinalReads, Generator, ModelRef, read_of};
+use crate::live_keys::{KeyNames, LiveKeys};
 use crate::random::Stream;
-use crate::turns::{Turn, Turns};
-use crate::{Keys, Meaning, Operation, Outcome, Settings, Workload};
+use crate::reply;
+use crate::{Operation, Outcome, ReplyOutcome, Settings};
 
-/// Shares of reads among the operations of a client; the seed draws one for each. Who mostly reads goes
-/// on where a write would wait, at a leader that was cut off, and sees what is stale there.
+/// Each client draws its share of reads from these. A read-heavy client keeps going at a
+/// partitioned leader, where a write would block, and so observes stale reads.
 const READ_SHARES: &[f64] = &[0.5, 0.5, 0.95, 0.2];
 /// Share of writes among the other operations; the rest are CAS.
 const WRITE_SHARE: f64 = 0.5;
 /// Share of CAS that expect a value that was never written, so that their failure is observed.
-const HOPELESS_CAS_SHARE: f64 = 0.1;
+const FAILING_CAS_SHARE: f64 = 0.1;
 
-/// The workload's state: the live keys, each with the value last seen or written with success, which is
-/// what a CAS expects.
-pub struct Register {
-    turns: Turns,
+pub(crate) struct Register {
+    streams: ClientStreams,
+    /// By key: the last value read or successfully written, which the next CAS expects.
     keys: LiveKeys<Option<u64>>,
-    /// How much of what each client does is reading.
+    /// By client.
     read_shares: Vec<f64>,
+    has_cas: bool,
+    finals: FinalReads,
 }
 
 impl Register {
-    /// A workload at its beginning, whose keys are text.
-    pub fn new(settings: Settings) -> Self {
-        Register::with_keys(settings, Keys::default())
-    }
-
-    /// A workload at its beginning, with keys of this kind.
-    pub fn with_keys(settings: Settings, keys: Keys) -> Self {
-        Register::with_names(&settings, Names { keys, prefix: "k", first: 0 })
-    }
-
-    /// A workload at its beginning, whose keys are called so.
-    pub(crate) fn with_names(settings: &Settings, names: Names) -> Self {
-        let habits = Stream::new(settings.seed, "read-shares");
+    pub fn new(settings: &Settings, names: KeyNames) -> Self {
+        let stream = Stream::new(settings.seed, "read-shares");
         let read_share =
-            |client: usize| *habits.at(client as u64).pick(READ_SHARES).unwrap_or(&0.5);
+            |client: usize| *stream.at(client as u64).pick(READ_SHARES).unwrap_or(&0.5);
         Register {
-            turns: Turns::new(settings),
+            streams: ClientStreams::new(settings),
             keys: LiveKeys::new(settings, names),
             read_shares: (0..settings.clients).map(read_share).collect(),
+            has_cas: true,
+            finals: FinalReads::new(settings.clients),
         }
+    }
+
+    /// The `read-write` workload: each CAS becomes a write of its new value.
+    pub fn without_cas(self) -> Self {
+        Register { has_cas: false, ..self }
+    }
+
+    /// A read of each live key.
+    pub fn reads(&self) -> Vec<Operation> {
+        live_reads(&self.keys)
     }
 }
 
-impl Workload for Register {
+impl Generator for Register {
     fn reseed(&mut self, seed: u64) {
-        self.turns.reseed(seed);
+        self.streams.reseed(seed);
     }
 
-    fn model(&self) -> ModelSpec {
-        ModelSpec { kind: ModelKind::CasRegister, init: None }
+    fn judged_by(&self) -> ModelRef {
+        ModelRef::model(ModelKind::CasRegister.name())
     }
 
     fn next(&mut self, client: usize) -> Operation {
-        let Turn { fresh, mut draw, .. } = self.turns.take(client);
+        let OpContext { fresh, mut draw, .. } = self.streams.take(client);
         let kind = draw.unit();
         let key = self.keys.draw(&mut draw);
-        let hopeless = draw.chance(HOPELESS_CAS_SHARE);
+        let must_fail = draw.chance(FAILING_CAS_SHARE);
         let expected = self.keys.get(key).copied().flatten();
         self.keys.used(key);
         let read_share = self.read_shares[client];
         let (f, value) = if kind < read_share {
             ("read", Json::Null)
-        } else if kind < read_share + (1.0 - read_share) * WRITE_SHARE {
+        } else if !self.has_cas || kind < read_share + (1.0 - read_share) * WRITE_SHARE {
             ("write", json!(fresh))
         } else {
-            // 0 is never written: unless the key is absent, such a CAS meets another value.
-            let expected = if hopeless { 0 } else { expected.unwrap_or(0) };
+            // 0 is never written, so a CAS that expects it fails.
+            let expected = if must_fail { 0 } else { expected.unwrap_or(0) };
             ("cas", json!([expected, fresh]))
         };
         Operation { f, key: Some(self.keys.name(key)), value }
     }
 
-    fn request(&self, operation: &Operation) -> Request {
-        let key = operation.key.clone().unwrap_or(Json::Null);
-        match operation.f {
-            "read" => Request::Read { key },
-            "write" => Request::Write { key, value: operation.value.clone() },
-            _ => Request::Cas {
-                key,
-                from: operation.value[0].clone(),
-                to: operation.value[1].clone(),
-            },
-        }
+    fn request(&self, _: usize, operation: &Operation) -> AnyRequest {
+        request(operation).into()
     }
 
-    fn interpret(&self, operation: &Operation, reply: &Reply) -> Meaning {
-        match (operation.f, reply) {
-            ("read", Reply::ReadOk { value }) => Meaning::Done(Outcome::Ok(value.clone())),
-            ("write", Reply::WriteOk {}) | ("cas", Reply::CasOk {}) => {
-                Meaning::Done(Outcome::Ok(operation.value.clone()))
-            }
-            // Absence is an observation like any other value.
-            ("read", Reply::Error { code: error_code::KEY_DOES_NOT_EXIST, .. }) => {
-                Meaning::Done(Outcome::Ok(Json::Null))
-            }
-            (f, Reply::Error { code, text, .. }) => {
-                let observed = matches!(
-                    *code,
-                    error_code::KEY_DOES_NOT_EXIST | error_code::PRECONDITION_FAILED
-                );
-                if observed && f != "cas" {
-                    return Meaning::Breach(format!("error {code} in answer to a {f}: {text}"));
-                }
-                meaning::of_error(*code, text)
-            }
-            (f, other) => Meaning::Breach(format!("{other:?} in answer to a {f}")),
-        }
+    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
+        reply::of_known(operation, reply, interpret)
     }
 
-    fn completed(&mut self, operation: &Operation, outcome: &Outcome) {
+    fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
+        self.finals.completed(client, operation, outcome);
         let Some(key) = operation.key.as_ref().and_then(|name| self.keys.number(name)) else {
             return;
         };
@@ -135,12 +109,56 @@ impl Workload for Register {
         }
     }
 
-    fn final_operations(&self) -> Vec<Operation> {
-        self.keys
-            .live()
-            .iter()
-            .map(|&key| Operation { f: "read", key: Some(self.keys.name(key)), value: Json::Null })
-            .collect()
+    fn probe(&self) -> AnyRequest {
+        request(&self.reads()[0]).into()
+    }
+
+    fn quiet(&mut self, _: usize) -> Operation {
+        self.finals.quiet(&live_reads(&self.keys))
+    }
+
+    fn last(&mut self, client: usize) -> Option<Operation> {
+        self.finals.next(client, || live_reads(&self.keys))
+    }
+
+    fn look(&self, operation: &Operation) -> Option<Operation> {
+        read_of(operation, self.reads())
+    }
+}
+
+fn live_reads(keys: &LiveKeys<Option<u64>>) -> Vec<Operation> {
+    let read = |&key: &u64| Operation { f: "read", key: Some(keys.name(key)), value: Json::Null };
+    keys.live().iter().map(read).collect()
+}
+
+pub(crate) fn request(operation: &Operation) -> Request {
+    let key = operation.key.clone().unwrap_or(Json::Null);
+    match operation.f {
+        "read" => Request::Read { key },
+        "write" => Request::Write { key, value: operation.value.clone() },
+        _ => Request::Cas { key, from: operation.value[0].clone(), to: operation.value[1].clone() },
+    }
+}
+
+pub(crate) fn interpret(operation: &Operation, reply: &Reply) -> ReplyOutcome {
+    match (operation.f, reply) {
+        ("read", Reply::ReadOk { value }) => ReplyOutcome::Done(Outcome::Ok(value.clone())),
+        ("write", Reply::WriteOk {}) | ("cas", Reply::CasOk {}) => {
+            ReplyOutcome::Done(Outcome::Ok(operation.value.clone()))
+        }
+        // Absence is an observation like any other value.
+        ("read", Reply::Error { code: error_code::KEY_DOES_NOT_EXIST, .. }) => {
+            ReplyOutcome::Done(Outcome::Ok(Json::Null))
+        }
+        (f, Reply::Error { code, text, .. }) => {
+            let observed =
+                matches!(*code, error_code::KEY_DOES_NOT_EXIST | error_code::PRECONDITION_FAILED);
+            if observed && f != "cas" {
+                return ReplyOutcome::Breach(format!("error {code} in answer to a {f}: {text}"));
+            }
+            reply::of_error(*code, text)
+        }
+        (f, other) => ReplyOutcome::Breach(format!("{other:?} in answer to a {f}")),
     }
 }
 
@@ -149,6 +167,11 @@ mod tests {
     use std::collections::HashSet;
 
     use super::*;
+    use crate::Keys;
+
+    fn generator(settings: Settings, keys: Keys) -> Register {
+        Register::new(&settings, KeyNames { keys, prefix: "k", first: 0 })
+    }
 
     fn settings() -> Settings {
         Settings { seed: 7, clients: 3, keys: 2, ops_per_key: 10, unknowns_per_key: 2 }
@@ -160,10 +183,10 @@ mod tests {
 
     #[test]
     fn written_values_are_unique_and_never_zero() {
-        let mut register = Register::new(settings());
+        let mut register = generator(settings(), Keys::Text);
         let mut seen = HashSet::new();
-        for turn in 0..3_000 {
-            let operation = register.next(turn % 3);
+        for step in 0..3_000 {
+            let operation = register.next(step % 3);
             let written = match operation.f {
                 "write" => operation.value.as_u64(),
                 "cas" => operation.value[1].as_u64(),
@@ -175,9 +198,24 @@ mod tests {
     }
 
     #[test]
-    fn taking_operations_of_one_client_away_leaves_the_others_arguments() {
-        let mut both = Register::new(settings());
-        let mut one = Register::new(settings());
+    fn read_write_has_only_reads_and_writes_of_unique_values() {
+        let mut workload = generator(settings(), Keys::Text).without_cas();
+        let mut written = HashSet::new();
+        for step in 0..3_000 {
+            let operation = workload.next(step % 3);
+            match operation.f {
+                "read" => assert!(operation.value.is_null()),
+                "write" => assert!(written.insert(operation.value.as_u64().unwrap())),
+                other => panic!("{other}"),
+            }
+        }
+        assert!(written.len() > 1_000);
+    }
+
+    #[test]
+    fn clients_draw_independently() {
+        let mut both = generator(settings(), Keys::Text);
+        let mut one = generator(settings(), Keys::Text);
         for _ in 0..5 {
             both.next(0);
             let with = both.next(1);
@@ -187,39 +225,39 @@ mod tests {
     }
 
     #[test]
-    fn a_key_retires_after_its_operations_and_after_its_unknowns() {
-        let mut register = Register::new(settings());
+    fn a_key_retires_at_its_limit_of_operations_or_indeterminate_ones() {
+        let mut register = generator(settings(), Keys::Text);
         let keys: HashSet<String> =
             (0..60).map(|_| register.next(0).key.unwrap().to_string()).collect();
         assert!(keys.len() >= 5, "{keys:?}");
 
-        let mut register = Register::new(Settings { ops_per_key: u64::MAX, ..settings() });
+        let mut register = generator(Settings { ops_per_key: u64::MAX, ..settings() }, Keys::Text);
         let write = Operation { f: "write", key: Some(json!("k0")), value: json!(1) };
-        register.completed(&write, &Outcome::Info("timeout".into()));
+        register.completed(0, &write, &Outcome::Info("timeout".into()));
         assert_eq!(register.keys.live(), [0, 1]);
-        register.completed(&write, &Outcome::Info("timeout".into()));
+        register.completed(0, &write, &Outcome::Info("timeout".into()));
         assert_eq!(register.keys.live(), [2, 1]);
     }
 
     #[test]
-    fn keys_are_text_unless_asked_otherwise_and_are_known_again() {
+    fn completions_find_text_and_integer_keys() {
         for (keys, first) in [(Keys::Integers, json!(0)), (Keys::Text, json!("k0"))] {
             let settings = Settings { keys: 1, ops_per_key: u64::MAX, ..settings() };
-            let mut register = Register::with_keys(settings, keys);
+            let mut register = generator(settings, keys);
             let write = Operation { key: Some(first.clone()), f: "write", value: json!(1) };
             assert_eq!(register.next(0).key, Some(first));
-            register.completed(&write, &Outcome::Info("timeout".into()));
-            register.completed(&write, &Outcome::Info("timeout".into()));
+            register.completed(0, &write, &Outcome::Info("timeout".into()));
+            register.completed(0, &write, &Outcome::Info("timeout".into()));
             assert_eq!(register.keys.live(), [1], "{keys:?}");
         }
-        assert_eq!(Register::new(settings()).final_operations()[1].key, Some(json!("k1")));
+        assert_eq!(generator(settings(), Keys::Text).reads()[1].key, Some(json!("k1")));
     }
 
     #[test]
-    fn cas_expects_what_was_seen_last() {
-        let mut register = Register::new(Settings { keys: 1, ..settings() });
+    fn cas_expects_the_last_observed_value() {
+        let mut register = generator(Settings { keys: 1, ..settings() }, Keys::Text);
         let write = Operation { f: "write", key: Some(json!("k0")), value: json!(99) };
-        register.completed(&write, &Outcome::Ok(json!(99)));
+        register.completed(0, &write, &Outcome::Ok(json!(99)));
         let expected: HashSet<u64> = (0..8)
             .map(|_| register.next(0))
             .filter(|operation| operation.f == "cas")
@@ -229,11 +267,10 @@ mod tests {
     }
 
     #[test]
-    fn only_proof_makes_a_fail() {
-        let register = Register::new(settings());
+    fn only_definite_errors_fail() {
         let cas = Operation { f: "cas", key: Some(json!("k0")), value: json!([1, 2]) };
         let read = Operation { f: "read", key: Some(json!("k0")), value: Json::Null };
-        let done = Meaning::Done;
+        let done = ReplyOutcome::Done;
         let cases = [
             (&cas, error(22), done(Outcome::Fail("precondition-failed".into()))),
             (&cas, error(20), done(Outcome::Fail("key-does-not-exist".into()))),
@@ -242,14 +279,14 @@ mod tests {
             (&cas, error(13), done(Outcome::Info("crash".into()))),
             (&cas, error(1234), done(Outcome::Info("error 1234: ".into()))),
             (&cas, error(14), done(Outcome::Fail("abort".into()))),
-            (&cas, error(11), Meaning::Retry("temporarily-unavailable".into())),
+            (&cas, error(11), ReplyOutcome::Retry("temporarily-unavailable".into())),
             (&cas, Reply::CasOk {}, done(Outcome::Ok(json!([1, 2])))),
         ];
         for (operation, reply, meaning) in cases {
-            assert_eq!(register.interpret(operation, &reply), meaning, "{reply:?}");
+            assert_eq!(interpret(operation, &reply), meaning, "{reply:?}");
         }
         for reply in [Reply::WriteOk {}, error(22)] {
-            assert!(matches!(register.interpret(&read, &reply), Meaning::Breach(_)), "{reply:?}");
+            assert!(matches!(interpret(&read, &reply), ReplyOutcome::Breach(_)), "{reply:?}");
         }
     }
 }

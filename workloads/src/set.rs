@@ -1,25 +1,25 @@
-//! `set`: elements are added to sets, and sets are read. None that was added may be missing.
+//! `set`: adds and reads on sets. A read returns every acknowledged element.
 
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
+use crate::client_streams::OpContext;
 use crate::converging::Elements;
-use crate::object::{Act, LastLook, Object, list};
-use crate::turns::Turn;
+use crate::object::{FinalOp, Object, Op, list};
 
 const ADD_SHARE: f64 = 0.6;
 
 #[derive(Default)]
 pub(crate) struct Set {
-    last: LastLook,
+    final_op: FinalOp,
 }
 
 impl Object for Set {
     const MODEL: &'static str = "set";
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        match turn.draw.chance(ADD_SHARE) {
-            true => ("add", turn.fresh.into()),
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        match context.draw.chance(ADD_SHARE) {
+            true => ("add", context.fresh.into()),
             false => ("read", Json::Null),
         }
     }
@@ -31,32 +31,32 @@ impl Object for Set {
         }
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
         match f {
             "add" => Some(value.clone()),
             _ => list(body, "value"),
         }
     }
 
-    fn nothing(f: &str) -> Option<Json> {
+    fn absent_value(f: &str) -> Option<Json> {
         (f == "read").then(|| json!([]))
     }
 
-    fn ended(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
-        self.last.ended(outcome);
+    fn completed(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
+        self.final_op.completed(outcome);
         false
     }
 
-    fn last(&mut self, _: &mut Turn) -> Option<Act> {
-        self.last.take(("read", Json::Null))
+    fn final_op(&mut self, _: &mut OpContext) -> Option<Op> {
+        self.final_op.take(("read", Json::Null))
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("read", Json::Null))
     }
 }
 
-/// The same where reads may show old states: in the end they are read until they show everything.
+/// The variant for stale reads: final reads repeat until they return all elements.
 #[derive(Default)]
 pub(crate) struct EventualSet {
     elements: Elements,
@@ -65,23 +65,23 @@ pub(crate) struct EventualSet {
 impl Object for EventualSet {
     const MODEL: &'static str = "g-set";
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        Set::default().next(turn)
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        Set::default().next(context)
     }
 
     fn request(f: &str, value: &Json) -> (&'static str, Json) {
         Set::request(f, value)
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
-        Set::answered(f, value, body)
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+        Set::parse_reply(f, value, body)
     }
 
-    fn nothing(f: &str) -> Option<Json> {
-        Set::nothing(f)
+    fn absent_value(f: &str) -> Option<Json> {
+        Set::absent_value(f)
     }
 
-    fn ended(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
+    fn completed(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
         match f {
             "add" => self.elements.added(value, outcome),
             _ => self.elements.read(client, outcome),
@@ -89,15 +89,15 @@ impl Object for EventualSet {
         false
     }
 
-    const IS_SEEN_BY_ALL: bool = true;
-    const HAS_OLD_COPIES: bool = true;
+    const ALL_CLIENTS_READ: bool = true;
+    const HAS_STALE_READS: bool = true;
     const RETIRES: bool = false;
 
-    fn last(&mut self, turn: &mut Turn) -> Option<Act> {
-        self.elements.are_due(turn.client).then_some(("read", Json::Null))
+    fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
+        self.elements.needs_final_read(context.client).then_some(("read", Json::Null))
     }
 
-    fn look() -> Option<Act> {
-        Set::look()
+    fn read_op() -> Option<Op> {
+        Set::read_op()
     }
 }

@@ -1,35 +1,34 @@
-//! Transactions of reads and writes on several keys at once: what `list-append` and `rw-register` share.
+//! The generator of `list-append` and `rw-register`: transactions on several keys.
 //!
-//! Each value is written once for a key, so that a read shows which write it saw.
+//! No value is written twice to a key, so each read identifies its writer.
 
 use std::collections::{HashMap, HashSet};
 
 use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Map, Value as Json, json};
 
-use crate::behaviour::{Behaviour, JudgedBy, Start, shares};
-use crate::live_keys::{LiveKeys, Names};
-use crate::turns::{Turn, Turns};
-use crate::{Meaning, Operation, Outcome, meaning};
+use crate::client_streams::{ClientStreams, OpContext};
+use crate::generator::{Generator, ModelRef, Start, round_robin};
+use crate::live_keys::{KeyNames, LiveKeys};
+use crate::{Operation, Outcome, ReplyOutcome, reply};
 
-/// Most steps of a transaction.
+/// Maximum number of micro-operations in a transaction.
 const STEPS_MAX: u64 = 4;
 const WRITE_SHARE: f64 = 0.5;
-/// Most keys of a final read.
+/// Maximum number of keys in a final read.
 const FINAL_KEYS_MAX: usize = 8;
 
-/// Clients that do transactions.
 pub(crate) struct Transactions {
-    /// The step that writes: `append` or `w`.
+    /// The name of the writing micro-operation: `append` or `w`.
     write: &'static str,
     model: &'static str,
-    turns: Turns,
+    streams: ClientStreams,
     clients: usize,
     keys: LiveKeys<()>,
-    names: Names,
-    /// The keys that each client still reads in the end, the next ones last.
+    names: KeyNames,
+    /// By client: a stack of the keys with outstanding final reads.
     last: Option<Vec<Vec<u64>>>,
-    /// The acknowledged appends by key, which a script may name freely.
+    /// Acknowledged appends by key name, because a script may use any key.
     appended: HashMap<Json, Vec<Json>>,
 }
 
@@ -38,12 +37,12 @@ impl Transactions {
         write: &'static str,
         model: &'static str,
         start: &Start<'_>,
-    ) -> Box<dyn Behaviour> {
+    ) -> Box<dyn Generator> {
         let Start { settings, names, .. } = *start;
         Box::new(Transactions {
             write,
             model,
-            turns: Turns::new(settings),
+            streams: ClientStreams::new(settings),
             clients: settings.clients,
             keys: LiveKeys::new(settings, names),
             names,
@@ -63,35 +62,35 @@ pub(crate) fn reads(keys: impl Iterator<Item = Json>) -> Operation {
     Operation { f: "txn", key: None, value: steps.into() }
 }
 
-/// The request for a transaction.
 pub(crate) fn request(steps: &Json) -> AnyRequest {
     AnyRequest::new("txn", json!({ "txn": steps }))
 }
 
-/// What a reply to a transaction means: its steps with what the reads found.
-pub(crate) fn interpret(asked: &Json, reply: &AnyReply) -> Meaning {
+/// Interprets the reply to a transaction. It must repeat the micro-operations, with the results of
+/// reads filled in.
+pub(crate) fn interpret(invoked: &Json, reply: &AnyReply) -> ReplyOutcome {
     let steps = |body: &Map<String, Json>| {
         let done = body.get("txn")?.as_array()?;
-        let asked = asked.as_array()?;
-        let is_same = |(asked, done): (&Json, &Json)| {
-            let is_read = asked[0] == "r";
+        let invoked = invoked.as_array()?;
+        let is_same = |(invoked, done): (&Json, &Json)| {
+            let is_read = invoked[0] == "r";
             done.as_array().is_some_and(|step| step.len() == 3)
-                && asked[0] == done[0]
-                && asked[1] == done[1]
-                && (is_read || asked[2] == done[2])
+                && invoked[0] == done[0]
+                && invoked[1] == done[1]
+                && (is_read || invoked[2] == done[2])
         };
-        let is_whole = asked.len() == done.len() && asked.iter().zip(done).all(is_same);
-        is_whole.then(|| done.clone().into())
+        let is_complete = invoked.len() == done.len() && invoked.iter().zip(done).all(is_same);
+        is_complete.then(|| done.clone().into())
     };
-    meaning::of_reply(reply, "txn_ok", steps)
+    reply::of_reply(reply, "txn_ok", steps)
 }
 
-/// The steps with this function.
+/// The micro-operations with this function name.
 fn named<'a>(steps: &'a Json, name: &'a str) -> impl Iterator<Item = &'a Json> {
     steps.as_array().into_iter().flatten().filter(move |step| step[0] == name)
 }
 
-/// The keys that a transaction touches, once each.
+/// The distinct keys of a transaction.
 fn touched(steps: &Json) -> Vec<Json> {
     let mut keys: Vec<Json> = Vec::new();
     for step in steps.as_array().into_iter().flatten() {
@@ -102,17 +101,17 @@ fn touched(steps: &Json) -> Vec<Json> {
     keys
 }
 
-impl Behaviour for Transactions {
+impl Generator for Transactions {
     fn reseed(&mut self, seed: u64) {
-        self.turns.reseed(seed);
+        self.streams.reseed(seed);
     }
 
-    fn judged_by(&self) -> JudgedBy {
-        JudgedBy::model(self.model)
+    fn judged_by(&self) -> ModelRef {
+        ModelRef::model(self.model)
     }
 
     fn next(&mut self, client: usize) -> Operation {
-        let Turn { fresh, mut draw, .. } = self.turns.take(client);
+        let OpContext { fresh, mut draw, .. } = self.streams.take(client);
         let count = draw.range(1..STEPS_MAX + 1);
         let mut keys = Vec::new();
         let mut steps = Vec::new();
@@ -133,7 +132,7 @@ impl Behaviour for Transactions {
         request(&operation.value)
     }
 
-    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
+    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
         interpret(&operation.value, reply)
     }
 
@@ -170,7 +169,8 @@ impl Behaviour for Transactions {
     }
 
     fn last(&mut self, client: usize) -> Option<Operation> {
-        let last = self.last.get_or_insert_with(|| shares(self.keys.all().collect(), self.clients));
+        let last =
+            self.last.get_or_insert_with(|| round_robin(self.keys.all().collect(), self.clients));
         let keys = last[client].rchunks(FINAL_KEYS_MAX).next()?.to_vec();
         Some(self.read_all(&keys))
     }

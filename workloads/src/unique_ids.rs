@@ -1,21 +1,21 @@
-//! `unique-ids`: Maelstrom's workload of the same name. No identifier is given twice.
+//! `unique-ids`: Maelstrom's workload. No identifier is generated twice.
 
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
-use crate::object::{Act, LastLook, Object};
-use crate::turns::Turn;
+use crate::client_streams::OpContext;
+use crate::object::{FinalOp, Object, Op};
 
 #[derive(Default)]
 pub(crate) struct UniqueIds {
-    last: LastLook,
+    final_op: FinalOp,
 }
 
 impl Object for UniqueIds {
     const MODEL: &'static str = "unique-ids";
-    const IS_COPIED: bool = true;
+    const IS_REPLICATED: bool = true;
 
-    fn next(&mut self, _: &mut Turn) -> Act {
+    fn next(&mut self, _: &mut OpContext) -> Op {
         ("generate", Json::Null)
     }
 
@@ -23,20 +23,20 @@ impl Object for UniqueIds {
         ("generate", json!({}))
     }
 
-    fn answered(_: &str, _: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(_: &str, _: &Json, body: &Map<String, Json>) -> Option<Json> {
         body.get("id").cloned()
     }
 
-    fn ended(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
-        self.last.ended(outcome);
+    fn completed(&mut self, _: usize, _: &str, _: &Json, outcome: &Outcome) -> bool {
+        self.final_op.completed(outcome);
         false
     }
 
-    fn last(&mut self, _: &mut Turn) -> Option<Act> {
-        self.last.take(("generate", Json::Null))
+    fn final_op(&mut self, _: &mut OpContext) -> Option<Op> {
+        self.final_op.take(("generate", Json::Null))
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("generate", Json::Null))
     }
 }

@@ -1,16 +1,17 @@
-//! `watch`: clients append to a log, and follow its changes from any node. Each client sees every change
-//! once, and all see them in the same order.
+//! `watch`: clients append to a log and follow its changes at any node. Every client sees each
+//! change once, in the same order.
 //!
-//! A client sends how many changes it has seen, and gets those that follow; there may be none yet. In the end one
-//! client makes a last change, and all clients wait for it: a change that is missing before it is lost.
+//! A watch names the number of changes already seen, and returns the later ones, if any. In the
+//! final phase one client appends a sentinel and all clients wait for it. A change that is still
+//! missing then is lost.
 
 use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value as Json, json};
 
 use crate::Outcome;
-use crate::object::{Act, Object, list};
-use crate::turns::Turn;
+use crate::client_streams::OpContext;
+use crate::object::{Object, Op, list};
 
 const APPEND_SHARE: f64 = 0.4;
 
@@ -18,15 +19,14 @@ const APPEND_SHARE: f64 = 0.4;
 pub(crate) struct Watched {
     /// How many changes each client has seen.
     seen: HashMap<usize, u64>,
-    /// The value of the last change, once it is made.
-    mark: Option<Json>,
-    is_marked: bool,
-    /// Clients that have seen it.
-    are_through: HashSet<usize>,
+    /// The sentinel value, once it is appended.
+    sentinel: Option<Json>,
+    /// Clients that have seen the sentinel.
+    converged: HashSet<usize>,
 }
 
 impl Watched {
-    fn watch(&self, client: usize) -> Act {
+    fn watch(&self, client: usize) -> Op {
         ("watch", self.seen.get(&client).copied().unwrap_or(0).into())
     }
 }
@@ -34,10 +34,10 @@ impl Watched {
 impl Object for Watched {
     const MODEL: &'static str = "watch";
 
-    fn next(&mut self, turn: &mut Turn) -> Act {
-        match turn.draw.chance(APPEND_SHARE) {
-            true => ("append", turn.fresh.into()),
-            false => self.watch(turn.client),
+    fn next(&mut self, context: &mut OpContext) -> Op {
+        match context.draw.chance(APPEND_SHARE) {
+            true => ("append", context.fresh.into()),
+            false => self.watch(context.client),
         }
     }
 
@@ -48,7 +48,7 @@ impl Object for Watched {
         }
     }
 
-    fn answered(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
+    fn parse_reply(f: &str, value: &Json, body: &Map<String, Json>) -> Option<Json> {
         if f == "append" {
             return Some(value.clone());
         }
@@ -59,45 +59,45 @@ impl Object for Watched {
         changes.as_array()?.iter().all(is_change).then_some(changes)
     }
 
-    fn nothing(f: &str) -> Option<Json> {
+    fn absent_value(f: &str) -> Option<Json> {
         (f == "watch").then(|| json!([]))
     }
 
-    fn ended(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
+    fn completed(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) -> bool {
         let Outcome::Ok(answer) = outcome else {
-            // The next last change gets a value of its own.
-            self.mark = self.mark.take().filter(|mark| f != "append" || mark != value);
+            // If the sentinel's append did not succeed, a new sentinel is appended.
+            self.sentinel =
+                self.sentinel.take().filter(|sentinel| f != "append" || sentinel != value);
             return false;
         };
         if f == "append" {
-            self.is_marked |= self.mark.as_ref() == Some(value);
             return false;
         }
         for change in answer.as_array().into_iter().flatten() {
             self.seen.insert(client, change[0].as_u64().unwrap_or(0));
-            if self.mark.as_ref() == Some(&change[1]) {
-                self.are_through.insert(client);
+            if self.sentinel.as_ref() == Some(&change[1]) {
+                self.converged.insert(client);
             }
         }
         false
     }
 
-    const IS_SEEN_BY_ALL: bool = true;
-    // What is lost shows only in the last looks, and those are at all that is in use.
+    const ALL_CLIENTS_READ: bool = true;
+    // Only final reads reveal a loss, and they cover live keys only.
     const RETIRES: bool = false;
 
-    fn last(&mut self, turn: &mut Turn) -> Option<Act> {
-        if self.are_through.contains(&turn.client) {
+    fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
+        if self.converged.contains(&context.client) {
             return None;
         }
-        if self.mark.is_none() {
-            self.mark = Some(turn.fresh.into());
-            return Some(("append", turn.fresh.into()));
+        if self.sentinel.is_none() {
+            self.sentinel = Some(context.fresh.into());
+            return Some(("append", context.fresh.into()));
         }
-        Some(self.watch(turn.client))
+        Some(self.watch(context.client))
     }
 
-    fn look() -> Option<Act> {
+    fn read_op() -> Option<Op> {
         Some(("watch", 0.into()))
     }
 }

@@ -1,22 +1,22 @@
-//! All workloads, driven against a perfect store.
+//! Drives every workload against a correct in-memory store.
 
 use std::collections::HashMap;
 
 use checker::model::ModelKind;
-use checker::questions::Question;
+use checker::workload_checkers::CheckerKind;
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::message::{Reply, Request};
 use serde_json::{Value as Json, json};
 
 use super::*;
 use crate::Operation;
-use crate::{Meaning, Outcome};
+use crate::{Outcome, ReplyOutcome};
 
 fn settings() -> Settings {
     Settings { seed: 7, clients: 3, keys: 2, ops_per_key: 40, unknowns_per_key: 2 }
 }
 
-fn one(entry: &Entry) -> Behaviours {
+fn one(entry: &Entry) -> Generators {
     begin(&[entry], &common(&settings(), Keys::Text, false))
 }
 
@@ -24,12 +24,12 @@ fn common(settings: &Settings, keys: Keys, has_stale_reads: bool) -> Common<'_> 
     Common { settings, keys, nodes: &[], has_stale_reads }
 }
 
-/// Answers each request at once, as one correct copy of the data.
+/// A single linearizable replica that replies at once.
 #[derive(Default)]
 struct Store {
     values: HashMap<String, Json>,
-    /// What there is without a key before anything was added.
-    nothing: Json,
+    /// The initial value of the keyless object.
+    initial: Json,
 }
 
 impl Store {
@@ -69,9 +69,9 @@ impl Store {
                 json!({ "txn": steps.collect::<Vec<_>>() })
             }
             "read" => match self.values.get(&key.to_string()) {
-                // Maelstrom's broadcast calls them otherwise.
+                // Maelstrom's broadcast calls the field `messages`.
                 Some(value) => json!({ "value": value, "messages": value }),
-                None if key.is_null() => json!({ "value": self.nothing, "messages": [] }),
+                None if key.is_null() => json!({ "value": self.initial, "messages": [] }),
                 None => return Reply::Error { code: 20, text: String::new(), leader: None }.into(),
             },
             "add" if body.get("delta").is_some() => {
@@ -162,69 +162,69 @@ impl Store {
     }
 }
 
-/// Does an operation, and gives how it ended.
-fn carry_out(
-    all: &mut Behaviours,
+/// Executes an operation and returns its outcome.
+fn execute(
+    all: &mut Generators,
     client: usize,
     operation: &Operation,
     store: &mut Store,
 ) -> Outcome {
     let reply = store.answer(all.request(client, operation));
     match all.interpret(client, operation, &reply) {
-        Meaning::Done(outcome) => outcome,
+        ReplyOutcome::Done(outcome) => outcome,
         other => panic!("{operation:?} {reply:?}: {other:?}"),
     }
 }
 
 #[test]
-fn a_perfect_store_answers_every_workload_and_each_comes_to_an_end() {
+fn every_workload_runs_to_completion_on_a_correct_store() {
     // This store has no revisions; that workload has its own tests.
     for entry in CATALOGUE.iter().filter(|it| it.description.name != "revisioned-kv") {
         let name = entry.description.name;
         let mut all = one(entry);
         let is_counter = entry.description.model == "pn-counter";
-        let nothing = if is_counter { 0.into() } else { json!([]) };
-        let mut store = Store { nothing, ..Store::default() };
+        let initial = if is_counter { 0.into() } else { json!([]) };
+        let mut store = Store { initial, ..Store::default() };
         assert!(matches!(store.answer(all.probe()), AnyReply::Known(_) | AnyReply::Other(_)));
         let (mut ok, mut seen) = (0, std::collections::BTreeSet::new());
-        for turn in 0..600 {
-            let client = turn % 3;
-            let operation = if turn % 50 == 0 { all.quiet(client) } else { all.next(client) };
-            let mut outcome = carry_out(&mut all, client, &operation, &mut store);
+        for step in 0..600 {
+            let client = step % 3;
+            let operation = if step % 50 == 0 { all.quiet(client) } else { all.next(client) };
+            let mut outcome = execute(&mut all, client, &operation, &mut store);
             ok += u32::from(matches!(outcome, Outcome::Ok(_)));
-            if turn % 37 == 0 {
+            if step % 37 == 0 {
                 outcome = Outcome::Info("timeout".into());
             }
             all.completed(client, &operation, &outcome);
             seen.insert(operation.f);
         }
         assert!(ok > 200, "{name}: {ok}");
-        let mut looks = 0;
+        let mut final_reads = 0;
         let mut is_first = true;
         for client in [2, 0, 1, 0, 1, 2] {
             while let Some(operation) = all.last(client) {
-                looks += 1;
-                assert!(looks < 500, "{name} does not end: {operation:?}");
-                // The first is not answered, and done again.
+                final_reads += 1;
+                assert!(final_reads < 500, "{name} does not end: {operation:?}");
+                // The first final read times out, and must be retried.
                 let outcome = match std::mem::take(&mut is_first) {
                     true => Outcome::Info("timeout".into()),
-                    false => carry_out(&mut all, client, &operation, &mut store),
+                    false => execute(&mut all, client, &operation, &mut store),
                 };
                 all.completed(client, &operation, &outcome);
             }
         }
-        assert!(looks >= 2 || name == "lock", "{name}: {looks}");
+        assert!(final_reads >= 2 || name == "lock", "{name}: {final_reads}");
     }
 }
 
 #[test]
-fn workloads_side_by_side_share_clients_and_no_keys() {
+fn concurrent_workloads_split_the_clients_and_use_disjoint_keys() {
     let both = [named("register").unwrap(), named("read-write").unwrap(), named("set").unwrap()];
     for keys in [Keys::Text, Keys::Integers] {
         let mut all = begin(&both, &common(&Settings { clients: 7, ..settings() }, keys, false));
         let mut owners: HashMap<String, usize> = HashMap::new();
-        for turn in 0..2_000 {
-            let client = turn % 7;
+        for step in 0..2_000 {
+            let client = step % 7;
             let operation = all.next(client);
             let key = operation.key.unwrap().to_string();
             assert_eq!(*owners.entry(key).or_insert(client % 3), client % 3);
@@ -237,35 +237,35 @@ fn workloads_side_by_side_share_clients_and_no_keys() {
 }
 
 #[test]
-fn each_is_judged_by_something_that_exists() {
+fn every_workload_names_an_existing_model() {
     let is_known = |name: &str| {
         name.parse::<ModelKind>().is_ok()
-            || name.parse::<Question>().is_ok()
+            || name.parse::<CheckerKind>().is_ok()
             || ["list-append", "rw-register", "revisioned-kv"].contains(&name)
     };
     for entry in CATALOGUE {
         let Description { name, model, .. } = entry.description;
         let all = one(entry);
         assert_eq!(all.judged_by().next().unwrap().1.model, model, "{name}");
-        assert!(is_known(model), "{name}: no model or question is called {model}");
+        assert!(is_known(model), "{name}: no model or checker is called {model}");
         let stale = begin(&[entry], &common(&settings(), Keys::Text, true));
         assert!(is_known(&stale.judged_by().next().unwrap().1.model), "{name}");
     }
 }
 
 #[test]
-fn only_what_was_proven_fails_and_what_is_no_answer_is_a_breach() {
+fn only_definite_errors_fail_and_an_unexpected_reply_is_a_breach() {
     for entry in CATALOGUE {
         let mut all = one(entry);
         let operation = all.next(0);
         let meaning = |reply: AnyReply| all.interpret(0, &operation, &reply);
         let error = |code| AnyReply::from(Reply::Error { code, text: String::new(), leader: None });
         let name = entry.description.name;
-        assert!(matches!(meaning(error(0)), Meaning::Done(Outcome::Info(_))), "{name}");
-        assert!(matches!(meaning(error(1234)), Meaning::Done(Outcome::Info(_))), "{name}");
-        assert!(matches!(meaning(error(14)), Meaning::Done(Outcome::Fail(_))), "{name}");
-        assert!(matches!(meaning(error(11)), Meaning::Retry(_)), "{name}");
+        assert!(matches!(meaning(error(0)), ReplyOutcome::Done(Outcome::Info(_))), "{name}");
+        assert!(matches!(meaning(error(1234)), ReplyOutcome::Done(Outcome::Info(_))), "{name}");
+        assert!(matches!(meaning(error(14)), ReplyOutcome::Done(Outcome::Fail(_))), "{name}");
+        assert!(matches!(meaning(error(11)), ReplyOutcome::Retry(_)), "{name}");
         let odd = AnyReply::new("fly_ok", json!({}));
-        assert!(matches!(meaning(odd), Meaning::Breach(_)), "{name}");
+        assert!(matches!(meaning(odd), ReplyOutcome::Breach(_)), "{name}");
     }
 }

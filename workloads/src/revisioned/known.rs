@@ -1,4 +1,5 @@
-//! What responses have shown of the store. It only aims requests, and may be stale.
+//! The store's state as inferred from responses. It only guides the choice of requests, and may be
+//! stale.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use crate::{Operation, Outcome};
 const REVISIONS_BACK: u64 = 500;
 
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct StoreView {
     revision: u64,
     compacted: u64,
     /// The revision of the latest delete.
@@ -27,7 +28,7 @@ pub(super) struct Known {
     pub leases: Vec<u64>,
 }
 
-impl Known {
+impl StoreView {
     pub fn learn(&mut self, operation: &Operation, outcome: &Outcome) {
         let request = &operation.value;
         let lease = request["lease"].as_u64();
@@ -88,7 +89,8 @@ impl Known {
         self.compacted.max(self.revision.saturating_sub(REVISIONS_BACK)).max(1)
     }
 
-    /// A revision, biased to the boundaries: the compaction, a tombstone, the present, the future.
+    /// A revision, biased to boundaries: the compaction, a tombstone, the current revision, the
+    /// future.
     pub fn any_revision(&self, draw: &mut Draw) -> u64 {
         let oldest = self.oldest();
         let newest = self.revision.max(oldest);

@@ -11,11 +11,11 @@ use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Value as Json, json};
 
-use crate::behaviour::{Behaviour, JudgedBy, Start};
+use crate::client_streams::ClientStreams;
+use crate::generator::{Generator, ModelRef, Start};
 use crate::random::Stream;
-use crate::turns::Turns;
-use crate::{Meaning, Operation, Outcome, meaning};
-use known::Known;
+use crate::{Operation, Outcome, ReplyOutcome, reply};
+use known::StoreView;
 use requests::{Keyspace, everything};
 use watches::Watches;
 
@@ -46,7 +46,7 @@ const WEIGHTS: [(Kind, [usize; 4]); 9] = [
     (Kind::Watch, [12, 15, 15, 25]),
 ];
 
-/// A final observation that is still to be made.
+/// An outstanding operation of the final phase.
 #[derive(Clone)]
 enum Final {
     Read(NodeId),
@@ -56,14 +56,14 @@ enum Final {
 }
 
 pub(crate) struct Revisioned {
-    turns: Turns,
+    streams: ClientStreams,
     /// Each kind, repeated by its weight.
     mix: Vec<Kind>,
     keys: Keyspace,
     nodes: Vec<NodeId>,
-    known: Known,
+    known: StoreView,
     watches: Watches,
-    /// The next one last; `None` before the final phase.
+    /// A stack; `None` before the final phase.
     finals: Option<Vec<Final>>,
 }
 
@@ -81,33 +81,33 @@ fn items(list: &Json) -> impl Iterator<Item = &Json> {
 }
 
 impl Revisioned {
-    pub fn begin(start: &Start<'_>) -> Box<dyn Behaviour> {
+    pub fn begin(start: &Start<'_>) -> Box<dyn Generator> {
         let mut draw = Stream::new(start.settings.seed, "revisioned-mix").at(0);
         let mix = WEIGHTS.map(|(kind, weights)| vec![kind; weights[draw.below(4) as usize]]);
         Box::new(Revisioned {
-            turns: Turns::new(start.settings),
+            streams: ClientStreams::new(start.settings),
             mix: mix.concat(),
             keys: Keyspace::new(start.settings.keys),
             nodes: start.nodes.to_vec(),
-            known: Known::default(),
+            known: StoreView::default(),
             watches: Watches::new(draw.chance(0.5)),
             finals: None,
         })
     }
 }
 
-impl Behaviour for Revisioned {
+impl Generator for Revisioned {
     fn reseed(&mut self, seed: u64) {
-        self.turns.reseed(seed);
+        self.streams.reseed(seed);
     }
 
-    fn judged_by(&self) -> JudgedBy {
-        JudgedBy::model(NAME)
+    fn judged_by(&self) -> ModelRef {
+        ModelRef::model(NAME)
     }
 
     fn next(&mut self, client: usize) -> Operation {
-        let mut turn = self.turns.take(client);
-        let (keys, known, fresh, draw) = (self.keys, &self.known, turn.fresh, &mut turn.draw);
+        let mut context = self.streams.take(client);
+        let (keys, known, fresh, draw) = (self.keys, &self.known, context.fresh, &mut context.draw);
         match *draw.pick(&self.mix).expect("some weights are never 0") {
             Kind::Put => operation("put", keys.put(fresh, draw)),
             Kind::Delete => operation("delete", keys.delete(draw)),
@@ -138,16 +138,16 @@ impl Behaviour for Revisioned {
         AnyRequest::new(operation.f, fields)
     }
 
-    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
-        let meaning = meaning::of_reply(reply, &format!("{}_ok", operation.f), |body| {
+    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
+        let result = reply::of_reply(reply, &format!("{}_ok", operation.f), |body| {
             let mut response = body.clone();
             response.retain(|field, _| !matches!(&**field, "type" | "msg_id" | "in_reply_to"));
             Some(response.into())
         });
-        match meaning {
+        match result {
             // Retries at a node that is down would keep the client from testing the others.
-            Meaning::Retry(why) if self.node(operation).is_some() => {
-                Meaning::Done(Outcome::Fail(why))
+            ReplyOutcome::Retry(why) if self.node(operation).is_some() => {
+                ReplyOutcome::Done(Outcome::Fail(why))
             }
             other => other,
         }

@@ -5,7 +5,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::known::Known;
+use super::known::StoreView;
 use super::{operation, with};
 use crate::Operation;
 use crate::random::Draw;
@@ -14,7 +14,7 @@ use crate::random::Draw;
 const GROUPS: [&str; 3] = ["/a/", "/b/", "/leased/"];
 const LEASED: &str = GROUPS[2];
 
-/// No lease is granted while so many are live.
+/// Maximum number of live leases.
 const LEASES_MAX: usize = 3;
 
 /// The span of all keys.
@@ -70,7 +70,7 @@ impl Keyspace {
         if draw.chance(0.25) { with(span, "limit", draw.range(1..4)) } else { span }
     }
 
-    pub fn txn(self, known: &Known, fresh: u64, draw: &mut Draw) -> Json {
+    pub fn txn(self, known: &StoreView, fresh: u64, draw: &mut Draw) -> Json {
         let count = one_of(&[0, 1, 1, 2], draw);
         let compare: Vec<Json> = (0..count).map(|_| self.comparison(known, draw)).collect();
         let success = self.branch(draw.chance(0.85), &format!("{fresh}s"), draw);
@@ -81,7 +81,7 @@ impl Keyspace {
         json!({ "compare": compare, "success": success, "failure": failure })
     }
 
-    fn comparison(self, known: &Known, draw: &mut Draw) -> Json {
+    fn comparison(self, known: &StoreView, draw: &mut Draw) -> Json {
         let key = self.key(&GROUPS, draw);
         let field = one_of(&["value", "mod_revision", "create_revision", "version", "lease"], draw);
         let seen = known.kvs.get(&key).and_then(|kv| kv.get(field)).filter(|_| draw.chance(0.85));
@@ -110,7 +110,7 @@ impl Keyspace {
     }
 
     /// A grant, a put with a lease, or a revocation.
-    pub fn lease(self, known: &Known, fresh: u64, draw: &mut Draw) -> Operation {
+    pub fn lease(self, known: &StoreView, fresh: u64, draw: &mut Draw) -> Operation {
         let grants = known.leases.len() < LEASES_MAX && draw.chance(0.25);
         match draw.pick(&known.leases).filter(|_| !grants) {
             None if draw.chance(0.5) => operation("lease-grant", json!({ "lease": fresh })),

@@ -1,18 +1,18 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::behaviour::Behaviours;
 use crate::catalogue::{self, Common};
+use crate::generator::Generators;
 use crate::{Keys, Settings};
 
-fn workload(seed: u64) -> Behaviours {
+fn workload(seed: u64) -> Generators {
     let settings = &Settings { seed, clients: 1, keys: 3, ops_per_key: 9, unknowns_per_key: 9 };
     let nodes = &["n1", "n2", "n3"].map(NodeId::new);
     let common = Common { settings, keys: Keys::Text, nodes, has_stale_reads: false };
     catalogue::begin(&[catalogue::named(NAME).unwrap()], &common)
 }
 
-/// The operations of a run in which each gets this response.
+/// The operations of a run in which every request gets this response.
 fn drawn(seed: u64, response: &Json) -> Vec<Operation> {
     let mut workload = workload(seed);
     let next = |_| {
@@ -50,7 +50,7 @@ fn a_closed_watch_resumes_after_its_last_event_on_any_node() {
 }
 
 #[test]
-fn every_node_is_read_and_watched_in_the_end_despite_timeouts() {
+fn the_final_phase_reads_and_watches_every_node_despite_timeouts() {
     let mut workload = workload(1);
     let (mut answered, mut times_out) = (Vec::new(), false);
     while let Some(operation) = workload.last(0) {
@@ -67,7 +67,7 @@ fn every_node_is_read_and_watched_in_the_end_despite_timeouts() {
 
 #[test]
 fn compactions_wait_until_a_gap_has_been_watched() {
-    let mut known = Known::default();
+    let mut known = StoreView::default();
     for revision in [2, 3, 5, 6] {
         known.learn(&operation("put", json!({})), &Outcome::Ok(json!({ "revision": revision })));
     }

@@ -3,7 +3,7 @@
 use protocol::NodeId;
 use serde_json::Value as Json;
 
-use super::known::Known;
+use super::known::StoreView;
 use super::requests::{Keyspace, everything};
 use super::{items, with};
 use crate::Outcome;
@@ -48,7 +48,7 @@ impl Watches {
     pub fn next(
         &mut self,
         keys: Keyspace,
-        known: &Known,
+        known: &StoreView,
         nodes: &[NodeId],
         draw: &mut Draw,
     ) -> Option<Json> {
@@ -96,7 +96,7 @@ impl Watches {
     }
 }
 
-fn fresh(keys: Keyspace, known: &Known, draw: &mut Draw) -> Json {
+fn fresh(keys: Keyspace, known: &StoreView, draw: &mut Draw) -> Json {
     let mut request = keys.span(draw);
     if draw.chance(0.7) {
         request["revision"] = known.any_revision(draw).into();

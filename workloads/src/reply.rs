@@ -1,25 +1,39 @@
-//! What replies mean, whatever was asked.
+//! Reply handling common to all workloads.
 
 use protocol::any::AnyReply;
 use protocol::error_code;
 use protocol::message::Reply;
 use serde_json::{Map, Value as Json};
 
-use crate::{Meaning, Outcome};
+use crate::{Operation, Outcome, ReplyOutcome};
 
-/// What a reply means to a request that is answered with a body of type `expected`. `value` finds the
-/// completion's value in it; `None` if something is missing.
+/// Interprets a reply that must be one of the node protocol's typed messages.
+pub(crate) fn of_known(
+    operation: &Operation,
+    reply: &AnyReply,
+    interpret: impl FnOnce(&Operation, &Reply) -> ReplyOutcome,
+) -> ReplyOutcome {
+    match reply {
+        AnyReply::Known(reply) => interpret(operation, reply),
+        AnyReply::Other(_) => {
+            ReplyOutcome::Breach(format!("{reply:?} in answer to {}", operation.f))
+        }
+    }
+}
+
+/// Interprets a reply whose body should have the type `expected`. `value` extracts the completion's
+/// value, or returns `None` if the body is malformed.
 pub(crate) fn of_reply(
     reply: &AnyReply,
     expected: &str,
     value: impl FnOnce(&Map<String, Json>) -> Option<Json>,
-) -> Meaning {
+) -> ReplyOutcome {
     match reply {
         AnyReply::Known(Reply::Error { code, text, .. }) => of_error(*code, text),
         AnyReply::Other(body) if body.get("type").and_then(Json::as_str) == Some(expected) => {
             match value(body) {
-                Some(value) => Meaning::Done(Outcome::Ok(value)),
-                None => Meaning::Breach(format!(
+                Some(value) => ReplyOutcome::Done(Outcome::Ok(value)),
+                None => ReplyOutcome::Breach(format!(
                     "`{expected}` lacks a field, or it is of the wrong type (docs/WORKLOADS.md has the list): {}",
                     Json::Object(body.clone())
                 )),
@@ -27,17 +41,17 @@ pub(crate) fn of_reply(
         }
         other => {
             let shown = serde_json::to_string(other).unwrap_or_default();
-            Meaning::Breach(format!("`{expected}` was due, and this came: {shown}"))
+            ReplyOutcome::Breach(format!("`{expected}` was due, and this came: {shown}"))
         }
     }
 }
 
-/// What an error means: only a definite one proves that nothing happened.
-pub fn of_error(code: u32, text: &str) -> Meaning {
+/// Interprets an error reply. Only a definite error proves that the operation had no effect.
+pub fn of_error(code: u32, text: &str) -> ReplyOutcome {
     if code == error_code::TEMPORARILY_UNAVAILABLE {
-        return Meaning::Retry(describe(code, text));
+        return ReplyOutcome::Retry(describe(code, text));
     }
-    Meaning::Done(match error_code::name(code) {
+    ReplyOutcome::Done(match error_code::name(code) {
         Some(name) if error_code::is_definite(code) => Outcome::Fail(name.to_owned()),
         _ => Outcome::Info(describe(code, text)),
     })

@@ -1,0 +1,274 @@
+//! The interface between the harness and a workload.
+
+use std::borrow::Cow;
+
+use checker::value::Value;
+use protocol::NodeId;
+use protocol::any::{AnyReply, AnyRequest};
+use serde_json::Value as Json;
+
+use crate::live_keys::KeyNames;
+use crate::{Operation, Outcome, ReplyOutcome, Settings};
+
+/// Generates the operations of a workload's clients, and interprets the replies.
+///
+/// Clients are numbered from 0. A run has three phases: [`next`](Self::next) supplies the main
+/// phase, [`quiet`](Self::quiet) the recovery after the last fault is healed, and
+/// [`last`](Self::last) the final reads. A generator has no clock and does no I/O, and its
+/// randomness is keyed ([`crate::random`]).
+pub trait Generator: Send {
+    /// The model that checks the history.
+    fn judged_by(&self) -> ModelRef;
+
+    /// The client's next operation.
+    fn next(&mut self, client: usize) -> Operation;
+
+    /// Switches to this seed for all further operations. The default ignores it.
+    fn reseed(&mut self, _seed: u64) {}
+
+    /// Encodes an operation as a request.
+    fn request(&self, client: usize, operation: &Operation) -> AnyRequest;
+
+    /// Interprets the reply to an operation's request.
+    fn interpret(&self, client: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome;
+
+    /// Called once for each operation, with its outcome.
+    fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome);
+
+    /// Whether clients are sticky: each uses one node only, because replicas may diverge. `is_last`
+    /// is true in the phase of final reads.
+    fn stays(&self, _is_last: bool) -> bool {
+        false
+    }
+
+    /// The node to which the operation is pinned, if any.
+    fn node<'a>(&self, _operation: &'a Operation) -> Option<&'a str> {
+        None
+    }
+
+    /// Keys for the final comparison of replicas by `local-read`, besides those of operations.
+    fn replica_keys(&self) -> Vec<Json> {
+        Vec::new()
+    }
+
+    /// A health check: a request with no effect on the keys under test.
+    fn probe(&self) -> AnyRequest;
+
+    /// The client's next operation while the cluster recovers after the last heal.
+    fn quiet(&mut self, client: usize) -> Operation {
+        self.next(client)
+    }
+
+    /// The client's next final read; `None` when it has finished.
+    fn last(&mut self, client: usize) -> Option<Operation>;
+
+    /// Whether a final read leaves acknowledged writes unconfirmed: it failed, or it misses one.
+    fn is_unconfirmed(&self, _outcome: &Outcome) -> bool {
+        false
+    }
+
+    /// A read that observes the effect of an operation, if the workload has one.
+    fn look(&self, operation: &Operation) -> Option<Operation>;
+
+    /// The error that stopped the generator, if any.
+    fn failure(&self) -> Option<String> {
+        None
+    }
+}
+
+/// A model by name, with its initial state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ModelRef {
+    /// A name that `whitewater check --model` takes.
+    pub model: Cow<'static, str>,
+    /// `None` selects the model's default.
+    pub init: Option<Value>,
+}
+
+impl ModelRef {
+    /// The model with its default initial state.
+    pub const fn model(name: &'static str) -> ModelRef {
+        ModelRef { model: Cow::Borrowed(name), init: None }
+    }
+}
+
+/// Quiet and final reads of a workload that reads each live key once.
+pub(crate) struct FinalReads {
+    clients: usize,
+    /// By client: a stack of outstanding final reads. `None` before the final phase.
+    pending: Option<Vec<Vec<Operation>>>,
+    quiet_reads: usize,
+}
+
+impl FinalReads {
+    pub fn new(clients: usize) -> FinalReads {
+        FinalReads { clients, pending: None, quiet_reads: 0 }
+    }
+
+    /// Cycles through `reads`.
+    pub fn quiet(&mut self, reads: &[Operation]) -> Operation {
+        self.quiet_reads += 1;
+        reads[self.quiet_reads % reads.len()].clone()
+    }
+
+    /// The client's next final read. The first call distributes `reads` among the clients.
+    pub fn next(
+        &mut self,
+        client: usize,
+        reads: impl FnOnce() -> Vec<Operation>,
+    ) -> Option<Operation> {
+        self.pending.get_or_insert_with(|| round_robin(reads(), self.clients))[client].pop()
+    }
+
+    /// Retries a final read that did not succeed.
+    pub fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
+        if let Some(pending) = &mut self.pending
+            && !matches!(outcome, Outcome::Ok(_))
+        {
+            pending[client].push(operation.clone());
+        }
+    }
+}
+
+/// The first of `reads`, redirected to the key of `operation` if both have a key.
+pub(crate) fn read_of(operation: &Operation, reads: Vec<Operation>) -> Option<Operation> {
+    let read = reads.into_iter().next()?;
+    let key = read.key.map(|own| operation.key.clone().unwrap_or(own));
+    Some(Operation { key, ..read })
+}
+
+/// Distributes items among clients.
+pub(crate) fn round_robin<T>(all: Vec<T>, clients: usize) -> Vec<Vec<T>> {
+    let mut shares: Vec<Vec<T>> = (0..clients).map(|_| Vec::new()).collect();
+    for (at, one) in all.into_iter().enumerate() {
+        shares[at % clients].push(one);
+    }
+    shares
+}
+
+/// Concurrent workloads with disjoint clients: with `n` generators, client `c` belongs to generator
+/// `c % n`.
+pub struct Generators {
+    parts: Vec<(String, Box<dyn Generator>)>,
+}
+
+impl Generators {
+    /// Combines generators, each with the name of its workload.
+    ///
+    /// # Panics
+    /// If `parts` is empty.
+    pub fn new(parts: Vec<(String, Box<dyn Generator>)>) -> Generators {
+        assert!(!parts.is_empty(), "a run needs a workload");
+        Generators { parts }
+    }
+
+    /// The number of generators.
+    pub fn count(&self) -> usize {
+        self.parts.len()
+    }
+
+    /// The name and model of each workload.
+    pub fn judged_by(&self) -> impl Iterator<Item = (&str, ModelRef)> {
+        self.parts.iter().map(|(name, part)| (name.as_str(), part.judged_by()))
+    }
+
+    fn part(&mut self, client: usize) -> (&mut dyn Generator, usize) {
+        let count = self.parts.len();
+        (self.parts[client % count].1.as_mut(), client / count)
+    }
+
+    fn part_of(&self, client: usize) -> &dyn Generator {
+        self.parts[client % self.parts.len()].1.as_ref()
+    }
+
+    /// [`Generator::next`].
+    pub fn next(&mut self, client: usize) -> Operation {
+        let (part, client) = self.part(client);
+        part.next(client)
+    }
+
+    /// [`Generator::reseed`].
+    pub fn reseed(&mut self, seed: u64) {
+        self.parts.iter_mut().for_each(|(_, part)| part.reseed(seed));
+    }
+
+    /// [`Generator::request`].
+    pub fn request(&self, client: usize, operation: &Operation) -> AnyRequest {
+        self.part_of(client).request(client / self.parts.len(), operation)
+    }
+
+    /// [`Generator::interpret`].
+    pub fn interpret(
+        &self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> ReplyOutcome {
+        self.part_of(client).interpret(client / self.parts.len(), operation, reply)
+    }
+
+    /// [`Generator::completed`].
+    pub fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
+        let (part, client) = self.part(client);
+        part.completed(client, operation, outcome);
+    }
+
+    /// The index of a sticky client's node ([`Generator::stays`]). Each workload's clients are
+    /// spread over the nodes round-robin.
+    pub fn home(&self, client: usize, nodes: usize, is_last: bool) -> Option<usize> {
+        self.part_of(client).stays(is_last).then(|| client / self.parts.len() % nodes)
+    }
+
+    /// [`Generator::node`].
+    pub fn node<'a>(&self, client: usize, operation: &'a Operation) -> Option<&'a str> {
+        self.part_of(client).node(operation)
+    }
+
+    /// [`Generator::replica_keys`] of all workloads.
+    pub fn replica_keys(&self) -> Vec<Json> {
+        self.parts.iter().flat_map(|(_, part)| part.replica_keys()).collect()
+    }
+
+    /// [`Generator::probe`].
+    pub fn probe(&self) -> AnyRequest {
+        self.part_of(0).probe()
+    }
+
+    /// [`Generator::quiet`].
+    pub fn quiet(&mut self, client: usize) -> Operation {
+        let (part, client) = self.part(client);
+        part.quiet(client)
+    }
+
+    /// [`Generator::last`].
+    pub fn last(&mut self, client: usize) -> Option<Operation> {
+        let (part, client) = self.part(client);
+        part.last(client)
+    }
+
+    /// [`Generator::is_unconfirmed`].
+    pub fn is_unconfirmed(&self, client: usize, outcome: &Outcome) -> bool {
+        self.part_of(client).is_unconfirmed(outcome)
+    }
+
+    /// [`Generator::failure`].
+    pub fn failure(&self) -> Option<String> {
+        self.parts.iter().find_map(|(_, part)| part.failure())
+    }
+
+    /// [`Generator::look`].
+    pub fn look(&self, client: usize, operation: &Operation) -> Option<Operation> {
+        self.part_of(client).look(operation)
+    }
+}
+
+/// The arguments of a generator's constructor.
+#[derive(Clone, Copy, Debug)]
+pub struct Start<'a> {
+    /// The settings of a run.
+    pub settings: &'a Settings,
+    /// The naming scheme of its keys.
+    pub names: KeyNames,
+    /// The nodes of the cluster.
+    pub nodes: &'a [NodeId],
+}
