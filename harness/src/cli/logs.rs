@@ -15,8 +15,8 @@ use results::trace_file::shown_group;
 use results::{CheckVerdict, RunDir, RunVerdict, Span, exit_code};
 
 use super::{Format, output, text, usage_error};
-use crate::browse::page::verdict_of;
 use crate::manifest::Manifest;
+use crate::run::page::verdict_of;
 
 /// Output is written in chunks of about this size.
 const CHUNK_BYTES: usize = 32 << 10;

@@ -9,11 +9,11 @@ use clap::Args;
 use results::{BudgetLimits, RunDir, RunVerdict, ShouldStop, exit_code};
 
 use super::{output, usage_error};
-use crate::browse::page;
 use crate::host::output_file;
 use crate::judge::Watch;
 use crate::judge::subjects::Subject;
 use crate::manifest::Manifest;
+use crate::run::page;
 
 /// Time for the page of a check that used up its budget.
 const PAGE_TIME_MIN: Duration = Duration::from_secs(1);

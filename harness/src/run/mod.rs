@@ -7,6 +7,7 @@ mod faults;
 mod gst;
 mod hooks;
 pub(crate) mod inputs;
+pub(crate) mod page;
 mod prepared;
 mod wall_limit;
 mod workloads;

@@ -12,8 +12,8 @@ use results::{Check, CheckVerdict, RunDir, RunVerdict};
 
 use super::table::{Condition, Table};
 use super::{Page, Server};
-use crate::browse::page;
 use crate::manifest::Manifest;
+use crate::run::page;
 
 /// Runs on a page.
 const ON_A_PAGE: usize = 100;
@@ -201,12 +201,7 @@ impl Server {
             let reason = "this page shows what was recorded so far";
             let under_way = Check::new(report::IN_PROGRESS, CheckVerdict::Unknown, reason);
             let verdict = RunVerdict::new(run.id(), vec![under_way], Vec::new());
-            let text = crate::browse::page::render(
-                &run,
-                &verdict,
-                &[],
-                &(std::sync::Arc::new(|| false) as _),
-            )?;
+            let text = page::render(&run, &verdict, &[], &(std::sync::Arc::new(|| false) as _))?;
             return Ok(Page { status: StatusCode::OK, text, again_after: Some(LIVE_S) });
         }
         let kept = path.join(report::FILE_NAME);
@@ -215,12 +210,7 @@ impl Server {
             return Ok(Page::of(StatusCode::OK, text));
         }
         let verdict = page::verdict_of(&run);
-        let text = crate::browse::page::render(
-            &run,
-            &verdict,
-            &[],
-            &(std::sync::Arc::new(|| false) as _),
-        )?;
+        let text = page::render(&run, &verdict, &[], &(std::sync::Arc::new(|| false) as _))?;
         Ok(Page::of(StatusCode::OK, text))
     }
 }

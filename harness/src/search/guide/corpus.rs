@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use workloads::random::Draw;
 
 use super::Origin;
-use super::signals::{Occurrence, Signal};
+use super::signals::Occurrence;
+use super::source::Signal;
 
 /// Version of the stored form.
 const FORMAT: u32 = 1;

@@ -6,8 +6,8 @@
 
 mod corpus;
 mod protocol_states;
-mod signal_kind;
 pub mod signals;
+mod source;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +23,8 @@ use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::run::{Finished, Prepared, RunResult};
 pub use corpus::Corpus;
 use corpus::{Pick, Site};
-use signals::{Reached, Signal};
+use signals::Reached;
+use source::Signal;
 
 /// Share of runs that start from a fresh seed, which also draws new node options and fault kinds.
 const FRESH_SHARE: f64 = 0.7;

@@ -10,7 +10,7 @@ use results::status_log::StatusRecord;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::signal_kind::Signal;
+use super::source::Signal;
 
 /// A node's previous event is a condition for so many nanoseconds.
 const RECENT_NS: u64 = 300_000_000;

@@ -11,7 +11,7 @@ use results::status_log::read_status_log;
 use results::{FaultOp, RunDir, RunVerdict, fault_log, vacuity};
 
 use super::protocol_states::{Cluster, Event};
-pub use super::signal_kind::Signal;
+use super::source::Signal;
 use crate::manifest::Manifest;
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
 

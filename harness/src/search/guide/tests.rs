@@ -3,7 +3,8 @@ use std::collections::BTreeSet;
 use results::scenario::Mode;
 
 use super::protocol_states::{Cluster, Event};
-use super::signals::{Occurrence, Signal};
+use super::signals::Occurrence;
+use super::source::Signal;
 use super::*;
 
 const MS: u64 = 1_000_000;

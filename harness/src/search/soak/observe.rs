@@ -8,15 +8,13 @@ use serde_json::Value as Json;
 use super::log::{Cause, FaultTally, Record};
 use crate::judge::{OK_UNDER_FAULTS, signature};
 use crate::run::RunResult;
+use crate::run::page::THRESHOLDS_STAT;
 
 /// What stands for nodes that never served, among the checks.
 const START: &str = "start";
 
 /// Bytes of a cause's reason that are logged. A run has at most a few hundred causes.
 const REASON_BYTES_MAX: usize = 2_000;
-
-/// The field of a verdict's `stats` with the threshold checks of a run that a soak kept.
-const NOTED: &str = "thresholds";
 
 /// Limits that a correct but slow system crosses. Crossing one is a failure like others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -81,19 +79,10 @@ impl Thresholds {
         let mut crossed = self.unmet(record);
         crossed.retain(|check| record.violated.contains(&check.name));
         if !crossed.is_empty() {
-            verdict.stats.insert(NOTED.to_owned(), serde_json::json!(crossed));
+            verdict.stats.insert(THRESHOLDS_STAT.to_owned(), serde_json::json!(crossed));
         }
         !crossed.is_empty()
     }
-}
-
-/// The verdict with the thresholds that [`Thresholds::note`] recorded among its checks, if there are any.
-pub fn with_thresholds(verdict: &RunVerdict) -> Option<RunVerdict> {
-    let crossed = Vec::<Check>::deserialize(verdict.stats.get(NOTED)?).ok()?;
-    let mut shown = RunVerdict { verdict: Overall::Violation, ..verdict.clone() };
-    shown.stats.remove(NOTED);
-    shown.checks.extend(crossed);
-    Some(shown)
 }
 
 /// Where a run stands in the plan, and what it ran.

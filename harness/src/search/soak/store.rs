@@ -29,9 +29,9 @@ use super::reports::{Reported, io, write_reports, write_scenarios};
 use super::summary::{State, Summary};
 use super::tally::{Group, GroupKey, Tally};
 use super::versions::Current;
-use crate::browse::page;
 use crate::judge::signature::Signature;
 use crate::judge::unchecked_in;
+use crate::run::page;
 
 /// A soak's folder, open for more runs.
 pub struct Store {

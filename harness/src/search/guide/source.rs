@@ -1,4 +1,4 @@
-//! The sources of the states that guide a search.
+//! The sources of the guided search's states, and their weights.
 
 use serde::{Deserialize, Serialize};
 

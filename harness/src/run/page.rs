@@ -1,15 +1,18 @@
-//! The page that shows a run, with the commands that go on from there.
+//! The HTML report of a run, with the commands to investigate it.
 
 use std::sync::Arc;
 
-use results::{HarnessFailure, Overall, RunDir, RunVerdict, ShouldStop, write_atomically};
+use results::{Check, HarnessFailure, Overall, RunDir, RunVerdict, ShouldStop, write_atomically};
+use serde::Deserialize as _;
 
 use crate::host::shell::quoted;
 use crate::judge;
-use crate::search::soak::observe::with_thresholds;
 
-/// What was found when the run ended; if that cannot be read, what is found now. Of a run whose records do not allow a
-/// verdict any more it says why, so that there is a page of what is left.
+/// The field of a verdict's `stats` with the threshold checks of a run that a soak kept.
+pub const THRESHOLDS_STAT: &str = "thresholds";
+
+/// The stored verdict, or else a new one. If the run cannot be judged either, the result is a
+/// harness failure, so that the remaining records still get a report.
 pub fn verdict_of(run: &RunDir) -> RunVerdict {
     let found = RunVerdict::read(&run.verdict());
     found.or_else(|_| judge::run_dir(run, judge::Options::default())).unwrap_or_else(|error| {
@@ -19,10 +22,10 @@ pub fn verdict_of(run: &RunDir) -> RunVerdict {
     })
 }
 
-/// The page of a run. Its commands name the run as people type it where they are now.
+/// The report of a run. Its commands use paths relative to the working directory.
 ///
 /// # Errors
-/// The run cannot be read; in words.
+/// The run cannot be read.
 pub fn of_run(
     run: &RunDir,
     verdict: &RunVerdict,
@@ -43,7 +46,7 @@ pub fn of_run(
     render(run, verdict, &next, should_stop)
 }
 
-/// The page of a run with these commands. It includes the thresholds that the run crossed in a soak.
+/// The report of a run with these commands. It includes the thresholds that the run crossed in a soak.
 ///
 /// # Errors
 /// As for [`of_run`].
@@ -58,7 +61,16 @@ pub fn render(
     page.map_err(|error| format!("cannot generate the report: {error}"))
 }
 
-/// Writes the page into the run's directory.
+/// The verdict with the checks of [`THRESHOLDS_STAT`] added; `None` if it has none.
+fn with_thresholds(verdict: &RunVerdict) -> Option<RunVerdict> {
+    let crossed = Vec::<Check>::deserialize(verdict.stats.get(THRESHOLDS_STAT)?).ok()?;
+    let mut shown = RunVerdict { verdict: Overall::Violation, ..verdict.clone() };
+    shown.stats.remove(THRESHOLDS_STAT);
+    shown.checks.extend(crossed);
+    Some(shown)
+}
+
+/// Writes the report into the run's directory.
 ///
 /// # Errors
 /// As for [`of_run`], or it cannot be written.
