@@ -14,11 +14,13 @@ use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, output, runtime};
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
+use crate::search::executor::processors;
 use crate::search::explain::found_at;
 use crate::search::frontend::usage;
 use crate::search::launcher::{Launcher, recurrences, violations};
 use crate::search::replay::Replay;
-use crate::search::variants::{Kind, Rate, Tally, Variations};
+use crate::search::statistics::Rate;
+use crate::search::variants::{Kind, VariationResults, Variations};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -74,30 +76,33 @@ pub fn rate(replay: Replay, count: u32, out: &Path, format: Format) -> anyhow::R
         ..Launcher::new(&replay.prepared, &out, runtime.handle())
     };
     let mut shown = Instant::now();
-    let tally = variations.measure(count, &checks, &launcher, |tally| {
+    let results = variations.measure(count, processors(), &checks, &launcher, |results| {
         if shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
-            let done = tally.all.runs + tally.undecided;
-            output::print_progress(&format!("{done} of {count} done, {} failed", tally.all.failed));
+            let done = results.all.runs + results.undecided;
+            output::print_progress(&format!(
+                "{done} of {count} done, {} failed",
+                results.all.failed
+            ));
         }
     });
     let _ = std::fs::remove_file(out.join("latest"));
     let _ = std::fs::remove_dir(&out);
     let interrupted =
         if stop.load(Ordering::Relaxed) { exit_code::UNKNOWN } else { exit_code::VALID };
-    let code = exit_code::worst(tally.exit_code(count), interrupted);
+    let code = exit_code::worst(results.exit_code(count), interrupted);
     match format {
         Format::Json => output::print_json(&json!({
-            "of": replay.recorded.id(), "violated": violations(&verdict), "signatures": checks, "variants": tally,
-            "rate": (tally.all.runs > 0).then(|| tally.all.share()),
-            "interval_95": tally.all.interval(),
+            "of": replay.recorded.id(), "violated": violations(&verdict), "signatures": checks, "variants": results,
+            "rate": (results.all.runs > 0).then(|| results.all.share()),
+            "interval_95": results.all.interval(),
         })),
-        Format::Text => print(&tally, &checks, code),
+        Format::Text => print(&results, &checks, code),
     }
     Ok(code)
 }
 
-fn print(tally: &Tally, checks: &[Signature], code: u8) {
+fn print(results: &VariationResults, checks: &[Signature], code: u8) {
     let mut page = output::results_page();
     let label = match code {
         exit_code::VALID => (GREEN, "valid"),
@@ -106,14 +111,10 @@ fn print(tally: &Tally, checks: &[Signature], code: u8) {
     };
     let checks = Vec::from_iter(checks.iter().map(Signature::to_string));
     let what = if checks.is_empty() { "a check".to_owned() } else { checks.join(" or ") };
-    let (Rate { failed, runs }, (low, high)) = (tally.all, tally.all.interval());
-    let text = format!(
-        "{failed} of {runs} variations violate {what} (95% confidence interval {:.0} to {:.0}%)",
-        low * 100.0,
-        high * 100.0
-    );
+    let (Rate { failed, runs }, interval) = (results.all, results.all.interval_text());
+    let text = format!("{failed} of {runs} variations violate {what} ({interval})");
     page.item(0, label, TEXT_AT, &text);
-    for (kind, Rate { failed, runs }) in &tally.by_kind {
+    for (kind, Rate { failed, runs }) in &results.by_kind {
         let kind = match kind {
             Kind::Unchanged => "the recorded scenario",
             Kind::Branch => "the same start, then other timing and operations",
@@ -121,15 +122,15 @@ fn print(tally: &Tally, checks: &[Signature], code: u8) {
         };
         page.paragraph(TEXT_AT, &format!("{failed} of {runs}: {kind}"));
     }
-    if tally.other_violations > 0 {
-        let count = plural(tally.other_violations.into(), "variation");
+    if results.other_violations > 0 {
+        let count = plural(results.other_violations.into(), "variation");
         page.item(0, (RED, "other"), TEXT_AT, &format!("{count} had only other failures"));
     }
-    if let Some(why) = &tally.undecided_because {
-        let count = plural(tally.undecided.into(), "variation");
+    if let Some(why) = &results.undecided_because {
+        let count = plural(results.undecided.into(), "variation");
         page.item(0, (YELLOW, "undecided"), TEXT_AT, &format!("{count}, for example {why}"));
     }
-    for (checks, path) in &tally.examples {
+    for (checks, path) in &results.examples {
         page.item(0, (BOLD, "run"), TEXT_AT, &format!("{} ({checks})", shown(path)));
     }
     output::print(page);

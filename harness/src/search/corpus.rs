@@ -12,7 +12,8 @@ use serde::Serialize;
 use tokio::runtime::Handle;
 
 use super::executor;
-use super::variants::{Rate, Variations};
+use super::statistics::Rate;
+use super::variants::Variations;
 use crate::host::scratch::Scratch;
 use crate::judge::REGRESSION;
 use crate::judge::signature::{Signature, causes};
@@ -117,7 +118,7 @@ impl Seen {
             }
         };
         let checks = Vec::from_iter(scenario.expect.iter().map(|_| expected.clone()));
-        let tally = variations.measure(count, &checks, launcher, |_| ());
+        let tally = variations.measure(count, executor::processors(), &checks, launcher, |_| ());
         self.is_found |= tally.all.failed > 0;
         for check in tally.examples.keys().flat_map(|checks| checks.split(", ")) {
             if !self.violated.iter().any(|known| known == check) {

@@ -1,9 +1,93 @@
-//! Confidence intervals.
+//! Run counts, failure rates and confidence intervals, shared by all searches.
 
-/// The Wilson score interval of 95 % for a share of which `hits` of `times` were seen: E. B.
-/// Wilson, "Probable Inference, the Law of Succession, and Statistical Inference" (Journal of the
-/// American Statistical Association 22, 1927). Unlike the textbook interval it is right for few
-/// trials and for shares near 0 and 1.
+use results::Overall;
+use serde::Serialize;
+
+/// Runs by verdict.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// All runs, including valid ones.
+    pub runs: u64,
+    /// Runs with a violation.
+    pub failed: u64,
+    pub undecided: u64,
+    pub harness_failed: u64,
+}
+
+impl Counts {
+    pub fn add(&mut self, verdict: Overall) {
+        self.runs += 1;
+        match verdict {
+            Overall::Valid => {}
+            Overall::Violation => self.failed += 1,
+            Overall::Unknown => self.undecided += 1,
+            Overall::HarnessFailure => self.harness_failed += 1,
+        }
+    }
+
+    pub fn by_verdict(self) -> [(Overall, u64); 4] {
+        [
+            (Overall::Valid, self.runs - self.failed - self.undecided - self.harness_failed),
+            (Overall::Violation, self.failed),
+            (Overall::Unknown, self.undecided),
+            (Overall::HarnessFailure, self.harness_failed),
+        ]
+    }
+}
+
+/// How many conclusive runs had a particular failure.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Rate {
+    pub failed: u32,
+    pub runs: u32,
+}
+
+impl Rate {
+    pub fn add(&mut self, has_failed: bool) {
+        self.failed += u32::from(has_failed);
+        self.runs += 1;
+    }
+
+    /// Merges two samples.
+    #[must_use]
+    pub fn and(self, other: Rate) -> Rate {
+        Rate { failed: self.failed + other.failed, runs: self.runs + other.runs }
+    }
+
+    pub fn share(self) -> f64 {
+        f64::from(self.failed) / f64::from(self.runs.max(1))
+    }
+
+    /// The 95% confidence interval of the share.
+    pub fn interval(self) -> (f64, f64) {
+        wilson(self.failed, self.runs)
+    }
+
+    /// The interval as text: `95% confidence interval 60 to 98%`.
+    pub fn interval_text(self) -> String {
+        let (low, high) = self.interval();
+        format!("95% confidence interval {:.0} to {:.0}%", low * 100.0, high * 100.0)
+    }
+}
+
+impl FromIterator<bool> for Rate {
+    fn from_iter<I: IntoIterator<Item = bool>>(failures: I) -> Rate {
+        let mut rate = Rate::default();
+        failures.into_iter().for_each(|has_failed| rate.add(has_failed));
+        rate
+    }
+}
+
+impl std::fmt::Display for Rate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} of {} runs ({})", self.failed, self.runs, self.interval_text())
+    }
+}
+
+/// The 95% Wilson score interval of a proportion of `hits` in `times` trials: E. B. Wilson,
+/// "Probable Inference, the Law of Succession, and Statistical Inference" (Journal of the American
+/// Statistical Association 22, 1927). Unlike the normal approximation, it holds for few trials and
+/// for proportions near 0 and 1.
 pub fn wilson(hits: u32, times: u32) -> (f64, f64) {
     /// The normal distribution's 97.5 % quantile.
     const Z: f64 = 1.959_963_984_540_054;
@@ -21,6 +105,13 @@ pub fn wilson(hits: u32, times: u32) -> (f64, f64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rate_is_displayed_with_its_interval() {
+        let rate = Rate::from_iter([false; 10]);
+        assert_eq!(rate.to_string(), "0 of 10 runs (95% confidence interval 0 to 28%)");
+        assert_eq!(rate.and(Rate { runs: 2, failed: 2 }), Rate { runs: 12, failed: 2 });
+    }
 
     #[test]
     fn wilson_intervals_as_published() {

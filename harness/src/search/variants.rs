@@ -17,6 +17,7 @@ use workloads::random::Stream;
 
 use super::executor;
 use super::launcher::{Launcher, violations};
+use super::statistics::Rate;
 use crate::judge::REGRESSION;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
@@ -90,43 +91,45 @@ impl Variations {
         }
     }
 
-    /// Runs the first `count` variations. Keeps one run per set of violated checks.
+    /// Runs the first `count` variations, in lockstep `workers` at a time. Keeps one run per set of
+    /// violated checks.
     pub fn measure(
         &self,
         count: u32,
+        workers: usize,
         checks: &[Signature],
         launcher: &Launcher<'_>,
-        mut progress: impl FnMut(&Tally),
-    ) -> Tally {
+        mut progress: impl FnMut(&VariationResults),
+    ) -> VariationResults {
         let is_parallel = launcher.prepared.backend().is_deterministic();
-        let workers = if is_parallel { executor::processors() } else { 1 };
-        let mut tally = Tally::default();
+        let workers = if is_parallel { workers } else { 1 };
+        let mut results = VariationResults::default();
         let run = |(kind, scenario): (Kind, Resolved)| (kind, launcher.run(&scenario));
         executor::for_each((0..count).map(|it| self.get(it)), workers, run, |(kind, finished)| {
             let Some(finished) = finished else {
-                tally.undecide(exit_code::USAGE, "the run could not be started".to_owned());
+                results.undecide(exit_code::USAGE, "the run could not be started".to_owned());
                 return false;
             };
             let path = finished.run_dir.path();
             let mut is_kept = false;
             match &finished.result {
                 RunResult::Judged(verdict) => {
-                    tally.add(kind, verdict, checks);
+                    results.add(kind, verdict, checks);
                     let violated = violations(verdict).join(", ");
                     is_kept = !violated.is_empty()
-                        && tally.examples.entry(violated).or_insert(path.to_owned()) == path;
+                        && results.examples.entry(violated).or_insert(path.to_owned()) == path;
                 }
                 RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
-                    tally.undecide(exit_code::USAGE, why.clone());
+                    results.undecide(exit_code::USAGE, why.clone());
                 }
             }
             if !is_kept {
                 let _ = std::fs::remove_dir_all(path);
             }
-            progress(&tally);
+            progress(&results);
             !(launcher.should_stop)()
         });
-        tally
+        results
     }
 }
 
@@ -138,32 +141,9 @@ fn pin_data_loss(script: &mut FaultScript) {
     }
 }
 
-/// Failures among decided runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Rate {
-    pub failed: u32,
-    pub runs: u32,
-}
-
-impl Rate {
-    pub fn add(&mut self, has_failed: bool) {
-        self.failed += u32::from(has_failed);
-        self.runs += 1;
-    }
-
-    pub fn share(self) -> f64 {
-        f64::from(self.failed) / f64::from(self.runs.max(1))
-    }
-
-    /// The 95 % confidence interval of the share.
-    pub fn interval(self) -> (f64, f64) {
-        super::statistics::wilson(self.failed, self.runs)
-    }
-}
-
 /// The results of variations.
 #[derive(Debug, Default, Serialize)]
-pub struct Tally {
+pub struct VariationResults {
     /// Runs with a recorded failure.
     #[serde(flatten)]
     pub all: Rate,
@@ -179,7 +159,7 @@ pub struct Tally {
     worst_undecided: u8,
 }
 
-impl Tally {
+impl VariationResults {
     fn add(&mut self, kind: Kind, verdict: &RunVerdict, checks: &[Signature]) {
         let violated = violations(verdict);
         if violated.is_empty() {
@@ -240,24 +220,24 @@ mod tests {
 
     #[test]
     fn branches_alone_do_not_show_that_a_failure_is_gone() {
-        let mut tally = Tally::default();
+        let mut results = VariationResults::default();
         for (kind, it) in
             [(Kind::Unchanged, Valid), (Kind::Branch, Valid), (Kind::OtherSeed, Unknown)]
         {
-            tally.add(kind, &RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]), &[]);
+            results.add(kind, &RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]), &[]);
         }
-        assert_eq!(tally.exit_code(3), exit_code::UNKNOWN);
+        assert_eq!(results.exit_code(3), exit_code::UNKNOWN);
     }
 
     #[test]
     fn only_decided_runs_show_that_a_failure_is_gone() {
         let code = |runs: &[(&str, CheckVerdict)]| {
-            let mut tally = Tally::default();
+            let mut results = VariationResults::default();
             for (name, verdict) in runs {
                 let verdict = RunVerdict::new("x", vec![Check::new(name, *verdict, "")], vec![]);
-                tally.add(Kind::OtherSeed, &verdict, &["a".into()]);
+                results.add(Kind::OtherSeed, &verdict, &["a".into()]);
             }
-            (tally.exit_code(3), tally.all.failed)
+            (results.exit_code(3), results.all.failed)
         };
         assert_eq!(code(&[("a", Valid), ("a", Valid), ("b", Unknown)]), (exit_code::VALID, 0));
         assert_eq!(code(&[("a", Valid), ("a", Skipped), ("b", Unknown)]), (exit_code::UNKNOWN, 0));

@@ -1,5 +1,4 @@
-//! How far shrinking is, on standard error: a line that changes on a terminal, lines now and then
-//! elsewhere.
+//! The progress of shrinking on standard error: a spinner on a terminal, periodic lines elsewhere.
 
 use std::io::IsTerminal;
 use std::sync::{Mutex, PoisonError};
@@ -13,9 +12,9 @@ use super::super::text::{self, shortened};
 
 use crate::search::shrink::Progress;
 
-/// Plain lines of progress come this often.
+/// The interval between progress lines without a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);
-/// A spinner turns this often, so that a long try is not taken for a hang.
+/// The spinner's interval. It keeps turning during a long run, which might look like a hang.
 const TICK: Duration = Duration::from_millis(200);
 
 /// Shows progress until it is dropped.
@@ -24,12 +23,11 @@ pub struct Display {
     began: Instant,
     budget: Duration,
     last: Mutex<Option<Instant>>,
-    /// What stands before the text on a terminal: a spinner and the check.
+    /// The width of the spinner and the check's name.
     label_columns: usize,
 }
 
 impl Display {
-    /// Of a search for this check, which began then and may take so long.
     pub fn new(check: &str, began: Instant, budget: Duration) -> Display {
         let bar = std::io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
@@ -42,11 +40,10 @@ impl Display {
         Display { bar, began, budget, last: Mutex::new(None), label_columns: check.len() + 4 }
     }
 
-    /// Shows where it stands now.
     pub fn show(&self, progress: &Progress) {
         let text = describe(progress, self.began.elapsed(), self.budget);
         if let Some(bar) = &self.bar {
-            // A line that is too long would wrap, and could not be drawn over.
+            // A wrapped line could not be redrawn.
             let columns = text::columns_of_stderr().saturating_sub(self.label_columns);
             bar.set_message(shortened(&text, columns).into_owned());
             return;
@@ -67,32 +64,32 @@ impl Drop for Display {
     }
 }
 
-fn describe(progress: &Progress, passed: Duration, budget: Duration) -> String {
-    let Progress { doing, tally, faults, operations, nodes } = progress;
+fn describe(progress: &Progress, elapsed: Duration, budget: Duration) -> String {
+    let Progress { pass, rate, faults, operations, nodes } = progress;
     let operations = match operations {
         0 => String::new(),
         operations => format!("{operations} operations, "),
     };
-    let passed = Span(Duration::from_secs(passed.as_secs()));
+    let elapsed = Span(Duration::from_secs(elapsed.as_secs()));
     format!(
-        "{passed} of {}: {doing}; there are {faults} fault events, {operations}{nodes} nodes; \
+        "{elapsed} of {}: {pass}; there are {faults} fault events, {operations}{nodes} nodes; \
          {} of {} runs failed",
         Span(budget),
-        tally.failed,
-        tally.runs
+        rate.failed,
+        rate.runs
     )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::search::shrink::trial::Tally;
+    use crate::search::statistics::Rate;
 
     #[test]
-    fn a_line_says_what_is_done_what_is_left_and_how_long_it_may_take() {
+    fn a_line_shows_the_pass_the_size_and_the_budget() {
         let progress = Progress {
-            doing: "removing fault events",
-            tally: Tally { runs: 21, failed: 9 },
+            pass: "removing fault events",
+            rate: Rate { runs: 21, failed: 9 },
             faults: 14,
             operations: 0,
             nodes: 5,
@@ -105,7 +102,7 @@ mod tests {
             "65s of 10m: removing fault events; there are 14 fault events, 5 nodes; \
              9 of 21 runs failed"
         );
-        let spelt_out = Progress { operations: 40, ..progress };
-        assert!(line(&spelt_out).contains("14 fault events, 40 operations, 5 nodes"));
+        let scripted = Progress { operations: 40, ..progress };
+        assert!(line(&scripted).contains("14 fault events, 40 operations, 5 nodes"));
     }
 }

@@ -28,7 +28,7 @@ use crate::search::shrink::minimize;
 #[derive(Args)]
 #[command(after_long_help = help::shrink())]
 pub struct Arguments {
-    /// A run that failed (its directory), or a scenario file that fails with some seed.
+    /// The directory of a failing run, or a scenario file that fails with some seed.
     target: PathBuf,
     /// The signature of the failure to preserve, or a check for any of its failures [default: the
     /// signature of the seeded bug's check, else of the first finding].
@@ -48,7 +48,7 @@ pub struct Arguments {
     /// beside a scenario file].
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Expected result as a regression test (`run --corpus`): `must-fail` until the bug is fixed,
+    /// Expected result as a regression test (`run --regressions`): `must-fail` until the bug is fixed,
     /// then `must-stay-fixed` [default: must-fail; none for a seeded bug].
     #[arg(long)]
     mark: Option<Mark>,
@@ -62,12 +62,11 @@ pub struct Arguments {
     format: Format,
 }
 
-/// Shrinks and prints; gives the exit code: 0 when a scenario was written that fails, 3 when the
-/// failure could not be had again.
+/// Returns 0 if a failing scenario was written, and 3 if the failure was not reproduced.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     // `latest` may soon link to another run.
     let path = arguments.target.canonicalize().unwrap_or_else(|_| arguments.target.clone());
-    let out = arguments.out.clone().unwrap_or_else(|| beside(&path));
+    let out = arguments.out.clone().unwrap_or_else(|| default_out(&path));
     let mut target = target(&path).map_err(usage)?;
     let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
     if let Some((run, manifest, _)) = &mut target.run {
@@ -126,8 +125,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     Ok(conclude::conclude(&found?, arguments.format))
 }
 
-/// Where the result goes by default.
-fn beside(target: &Path) -> PathBuf {
+/// The default of `--out`.
+fn default_out(target: &Path) -> PathBuf {
     if target.is_dir() {
         return target.join("shrunk.toml");
     }

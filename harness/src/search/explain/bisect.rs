@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::search::variants::Rate;
+use crate::search::statistics::Rate;
 
 /// Bisection ends at an interval of this length, in ns.
 const RESOLUTION: u64 = 1_000_000;

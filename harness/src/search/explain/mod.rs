@@ -16,7 +16,7 @@ use super::frontend::{Frontend, usage};
 use super::launcher::{Launcher, says};
 use super::replay::Replay;
 use super::shrink::job::NotReproduced;
-use super::variants::Rate;
+use super::statistics::Rate;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::run::RunResult;

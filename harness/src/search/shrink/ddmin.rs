@@ -1,19 +1,18 @@
-//! Delta debugging: the smallest part of a list that still fails.
+//! The ddmin algorithm of Zeller and Hildebrandt.
 //!
-//! `ddmin` of Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input" (IEEE
-//! Transactions on Software Engineering 28(2), 2002): parts of the list are tried, then what is left
-//! without each of them, in ever finer parts. Candidates of one round are independent of each other
-//! and are handed over together, so that they can be tried at once.
+//! It splits a failing list into n parts, and tests each part and then each complement. It
+//! continues with the first that fails, and doubles n if none does. Invariant: the current list
+//! fails. Cost: O(len²) tests in the worst case. Unlike the paper's version, it tests the empty list
+//! first, and passes all candidates of a round together so that they can run in parallel.
 
-/// A list of which no single element can be left out, made of `items`, which fails.
+/// A 1-minimal failing sublist of `items`, which must fail: no single element can be removed.
 ///
-/// `first_failing` is given candidates and says which of them, the first, fails; none if it does not
-/// want to go on either: then the best so far comes back. The empty list is tried first.
+/// `first_failing` returns the index of the first candidate that fails. It can end the search by
+/// always returning `None`; the result then fails, but need not be minimal.
 pub fn ddmin<T: Clone>(
-    items: Vec<T>,
+    mut items: Vec<T>,
     mut first_failing: impl FnMut(&[Vec<T>]) -> Option<usize>,
 ) -> Vec<T> {
-    let mut items = items;
     if items.is_empty() || first_failing(&[Vec::new()]).is_some() {
         return Vec::new();
     }
@@ -25,19 +24,20 @@ pub fn ddmin<T: Clone>(
         let subsets: Vec<Vec<T>> = if parts == 2 || parts < items.len() {
             subsets.collect()
         } else {
-            // Single elements: seldom enough, and as many as there are.
+            // A single element rarely fails alone, and testing each would double the round.
             Vec::new()
         };
-        let rests = bounds
+        let complements = bounds
             .windows(2)
             .map(|ends| [&items[..ends[0]], &items[ends[1]..]].concat())
             .filter(|_| parts > 2);
-        let candidates: Vec<Vec<T>> = subsets.into_iter().chain(rests).collect();
+        let candidates: Vec<Vec<T>> = subsets.into_iter().chain(complements).collect();
         match first_failing(&candidates) {
             Some(at) => {
-                let is_rest = candidates[at].len() * 2 > items.len() || parts > 2 && at >= parts;
+                let is_complement =
+                    candidates[at].len() * 2 > items.len() || parts > 2 && at >= parts;
                 items = candidates[at].clone();
-                parts = if is_rest { (parts - 1).max(2) } else { 2 };
+                parts = if is_complement { (parts - 1).max(2) } else { 2 };
             }
             None if parts == items.len() => break,
             None => parts = (parts * 2).min(items.len()),
@@ -60,22 +60,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_needed_is_what_is_left(
+        fn a_monotone_failure_shrinks_to_its_required_elements(
             length in 0u32..60,
             needed in prop::collection::btree_set(0u32..60, 0..6),
         ) {
-            // Monotone: it fails if and only if all that is needed is there.
+            // A list fails if and only if it contains every element of `needed`.
             let needed: BTreeSet<u32> = needed.into_iter().filter(|item| *item < length).collect();
             let fails = |list: &[u32]| {
                 let list: BTreeSet<u32> = list.iter().copied().collect();
                 needed.is_subset(&list)
             };
-            let least = ddmin((0..length).collect(), |candidates| first(candidates, fails));
-            prop_assert_eq!(least, needed.into_iter().collect::<Vec<_>>());
+            let minimal = ddmin((0..length).collect(), |candidates| first(candidates, fails));
+            prop_assert_eq!(minimal, needed.into_iter().collect::<Vec<_>>());
         }
 
         #[test]
-        fn nothing_can_be_left_out_of_the_result_whatever_fails(
+        fn the_result_is_one_minimal_for_any_predicate(
             length in 1u32..24,
             salt in any::<u64>(),
         ) {
@@ -86,33 +86,33 @@ mod tests {
                 });
                 list.len() as u32 == length || mixed.is_multiple_of(3)
             };
-            let least = ddmin((0..length).collect(), |candidates| first(candidates, fails));
-            prop_assert!(fails(&least));
-            for at in 0..least.len() {
-                let without = [&least[..at], &least[at + 1..]].concat();
-                prop_assert!(!fails(&without), "{:?} without {}", least, at);
+            let minimal = ddmin((0..length).collect(), |candidates| first(candidates, fails));
+            prop_assert!(fails(&minimal));
+            for at in 0..minimal.len() {
+                let without = [&minimal[..at], &minimal[at + 1..]].concat();
+                prop_assert!(!fails(&without), "{:?} without {}", minimal, at);
             }
         }
     }
 
     #[test]
-    fn the_best_so_far_is_kept_when_it_must_stop() {
+    fn a_refused_round_keeps_the_list_failing() {
         let mut left = 6;
-        let least = ddmin((0..64).collect::<Vec<u32>>(), |candidates| {
+        let minimal = ddmin((0..64).collect::<Vec<u32>>(), |candidates| {
             left -= 1;
             if left == 0 { None } else { first(candidates, |list| list.contains(&40)) }
         });
-        assert!(least.contains(&40) && least.len() < 32, "{least:?}");
+        assert!(minimal.contains(&40) && minimal.len() < 32, "{minimal:?}");
     }
 
     #[test]
-    fn few_rounds_find_one_among_many() {
+    fn a_single_cause_takes_logarithmically_many_rounds() {
         let mut rounds = 0;
-        let least = ddmin((0..1_024).collect::<Vec<u32>>(), |candidates| {
+        let minimal = ddmin((0..1_024).collect::<Vec<u32>>(), |candidates| {
             rounds += 1;
             first(candidates, |list| list.contains(&777))
         });
-        assert_eq!(least, [777]);
+        assert_eq!(minimal, [777]);
         assert!(rounds <= 12, "{rounds}");
     }
 }

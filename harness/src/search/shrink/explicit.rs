@@ -1,6 +1,5 @@
-//! A recorded run as a scenario that spells out its faults and operations.
+//! Converts a recorded run into an explicit scenario: one that scripts its faults and operations.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::NodeId;
@@ -12,20 +11,18 @@ use serde_json::Value as Json;
 
 use crate::manifest::Manifest;
 
-/// The run's scenario with its seed, its faults and its operations spelt out, and nothing drawn.
+/// The run's scenario with its seed, and with all its faults and operations scripted.
 ///
 /// # Errors
 /// A file of the run cannot be read.
 pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Resolved, Error> {
-    let ready_ns = manifest.times.ready.unwrap_or(0);
-    let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);
     let scenario = with_faults(run, manifest)?;
-    let op = operations(run, ready_ns, healed_ns)?.into_iter().map(|(_, op)| op).collect();
+    let op = operations(run, manifest)?.into_iter().map(|(_, op)| op).collect();
     Ok(Resolved { op, ..scenario })
 }
 
-/// The same with fewer operations, fewest first: those that the evidence of the violated check names, and
-/// those on their keys. Nothing if it names none.
+/// Like [`of_run`], with two subsets of the operations: the counterexample in `evidence`, and all
+/// operations on its keys. Empty if the evidence names no operation before the final heal.
 ///
 /// # Errors
 /// A file of the run cannot be read.
@@ -40,22 +37,20 @@ pub fn of_evidence(
     if named.is_empty() {
         return Ok(Vec::new());
     }
-    let ready_ns = manifest.times.ready.unwrap_or(0);
     let scenario = with_faults(run, manifest)?;
-    // What the last reads saw is evidence, too, and nothing that a scenario can hold.
-    let all = operations(run, ready_ns, manifest.times.healed_at.unwrap_or(u64::MAX))?;
+    let all = operations(run, manifest)?;
     let is_named = |line: &usize| named.contains(line);
     let keys: Vec<Option<Json>> =
         all.iter().filter(|(line, _)| is_named(line)).map(|(_, op)| op.key.clone()).collect();
-    let mut parts: Vec<Vec<OpScript>> = vec![
+    let mut subsets: Vec<Vec<OpScript>> = vec![
         all.iter().filter(|(line, _)| is_named(line)).map(|(_, op)| op.clone()).collect(),
         all.iter().filter(|(_, op)| keys.contains(&op.key)).map(|(_, op)| op.clone()).collect(),
     ];
-    parts.retain(|op| !op.is_empty());
-    Ok(parts.into_iter().map(|op| Resolved { op, ..scenario.clone() }).collect())
+    subsets.retain(|op| !op.is_empty());
+    Ok(subsets.into_iter().map(|op| Resolved { op, ..scenario.clone() }).collect())
 }
 
-/// The run's scenario with its seed and its faults spelt out; clients do what the seed says.
+/// The run's scenario with its seed and scripted faults. The workload is unchanged.
 ///
 /// # Errors
 /// The fault log cannot be read.
@@ -64,7 +59,8 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Resolved, Error>
     let events: Vec<FaultEvent> = results::fault_log::read_fault_log(&run.faults())?.records;
     let mut fault = fault_scripts(&events, ready_ns);
     if manifest.scenario.mode == Mode::Lockstep {
-        // What they wait for comes again, to the same nodes.
+        // A deterministic run fires the same triggers on the same nodes, so it needs neither
+        // trigger timeouts nor roles.
         for fault in &mut fault {
             (fault.patience, fault.roles) = (None, Roles::default());
         }
@@ -77,7 +73,7 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Resolved, Error>
     })
 }
 
-/// As much of a history's line as an operation takes.
+/// The fields of a history event that an [`OpScript`] needs.
 #[derive(Deserialize)]
 struct Line {
     time: u64,
@@ -94,12 +90,11 @@ struct Line {
     node: Option<NodeId>,
 }
 
-/// The operations that clients began before the last heal, each with its line in the history, from 1.
-fn operations(
-    run: &RunDir,
-    ready_ns: u64,
-    healed_ns: u64,
-) -> Result<Vec<(usize, OpScript)>, Error> {
+/// The operations invoked before the final heal, with their 1-based lines in the history. The final
+/// reads are omitted: the harness adds them to every run.
+fn operations(run: &RunDir, manifest: &Manifest) -> Result<Vec<(usize, OpScript)>, Error> {
+    let ready_ns = manifest.times.ready.unwrap_or(0);
+    let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);
     let path = run.history();
     let text = std::fs::read_to_string(&path).map_err(|source| Error::Io {
         doing: "read",
@@ -107,7 +102,7 @@ fn operations(
         source,
     })?;
     let mut list = Vec::new();
-    // A torn last line is no operation.
+    // The last line may be torn; lines that do not parse are skipped.
     let lines = (1..).zip(text.lines());
     for (at, line) in lines.filter_map(|(at, text)| Some((at, serde_json::from_str(text).ok()?))) {
         let line: Line = line;
@@ -127,13 +122,4 @@ fn operations(
         list.push((at, op));
     }
     Ok(list)
-}
-
-/// Clients that have something to do, each with how much.
-pub fn clients(scenario: &Resolved) -> BTreeMap<u32, usize> {
-    let mut clients = BTreeMap::new();
-    for op in &scenario.op {
-        *clients.entry(op.client).or_default() += 1;
-    }
-    clients
 }

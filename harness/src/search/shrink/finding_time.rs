@@ -1,35 +1,28 @@
-//! When a finding happened. What the run did later was not needed for it, so a scenario to shrink ends
-//! there.
+//! The time of a finding. Later events cannot have caused it, so shrinking truncates the run there.
 
 use std::time::Duration;
 
 use results::evidence::Evidence;
-use results::{Check, Resolved, RunDir, Span};
+use results::manifest::Manifest;
+use results::{Check, Resolved, RunDir};
 
-use crate::manifest::Manifest;
+use super::passes::time::truncated;
 
-/// How much of the run is kept behind the finding. Then all faults are healed and each key is read once
-/// more.
-const BEHIND: Duration = Duration::from_millis(500);
+/// Workload time kept after the finding. The heal and the final reads follow it.
+const MARGIN: Duration = Duration::from_millis(500);
 
-/// The scenario up to just behind a finding, which happened at `found_at`, counted from the beginning of
-/// the workload; `None` if that leaves nothing out.
-pub fn cut(whole: &Resolved, found_at: Duration) -> Option<Resolved> {
-    let limit = found_at + BEHIND;
-    if limit >= whole.time_limit.0 {
+/// The scenario up to shortly after `found_at`, a time since the start of the workload. `None` if
+/// it cannot be shortened.
+pub fn truncate_after(scenario: &Resolved, found_at: Duration) -> Option<Resolved> {
+    let limit = found_at + MARGIN;
+    if limit >= scenario.time_limit.0 {
         return None;
     }
-    // In whole milliseconds.
-    let limit = Duration::from_millis(limit.as_millis() as u64 + 1);
-    let mut cut = Resolved { time_limit: Span(limit), ..whole.clone() };
-    cut.fault.retain(|fault| fault.at.0 < limit);
-    cut.op.retain(|op| op.at.0 < limit);
-    // Without any operation clients would do what the seed says.
-    (cut.op.is_empty() == whole.op.is_empty()).then_some(cut)
+    truncated(scenario, Duration::from_millis(limit.as_millis() as u64 + 1))
 }
 
-/// The time of the last event that the check's evidence names, counted from the beginning of the
-/// workload. `None` if all of them happened after the last heal, as they may rest on anything before it.
+/// The time, since the start of the workload, of the last event in the check's evidence before the
+/// final heal. `None` if there is none: a later finding may depend on the whole run.
 pub fn finding_time(run: &RunDir, manifest: &Manifest, check: &Check) -> Option<Duration> {
     let ready_ns = manifest.times.ready?;
     let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);
@@ -48,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_event_before_the_heal_that_the_evidence_names() {
+    fn the_finding_time_is_the_last_evidence_before_the_heal() {
         let out = tempfile::tempdir().unwrap();
         let run = RunDir::create(out.path(), 0, || 7).unwrap();
         let history: String = (1..=9).map(|at| format!("{{\"time\":{}}}\n", at * 1_000)).collect();
@@ -64,7 +57,7 @@ mod tests {
         };
         let operations = |lines: &[Vec<u64>]| json!({ "lines": lines });
         assert_eq!(at(operations(&[vec![2, 6], vec![3, 5]])), Some(5_500));
-        // The last reads are no part of what a scenario can hold.
+        // Line 9 is a final read, after the heal.
         assert_eq!(at(operations(&[vec![2, 4], vec![9]])), Some(3_500));
         let place = |seq| EventPlace { node: "n2".into(), incarnation: 1, seq };
         assert_eq!(at(json!({ "places": [place(1), place(5)] })), Some(3_000));

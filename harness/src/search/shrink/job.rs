@@ -16,10 +16,10 @@ use crate::search::executor;
 use crate::search::frontend::Frontend;
 use crate::search::launcher::{Launcher, recurrences};
 
-/// How long it may take, unless the user says so. In real time each try takes as long as the run
-/// did.
+/// The default budget in protocol lockstep.
 pub const BUDGET: Duration = Duration::from_mins(1);
-const BUDGET_IN_REAL_TIME: Duration = Duration::from_mins(10);
+/// The default budget in real time and under the tracer, where a run takes seconds.
+const SLOW_BUDGET: Duration = Duration::from_mins(10);
 
 /// The failure could not be reproduced; exit code 3.
 #[derive(Debug, thiserror::Error)]
@@ -29,16 +29,16 @@ pub struct NotReproduced(pub String);
 /// Shows progress until it is dropped.
 pub type Display = Box<dyn Fn(&Progress) + Sync>;
 
-/// What is to be shrunk.
+/// The scenario or run to shrink.
 pub struct Target {
     pub scenario: Resolved,
-    /// The run it comes from.
+    /// The failing run, unless the target is a scenario file.
     pub run: Option<(RunDir, Manifest, RunVerdict)>,
-    /// What it violates, as far as that is known.
+    /// The failures of the run, or the one in the scenario's `[expect]`.
     pub violated: Vec<Signature>,
 }
 
-/// A search for something smaller.
+/// One invocation of `shrink`.
 pub struct Job<'a> {
     pub frontend: &'a dyn Frontend,
     /// Creates the display for a check, a start time and a budget.
@@ -49,15 +49,14 @@ pub struct Job<'a> {
     pub jobs: Option<u32>,
     pub target: &'a Target,
     pub prepared: &'a Prepared,
-    /// Runs scenarios; nothing stops it yet.
+    /// Runs candidates. Each phase copies it with its own stop condition.
     pub launcher: Launcher<'a>,
-    /// Where the result goes.
+    /// The scenario file to write.
     pub out: &'a Path,
-    /// What the result must do as a regression test.
+    /// The expected result of that scenario as a regression test.
     pub mark: Option<Mark>,
     pub began: Instant,
     pub budget: Option<Duration>,
-    /// Whether the user has had enough.
     pub is_interrupted: &'a (dyn Fn() -> bool + Sync),
 }
 
@@ -66,7 +65,7 @@ impl Job<'_> {
     pub fn budget(&self) -> Duration {
         let backend = self.prepared.backend();
         let is_slow = !backend.is_deterministic() || backend.is_traced();
-        self.budget.unwrap_or(if is_slow { BUDGET_IN_REAL_TIME } else { BUDGET })
+        self.budget.unwrap_or(if is_slow { SLOW_BUDGET } else { BUDGET })
     }
 
     /// Parallel runs in lockstep.
@@ -74,14 +73,14 @@ impl Job<'_> {
         self.jobs.map_or_else(executor::processors, |jobs| jobs as usize)
     }
 
-    /// Whether to stop with what there is when so much time is to be left.
-    pub fn is_over(&self, to_be_left: Duration) -> bool {
-        (self.is_interrupted)() || self.began.elapsed() + to_be_left >= self.budget()
+    /// Whether the user has interrupted, or no more than `reserve` of the budget remains.
+    pub fn is_over(&self, reserve: Duration) -> bool {
+        (self.is_interrupted)() || self.began.elapsed() + reserve >= self.budget()
     }
 
-    /// The scenario with its mark, as it is written.
+    /// The scenario with the mark that the output file gets.
     pub fn marked(&self, scenario: &Resolved) -> Resolved {
-        // A seeded bug gets no default mark: the corpus runs it with and without the bug.
+        // A seeded bug gets no default mark: `run --regressions` tests it with and without the bug.
         let default = self.target.scenario.bug.is_empty().then_some(Mark::MustFail);
         Resolved { mark: self.mark.or(self.target.scenario.mark).or(default), ..scenario.clone() }
     }
@@ -91,7 +90,7 @@ impl Job<'_> {
         self.check.cloned().or_else(|| self.choose(&self.target.violated))
     }
 
-    /// The one to keep of several failures: that of the seeded bug, else the first.
+    /// Selects the failure to preserve: that of the seeded bug, or else the first.
     pub fn choose(&self, violated: &[Signature]) -> Option<Signature> {
         let properties = self.prepared.properties(&self.target.scenario.bug);
         let is_seeded = |found: &&Signature| properties.iter().any(|check| found.is_of(check));

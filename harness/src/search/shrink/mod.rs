@@ -1,49 +1,52 @@
-//! Makes a failing scenario small while it keeps failing with the same signature.
+//! Shrinking by delta debugging (ddmin).
 //!
-//! A run is turned into a scenario that spells everything out: its faults with their targets and
-//! choices, its operations with their clients and times ([`explicit`]); if the verdict names the
-//! operations that it rests on, those alone are tried first. Of that, ever less is kept
-//! ([`passes`]): fault events, operations, nodes, the length of the run, links and messages of each
-//! fault. Whatever is kept stays as it was, since nothing that is spelt out depends on the rest;
-//! whether it still fails is found out by running it ([`shrinker::Runner`]). The result is a scenario of its
-//! own and a [timeline](results::timeline) of what happens in it.
+//! Source: Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", IEEE
+//! Transactions on Software Engineering 28(2), 2002. The passes around ddmin and the statistical
+//! oracle are ours.
 //!
-//! In lockstep every candidate is run once. In real time a run takes as long as it says and fails
-//! now and then: [`real_time`] cuts it to just behind the finding before anything else, and a
-//! candidate is run up to ten times ([`trial`]).
-//! Candidates that do not depend on each other run side by side.
+//! Invariant: a candidate replaces the current scenario only after it has failed with the same
+//! signature. Shrinking can therefore stop at any time, and the output file holds the best
+//! scenario so far.
+//!
+//! Cost: for a list of n elements, ddmin tests O(log n) candidates if one element causes the
+//! failure, and O(n²) in the worst case. A candidate costs one run in lockstep, and up to ten in
+//! real time. The time budget bounds the total.
+//!
+//! 1. [`explicit`] turns the failing run into a scenario that scripts its faults and operations,
+//!    so that removing one of them does not redraw the others.
+//! 2. [`passes`] remove faults, operations, nodes and time until a fixed point. The [`shrinker`]
+//!    tests their candidates in parallel, with a deterministic or a statistical oracle.
+//! 3. Confirmation runs measure the result's failure rate and record its timeline ([`outcome`]).
+//!
+//! [`lockstep`] and [`real_time`] drive these steps and divide the budget among them.
 
-pub mod ddmin;
+mod ddmin;
 pub mod explicit;
-pub mod find;
 mod finding_time;
-mod in_lockstep;
-mod in_real_time;
 pub mod job;
+mod lockstep;
 pub mod outcome;
 mod passes;
-pub mod real_time;
+mod real_time;
+mod seed_search;
 mod shrinker;
-pub mod smaller;
-mod smaller_runs;
 #[cfg(test)]
 mod tests;
-pub mod trial;
 
 use job::{Job, NotReproduced};
 pub use shrinker::Progress;
 
 /// Shrinks the job's target and writes the resulting scenario.
 ///
-/// A real-time failure is first searched for in protocol lockstep, where a try takes a fraction of
-/// a second. Unmodified binaries are shrunk in the mode that they failed in.
-pub fn minimize(job: &Job<'_>) -> anyhow::Result<outcome::Found> {
+/// A real-time failure is first searched for in protocol lockstep, where a run takes a fraction of
+/// a second. Unmodified binaries are shrunk in the mode in which they failed.
+pub fn minimize(job: &Job<'_>) -> anyhow::Result<outcome::Shrunk> {
     let has_protocol = job.prepared.lockstep_backend().is_some_and(|it| !it.is_traced());
     if has_protocol || job.prepared.backend().is_deterministic() {
-        if let Some(found) = in_lockstep::shrink(job).map_err(NotReproduced)? {
-            return found.written();
+        if let Some(shrunk) = lockstep::shrink(job).map_err(NotReproduced)? {
+            return shrunk.save();
         }
         job.frontend.note("not found in lockstep: shrinking in real time");
     }
-    in_real_time::shrink(job)?.written()
+    real_time::shrink(job)?.save()
 }

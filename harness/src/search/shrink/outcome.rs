@@ -9,44 +9,42 @@ use results::script::Expectation;
 use results::timeline::{self, Detail};
 
 use super::job::Job;
-use super::trial::Tally;
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
 use crate::search::launcher::{Launcher, says};
+use crate::search::statistics::Rate;
 
-/// What is written.
-pub struct Found {
+/// The result of shrinking.
+pub struct Shrunk {
+    /// The file that holds `scenario`.
     pub path: PathBuf,
-    /// The scenario.
-    pub least: Resolved,
-    /// What it violates.
+    pub scenario: Resolved,
+    /// The preserved failure.
     pub check: Signature,
-    /// Runs made on the way.
+    /// The number of candidate runs.
     pub runs: u64,
-    /// How long all of it took.
-    pub took: Duration,
-    /// Whether everything was tried, so that nothing more can be left out.
-    pub is_least: bool,
-    /// Runs of the result.
-    pub confirmed: Confirmed,
-    /// Whether it must fail in every run.
+    pub elapsed: Duration,
+    /// Whether the passes finished within the budget.
+    pub is_minimal: bool,
+    pub confirmation: Confirmation,
+    /// Whether the scenario must fail in every run.
     pub is_deterministic: bool,
-    /// In lockstep: runs of the result with other seeds.
-    pub other_seeds: Option<Tally>,
+    /// In lockstep: the failure rate with other seeds.
+    pub other_seeds: Option<Rate>,
 }
 
-impl Found {
+impl Shrunk {
     /// The name of the violated check.
     pub fn violated(&self) -> &str {
-        self.confirmed.violated.as_ref().map_or(self.check.check(), |check| &check.name)
+        self.confirmation.violated.as_ref().map_or(self.check.check(), |check| &check.name)
     }
 
     /// The reproduction rate, in words.
     pub fn how_often(&self) -> String {
-        let tally = self.confirmed.tally;
+        let rate = self.confirmation.rate;
         match self.is_deterministic {
-            true => format!("fails in {} of {} runs", tally.failed, tally.runs),
-            false => format!("fails in {tally}"),
+            true => format!("fails in {} of {} runs", rate.failed, rate.runs),
+            false => format!("fails in {rate}"),
         }
     }
 
@@ -55,9 +53,9 @@ impl Found {
         self.other_seeds.filter(|it| it.runs > 0).map(|it| it.failed < it.runs)
     }
 
-    /// The same in a sentence, in lockstep.
+    /// [`Shrunk::depends_on_seed`] as a sentence; `None` in real time.
     pub fn seed_dependence(&self) -> Option<String> {
-        let Tally { runs, failed } = self.other_seeds?;
+        let Rate { runs, failed } = self.other_seeds?;
         Some(match self.depends_on_seed() {
             Some(true) => format!(
                 "It depends on its seed: it fails with {failed} of {runs} other seeds, so another \
@@ -71,80 +69,76 @@ impl Found {
     }
 
     /// Writes the final scenario file.
-    pub(super) fn written(self) -> anyhow::Result<Found> {
+    pub(super) fn save(self) -> anyhow::Result<Shrunk> {
         let mut comments = vec![
-            format!("Violates {}; shrunk to {}.", self.check, size(&self.least)),
+            format!("Violates {}; shrunk to {}.", self.check, size(&self.scenario)),
             format!("It {}.", self.how_often()),
         ];
         comments.extend(self.seed_dependence());
         comments.push(String::new());
-        comments.extend(self.confirmed.steps.iter().cloned());
-        write(&self.path, self.least.clone(), (self.violated(), &self.check), &comments)
+        comments.extend(self.confirmation.steps.iter().cloned());
+        write(&self.path, self.scenario.clone(), (self.violated(), &self.check), &comments)
             .map_err(anyhow::Error::msg)?;
         Ok(self)
     }
 }
 
-/// Runs of a scenario, to see how often it fails.
+/// The confirmation runs of the result.
 #[derive(Debug, Default)]
-pub struct Confirmed {
-    /// What they came to.
-    pub tally: Tally,
-    /// What happened in one that failed.
+pub struct Confirmation {
+    pub rate: Rate,
+    /// The timeline of the first run that failed.
     pub steps: Vec<String>,
-    /// The check that it violated.
+    /// The violated check of that run.
     pub violated: Option<results::Check>,
 }
 
-/// Runs a scenario once more, and tells what happened if it failed.
-pub fn once_more(
+/// Runs a scenario once, and records its timeline if it fails.
+pub fn confirm_once(
     launcher: &Launcher<'_>,
     scenario: &Resolved,
     check: &Signature,
     detail: Detail,
-) -> Confirmed {
-    let mut confirmed = Confirmed::default();
-    let Some(finished) = launcher.run(scenario) else { return confirmed };
+) -> Confirmation {
+    let mut confirmation = Confirmation::default();
+    let Some(finished) = launcher.run(scenario) else { return confirmation };
     if let RunResult::Judged(verdict) = &finished.result
         && let Some(fails) = says(verdict, check)
     {
-        confirmed.tally.add(fails);
+        confirmation.rate.add(fails);
         if let Some(violation) = check.find(verdict) {
-            confirmed.violated = Some(violation.clone());
+            confirmation.violated = Some(violation.clone());
             let line =
                 |step: timeline::Step| format!("{:9.3} ms  {}", step.time as f64 / 1e6, step.text);
             let (shown, _) = results::trace_file::shown_group(&finished.run_dir, [violation]);
-            confirmed.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
-            confirmed.steps.push(format!("{}: {}", violation.name, violation.reason));
+            confirmation.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
+            confirmation.steps.push(format!("{}: {}", violation.name, violation.reason));
             if detail == Detail::Outline {
-                // The outline leaves out what the finding rests on.
+                // The outline omits the counterexample.
                 let Evidence { operations, events, .. } = Evidence::of(violation);
-                confirmed
+                confirmation
                     .steps
                     .extend(operations.iter().chain(&events).map(|it| format!("  {it}")));
             }
         }
     }
-    // There may be many, and they lie in memory.
+    // The scratch directory may be on a tmpfs.
     let _ = std::fs::remove_dir_all(finished.run_dir.path());
-    confirmed
+    confirmation
 }
 
-impl Confirmed {
-    /// What both say.
+impl Confirmation {
+    /// Merges two sets of runs.
     #[must_use]
-    pub fn and(self, other: Confirmed) -> Confirmed {
+    pub fn and(self, other: Confirmation) -> Confirmation {
         let steps = if self.steps.is_empty() { other.steps } else { self.steps };
         let violated = self.violated.or(other.violated);
-        Confirmed { tally: self.tally.and(other.tally), steps, violated }
+        Confirmation { rate: self.rate.and(other.rate), steps, violated }
     }
 }
 
-/// Writes a scenario file with what is known of it.
-///
-/// # Errors
-/// It cannot be written.
-pub fn write(
+/// Writes a scenario file with a comment header and an `[expect]` table.
+fn write(
     path: &Path,
     scenario: Resolved,
     (violated, check): (&str, &Signature),
@@ -156,18 +150,18 @@ pub fn write(
     results::write_atomically(path, text.as_bytes())
 }
 
-/// Writes the best so far: what was reached is on disk, whatever ends this program.
-pub fn keep(job: &Job<'_>, best: &Resolved, check: &Signature, tally: Tally) {
+/// Writes the best scenario so far, so that it survives even SIGKILL.
+pub fn checkpoint(job: &Job<'_>, best: &Resolved, check: &Signature, rate: Rate) {
     let comments = [
         format!("Violates {check}; {} so far: shrinking has not ended.", size(best)),
-        format!("It failed in {} of {} runs.", tally.failed, tally.runs),
+        format!("It failed in {} of {} runs.", rate.failed, rate.runs),
     ];
     if let Err(error) = write(job.out, job.marked(best), (check.check(), check), &comments) {
         job.frontend.note(&error.to_string());
     }
 }
 
-/// How large it is, in words.
+/// The size of a scenario, such as `2 fault events, 3 operations, 3 nodes`.
 pub fn size(scenario: &Resolved) -> String {
     let counted = |count: usize, one: &str| match count {
         1 => format!("1 {one}"),

@@ -1,154 +1,262 @@
-//! Shrinking where a try takes as long as the run, and a failure comes now and then.
+//! Shrinking in real time, where failures are intermittent and the budget covers only dozens of runs.
 //!
-//! There is time for some dozens of tries, so the order decides what comes out. First the run is
-//! cut to just behind the finding, with clients that leave most of the machine idle ([`cuts`]): if
-//! it still fails, each later try is several times shorter, and several of them fit on the machine
-//! at once. Then the largest parts are left out first ([`shrink`]): fault events,
-//! idle time, nodes, clients.
+//! It first reproduces the failure in the cheapest of the [`starting_points`]. Truncation makes all
+//! later runs shorter, and a low request rate lets several of them share the machine. The measured
+//! failure rate then calibrates the statistical oracle.
 
 use std::time::{Duration, Instant};
 
+use results::timeline::Detail;
 use results::{Resolved, Span};
 
-use super::finding_time::cut;
-use super::passes::{
-    better, fewer_faults, fewer_links, has_fixed_size, plainer_options, shorten, simpler_faults,
-    without_nodes_above,
-};
-use super::shrinker::Shrinker;
-use super::trial::{FAILED_LEAST, Tally};
+use super::explicit;
+use super::finding_time::{finding_time, truncate_after};
+use super::job::{Job, NotReproduced};
+use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
+use super::passes::reduce;
+use super::shrinker::{FAILURES_MIN, Oracle, Shrinker};
+use crate::judge::signature::Signature;
+use crate::judge::{AVAILABILITY, DURABILITY, LIVENESS};
 use crate::search::capacity::{Gauge, Machine, Need};
+use crate::search::launcher::Launcher;
+use crate::search::statistics::Rate;
+use crate::search::{executor, frontend::usage};
 
-/// Operations a second of clients that leave the machine idle.
-const CALM_RATE: f64 = 100.0;
-/// Runs of a scenario before the next one has its turn.
-const TURN: usize = 4;
-/// Rounds over all passes.
-const ROUNDS_MAX: usize = 3;
-/// Clients and operations a second of the quietest workloads, which are tried first.
-const CALMER: [(u32, f64); 3] = [(2, 10.0), (3, 30.0), (5, 50.0)];
-/// The sizes of clusters that are tried.
-const NODES: [u32; 2] = [3, 4];
-/// What is left before the first fault, for clients to write something.
-const BEFORE: Duration = Duration::from_millis(300);
+/// Runs that measure the failure rate of the result.
+const CONFIRMATIONS: usize = 10;
+/// The assumed duration of a run beyond its `time_limit`, if no run is recorded.
+const OVERHEAD: Duration = Duration::from_secs(3);
+/// The recovery limit of candidates, unless the check depends on timing.
+const RECOVERY_MAX: Duration = Duration::from_secs(3);
+/// A request rate, per second, that leaves the machine mostly idle.
+const LOW_RATE: f64 = 100.0;
+/// Runs of one starting point before [`reproduce`] moves to the next.
+const BATCH: usize = 4;
 
-/// Runs to try a failure with, the cheapest first, each a part of the next one. The finding
-/// `found_at` so long after the workload had begun.
-pub fn cuts(whole: Resolved, found_at: Option<Duration>) -> Vec<Resolved> {
-    let calm = |one: &Resolved| {
-        let rate = Some(one.rate.map_or(CALM_RATE, |rate| rate.min(CALM_RATE)));
-        (one.op.is_empty() && one.rate != rate).then(|| Resolved { rate, ..one.clone() })
+/// Shrinks the job's target, and writes each improvement to its output file.
+pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
+    let check = job.check().ok_or_else(|| {
+        usage("name the check to preserve: --check, or `[expect]` in the scenario")
+    })?;
+    let starts = plan(job, &check).map_err(usage)?;
+    let display = (job.display)(check.check(), job.began, job.budget());
+    // A failure that run_time half the budget to reproduce cannot be shrunk in the other half.
+    let should_give_up = || job.is_over(job.budget() / 2);
+    let depends_on_timing = [LIVENESS, AVAILABILITY, DURABILITY].contains(&check.check());
+    let recovery_max = (!depends_on_timing).then_some(RECOVERY_MAX);
+    let job = &Job { launcher: Launcher { recovery_max, ..job.launcher }, ..*job };
+    let launcher = Launcher { should_stop: &should_give_up, ..job.launcher };
+    let jobs = match job.jobs {
+        Some(jobs) => jobs as usize,
+        // CPU contention between parallel runs could itself violate such a check.
+        None if depends_on_timing => 1,
+        None => usize::MAX,
     };
-    let cut = found_at.and_then(|found_at| cut(&whole, found_at));
-    let mut cuts: Vec<Resolved> = Vec::new();
-    for one in [cut, Some(whole)].into_iter().flatten() {
-        cuts.extend(calm(&one));
-        cuts.push(one);
-    }
-    cuts
+    let search = Shrinker::new(&launcher, &check, jobs, &should_give_up).on_progress(&*display);
+    let reproduced = match reproduce(&starts, &search) {
+        Ok(reproduced) => reproduced,
+        Err(rate) => {
+            drop(display);
+            let others: Vec<String> = job
+                .target
+                .violated
+                .iter()
+                .filter(|one| !check.matches(one))
+                .map(|one| format!("`{one}`"))
+                .collect();
+            if !others.is_empty() {
+                let others = others.join(", ");
+                job.frontend
+                    .note(&format!("the run also violated {others}: select one with --check"));
+            }
+            return Err(NotReproduced(not_reproduced(&check, rate, (job.is_interrupted)())).into());
+        }
+    };
+    let Reproduced { scenario, rate, need, run_time } = reproduced;
+    let parallel = match job.jobs {
+        Some(jobs) => jobs as usize,
+        None => Machine::here().fits(need).min(jobs),
+    };
+    let left = job.budget().saturating_sub(job.began.elapsed());
+    job.frontend.step(&format!(
+        "{check} reproduced in {} of {} runs; an attempt takes {:.1} s, {parallel} in parallel: \
+         about {} attempts in the remaining {}",
+        rate.failed,
+        rate.runs,
+        run_time.as_secs_f64(),
+        parallel as u64 * (left.as_secs_f64() / run_time.as_secs_f64().max(0.1)) as u64,
+        Span(Duration::from_secs(left.as_secs())),
+    ));
+    let save = |best: &Resolved, rate: Rate| checkpoint(job, best, &check, rate);
+    save(&scenario, rate);
+    let reserved = run_time * CONFIRMATIONS.div_ceil(parallel) as u32;
+    let is_over = || job.is_over(reserved.min(job.budget() / 4));
+    let launcher = Launcher { should_stop: &is_over, ..job.launcher };
+    let shrinker = Shrinker::new(&launcher, &check, parallel, &is_over)
+        .with_oracle(Oracle::for_rate(rate))
+        .on_progress(&*display)
+        .on_accept(&save);
+    reduce(&shrinker, scenario.clone());
+    let is_minimal = !is_over();
+    let runs = shrinker.runs();
+    let mut accepted = vec![(scenario, rate)];
+    accepted.extend(shrinker.into_accepted());
+    drop(display);
+    let (smallest, confirmation) = confirm(job, &check, parallel, accepted);
+    Ok(Shrunk {
+        path: job.out.to_owned(),
+        scenario: job.marked(&smallest),
+        check,
+        runs,
+        elapsed: job.began.elapsed(),
+        is_minimal,
+        confirmation,
+        is_deterministic: false,
+        other_seeds: None,
+    })
 }
 
-/// A scenario that fails in real time.
+/// Returns the target's starting points, and reports how many attempts the budget allows.
+fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Resolved>, results::Error> {
+    let scenario = &job.target.scenario;
+    let mut overhead = OVERHEAD;
+    let (full, found_at) = match &job.target.run {
+        Some((run, manifest, verdict)) => {
+            let ended = manifest.times.end.map(Duration::from_nanos);
+            overhead = ended.map_or(overhead, |end| end.saturating_sub(scenario.time_limit.0));
+            let violated = check.find(verdict);
+            let found_at = violated.and_then(|violated| finding_time(run, manifest, violated));
+            (explicit::with_faults(run, manifest)?, found_at)
+        }
+        None => (scenario.clone(), None),
+    };
+    // A short candidate must not count as vacuous.
+    let full = Resolved {
+        system: scenario.system.clone(),
+        seed: Some(scenario.seed.unwrap_or(1)),
+        min_ok: 1,
+        ..full
+    };
+    let starts = starting_points(full, found_at);
+    let seconds = |one: &Resolved| (one.time_limit.0 + overhead).as_secs_f64();
+    let (first, last) = (seconds(&starts[0]), seconds(&starts[starts.len() - 1]));
+    if !job.prepared.offers_lockstep() {
+        job.frontend.step(&format!(
+            "system {} offers no lockstep: each attempt is a real-time run",
+            scenario.system
+        ));
+    }
+    if let Some(found_at) = found_at.filter(|_| first < last) {
+        job.frontend.step(&format!(
+            "{check} was violated {:.1} s into the workload: truncated there, an attempt takes \
+             about {first:.0} s instead of {last:.0} s",
+            found_at.as_secs_f64()
+        ));
+    }
+    job.frontend.step(&format!(
+        "about {:.0} attempts of {first:.0} s fit into {} (--budget), more if they can run in \
+         parallel; Ctrl-C keeps the best so far",
+        job.budget().as_secs_f64() / first,
+        Span(job.budget())
+    ));
+    Ok(starts)
+}
+
+/// Scenarios in which to reproduce a failure, cheapest first: truncated after the finding and then
+/// in full, each at a low request rate and then at its own.
+pub fn starting_points(full: Resolved, found_at: Option<Duration>) -> Vec<Resolved> {
+    let throttled = |one: &Resolved| {
+        let rate = Some(one.rate.map_or(LOW_RATE, |rate| rate.min(LOW_RATE)));
+        (one.op.is_empty() && one.rate != rate).then(|| Resolved { rate, ..one.clone() })
+    };
+    let prefix = found_at.and_then(|found_at| truncate_after(&full, found_at));
+    let lengths = prefix.into_iter().chain([full]);
+    lengths.flat_map(|one| throttled(&one).into_iter().chain([one])).collect()
+}
+
+/// A scenario that has failed [`FAILURES_MIN`] times.
 #[derive(Clone, Debug)]
 pub struct Reproduced {
     pub scenario: Resolved,
-    /// What its runs came to.
-    pub tally: Tally,
-    /// What one of them needs.
-    pub need: Need,
-    /// How long one takes.
-    pub takes: Duration,
+    pub rate: Rate,
+    /// The CPU and memory use of one run.
+    need: Need,
+    /// The wall-clock time of one run.
+    run_time: Duration,
 }
 
-/// Runs these scenarios in turn until one has failed often enough to go on with.
+/// Runs the scenarios round-robin until one has failed [`FAILURES_MIN`] times.
 ///
 /// # Errors
-/// None has; what all their runs came to.
-pub fn reproduce(scenarios: &[Resolved], shrinker: &Shrinker<'_>) -> Result<Reproduced, Tally> {
-    let mut candidates: Vec<(&Resolved, Tally)> =
-        scenarios.iter().map(|scenario| (scenario, Tally::default())).collect();
+/// The failure rate of all runs, if the shrinker stops first.
+pub fn reproduce(scenarios: &[Resolved], shrinker: &Shrinker<'_>) -> Result<Reproduced, Rate> {
+    let mut candidates: Vec<(&Resolved, Rate)> =
+        scenarios.iter().map(|scenario| (scenario, Rate::default())).collect();
     loop {
-        for (scenario, tally) in &mut candidates {
-            shrinker.show("reproducing the failure", scenario);
-            // Until it has been measured, a run is taken to need half a processor, or the whole machine.
+        for (scenario, rate) in &mut candidates {
+            shrinker.report("reproducing the failure", scenario);
+            // Before measuring, assume half a CPU with a rate limit, and all CPUs without one.
             let processors = if scenario.rate.is_some() { 0.5 } else { f64::INFINITY };
-            let at_once = Machine::here().fits(Need { processors, ..Need::default() });
-            let at_once = at_once.min(shrinker.workers);
-            for _ in 0..TURN.div_ceil(at_once) {
+            let parallel = Machine::here().fits(Need { processors, ..Need::default() });
+            let parallel = parallel.min(shrinker.workers);
+            for _ in 0..BATCH.div_ceil(parallel) {
                 let (gauge, began) = (Gauge::start(), Instant::now());
-                *tally = tally.and(shrinker.run(scenario, at_once));
-                if tally.failed >= FAILED_LEAST {
-                    let (scenario, tally, takes) = ((*scenario).clone(), *tally, began.elapsed());
-                    let need = gauge.stop(at_once, scenario.nodes);
-                    return Ok(Reproduced { scenario, tally, need, takes });
+                *rate = rate.and(shrinker.sample(scenario, parallel));
+                if rate.failed >= FAILURES_MIN {
+                    let (scenario, rate, run_time) = ((*scenario).clone(), *rate, began.elapsed());
+                    let need = gauge.stop(parallel, scenario.nodes);
+                    return Ok(Reproduced { scenario, rate, need, run_time });
                 }
-                if shrinker.is_over() {
-                    return Err(shrinker.tally());
+                if shrinker.should_stop() {
+                    return Err(shrinker.rate());
                 }
             }
         }
     }
 }
 
-/// The smallest scenario found that violates the same check about as often as this one.
-pub fn shrink(shrinker: &Shrinker<'_>, failing: Resolved) -> Resolved {
-    let mut best = failing;
-    for _ in 0..ROUNDS_MAX {
-        let before = best.clone();
-        best = fewer_faults(shrinker, best);
-        best = sooner(shrinker, best);
-        best = shorten(shrinker, best, &[4, 8, 12]);
-        best = fewer_nodes(shrinker, best);
-        best = calmer(shrinker, best);
-        best = simpler_faults(shrinker, best);
-        best = fewer_links(shrinker, best);
-        best = plainer_options(shrinker, best);
-        if best == before || shrinker.is_over() {
-            break;
+fn not_reproduced(check: &Signature, rate: Rate, is_interrupted: bool) -> String {
+    let why = match is_interrupted {
+        true => "stopped before it failed often enough to be shrunk",
+        false => "more time (--budget) may help",
+    };
+    format!(
+        "with the recorded faults {check} was violated again in {rate}: {why}; nothing is written"
+    )
+}
+
+/// Measures the failure rate of the last accepted scenario with fresh runs, because the runs that
+/// selected it are biased. If none of them fails, falls back to the scenario before it.
+fn confirm(
+    job: &Job<'_>,
+    check: &Signature,
+    parallel: usize,
+    mut accepted: Vec<(Resolved, Rate)>,
+) -> (Resolved, Confirmation) {
+    let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
+    loop {
+        let (smallest, at_selection) = accepted.pop().expect("the first entry always returns");
+        let mut confirmation = Confirmation::default();
+        let mut left = CONFIRMATIONS;
+        while left > 0 && !(job.is_interrupted)() {
+            let runs = parallel.min(left);
+            let more = executor::map(0..runs, runs, |_| {
+                confirm_once(&launcher, &smallest, check, Detail::Outline)
+            });
+            confirmation = more.into_iter().fold(confirmation, Confirmation::and);
+            left -= runs;
+            if job.is_over(Duration::ZERO) {
+                break;
+            }
+        }
+        if confirmation.rate.failed > 0 {
+            return (smallest, confirmation);
+        }
+        if accepted.is_empty() || (job.is_interrupted)() {
+            // No fallback is possible, so report the earlier failures too.
+            let confirmation =
+                Confirmation { rate: at_selection.and(confirmation.rate), ..confirmation };
+            return (smallest, confirmation);
         }
     }
-    best
-}
-
-/// Nothing is waited for before the first fault, or behind the last one.
-fn sooner(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
-    shrinker.show("removing idle time", &best);
-    let first = best.fault.iter().map(|fault| fault.at.0).min();
-    let idle = first.unwrap_or(best.time_limit.0).saturating_sub(BEFORE);
-    let earlier = |by: Duration| {
-        let mut one = best.clone();
-        for fault in &mut one.fault {
-            fault.at = Span(fault.at.0.saturating_sub(by));
-        }
-        one.op.retain(|op| op.at.0 >= by);
-        for op in &mut one.op {
-            op.at = Span(op.at.0 - by);
-        }
-        one.time_limit = Span((one.time_limit.0 - by).max(BEFORE));
-        one
-    };
-    let candidates = [idle, idle / 2].into_iter().filter(|by| *by >= BEFORE);
-    let candidates = candidates.map(|by| earlier(Duration::from_millis(by.as_millis() as u64)));
-    better(shrinker, best.clone(), candidates.collect())
-}
-
-/// Fewer clients that do less.
-fn calmer(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
-    shrinker.show("removing clients", &best);
-    if !best.op.is_empty() {
-        return best;
-    }
-    let is_less = |(clients, rate): &(u32, f64)| {
-        *clients < best.clients && best.rate.is_none_or(|than| *rate < than)
-    };
-    let with = |(clients, rate)| Resolved { clients, rate: Some(rate), keys: 1, ..best.clone() };
-    let candidates = CALMER.into_iter().filter(is_less).map(with).collect();
-    better(shrinker, best, candidates)
-}
-
-fn fewer_nodes(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
-    shrinker.show("removing nodes", &best);
-    let sizes = NODES.into_iter().filter(|nodes| *nodes < best.nodes && !has_fixed_size(&best));
-    let candidates = sizes.map(|nodes| without_nodes_above(&best, nodes)).collect();
-    better(shrinker, best, candidates)
 }

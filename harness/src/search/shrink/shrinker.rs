@@ -1,32 +1,61 @@
-//! Decides whether candidate scenarios still fail, and caches the answers.
+//! The test oracle of shrinking: decides whether a candidate still fails, and caches the result.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
-use std::sync::PoisonError;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use results::Resolved;
 
-use super::trial::{FAILED_LEAST, Tally};
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
 use crate::search::executor;
 use crate::search::launcher::{Launcher, says};
+use crate::search::statistics::Rate;
 
-/// Runs of a candidate that could not be carried through, after which it counts as not failing.
-const VOID_MAX: u32 = 2;
+/// Failures that the statistical oracle requires: a single one may be a fluke.
+pub const FAILURES_MIN: u32 = 2;
+/// Upper limit on the statistical oracle's runs per candidate.
+const ATTEMPTS_MAX: u32 = 10;
+/// Accepted probability of rejecting a candidate that still fails. That only enlarges the result.
+const FALSE_NEGATIVE_MAX: f64 = 0.1;
+/// A candidate is rejected after this many inconclusive runs.
+const INCONCLUSIVE_MAX: u32 = 2;
 
-/// Finds out what a scenario leads to.
+/// How runs decide whether a candidate fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Oracle {
+    /// In lockstep one run decides. Each subset of the faults is tested with `seeds` seeds, for
+    /// systems in which removing a fault changes the whole schedule after it.
+    Deterministic { seeds: u64 },
+    /// In real time [`FAILURES_MIN`] of at most `attempts` runs must fail.
+    Statistical { attempts: u32 },
+}
+
+impl Oracle {
+    /// The statistical oracle with the fewest attempts that detect a failure of this rate.
+    pub fn for_rate(observed: Rate) -> Oracle {
+        // Laplace's rule of succession.
+        let p = f64::from(observed.failed + 1) / f64::from(observed.runs + 2);
+        let all_pass = |runs: u32| (1.0 - p).powi(runs as i32);
+        // The binomial probability of fewer than two failures.
+        let miss = |runs: u32| all_pass(runs) + f64::from(runs) * p * all_pass(runs - 1);
+        let attempts = (FAILURES_MIN..ATTEMPTS_MAX).find(|runs| miss(*runs) <= FALSE_NEGATIVE_MAX);
+        Oracle::Statistical { attempts: attempts.unwrap_or(ATTEMPTS_MAX) }
+    }
+
+    pub fn is_deterministic(self) -> bool {
+        matches!(self, Oracle::Deterministic { .. })
+    }
+}
+
+/// Runs candidates. Tests substitute a fake.
 pub trait Runner: Sync {
-    /// Runs it once: whether it violates this check. `None` if it could not be carried through.
+    /// Whether one run of the scenario violates `check`; `None` if the run was inconclusive.
     fn violates(&self, scenario: &Resolved, check: &Signature) -> Option<bool>;
 }
 
 impl Runner for Launcher<'_> {
-    /// Nothing of the run is left.
     fn violates(&self, scenario: &Resolved, check: &Signature) -> Option<bool> {
         let finished = self.run(scenario)?;
-        // There are many, and they are not looked at again.
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         match &finished.result {
             RunResult::Judged(verdict) => says(verdict, check),
@@ -35,49 +64,50 @@ impl Runner for Launcher<'_> {
     }
 }
 
-/// How far it is, for people.
+/// A progress report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// What is being done, such as `leaving out fault events`.
-    pub doing: &'static str,
-    /// Runs so far, and how many of them failed.
-    pub tally: Tally,
-    /// Fault events left.
+    /// The current pass, such as `removing fault events`.
+    pub pass: &'static str,
+    /// The failure rate of all runs so far.
+    pub rate: Rate,
+    /// Remaining fault events.
     pub faults: usize,
-    /// Operations left; none if clients do what the seed says.
+    /// Remaining scripted operations; 0 if the workload generates them.
     pub operations: usize,
-    /// Nodes left.
+    /// Remaining nodes.
     pub nodes: u32,
 }
 
-/// What shrinking needs of its surroundings.
+/// Tests the candidates of the passes.
 pub struct Shrinker<'a> {
     runner: &'a dyn Runner,
-    /// The check that must stay violated.
-    pub(super) check: Signature,
-    /// Most runs of a candidate. Where one does not settle it, two of them must fail.
-    pub(super) tries: u32,
-    /// Seeds that a scenario with fewer faults is tried with.
-    pub(super) seeds: u64,
-    /// Scenarios run side by side.
-    pub(super) workers: usize,
-    /// Options of the nodes that may be lowered.
-    pub(super) numbers: Vec<String>,
-    /// Whether to stop with the best so far: time is up, or the user asked for it.
+    /// The failure to preserve.
+    check: Signature,
+    pub oracle: Oracle,
+    /// Parallel runs.
+    pub workers: usize,
+    /// Numeric node options that may be lowered.
+    pub numeric_options: Vec<String>,
+    /// True once the budget is spent or the user has interrupted.
     should_stop: &'a (dyn Fn() -> bool + Sync),
-    show: &'a (dyn Fn(&Progress) + Sync),
-    keep: &'a (dyn Fn(&Resolved, Tally) + Sync),
-    /// What runs of each scenario came to, by its digest.
-    known: Mutex<HashMap<[u8; 32], (bool, Tally)>>,
-    /// The candidates that failed and were gone on with, the last one last.
-    trail: Mutex<Vec<(Resolved, Tally)>>,
-    runs: AtomicU64,
-    judged: AtomicU64,
-    failed: AtomicU64,
+    on_progress: &'a (dyn Fn(&Progress) + Sync),
+    on_accept: &'a (dyn Fn(&Resolved, Rate) + Sync),
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Whether a scenario fails, and its failure rate, by the scenario's hash.
+    cache: HashMap<[u8; 32], (bool, Rate)>,
+    accepted: Vec<(Resolved, Rate)>,
+    /// All runs, including inconclusive ones.
+    runs: u64,
+    rate: Rate,
 }
 
 impl<'a> Shrinker<'a> {
-    /// Shrinks what violates `check`. Progress is not shown, and one run decides.
+    /// A shrinker with the deterministic oracle and no callbacks.
     pub fn new(
         runner: &'a dyn Runner,
         check: &Signature,
@@ -87,148 +117,152 @@ impl<'a> Shrinker<'a> {
         Shrinker {
             runner,
             check: check.clone(),
-            tries: 1,
-            seeds: 1,
+            oracle: Oracle::Deterministic { seeds: 1 },
             workers: workers.max(1),
-            numbers: Vec::new(),
+            numeric_options: Vec::new(),
             should_stop,
-            show: &|_| {},
-            keep: &|_, _| {},
-            known: Mutex::new(HashMap::new()),
-            trail: Mutex::new(Vec::new()),
-            runs: AtomicU64::new(0),
-            judged: AtomicU64::new(0),
-            failed: AtomicU64::new(0),
+            on_progress: &|_| {},
+            on_accept: &|_, _| {},
+            state: Mutex::default(),
         }
     }
 
-    /// Runs a candidate up to so many times.
     #[must_use]
-    pub fn trying(self, tries: u32) -> Self {
-        Shrinker { tries: tries.max(1), ..self }
+    pub fn with_oracle(self, oracle: Oracle) -> Self {
+        Shrinker { oracle, ..self }
     }
 
-    /// Tries a scenario with fewer faults with so many seeds, and goes on with the one that fails: for systems in
-    /// which nothing that comes after a fault stays the same without it.
     #[must_use]
-    pub fn reseeding(self, seeds: u64) -> Self {
-        Shrinker { seeds: seeds.max(1), ..self }
+    pub fn with_numeric_options(self, numeric_options: Vec<String>) -> Self {
+        Shrinker { numeric_options, ..self }
     }
 
-    /// Also lowers these options of the nodes, which hold numbers.
     #[must_use]
-    pub fn lowering(self, numbers: Vec<String>) -> Self {
-        Shrinker { numbers, ..self }
+    pub fn on_progress(self, on_progress: &'a (dyn Fn(&Progress) + Sync)) -> Self {
+        Shrinker { on_progress, ..self }
     }
 
-    /// Shows how far it is.
+    /// Sets a callback for each accepted candidate and its failure rate.
     #[must_use]
-    pub fn shown_to(self, show: &'a (dyn Fn(&Progress) + Sync)) -> Self {
-        Shrinker { show, ..self }
+    pub fn on_accept(self, on_accept: &'a (dyn Fn(&Resolved, Rate) + Sync)) -> Self {
+        Shrinker { on_accept, ..self }
     }
 
-    /// Hands over every new best, with what its runs came to.
-    #[must_use]
-    pub fn kept_by(self, keep: &'a (dyn Fn(&Resolved, Tally) + Sync)) -> Self {
-        Shrinker { keep, ..self }
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs so far.
+    /// The number of runs so far.
     pub fn runs(&self) -> u64 {
-        self.runs.load(Ordering::Relaxed)
+        self.state().runs
     }
 
-    /// The runs so far that could be judged.
-    pub(super) fn tally(&self) -> Tally {
-        let count = |of: &AtomicU64| of.load(Ordering::Relaxed) as u32;
-        Tally { runs: count(&self.judged), failed: count(&self.failed) }
+    /// The failure rate of all conclusive runs so far.
+    pub fn rate(&self) -> Rate {
+        self.state().rate
     }
 
-    /// The candidates that failed and were gone on with, each smaller than the one before, with
-    /// what their runs came to.
-    pub fn into_trail(self) -> Vec<(Resolved, Tally)> {
-        self.trail.into_inner().unwrap_or_else(PoisonError::into_inner)
+    /// The accepted candidates with their failure rates, oldest first.
+    pub fn into_accepted(self) -> Vec<(Resolved, Rate)> {
+        std::mem::take(&mut self.state().accepted)
     }
 
-    /// Whether to stop with what there is.
-    pub(super) fn is_over(&self) -> bool {
+    pub fn should_stop(&self) -> bool {
         (self.should_stop)()
     }
 
-    pub(super) fn show(&self, doing: &'static str, best: &Resolved) {
-        (self.show)(&Progress {
-            doing,
-            tally: self.tally(),
+    /// Reports that a pass begins on `best`.
+    pub fn report(&self, pass: &'static str, best: &Resolved) {
+        (self.on_progress)(&Progress {
+            pass,
+            rate: self.rate(),
             faults: best.fault.len(),
             operations: best.op.len(),
             nodes: best.nodes,
         });
     }
 
-    /// The first of these scenarios that violates the check, with which the search goes on. Several
-    /// are run at once; those behind the first failing one may be left out.
+    /// Accepts the first candidate that fails and returns its index. Candidates run in batches of
+    /// `workers`, and later batches are skipped.
     pub fn first_failing(&self, candidates: &[Resolved]) -> Option<usize> {
-        for (chunk_at, chunk) in candidates.chunks(self.workers).enumerate() {
-            if self.is_over() {
+        for (number, batch) in candidates.chunks(self.workers).enumerate() {
+            if self.should_stop() {
                 return None;
             }
-            let at_once = self.workers / chunk.len();
-            let tried = executor::map(chunk.iter(), self.workers, |one| self.try_out(one, at_once));
-            let first = tried.iter().position(|(fails, _)| *fails);
-            if let Some(at) = first {
-                let (best, tally) = (&chunk[at], tried[at].1);
-                (self.keep)(best, tally);
-                let mut trail = self.trail.lock().unwrap_or_else(PoisonError::into_inner);
-                trail.push((best.clone(), tally));
-                return Some(chunk_at * self.workers + at);
+            let parallel = self.workers / batch.len();
+            let results = executor::map(batch.iter(), self.workers, |it| self.test(it, parallel));
+            if let Some(at) = results.iter().position(|(fails, _)| *fails) {
+                let (best, rate) = (&batch[at], results[at].1);
+                (self.on_accept)(best, rate);
+                self.state().accepted.push((best.clone(), rate));
+                return Some(number * self.workers + at);
             }
         }
         None
     }
 
-    /// Runs a scenario so often, side by side; what those came to that could be judged.
-    pub(super) fn run(&self, scenario: &Resolved, times: usize) -> Tally {
-        self.runs.fetch_add(times as u64, Ordering::Relaxed);
-        let came = executor::map(0..times, times, |_| self.runner.violates(scenario, &self.check));
-        let mut tally = Tally::default();
-        came.into_iter().flatten().for_each(|fails| tally.add(fails));
-        self.judged.fetch_add(tally.runs.into(), Ordering::Relaxed);
-        self.failed.fetch_add(tally.failed.into(), Ordering::Relaxed);
-        tally
+    /// The first candidate that differs from `best` and fails, or else `best`.
+    pub fn improve(&self, best: Resolved, mut candidates: Vec<Resolved>) -> Resolved {
+        candidates.retain(|candidate| *candidate != best);
+        self.first_failing(&candidates).map_or(best, |at| candidates.swap_remove(at))
     }
 
-    /// Runs a scenario until it is decided whether it fails, so often at once.
-    fn try_out(&self, scenario: &Resolved, at_once: usize) -> (bool, Tally) {
-        // An invalid scenario fails nothing.
+    /// Runs a scenario `times` times in parallel, bypassing the cache.
+    pub fn sample(&self, scenario: &Resolved, times: usize) -> Rate {
+        let run = |_| self.runner.violates(scenario, &self.check);
+        let rate: Rate = executor::map(0..times, times, run).into_iter().flatten().collect();
+        let mut state = self.state();
+        state.runs += times as u64;
+        state.rate = state.rate.and(rate);
+        rate
+    }
+
+    /// Runs a candidate, up to `parallel` runs at a time, until the oracle can decide.
+    fn test(&self, scenario: &Resolved, parallel: usize) -> (bool, Rate) {
+        // A pass may produce an invalid scenario.
         if scenario.check().is_err() {
-            return (false, Tally::default());
+            return (false, Rate::default());
         }
         let text = serde_json::to_vec(scenario).expect("a scenario has string keys");
         let key = *blake3::hash(&text).as_bytes();
-        let known = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(tried) = known().get(&key) {
-            return *tried;
+        if let Some(cached) = self.state().cache.get(&key) {
+            return *cached;
         }
-        let (mut tally, mut void) = (Tally::default(), 0);
-        let needed = self.tries.min(FAILED_LEAST);
+        let (attempts, needed) = match self.oracle {
+            Oracle::Deterministic { .. } => (1, 1),
+            Oracle::Statistical { attempts } => (attempts, FAILURES_MIN),
+        };
+        let (mut rate, mut inconclusive) = (Rate::default(), 0);
         let fails = loop {
-            let times = at_once.clamp(1, (self.tries - tally.runs) as usize);
-            let more = self.run(scenario, times);
-            void += times as u32 - more.runs;
-            tally = tally.and(more);
-            if tally.failed >= needed {
+            let times = parallel.clamp(1, (attempts - rate.runs) as usize);
+            let sample = self.sample(scenario, times);
+            inconclusive += times as u32 - sample.runs;
+            rate = rate.and(sample);
+            if rate.failed >= needed {
                 break true;
             }
-            // Those that are left are too few, or it cannot be run.
-            if tally.runs - tally.failed > self.tries - needed || void >= VOID_MAX {
+            let has_passed_too_often = rate.runs - rate.failed > attempts - needed;
+            if has_passed_too_often || inconclusive >= INCONCLUSIVE_MAX {
                 break false;
             }
-            if self.is_over() {
-                // Undecided: it is not gone on with, and not known to be no good either.
-                return (false, tally);
+            if self.should_stop() {
+                // An undecided candidate is neither accepted nor cached.
+                return (false, rate);
             }
         };
-        known().insert(key, (fails, tally));
-        (fails, tally)
+        self.state().cache.insert(key, (fails, rate));
+        (fails, rate)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rarer_failures_get_more_attempts() {
+        for (failed, runs, attempts) in [(100, 100, 2), (2, 2, 4), (2, 4, 7), (2, 10, 10)] {
+            assert_eq!(Oracle::for_rate(Rate { failed, runs }), Oracle::Statistical { attempts });
+        }
     }
 }

@@ -3,7 +3,8 @@
 use results::exit_code;
 
 use super::known::Day;
-use super::tally::{Counts, Tally};
+use super::tally::Tally;
+use crate::search::statistics::Counts;
 
 /// What a soak comes to in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

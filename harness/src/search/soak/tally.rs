@@ -15,31 +15,7 @@ use crate::judge::keep_unchecked;
 use crate::judge::signature::Signature;
 use crate::nemesis;
 use crate::search::guide::Origin;
-
-/// Runs by what they came to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// All of them.
-    pub runs: u64,
-    /// Runs that violated something.
-    pub failed: u64,
-    /// Runs that could not be decided.
-    pub undecided: u64,
-    /// Runs that the harness failed in.
-    pub harness_failed: u64,
-}
-
-impl Counts {
-    fn add(&mut self, verdict: Overall) {
-        self.runs += 1;
-        match verdict {
-            Overall::Valid => {}
-            Overall::Violation => self.failed += 1,
-            Overall::Unknown => self.undecided += 1,
-            Overall::HarnessFailure => self.harness_failed += 1,
-        }
-    }
-}
+use crate::search::statistics::Counts;
 
 /// The first run of something, by its number.
 #[derive(Clone, Debug, PartialEq)]

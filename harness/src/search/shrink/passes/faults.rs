@@ -1,0 +1,190 @@
+//! Passes that remove and simplify scripted faults.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::NodeId;
+use results::link::{Link, LinkMessage};
+use results::script::{FaultScript, Trigger};
+use results::{Resolved, Span};
+use serde_json::{Map, Value as Json, json};
+
+use super::{ddmin_nonempty, reseeded};
+use crate::nemesis;
+use crate::search::shrink::ddmin::ddmin;
+use crate::search::shrink::shrinker::{Oracle, Shrinker};
+
+/// The longest of the [`short_windows`].
+const WINDOW_MAX: usize = 3;
+/// Lengths of the message prefixes that [`drop_single_messages`] tests.
+const MESSAGE_PREFIXES: [u64; 4] = [8, 16, 32, 64];
+
+/// Runs ddmin on the faults. With several seeds per subset, it continues with the seed that failed.
+pub fn remove_faults(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+    shrinker.report("removing fault events", &best);
+    let seed_count = match shrinker.oracle {
+        Oracle::Deterministic { seeds } => seeds,
+        Oracle::Statistical { .. } => 1,
+    };
+    let mut seed = best.seed;
+    let mut first_failing = |lists: &[Vec<FaultScript>]| {
+        let seeds = (0..seed_count).map(|offset| seed.map(|seed| seed.wrapping_add(offset)));
+        // All subsets run with one seed before the next, which finds a frequent failure early.
+        let candidates: Vec<Resolved> = seeds
+            .flat_map(|seed| lists.iter().map(move |fault| (fault.clone(), seed)))
+            .map(|(fault, seed)| Resolved { fault, ..reseeded(&best, seed) })
+            .collect();
+        let at = shrinker.first_failing(&candidates)?;
+        seed = candidates[at].seed;
+        Some(at % lists.len())
+    };
+    let mut fault = best.fault.clone();
+    if seed_count > 1 {
+        let windows = short_windows(&fault);
+        fault = first_failing(&windows).map_or(fault, |at| windows[at].clone());
+    }
+    let fault = ddmin(fault, first_failing);
+    Resolved { fault, ..reseeded(&best, seed) }
+}
+
+/// Windows of consecutive faults: the shortest first, and of each length the closest to the finding.
+fn short_windows(faults: &[FaultScript]) -> Vec<Vec<FaultScript>> {
+    let sizes = 1..=WINDOW_MAX.min(faults.len().saturating_sub(1));
+    sizes.flat_map(|size| faults.windows(size).rev().map(<[FaultScript]>::to_vec)).collect()
+}
+
+/// Applies the first of its [`simplifications`] that still fails to each fault.
+pub fn simplify_faults(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
+    for at in 0..best.fault.len() {
+        shrinker.report("simplifying faults", &best);
+        let with = |simpler: FaultScript| {
+            let mut candidate = best.clone();
+            candidate.fault[at] = simpler;
+            candidate
+        };
+        let candidates = simplifications(&best.fault[at]).into_iter().map(with).collect();
+        best = shrinker.improve(best, candidates);
+    }
+    best
+}
+
+/// Variants of a fault without a halt or crashes, with fewer targets or steps, with a simpler
+/// trigger, or with probability 1.
+fn simplifications(fault: &FaultScript) -> Vec<FaultScript> {
+    let with_param = |key: &str, value: Json| {
+        let mut simpler = fault.clone();
+        simpler.params.insert(key.into(), value);
+        simpler
+    };
+    let mut variants = Vec::new();
+    for key in nemesis::HALT_KEYS.iter().chain(&["crashes"]) {
+        let mut simpler = fault.clone();
+        if simpler.params.remove(*key).is_some() {
+            variants.push(simpler);
+        }
+    }
+    if !["links", nemesis::twins::ROUNDS].iter().any(|key| fault.params.contains_key(*key)) {
+        for target in fault.targets.iter().filter(|_| fault.targets.len() > 1) {
+            variants.push(FaultScript { targets: vec![target.clone()], ..fault.clone() });
+        }
+        for target in fault.targets.iter().filter(|_| fault.targets.len() > 2) {
+            let targets = fault.targets.iter().filter(|id| *id != target).cloned().collect();
+            variants.push(FaultScript { targets, ..fault.clone() });
+        }
+    }
+    for key in ["members", nemesis::twins::ROUNDS] {
+        let Some(Json::Array(steps)) = fault.params.get(key) else { continue };
+        for at in (0..steps.len()).filter(|_| steps.len() > 1) {
+            let mut fewer = steps.clone();
+            fewer.remove(at);
+            variants.push(with_param(key, fewer.into()));
+        }
+    }
+    if let Some(when) = &fault.when {
+        if fault.patience.is_some() {
+            variants.push(FaultScript { patience: None, ..fault.clone() });
+        }
+        variants.push(FaultScript { when: None, patience: None, ..fault.clone() });
+        let undelayed = Trigger { after: None, ..when.clone() };
+        let first_match = Trigger { count: None, ..undelayed.clone() };
+        for when in [undelayed, first_match] {
+            variants.push(FaultScript { when: Some(when), ..fault.clone() });
+        }
+    }
+    if fault.params.get("probability").and_then(Json::as_f64).is_some_and(|it| it < 1.0) {
+        variants.push(with_param("probability", json!(1.0)));
+    }
+    variants
+}
+
+/// Runs ddmin on the links of each network fault.
+pub fn remove_links(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
+    for at in 0..best.fault.len() {
+        let Some(Json::Array(links)) = best.fault[at].params.get("links").cloned() else {
+            continue;
+        };
+        shrinker.report("removing links", &best);
+        let with = |links: &[Json]| {
+            let mut fault = best.fault.clone();
+            fault[at].params.insert("links".into(), links.into());
+            // These parameters describe the original partition, not the subset of its links.
+            for description in ["sides", "bridge", "blocked", "ring", "zones", "spared"] {
+                fault[at].params.remove(description);
+            }
+            fault[at].targets = senders(links);
+            Resolved { fault, ..best.clone() }
+        };
+        let kept = ddmin_nonempty(shrinker, links.clone(), with);
+        if kept.len() < links.len() {
+            best = with(&kept);
+        }
+    }
+    best
+}
+
+/// The node that sends on each link, or that receives if a client sends.
+fn senders(links: &[Json]) -> Vec<NodeId> {
+    let links = links.iter().filter_map(Json::as_str).filter_map(Link::parse);
+    let nodes: BTreeSet<NodeId> = links
+        .map(|link| if link.from.as_str().starts_with('c') { link.to } else { link.from })
+        .filter(|node| node.as_str().starts_with('n'))
+        .collect();
+    nodes.into_iter().collect()
+}
+
+/// Replaces message loss on a single link by a list of dropped messages. It finds a prefix of the
+/// link's messages whose loss suffices, and runs ddmin on that.
+pub fn drop_single_messages(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
+    for at in 0..best.fault.len() {
+        let fault = &best.fault[at];
+        let is_loss = matches!(
+            fault.params.get("effect").and_then(Json::as_str),
+            Some("drop" | "block" | "cut")
+        );
+        let link = match fault.params.get("links") {
+            Some(Json::Array(links)) if links.len() == 1 => links[0].as_str().and_then(Link::parse),
+            _ => None,
+        };
+        let Some(link) = link.filter(|_| is_loss) else { continue };
+        shrinker.report("picking single messages", &best);
+        let with = |numbers: &[u64]| {
+            let mut fault = best.fault.clone();
+            let message =
+                |number: &u64| LinkMessage { link: link.clone(), number: *number }.to_string();
+            let picked: Vec<String> = numbers.iter().map(message).collect();
+            fault[at].params = Map::from_iter([("messages".to_owned(), json!(picked))]);
+            fault[at].kind = "drop-all".into();
+            fault[at].at = Span(Duration::ZERO);
+            fault[at].when = None;
+            fault[at].patience = None;
+            fault[at].lasts = None;
+            Resolved { fault, ..best.clone() }
+        };
+        let prefixes = MESSAGE_PREFIXES.map(|end| Vec::from_iter(0..end));
+        let candidates = prefixes.each_ref().map(|prefix| with(prefix));
+        let Some(hit) = shrinker.first_failing(&candidates) else { continue };
+        let kept = ddmin_nonempty(shrinker, prefixes[hit].clone(), with);
+        best = with(&kept);
+    }
+    best
+}

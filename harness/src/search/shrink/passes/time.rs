@@ -1,0 +1,105 @@
+//! Passes that shorten the run and round its times.
+
+use std::time::Duration;
+
+use results::{Resolved, Span};
+
+use super::Shrinker;
+
+/// The unit of the time that [`trim_end`] leaves after the last event.
+const MARGIN: Duration = Duration::from_millis(500);
+/// Time left before the first fault, in which clients can write.
+const WARM_UP: Duration = Duration::from_millis(300);
+
+/// The scenario without its events from `limit` on. `None` if that removes every scripted
+/// operation, because the workload would then generate its own.
+pub fn truncated(scenario: &Resolved, limit: Duration) -> Option<Resolved> {
+    let time_limit = Span(limit.max(Duration::from_millis(1)));
+    let mut prefix = Resolved { time_limit, ..scenario.clone() };
+    prefix.fault.retain(|fault| fault.at.0 < limit);
+    prefix.op.retain(|op| op.at.0 < limit);
+    (prefix.op.is_empty() == scenario.op.is_empty()).then_some(prefix)
+}
+
+pub fn truncate_by_sixteenths(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+    truncate(shrinker, best, &[1, 2, 3, 4, 6, 8, 10, 12, 14, 15])
+}
+
+pub fn truncate_by_quarters(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+    truncate(shrinker, best, &[4, 8, 12])
+}
+
+/// Tests prefixes of the run, whose lengths are given in sixteenths.
+fn truncate(shrinker: &Shrinker<'_>, best: Resolved, sixteenths: &[u32]) -> Resolved {
+    shrinker.report("ending earlier", &best);
+    let limit = |share: &u32| (best.time_limit.0 * *share / 16).as_millis() as u64;
+    let limits = sixteenths.iter().map(limit).map(Duration::from_millis);
+    let candidates = limits.filter_map(|limit| truncated(&best, limit)).collect();
+    shrinker.improve(best, candidates)
+}
+
+/// Ends the run soon after its last event, and drops the clients above the highest scripted one.
+pub fn trim_end(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+    let ops = best.op.iter().map(|op| op.at.0);
+    let faults =
+        best.fault.iter().map(|fault| fault.at.0 + fault.lasts.map_or(Duration::ZERO, |s| s.0));
+    let last = ops.chain(faults).max().unwrap_or_default();
+    let clients = best.op.iter().map(|op| op.client + 1).max().unwrap_or(best.clients);
+    let limit = |margin: Duration| {
+        let limit = Duration::from_millis((last + margin).as_millis() as u64 + 1);
+        Span(limit.min(best.time_limit.0))
+    };
+    let candidates = [Duration::ZERO, MARGIN, MARGIN * 4]
+        .into_iter()
+        .flat_map(|margin| {
+            let time_limit = limit(margin);
+            let shorter = Resolved { time_limit, ..best.clone() };
+            [Resolved { clients, ..shorter.clone() }, shorter]
+        })
+        .collect();
+    shrinker.improve(best, candidates)
+}
+
+/// Shifts all events earlier, by all or half of the time before the first fault.
+pub fn remove_idle_start(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+    shrinker.report("removing idle time", &best);
+    let first = best.fault.iter().map(|fault| fault.at.0).min();
+    let idle = first.unwrap_or(best.time_limit.0).saturating_sub(WARM_UP);
+    let earlier = |shift: Duration| {
+        let mut shifted = best.clone();
+        for fault in &mut shifted.fault {
+            fault.at = Span(fault.at.0.saturating_sub(shift));
+        }
+        shifted.op.retain(|op| op.at.0 >= shift);
+        for op in &mut shifted.op {
+            op.at = Span(op.at.0 - shift);
+        }
+        shifted.time_limit = Span((shifted.time_limit.0 - shift).max(WARM_UP));
+        shifted
+    };
+    let shifts = [idle, idle / 2].into_iter().filter(|shift| *shift >= WARM_UP);
+    let candidates = shifts.map(|shift| earlier(Duration::from_millis(shift.as_millis() as u64)));
+    shrinker.improve(best.clone(), candidates.collect())
+}
+
+/// Rounds times down to multiples of 50, 10 or 1 ms, for readability.
+pub fn round_times(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+    shrinker.report("rounding times", &best);
+    let rounded = |unit_ms: u64| {
+        let round = |span: Span| {
+            let ms = span.0.as_nanos() as u64 / 1_000_000;
+            Span(Duration::from_millis(ms / unit_ms * unit_ms))
+        };
+        let mut candidate = best.clone();
+        for fault in &mut candidate.fault {
+            fault.at = round(fault.at);
+            fault.lasts = fault.lasts.map(|lasts| round(lasts).max(Span(Duration::from_millis(1))));
+        }
+        for op in &mut candidate.op {
+            op.at = round(op.at);
+        }
+        candidate
+    };
+    let candidates = vec![rounded(50), rounded(10), rounded(1)];
+    shrinker.improve(best, candidates)
+}
