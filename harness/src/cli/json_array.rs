@@ -1,5 +1,4 @@
-//! A JSON array that is written element by element: each is there for its reader as soon as it is
-//! known, and whatever ends the program in order, the array is closed.
+//! A streamed JSON array. Each element is flushed at once, and any orderly exit closes the array.
 
 use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError, TryLockError};
@@ -7,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-/// How long the end of the program waits for an element that is being written. A reader that reads
-/// no more would keep it for ever.
+/// How long closing waits for a write in progress, which a stalled reader would block forever.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
 
 /// The array. Clones write to the same one.
@@ -22,15 +20,15 @@ struct State {
 }
 
 impl JsonArray {
-    /// An array that is yet to be written here.
+    /// An empty array that writes to `out`.
     pub fn new(out: impl Write + Send + 'static) -> JsonArray {
         JsonArray(Arc::new(Mutex::new(State { out: Box::new(out), elements: 0, is_closed: false })))
     }
 
-    /// Writes an element. After the end nothing is written any more.
+    /// Writes an element, unless the array is closed.
     ///
     /// # Errors
-    /// The reader has gone, or it cannot be written.
+    /// The write failed.
     pub fn push(&self, element: &impl Serialize) -> std::io::Result<()> {
         let text = serde_json::to_string_pretty(element)?.replace('\n', "\n  ");
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -43,10 +41,10 @@ impl JsonArray {
         state.out.flush()
     }
 
-    /// Ends the array, once.
+    /// Closes the array. Idempotent.
     ///
     /// # Errors
-    /// The reader has gone, or it cannot be written.
+    /// The write failed.
     pub fn close(&self) -> std::io::Result<()> {
         let began = Instant::now();
         let mut state = loop {
@@ -73,7 +71,7 @@ pub struct ClosedAtEnd(pub JsonArray);
 
 impl Drop for ClosedAtEnd {
     fn drop(&mut self) {
-        // A caller that wants to know of an error closes it before.
+        // Callers that need the error close the array explicitly.
         let _ = self.0.close();
     }
 }

@@ -1,7 +1,7 @@
-//! Where text goes: results to standard output, everything else to standard error.
+//! Output: results go to standard output, diagnostics to standard error.
 //!
-//! A reader that closes its pipe has seen enough, which is no error and never a panic. Output that
-//! is lost for another reason (a full disk) is a failure of the harness: see [`lost`].
+//! EPIPE is not an error and never panics. Any other write error, such as a full disk, is a harness
+//! failure: see [`lost`].
 
 use std::fmt::Display;
 use std::io::{ErrorKind, Write};
@@ -22,15 +22,15 @@ pub const RED: Style = AnsiColor::Red.on_default().effects(Effects::BOLD);
 pub const GREEN: Style = AnsiColor::Green.on_default().effects(Effects::BOLD);
 pub const YELLOW: Style = AnsiColor::Yellow.on_default().effects(Effects::BOLD);
 
-/// Why results could not be written, if they could not.
+/// The first write error on standard output.
 static LOST: Mutex<Option<Lost>> = Mutex::new(None);
 
-/// Why results no longer reach anybody.
+/// Why standard output can no longer be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lost {
     /// The reader closed the pipe.
     Reader,
-    /// They cannot be written.
+    /// Any other write error.
     Failed(String),
 }
 
@@ -43,12 +43,12 @@ impl Lost {
     }
 }
 
-/// Why results can no longer be written, if so.
+/// The first write error on standard output, if any.
 pub fn lost() -> Option<Lost> {
     LOST.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Remembers what became of writing results: the first loss counts.
+/// Records the result of a write. Only the first error is kept.
 pub fn note_loss(written: std::io::Result<()>) {
     if let Err(error) = written {
         LOST.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(Lost::from(&error));
@@ -59,7 +59,7 @@ pub fn note_loss(written: std::io::Result<()>) {
 pub fn when_reader_leaves(then: impl FnOnce() + Send + 'static) {
     std::thread::spawn(move || {
         let stdout = std::io::stdout();
-        // Nothing is asked for: only an error or the other end's closing is reported.
+        // With no requested events, poll(2) reports only errors and hangups.
         let mut end = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
         while poll(&mut end, PollTimeout::NONE).is_err() {}
         if end[0].revents().is_some_and(|found| found.contains(PollFlags::POLLERR)) {
@@ -69,14 +69,14 @@ pub fn when_reader_leaves(then: impl FnOnce() + Send + 'static) {
     });
 }
 
-/// Prints results for people.
+/// Prints human-readable results.
 pub fn print(page: Page) {
     let mut out = anstream::stdout().lock();
     let text = without_commands(page.into_text());
     note_loss(out.write_all(text.as_bytes()).and_then(|()| out.flush()));
 }
 
-/// Prints what another program reads, as it is.
+/// Prints bytes unchanged.
 pub fn print_bytes(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
     note_loss(out.write_all(bytes).and_then(|()| out.flush()));
@@ -94,24 +94,24 @@ pub fn results_page() -> Page {
     Page::new(text::columns_of_stdout())
 }
 
-/// Prints what is no result.
+/// Prints a page to standard error.
 pub fn tell(page: Page) {
-    // Without standard error there is no place for a message.
+    // A write error on standard error cannot be reported.
     let text = without_commands(page.into_text());
     let _ = anstream::stderr().lock().write_all(text.as_bytes());
 }
 
-/// Prints a line as it is that the continuous integration acts on.
+/// Prints a GitHub Actions workflow command, unescaped.
 pub fn print_command(line: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{line}");
 }
 
-/// Whether GitHub Actions reads what is printed.
+/// Whether this process runs in GitHub Actions.
 pub fn is_on_github() -> bool {
     std::env::var("GITHUB_ACTIONS").is_ok_and(|value| value == "true")
 }
 
-/// Text in which GitHub Actions finds no command of its own: nodes and users write parts of it. A command
+/// Defuses GitHub Actions workflow commands in text that nodes and users partly control. A command
 /// is a line that begins with `::`, or `##[` anywhere:
 /// <https://github.com/actions/runner/blob/main/src/Runner.Common/ActionCommand.cs>
 fn without_commands(text: String) -> String {
@@ -140,26 +140,26 @@ fn tell_item(label: (Style, &str), text: &str) {
     tell(page);
 }
 
-/// Prints an error the way all of them are printed.
+/// Prints an error to standard error.
 pub fn print_error(error: &dyn Display) {
     tell_item((RED, "error:"), &error.to_string());
 }
 
-/// Tells what takes a while, on standard error.
+/// Announces a slow step on standard error.
 pub fn print_step(step: &str) {
     let mut page = Page::new(text::columns_of_stderr());
     page.paragraph(0, &format!("{step} …"));
     tell(page);
 }
 
-/// Tells how far something is, on standard error.
+/// Prints a progress line to standard error.
 pub fn print_progress(text: &str) {
     let mut page = Page::new(text::columns_of_stderr());
     page.hanging(0, 4, text);
     tell(page);
 }
 
-/// Tells what the user should know, on standard error.
+/// Prints a note to standard error.
 pub fn print_note(note: &str) {
     tell_item((YELLOW, "note:"), note);
 }
@@ -189,15 +189,15 @@ pub fn escape_json(text: String) -> String {
     out
 }
 
-/// Prints rows as columns. The last one is a text that wraps, in a line of its own where the others
-/// leave little room.
+/// Prints rows as a table. The last column wraps, and moves to its own line if it would be too
+/// narrow.
 pub fn print_rows(rows: &[(Vec<String>, String)]) {
     let mut page = results_page();
     add_rows(&mut page, rows);
     print(page);
 }
 
-/// Fewest columns beside others that text is wrapped in.
+/// The minimum width of a wrapped last column.
 const NARROWEST: usize = 32;
 
 fn add_rows(page: &mut Page, rows: &[(Vec<String>, String)]) {

@@ -1,4 +1,4 @@
-//! What a run looks like while it goes on: a bar on a terminal, plain lines elsewhere.
+//! The progress of a run: a bar on a terminal, plain lines elsewhere.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::coordinator::Snapshot;
 use crate::driver::Watcher;
 use crate::search::launcher::Unwatched;
 
-/// Columns of the bar, with the blank behind it.
+/// The width of the bar, including the trailing space.
 const BAR_COLUMNS: usize = 13;
 
-/// Plain lines come this often, and whenever the phase changes.
+/// The interval between plain lines. A change of phase also prints one.
 const LINE_EVERY: Duration = Duration::from_secs(5);
 
-/// A watcher for standard error as it is: a terminal or not. `quiet` shows nothing.
+/// The progress display that suits standard error. `quiet` shows nothing.
 pub fn watcher(length: Duration, quiet: bool) -> Box<dyn Watcher> {
     if quiet {
         Box::new(Unwatched)
@@ -29,7 +29,7 @@ pub fn watcher(length: Duration, quiet: bool) -> Box<dyn Watcher> {
     }
 }
 
-/// Operations a second since the last look.
+/// Operations per second since the previous sample.
 #[derive(Default)]
 struct Rate {
     at: Duration,
@@ -89,7 +89,7 @@ impl Watcher for Bar {
         }
         let per_second = self.rate.update(elapsed, snapshot.totals.all());
         self.bar.set_position(elapsed.as_millis() as u64);
-        // A line that is too long would wrap, and could not be drawn over.
+        // A wrapped line could not be redrawn.
         let columns = text::columns_of_stderr() - BAR_COLUMNS;
         let text = describe(elapsed, snapshot, per_second, columns);
         self.bar.set_message(shortened(&text, columns).into_owned());
@@ -115,7 +115,7 @@ impl Watcher for Lines {
         if let Some(breach) = self.breach.take(snapshot) {
             output::print_note(&breach);
         }
-        // Later than the next line can be: it was set by the run before.
+        // A deadline this far ahead was set by the previous run.
         let is_new_run = self.next > elapsed + LINE_EVERY;
         if elapsed < self.next && !is_new_run && snapshot.phase == self.phase {
             return;
@@ -134,15 +134,15 @@ impl Watcher for Lines {
     }
 }
 
-/// Nodes that take longer to answer are named.
+/// Nodes that are not ready after this long are named.
 const START_USUAL: Duration = Duration::from_secs(3);
-/// Where the lines go on that say what nodes do not answer.
+/// The indent of the lines that explain why nodes are not ready.
 const CAUSE_AT: usize = 9;
 
-/// Columns that are kept for the faults in force, at most.
+/// The most columns reserved for the active faults.
 const FAULTS_COLUMNS: usize = 30;
 
-/// Where a run stands, in a line of so many columns; one that names what is missing may be longer.
+/// The status line, within `columns` unless it names nodes that are not ready.
 fn describe(elapsed: Duration, snapshot: &Snapshot, per_second: f64, columns: usize) -> String {
     let beginning = format!("{:5.1} s  {}", elapsed.as_secs_f64(), snapshot.phase);
     if !snapshot.waits_for.is_empty() && elapsed >= START_USUAL {
@@ -158,7 +158,7 @@ fn describe(elapsed: Duration, snapshot: &Snapshot, per_second: f64, columns: us
         None => String::new(),
     };
     let awake = format!("  {} up", snapshot.nodes_awake);
-    // The faults in force are worth most, and counts least: the end of the run gives them.
+    // Active faults take priority over counts, which the verdict repeats.
     let wanted = text::width(&snapshot.faults.join(" + ")).clamp(1, FAULTS_COLUMNS);
     let mut left = room(&line).saturating_sub(wanted);
     let mut fits = |part: &str| {
@@ -177,7 +177,7 @@ fn describe(elapsed: Duration, snapshot: &Snapshot, per_second: f64, columns: us
     format!("{line}  {faults}").trim_end().to_owned()
 }
 
-/// The faults in force, as many as there is room for, and how many there are beside them.
+/// As many active faults as fit into `room`, and the number of the others.
 fn faults_within(faults: &[String], room: usize) -> String {
     if faults.is_empty() {
         return shortened("no faults", room).into_owned();

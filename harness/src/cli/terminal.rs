@@ -16,7 +16,7 @@ use crate::run::{Prepared, UsageError};
 use crate::search::frontend::Frontend;
 use crate::search::interrupts::Signals;
 
-/// Where lines are not drawn over, there is one this often.
+/// The interval between progress lines without a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
 /// Prints the diagnostics of a search to standard error.
@@ -44,7 +44,7 @@ impl Frontend for Terminal {
     }
 }
 
-/// The last line of a build command, and how long it has been at work.
+/// Shows the last output line of a build command, and its elapsed time.
 struct Progress {
     /// On a terminal.
     bar: Option<ProgressBar>,
@@ -84,7 +84,7 @@ impl Drop for Progress {
     }
 }
 
-/// The first Ctrl-C sets the flag, the second ends at once.
+/// Returns a flag that the first Ctrl-C sets. The second exits at once.
 pub fn listen(runtime: &Runtime) -> Arc<AtomicBool> {
     let stop = Arc::new(AtomicBool::new(false));
     let _inside = runtime.enter();

@@ -1,5 +1,4 @@
-//! Text that fits its terminal: wrapped between words, with hanging indents, and without the control
-//! characters of its author.
+//! Terminal text layout: word wrapping, hanging indents, and escaping of control characters.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -10,9 +9,9 @@ use results::is_control;
 use terminal_size::{Width, terminal_size_of};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-/// Columns where there is no terminal that says how many it has.
+/// The width if the output is not a terminal.
 pub const COLUMNS_DEFAULT: usize = 80;
-/// Columns that are used: narrower text is hard to read, and so are longer lines.
+/// The range to which the terminal's width is clamped, for readability.
 const COLUMNS: RangeInclusive<usize> = 60..=100;
 
 /// Columns for standard output.
@@ -36,8 +35,8 @@ pub fn width(text: &str) -> usize {
     text.width()
 }
 
-/// The text with its control characters written out, so that what a node or a user wrote cannot
-/// move the cursor, change colours or turn the direction of the line.
+/// Escapes control characters, so that text from a node or a user cannot move the cursor, or change
+/// colours or the text direction.
 pub fn plain(text: &str) -> Cow<'_, str> {
     if !text.contains(is_control) {
         return Cow::Borrowed(text);
@@ -53,8 +52,8 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Lines for a terminal of so many columns. Styles are part of the text; the caller that prints it leaves
-/// them out where they are not wanted.
+/// Text laid out for a given width. It contains ANSI styles, which are stripped on output if
+/// necessary.
 pub struct Page {
     columns: usize,
     text: String,
@@ -66,17 +65,17 @@ impl Page {
         Page { columns, text: String::new() }
     }
 
-    /// How many columns there are.
+    /// The width.
     pub fn columns(&self) -> usize {
         self.columns
     }
 
-    /// What was written.
+    /// The text so far.
     pub fn into_text(self) -> String {
         self.text
     }
 
-    /// A line as it is: a command or a path, to be copied.
+    /// An unwrapped line, for commands and paths that users copy.
     pub fn line(&mut self, line: impl Display) {
         self.text += &format!("{line}\n");
     }
@@ -100,7 +99,7 @@ impl Page {
         self.text.push('\n');
     }
 
-    /// Wrapped text, all of it indented by so much.
+    /// Wrapped text with a uniform indent.
     pub fn paragraph(&mut self, indent: usize, text: &str) {
         self.hanging(indent, indent, text);
     }
@@ -116,7 +115,7 @@ impl Page {
         self.hanging_item(indent, label, column, column, text);
     }
 
-    /// The same; lines after the first begin at `hang`.
+    /// Like [`Page::item`]; continuation lines begin at `hang`.
     pub fn hanging_item(
         &mut self,
         indent: usize,
@@ -128,7 +127,7 @@ impl Page {
         let (style, label) = label;
         let label = plain(label);
         let end = indent + width(&label);
-        // A label that is too long pushes its own line only.
+        // An overlong label shifts only the first line.
         let begin = if label.is_empty() { column } else { column.max(end + 1) };
         let gap = if text.is_empty() { 0 } else { begin - end };
         self.text += &format!("{}{style}{label}{style:#}{}", " ".repeat(indent), " ".repeat(gap));
@@ -153,7 +152,7 @@ impl Page {
                     self.break_line(hang);
                     at = hang;
                 }
-                // What has no place to break anywhere is cut; but not paths, which are copied.
+                // Overlong words are split, except paths, which users copy.
                 let is_path = word.contains('/');
                 loop {
                     let columns = self.columns.saturating_sub(at).max(1);
@@ -180,7 +179,7 @@ impl Page {
     }
 }
 
-/// How many bytes of the text fit into so many columns, at least one character.
+/// The byte length of the longest prefix that fits into `columns`; at least one character.
 fn fitting(text: &str, columns: usize) -> usize {
     let mut taken = 0;
     for (at, char) in text.char_indices() {
@@ -192,7 +191,7 @@ fn fitting(text: &str, columns: usize) -> usize {
     text.len()
 }
 
-/// The text, or as much of it as fits into so many columns, with a mark that there is more.
+/// The text, truncated to `columns` with an ellipsis.
 pub fn shortened(text: &str, columns: usize) -> Cow<'_, str> {
     let text = plain(text);
     if width(&text) <= columns {

@@ -1,4 +1,4 @@
-//! Verdicts on many runs or histories, a row each. Paths stand last and are never broken.
+//! A table of verdicts, one row per run or history. The path comes last and is never wrapped.
 
 use clap::builder::styling::Style;
 use results::{CheckVerdict, Overall, RunVerdict};
@@ -8,18 +8,18 @@ use super::output::{BOLD, GREEN, RED, YELLOW};
 use super::text::{Page, plain};
 use super::verdict_text::{not_covered, nothing_succeeded, text_of, unchecked};
 
-/// Where reasons begin, below their row.
+/// The indent of a reason below its row.
 const REASON_AT: usize = 4;
 
 /// One row.
 pub struct Row<'a> {
-    /// What was judged.
+    /// The run directory or history file.
     pub path: String,
     /// The verdict, or why there is none.
     pub judged: Result<&'a RunVerdict, String>,
 }
 
-/// Writes the rows, and how many there are of each kind. `not_looked_at` are paths without a row.
+/// Writes the rows and the counts by verdict. `not_looked_at` counts the paths without a row.
 pub fn write(page: &mut Page, rows: &[Row<'_>], not_looked_at: usize) {
     let header = ["verdict", "operations", "keys", "seconds"].map(str::to_owned);
     line(page, BOLD, &header, "path");
@@ -70,7 +70,7 @@ fn cells(verdict: &RunVerdict) -> [String; 4] {
 fn reason(row: &Row<'_>) -> String {
     let verdict = match &row.judged {
         Ok(verdict) => verdict,
-        // The row has just named the file.
+        // The row already names the file.
         Err(problem) => {
             let rest = problem.strip_prefix(&*row.path).unwrap_or(problem);
             let rest = rest.trim_start_matches([':', ' ']);

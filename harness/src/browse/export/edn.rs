@@ -1,7 +1,9 @@
-//! The history as EDN, a map a line: what Jepsen's `history.edn` holds, and what Knossos and Elle read.
+//! Exports the history as EDN, one map per line, like the `history.edn` that Jepsen writes and
+//! Knossos and Elle read.
 //!
-//! Names become keywords. An operation on a key has the value `[key value]`, as `jepsen.independent` writes it;
-//! transactions have steps such as `[:append "x" 1]`. Injections carry their parameters, for `replay`.
+//! Names become keywords. An operation on a key has the value `[key value]`, as in
+//! `jepsen.independent`; transactions have micro-operations such as `[:append "x" 1]`. Fault
+//! injections carry their parameters, for `reproduce`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,7 +15,7 @@ use results::fault_log::{FaultOp, read_fault_log};
 use results::history::{is_transaction, json_to_value};
 use serde_json::{Value as Json, json};
 
-/// Fields that Jepsen's events have, in its order.
+/// The fields of a Jepsen event, in Jepsen's order.
 const PLAIN: [&str; 2] = ["index", "time"];
 
 pub fn write(run: &RunDir, out: &mut dyn Write) -> io::Result<()> {
@@ -30,7 +32,7 @@ pub fn write(run: &RunDir, out: &mut dyn Write) -> io::Result<()> {
         if file.read_until(b'\n', &mut line)? == 0 {
             return Ok(());
         }
-        // The last line may be cut.
+        // The last line may be torn.
         let Ok(mut event) = serde_json::from_slice::<Json>(&line) else { continue };
         if event["process"] == "nemesis"
             && event["value"]["op"] == "inject"
@@ -86,7 +88,7 @@ fn of_event(event: &Json) -> String {
     text
 }
 
-/// Names that need no quotes behind a colon.
+/// Whether a name is valid as a keyword.
 fn is_name(text: &str) -> bool {
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "-_*+!?<>=.".contains(char);
     text.starts_with(|char: char| char.is_ascii_alphabetic()) && text.chars().all(is_plain)
@@ -146,8 +148,7 @@ fn write_value(value: &Json, text: &mut String) {
     }
 }
 
-/// EDN's strings know fewer escapes than JSON's: `\t`, `\r`, `\n`, `\\`, `\"` and `\uXXXX`. What else has no sign of
-/// its own is written as it is.
+/// EDN has fewer string escapes than JSON: `\t`, `\r`, `\n`, `\\`, `\"` and `\uXXXX`.
 fn write_string(plain: &str, text: &mut String) {
     text.push('"');
     for char in plain.chars() {

@@ -1,4 +1,4 @@
-//! A run in the formats of other tools.
+//! Exports a run in the formats of other tools.
 
 mod edn;
 mod perfetto;
@@ -9,7 +9,7 @@ use results::RunDir;
 
 use crate::manifest::Manifest;
 
-/// A format.
+/// An export format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     /// A trace for ui.perfetto.dev or chrome://tracing.
@@ -21,7 +21,7 @@ pub enum Format {
 /// Writes the run.
 ///
 /// # Errors
-/// What cannot be read or written.
+/// The run cannot be read, or the output cannot be written.
 pub fn write(
     run: &RunDir,
     manifest: &Manifest,

@@ -1,8 +1,8 @@
 //! The run as a trace of the Trace Event Format, which ui.perfetto.dev opens
 //! (<https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU>).
 //!
-//! Each node is a process of the trace, and so are the clients together and the faults. A message is a flow between
-//! two short slices, at its sender and at its addressee. Times are microseconds.
+//! The trace has one process per node, one for all clients, and one for the faults. A message is a
+//! flow between two short slices, at its sender and its receiver. Times are in microseconds.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -14,13 +14,12 @@ use serde_json::{Value as Json, json};
 
 use crate::manifest::Manifest;
 
-/// How long the slice of a message is, in microseconds: it has no length of its own, and slices of one row must not
-/// overlap.
+/// The nominal length of a message's slice, in microseconds. Slices of one row must not overlap.
 const MESSAGE_US: f64 = 0.001;
 /// Rows of a node.
 const ROLE: u32 = 1;
 const MESSAGES: u32 = 2;
-/// The row of the clients' messages; those behind it are the clients.
+/// The row of the clients' messages. One row per client follows it.
 const MESSAGES_OF_CLIENTS: u32 = 0;
 
 /// Writes events one by one.
@@ -87,7 +86,7 @@ pub fn write(run: &RunDir, manifest: &Manifest, out: &mut dyn Write) -> io::Resu
     writeln!(trace.out, "\n]}}")
 }
 
-/// Each fault is a slice. Those that overlap stand in different rows.
+/// Each fault is a slice. Overlapping faults get different rows.
 fn write_faults(trace: &mut Trace<'_>, run: &RunDir, pid: usize, end: u64) -> io::Result<()> {
     let log = results::fault_log::read_fault_log(&run.faults()).map_err(io::Error::other)?;
     let heals: BTreeMap<u64, u64> = log
@@ -193,7 +192,7 @@ fn write_roles(
     Ok(())
 }
 
-/// Each message that arrived is a flow; one that was lost is a slice at its sender alone.
+/// A delivered message is a flow; a lost one is only a slice at its sender.
 fn write_messages(
     trace: &mut Trace<'_>,
     run: &RunDir,

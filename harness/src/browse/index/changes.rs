@@ -12,16 +12,16 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::Progress;
 use super::sources::{Row, Source};
 
-/// Runs that are read together, by all processors.
+/// Runs per batch. A batch is read in parallel.
 const TOGETHER: usize = 256;
-/// So many times [`TOGETHER`] runs are read before their rows are written.
+/// Batches of [`TOGETHER`] runs that may be read ahead of the writer.
 const AHEAD: usize = 4;
 
-/// What the index knows of a source.
+/// The indexed state of a source.
 struct Known {
     number: i64,
     stamp: String,
-    /// Bytes that were read of a soak's log.
+    /// The offset up to which a soak's log is indexed.
     read: u64,
 }
 
@@ -31,11 +31,11 @@ struct Writer<'a> {
     add_source: Statement<'a>,
     forget_runs: Statement<'a>,
     forget_source: Statement<'a>,
-    /// Number of the next source that is added.
+    /// The id of the next new source.
     next: i64,
 }
 
-/// Takes over what is new, and forgets what is gone. Gives what could not be read.
+/// Indexes new sources and removes vanished ones. Returns the errors of unreadable sources.
 pub fn take_over(
     db: &Transaction<'_>,
     sources: &[Source],
@@ -83,7 +83,7 @@ pub fn take_over(
     Ok(problems)
 }
 
-/// Rows are written while the runs behind them are read.
+/// Writes rows while later runs are still being read.
 fn add_runs(
     writer: &mut Writer<'_>,
     runs: &[&Source],
@@ -100,7 +100,7 @@ fn add_runs(
                 }
             }
         });
-        // The receiver ends with this function, and the other thread with it.
+        // Returning drops the receiver, which stops the reading thread.
         for (source, row) in runs.iter().zip(read.into_iter().flatten()) {
             match row {
                 Ok(row) => {
@@ -144,14 +144,14 @@ impl<'a> Writer<'a> {
         self.next - 1
     }
 
-    /// Adds a source, or notes how far it has been read.
+    /// Adds a source, or updates its offset.
     fn add_source(&mut self, number: i64, source: &Source, read: u64) -> rusqlite::Result<()> {
         let read = i64::try_from(read).unwrap_or(i64::MAX);
         self.add_source.execute(params![number, source.name, source.stamp, read])?;
         Ok(())
     }
 
-    /// Adds the runs of a soak behind those that are known. Gives what is wrong with it.
+    /// Indexes the new runs in a soak's log. Returns the error if the soak is unreadable.
     fn add_soak(
         &mut self,
         source: &Source,
@@ -174,7 +174,7 @@ impl<'a> Writer<'a> {
     }
 
     fn add_run(&mut self, row: &Row, source: i64) -> rusqlite::Result<()> {
-        // SQLite's integers have a sign.
+        // SQLite's integers are signed.
         let seed =
             i64::try_from(row.seed).map_or_else(|_| Value::from(row.seed.to_string()), Value::from);
         self.add_run.execute(params![
@@ -206,7 +206,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Forgets where a soak had kept records that were removed since.
+/// Clears the paths of a soak's runs whose directories have been removed.
 pub fn forget_removed(db: &Transaction<'_>, folder: &Path) -> rusqlite::Result<()> {
     let kept: Vec<(i64, String)> = db
         .prepare("SELECT rowid, path FROM runs WHERE path IS NOT NULL AND soak IS NOT NULL")?

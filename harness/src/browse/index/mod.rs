@@ -1,8 +1,7 @@
-//! An index of runs in SQLite, so that people can ask for them in SQL.
+//! An SQLite index of runs, for SQL queries.
 //!
-//! It holds nothing of its own: every row follows from a run's directory or from a line of a soak's log, and
-//! whatever is wrong with the file, it is made again. So nothing else waits for it, and it need not survive
-//! anything.
+//! The index is a cache: every row derives from a run directory or a line of a soak's log. A
+//! damaged file is rebuilt, so writes need not be durable.
 
 mod changes;
 mod sources;
@@ -21,16 +20,16 @@ pub use sources::Source;
 /// The index's file within a folder of runs.
 pub const FILE: &str = "whitewater-index.sqlite";
 
-/// Tells our files from other databases: SQLite's `application_id`.
+/// SQLite's `application_id`, which distinguishes our files from other databases.
 const APPLICATION: i64 = 0x7777_6978;
 
-/// Version of the tables. A file of another version is made again.
+/// The schema version. A file of another version is rebuilt.
 const TABLES_VERSION: i64 = 1;
 
-/// How long another program may be writing the index.
+/// How long to wait for another process's write lock.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a question is answered from; docs/RUNS.md describes the columns.
+/// The schema; docs/RUNS.md describes the columns.
 const TABLES: &str = "
     CREATE TABLE runs (
         id TEXT, time TEXT, soak TEXT, number INTEGER, cell TEXT, path TEXT,
@@ -49,28 +48,28 @@ const TABLES: &str = "
         FROM runs GROUP BY night, system, version;
 ";
 
-/// The answer to a question.
+/// The result of a query.
 #[derive(Debug, PartialEq)]
 pub struct Table {
-    /// Names of its columns.
+    /// The column names.
     pub columns: Vec<String>,
-    /// Its rows, a value for each column.
+    /// The rows, with one value per column.
     pub rows: Vec<Vec<Json>>,
 }
 
-/// The directories of runs and soaks in a folder, however deep. They differ when any of them has changed.
+/// A recursive scan of a folder for runs and soaks. Two scans differ if any source has changed.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Found {
     folder: PathBuf,
-    /// In the order of their names.
+    /// Sorted by name.
     pub sources: Vec<Source>,
 }
 
 impl Found {
-    /// As they are now.
+    /// Scans the folder.
     ///
     /// # Errors
-    /// There is no such folder; in a sentence.
+    /// There is no such folder.
     pub fn in_folder(named: &Path) -> Result<Found, String> {
         let folder = named.canonicalize();
         let found =
@@ -79,7 +78,7 @@ impl Found {
     }
 }
 
-/// How far the reading of new and changed runs is.
+/// The progress of indexing new and changed runs.
 #[derive(Debug, Default)]
 pub struct Progress {
     read: AtomicUsize,
@@ -87,7 +86,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// How many have been read, and how many are to be read altogether.
+    /// The number of runs read, and the total to read.
     pub fn now(&self) -> (usize, usize) {
         (self.read.load(Ordering::Relaxed), self.all.load(Ordering::Relaxed))
     }
@@ -96,24 +95,24 @@ impl Progress {
 /// The runs in a folder.
 pub struct Index {
     db: Connection,
-    /// What could not be read, in sentences.
+    /// The errors of unreadable sources.
     pub problems: Vec<String>,
 }
 
 impl Index {
-    /// Everything in this folder, however deep, as it is now.
+    /// Scans and indexes a folder.
     ///
     /// # Errors
-    /// There is no such folder, or SQLite fails even in memory; in a sentence.
+    /// There is no such folder, or SQLite fails even in memory.
     pub fn of(named: &Path) -> Result<Index, String> {
         Index::of_found(&Found::in_folder(named)?, &Progress::default())
     }
 
-    /// The index of what was found in a folder. Where the folder cannot be written, and for a run or a soak alone,
-    /// which stay as they are, it lives in memory.
+    /// Indexes a scan. The index is in memory if the folder is read-only, or is itself a run or a
+    /// soak, which must not be modified.
     ///
     /// # Errors
-    /// SQLite fails even in memory; in a sentence.
+    /// SQLite fails even in memory.
     pub fn of_found(found: &Found, progress: &Progress) -> Result<Index, String> {
         let path = match found.sources.iter().any(|source| source.name.is_empty()) {
             true => PathBuf::from(":memory:"),
@@ -146,7 +145,7 @@ impl Index {
         let number = |pragma| changes.query_row(pragma, [], |row| row.get::<_, i64>(0));
         let tables = number("SELECT count(*) FROM sqlite_schema")?;
         if tables > 0 && number("PRAGMA application_id")? != APPLICATION {
-            // Another program made this database. It is not changed.
+            // Never modify another program's database.
             return Err(rusqlite::Error::InvalidQuery);
         }
         let checked: String = changes.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
@@ -175,17 +174,17 @@ impl Index {
         Ok(Index { db, problems })
     }
 
-    /// Answers a question in SQL. Nothing can be changed.
+    /// Runs a read-only SQL query.
     ///
     /// # Errors
-    /// What SQLite says of it.
+    /// SQLite's error message.
     pub fn ask(&self, question: &str) -> Result<Table, String> {
         let mut rows = Vec::new();
         let columns = self.each(question, |row| rows.push(row))?;
         Ok(Table { columns, rows })
     }
 
-    /// Hands over the rows of an answer one by one. Gives the names of the columns.
+    /// Streams the rows of a query, and returns the column names.
     ///
     /// # Errors
     /// As for [`Index::ask`].
@@ -209,7 +208,7 @@ impl Index {
     }
 }
 
-/// Whether a part of a question may be: reading is all that it can do, here and to other files.
+/// The SQLite authorizer: it permits only reads of this database.
 fn only_questions(part: AuthContext<'_>) -> Authorization {
     match part.action {
         AuthAction::Select

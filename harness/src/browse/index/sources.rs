@@ -1,4 +1,4 @@
-//! Where the index's rows come from: directories of runs, and the logs of soaks.
+//! The sources of the index: run directories and soak logs.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -14,15 +14,15 @@ use crate::search::soak::log::{self, Line, Record};
 use crate::search::soak::observe::{self, Place, Thresholds};
 use crate::search::soak::plan::Plan;
 
-/// Folders that a link leads to are searched so deep: it may lead anywhere.
+/// The depth limit below a symlink, which may point anywhere.
 const BEHIND_LINKS_MAX: usize = 4;
 
-/// A run.
+/// A row of the index.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Row {
-    /// The name of its directory; of a run that was not kept, the soak's and its number.
+    /// The directory name, or the soak's name and the run's number if the run was not kept.
     pub id: String,
-    /// When it was made: UTC, as SQLite's functions read it.
+    /// In UTC, in the format of SQLite's date functions.
     pub time: String,
     pub soak: Option<String>,
     pub number: Option<i64>,
@@ -47,25 +47,25 @@ pub struct Row {
     pub ok_per_second: Option<f64>,
 }
 
-/// A run's directory, or a soak's.
+/// The directory of a run or a soak.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
     /// Its path within the folder.
     pub name: String,
     path: PathBuf,
     is_soak: bool,
-    /// Whether it really lies in the folder, and is not reached by a link that leads out of it.
+    /// False if it is reached through a symlink that leaves the folder.
     pub is_inside: bool,
-    /// Length and time of the last change of its files: differs when what was read before no longer holds.
+    /// The sizes and mtimes of its files. A change invalidates its rows.
     pub stamp: String,
     /// Length of a soak's log.
     length: u64,
 }
 
-/// Everything below a folder, in order. Runs that a soak kept belong to it.
+/// All sources below a folder, sorted. The runs that a soak kept are part of that soak.
 ///
 /// # Errors
-/// The folder cannot be read. What cannot be read below it is passed over.
+/// The folder cannot be read. Unreadable entries below it are skipped.
 pub fn find(folder: &Path) -> io::Result<Vec<Source>> {
     fs::read_dir(folder)?;
     let root = folder.canonicalize()?;
@@ -77,7 +77,8 @@ pub fn find(folder: &Path) -> io::Result<Vec<Source>> {
         seen: FxHashSet::default(),
     };
     search.look_into(folder.to_owned(), root.clone(), usize::MAX);
-    // Links such as `latest` lead to what is found anyway; others may lead out of the folder.
+    // Symlinks such as `latest` point to sources that are found anyway; others may leave the
+    // folder.
     search.links.sort();
     while let Some(link) = search.links.pop() {
         if let Ok(real) = link.canonicalize()
@@ -92,16 +93,16 @@ pub fn find(folder: &Path) -> io::Result<Vec<Source>> {
 
 struct Search<'a> {
     folder: &'a Path,
-    /// The folder without links.
+    /// The canonical path of the folder.
     root: &'a Path,
     found: Vec<Source>,
     links: Vec<PathBuf>,
-    /// Directories that were looked into, without links.
+    /// Canonical paths of the visited directories.
     seen: FxHashSet<PathBuf>,
 }
 
 impl Search<'_> {
-    /// `real`: the path without links.
+    /// `real` is the canonical path.
     fn look_into(&mut self, path: PathBuf, real: PathBuf, depth: usize) {
         let is_inside = real.starts_with(self.root);
         if !self.seen.insert(real.clone()) {
@@ -111,7 +112,7 @@ impl Search<'_> {
         let (plan, run) = (file("plan.json"), file("run.json"));
         if plan.is_some() || run.is_some() {
             let name = path.strip_prefix(self.folder).unwrap_or(&path);
-            // Names that are no text stay apart from each other.
+            // Names that are not UTF-8 must stay distinct.
             let name = name.to_str().map_or_else(|| format!("{name:?}"), str::to_owned);
             let is_soak = plan.is_some();
             let (stamp, length) = match is_soak {
@@ -146,17 +147,17 @@ fn stamp(file: Option<&Metadata>) -> String {
 }
 
 impl Source {
-    /// Whether it is a soak, whose log gets longer.
+    /// Whether it is a soak, whose log can grow.
     pub fn is_soak(&self) -> bool {
         self.is_soak
     }
 
-    /// Whether as much is there as was read.
+    /// Whether the log is still at least as long as the indexed part.
     pub fn holds(&self, read: u64) -> bool {
         self.length >= read
     }
 
-    /// Whether there is something behind what was read.
+    /// Whether the log has grown beyond the indexed part.
     pub fn has_more(&self, read: u64) -> bool {
         self.length > read
     }
@@ -165,10 +166,10 @@ impl Source {
         self.path.join("runs.jsonl")
     }
 
-    /// Hands over the runs of a soak, those behind `from`. Gives up to where its log has been read.
+    /// Passes on the runs in a soak's log from offset `from`, and returns the new offset.
     ///
     /// # Errors
-    /// It cannot be read, in a sentence.
+    /// The soak cannot be read.
     pub fn soak(&self, from: u64, mut take: impl FnMut(Row)) -> Result<u64, String> {
         let plan = Plan::read(&self.path.join("plan.json"))?;
         let soak = self.path.file_name().map(|name| name.to_string_lossy().into_owned());
@@ -193,10 +194,10 @@ impl Source {
         .map(|read| read.end)
     }
 
-    /// The run; `None` if it has not been judged.
+    /// The row of a run; `None` if it has no verdict.
     ///
     /// # Errors
-    /// It cannot be read, in a sentence.
+    /// The run cannot be read.
     pub fn run(&self) -> Result<Option<Row>, String> {
         let text = |error: results::Error| error.to_string();
         if !self.path.join("verdict.json").is_file() {
@@ -248,7 +249,7 @@ fn row(scenario: &Resolved, record: Record) -> Row {
     }
 }
 
-/// `2026-11-22 14:25:01.123`, from milliseconds since 1970.
+/// Formats Unix time in milliseconds as `2026-11-22 14:25:01.123`.
 fn time(unix_ms: u64) -> String {
     let id = RunId::new(unix_ms, 0);
     let digits = id.as_str();

@@ -8,7 +8,7 @@ use super::*;
 use crate::search::soak::log::tests::record;
 use crate::search::soak::log::{Line, Record, RunLog};
 
-/// Where the soak keeps the record of its first run.
+/// The directory of the soak's first run.
 const KEPT: &str = "failures/linearizable/first";
 
 /// A folder with a soak of these runs.
@@ -76,7 +76,7 @@ fn what_is_new_is_read_and_counted_and_nothing_else() {
         let index = Index::of_found(&Found::in_folder(folder.path()).unwrap(), &progress).unwrap();
         (count(&index, "true"), count(&index, "violated = 'linearizable'"), progress.now())
     };
-    // More than are read together.
+    // More than one batch.
     add_runs(0..300);
     assert_eq!(read(), (303, 301, (301, 301)));
     assert_eq!(read(), (303, 301, (0, 0)));

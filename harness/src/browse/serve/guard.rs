@@ -1,26 +1,26 @@
-//! Which requests are answered.
+//! Protection against DNS rebinding and cross-site requests.
 //!
-//! Any website can have its visitors' browsers ask for pages on this machine. It may not read the answers,
-//! unless its own name leads to this address: then the browser takes both for one site. So a request must name
-//! the server as people do who know where it listens.
+//! Any website can make a browser send requests to this machine. If its own name resolves to this
+//! address, the same-origin policy also lets it read the responses. The `Host` header must
+//! therefore name the address on which the server listens.
 
 use std::net::{IpAddr, SocketAddr};
 
 use hyper::header::{HOST, HeaderMap};
 
-/// Knows the names that the server has.
+/// Checks the headers of requests.
 #[derive(Clone, Copy, Debug)]
 pub struct Guard {
     address: SocketAddr,
 }
 
 impl Guard {
-    /// Of a server that listens on this address.
+    /// A guard for a server that listens on this address.
     pub fn new(address: SocketAddr) -> Guard {
         Guard { address }
     }
 
-    /// Why a request with these headers is not answered, if it is not.
+    /// The reason to reject a request with these headers, if any.
     pub fn refuses(&self, headers: &HeaderMap) -> Option<&'static str> {
         let is_foreign = headers
             .get("sec-fetch-site")
@@ -44,7 +44,7 @@ impl Guard {
             return false;
         }
         match name.parse::<IpAddr>() {
-            // No website can be named by an address of this machine but those on this machine.
+            // Unlike a name, a literal address cannot be rebound.
             Ok(ip) => {
                 ip == self.address.ip() || self.address.ip().is_unspecified() || ip.is_loopback()
             }
@@ -81,7 +81,7 @@ mod tests {
         }
         let here = ("host", "localhost:7000");
         assert!(refuses(&[here, ("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "no-cors")]));
-        // A link from elsewhere may be followed: the other site sees nothing of the page.
+        // Cross-site navigation is allowed: the other site cannot read the page.
         assert!(!refuses(&[
             here,
             ("sec-fetch-site", "cross-site"),

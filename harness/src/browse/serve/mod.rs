@@ -1,8 +1,7 @@
 //! A small web server that shows the runs in a folder.
 //!
-//! It reads and never writes, but for the index of runs. Its pages are for people who may read the folder anyway:
-//! it listens on loopback unless another address is asked for, and answers only requests that name it by the address
-//! it listens on, so that no other website can have a browser read them ([`guard`]).
+//! It writes only the index of runs. There is no authentication: it listens on loopback by default,
+//! and [`guard`] rejects DNS rebinding.
 
 mod guard;
 mod runs;
@@ -26,18 +25,17 @@ use super::index::{Found, Progress};
 use guard::Guard;
 use table::Table;
 
-/// How long after it was last looked at the folder is looked at again, at least. Large folders take longer, and are
-/// given so many times as long a rest.
+/// The minimum pause between scans of the folder, and the pause as a multiple of a scan's duration.
 const FRESH: Duration = Duration::from_secs(2);
 const REST: u32 = 9;
-/// How long a request for the list waits for the first index, before a page says how far that is.
+/// How long a request for the list waits for the first index before it gets a progress page.
 const FIRST_INDEX: Duration = Duration::from_millis(800);
-/// After how many seconds that page is replaced.
+/// The refresh interval of the progress page, in seconds.
 const AGAIN_S: u32 = 1;
-/// How long a browser may take to send its request.
+/// The timeout for reading a request.
 const REQUEST: Duration = Duration::from_secs(10);
 
-/// Headers of every answer. Other websites can neither frame nor read it.
+/// Headers of every response. They keep other sites from framing or reading it.
 const HEADERS: [(HeaderName, &str); 5] = [
     (header::X_FRAME_OPTIONS, "DENY"),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -46,7 +44,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
-/// An answer: its status, the page, and after how many seconds a browser asks again.
+/// A response: its status, its page, and an optional refresh interval in seconds.
 pub struct Page {
     status: StatusCode,
     text: String,
@@ -59,10 +57,10 @@ impl Page {
     }
 }
 
-/// The runs of the folder, or why there is no list of them.
+/// The runs of the folder, or the error of indexing them.
 type Known = Result<Arc<Table>, String>;
 
-/// The folder, and what is known of it.
+/// The served folder and its cached list of runs.
 pub struct Server {
     folder: PathBuf,
     /// `None` until the folder has been read for the first time.
@@ -72,7 +70,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Of a folder, which is read when the server starts.
+    /// A server for this folder. Indexing begins when it starts to serve.
     ///
     /// # Errors
     /// There is no such folder.
@@ -83,10 +81,10 @@ impl Server {
         Ok(Server { folder, known, progress: Progress::default(), guard: Guard::new(address) })
     }
 
-    /// Answers until the future is dropped.
+    /// Serves until the future is dropped.
     ///
     /// # Errors
-    /// No connection can be accepted any more.
+    /// The listener fails to accept connections.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) -> std::io::Result<()> {
         let server = Arc::clone(&self);
         let refresh = tokio::spawn(async move { server.refresh().await });
@@ -101,13 +99,13 @@ impl Server {
                 });
                 let mut http = hyper::server::conn::http1::Builder::new();
                 http.timer(TokioTimer::new()).header_read_timeout(REQUEST);
-                // A browser that goes away is no failure.
+                // A client's disconnect is not an error.
                 let _ = http.serve_connection(TokioIo::new(stream), answer).await;
             });
         }
     }
 
-    /// Keeps what is known of the folder up to date.
+    /// Rescans the folder periodically.
     async fn refresh(self: Arc<Self>) {
         let mut last = None;
         loop {
@@ -119,7 +117,7 @@ impl Server {
         }
     }
 
-    /// Looks at the folder, and reads what has changed since it was as in `last`. Gives how it is now.
+    /// Scans the folder, indexes the changes since the scan `last`, and returns the new scan.
     fn look(&self, last: Option<Found>) -> Option<Found> {
         let found = Found::in_folder(&self.folder);
         if found.as_ref().ok() == last.as_ref() && last.is_some() {
@@ -127,13 +125,13 @@ impl Server {
         }
         let table = found.as_ref().map_err(String::clone);
         let table = table.and_then(|found| Table::of(found, &self.progress).map(Arc::new));
-        // What could not be read is tried again.
+        // After an error, the next scan indexes again.
         let is_read = table.is_ok();
         self.known.send_replace(Some(table));
         found.ok().filter(|_| is_read)
     }
 
-    /// The runs; if they are not known, the page that says so.
+    /// The table of runs, or else a progress or error page.
     async fn table(&self) -> Result<Arc<Table>, Page> {
         let mut known = self.known.subscribe();
         let read = tokio::time::timeout(FIRST_INDEX, known.wait_for(Option::is_some)).await;
@@ -154,11 +152,11 @@ impl Server {
         }
     }
 
-    /// The page at an address.
+    /// The page for a URL.
     async fn asked(self: Arc<Self>, address: &Uri) -> Page {
         let path = address.path().to_owned();
         let query = address.query().unwrap_or_default().to_owned();
-        // The page of a run needs no list.
+        // A run's report does not need the index.
         let table = match path == "/" {
             true => self.table().await,
             false => Ok(Arc::default()),

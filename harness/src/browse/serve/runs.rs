@@ -15,34 +15,34 @@ use super::{Page, Server};
 use crate::manifest::Manifest;
 use crate::run::page;
 
-/// Runs on a page.
+/// Runs per page.
 const ON_A_PAGE: usize = 100;
-/// Runs in progress that are listed.
+/// The most runs in progress that are listed.
 const IN_PROGRESS_MAX: usize = 10;
-/// Values of a column that are listed to choose from.
+/// The most values in a filter's drop-down list.
 const CHOICES_MAX: usize = 100;
-/// How often a browser asks for the page of a run in progress, in seconds.
+/// The refresh interval of the report of a run in progress, in seconds.
 const LIVE_S: u32 = 2;
-/// A run that has recorded nothing for so long has ended.
+/// A run that has recorded nothing for this long is considered dead.
 const SILENCE: Duration = Duration::from_secs(15);
-/// What stands before a run's path in its address.
+/// The URL prefix of a run's path.
 const RUN: &str = "/run/";
-/// What is written as it is in addresses.
+/// The characters to percent-encode in URLs.
 const IN_ADDRESS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
 
-/// How a value is compared with what was asked for.
+/// How a filter compares a value with the query.
 #[derive(Clone, Copy)]
 enum Compare {
     Equal,
-    /// It is a list with commas, which has it.
+    /// The value is a comma-separated list that contains the query.
     Has,
-    /// It is part of it; small and capital letters are the same.
+    /// Case-insensitive substring match.
     Contains,
     NotBefore,
     NotAfter,
 }
 
-/// What can be searched for: the name in the address, the label, the columns, and how they are compared.
+/// The filters: query parameter, label, columns and comparison.
 const SEARCHES: [(&str, &str, &[&str], Compare); 8] = [
     ("verdict", "verdict", &["verdict"], Compare::Equal),
     ("system", "system", &["system"], Compare::Equal),
@@ -53,7 +53,7 @@ const SEARCHES: [(&str, &str, &[&str], Compare); 8] = [
     ("to", "to (UTC)", &["time"], Compare::NotAfter),
     ("text", "reason or name", &["reason", "id"], Compare::Contains),
 ];
-/// Those whose values are listed to choose from.
+/// The filters that have a drop-down list.
 const CHOSEN: [&str; 2] = ["verdict", "system"];
 /// The columns of the list.
 const SHOWN: [&str; 8] =
@@ -61,7 +61,7 @@ const SHOWN: [&str; 8] =
 
 impl Compare {
     fn condition<'a>(self, columns: &'a [&'a str], asked: &str) -> Condition<'a> {
-        // Browsers write `2026-12-21T01:04`, the index has a blank in the middle and more behind it.
+        // Browsers send `2026-12-21T01:04`; the index has a space for the `T`, and seconds.
         let time = asked.replace('T', " ");
         let asked = asked.to_owned();
         let lower = asked.to_ascii_lowercase();
@@ -83,7 +83,7 @@ impl Compare {
 }
 
 impl Server {
-    /// What is to be seen at an address. `table`: the runs, for the list of them.
+    /// The response for a URL. Only the list of runs needs `table`.
     pub fn page(&self, path: &str, query: &str, table: &Table) -> Page {
         let made = match path.strip_prefix(RUN) {
             _ if path == "/" => Ok(self.list(query, table)),
@@ -168,13 +168,13 @@ impl Server {
         }
     }
 
-    /// Runs that have no verdict yet, the newest first.
+    /// Runs that have no verdict yet, newest first.
     fn in_progress(&self, table: &Table) -> Vec<(String, String)> {
         let runs = table.unjudged.iter().filter(|path| is_running(&self.folder.join(path)));
         runs.take(IN_PROGRESS_MAX).map(|path| (address(path), path.clone())).collect()
     }
 
-    /// Whether a link in a run's directory, or in the directories of its nodes, leads out of the folder.
+    /// Whether a symlink in a run's directory, or in those of its nodes, points outside the folder.
     fn leads_out(&self, directory: &Path, depth: usize) -> bool {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         entries.into_iter().any(|entry| match entry.file_type() {
@@ -186,12 +186,12 @@ impl Server {
         })
     }
 
-    /// The report of a run. It is made anew where the run has none, and while it goes on.
+    /// The report of a run. It is generated if the run has none or is in progress.
     fn run(&self, encoded: &str) -> Result<Page, String> {
         let name = percent_decode_str(encoded).decode_utf8_lossy().into_owned();
         let unknown = || format!("There is no run {name} in this folder.");
         let path = self.folder.join(&name).canonicalize().map_err(|_| unknown())?;
-        // A link may lead out of the folder.
+        // A symlink may point outside the folder.
         let is_inside = path.starts_with(&self.folder) && !self.leads_out(&path, 2);
         if !is_inside || !path.join("run.json").is_file() {
             return Err(unknown());
@@ -215,7 +215,8 @@ impl Server {
     }
 }
 
-/// Whether a run goes on. One whose harness was killed has no verdict either, but nothing is recorded any more.
+/// Whether a run is in progress. A run whose harness was killed also lacks a verdict, but its files
+/// no longer change.
 fn is_running(path: &Path) -> bool {
     let is_judged = path.join("verdict.json").exists();
     let manifest = || Manifest::read(&path.join("run.json"));
@@ -232,7 +233,7 @@ fn address(path: &str) -> String {
     format!("{RUN}{}", utf8_percent_encode(path, IN_ADDRESS))
 }
 
-/// A field of a form, as browsers write it into an address.
+/// A URL-encoded form field.
 fn field(query: &str, name: &str) -> Option<String> {
     let fields = query.split('&').filter_map(|field| field.split_once('='));
     let (_, value) = fields.into_iter().find(|(field, _)| *field == name)?;

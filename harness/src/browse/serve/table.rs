@@ -1,7 +1,7 @@
-//! The runs of a folder in memory, column by column, so that any search reads all of them within milliseconds.
+//! An in-memory column store of a folder's runs, which a search scans in milliseconds.
 //!
-//! Each column has its different values once and in order, and for each run a number that says which of them it
-//! has. A condition is asked of the values; the runs are then found, and sorted, by numbers alone.
+//! Columns are dictionary-encoded, with sorted dictionaries. A condition is evaluated on the
+//! distinct values; filtering and sorting then use only the codes.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 use crate::browse::index::{Found, Index, Progress};
 
-/// What is known of each run, as columns of the index.
+/// The columns that are loaded from the index.
 pub const COLUMNS: [&str; 13] = [
     "verdict",
     "time",
@@ -26,38 +26,37 @@ pub const COLUMNS: [&str; 13] = [
     "reason",
     "id",
 ];
-/// Those that are sorted as numbers.
+/// The columns that sort numerically.
 const NUMBERS: [&str; 2] = ["nodes", "seed"];
-/// Runs without a verdict that are looked at, the latest first.
+/// The most runs without a verdict that are examined, newest first.
 const UNJUDGED_MAX: usize = 50;
 
-/// The runs, the newest first.
+/// The runs, newest first.
 #[derive(Debug, Default)]
 pub struct Table {
     columns: Vec<Column>,
-    /// The directory of each within the folder, if its records were kept.
+    /// The relative directory of each run, if it was kept.
     paths: Vec<Option<Box<str>>>,
-    /// Directories of runs that have no verdict, the latest first.
+    /// Directories of runs without a verdict, newest first.
     pub unjudged: Vec<String>,
 }
 
 #[derive(Debug, Default)]
 struct Column {
-    /// Its different values in order.
+    /// The dictionary: distinct values, sorted.
     values: Vec<Box<str>>,
-    /// For each run which of the values it has.
+    /// For each run, an index into the dictionary.
     of_run: Vec<u32>,
 }
 
-/// What a run must meet: any of these columns has such a value.
+/// A filter: a run matches if any of these columns has a matching value.
 pub struct Condition<'a> {
     pub columns: &'a [&'a str],
     pub holds: Box<dyn FnMut(&str) -> bool + 'a>,
 }
 
 impl Table {
-    /// Brings the index of the folder up to date and reads it. Runs that a link outside of the folder leads to are
-    /// left out.
+    /// Updates the folder's index and loads it. Omits runs behind symlinks that leave the folder.
     ///
     /// # Errors
     /// As for [`Index::of_found`].
@@ -95,7 +94,7 @@ impl Table {
         Ok(Table { unjudged, ..builder.finish() })
     }
 
-    /// A table of these runs, the newest first: of each its path and its values for [`COLUMNS`].
+    /// A table of these runs, newest first, each given as its path and its values for [`COLUMNS`].
     #[cfg(test)]
     pub fn of_rows(rows: impl Iterator<Item = (Option<String>, Vec<Json>)>) -> Table {
         let mut builder = TableBuilder::default();
@@ -105,7 +104,7 @@ impl Table {
         builder.finish()
     }
 
-    /// The different values of a column, in order.
+    /// The distinct values of a column, sorted.
     pub fn values(&self, column: &str) -> &[Box<str>] {
         &self.column(column).values
     }
@@ -116,12 +115,12 @@ impl Table {
         &column.values[column.of_run[run as usize] as usize]
     }
 
-    /// Where the records of a run are, if they are still there.
+    /// The directory of a run, if it still exists.
     pub fn path(&self, run: u32, folder: &Path) -> Option<&str> {
         self.paths[run as usize].as_deref().filter(|path| folder.join(path).exists())
     }
 
-    /// The runs that meet all conditions, the newest first.
+    /// The runs that meet all conditions, newest first.
     pub fn find(&self, conditions: Vec<Condition<'_>>) -> Vec<u32> {
         let mut found: Vec<u32> = (0..self.paths.len() as u32).collect();
         for mut condition in conditions {
@@ -139,7 +138,7 @@ impl Table {
         found
     }
 
-    /// Sorts runs by a column. Those with the same value keep their order.
+    /// Sorts runs by a column. The sort is stable.
     pub fn sort(&self, runs: &mut [u32], column: &str, is_descending: bool) {
         let of_run = &self.column(column).of_run;
         match is_descending {
@@ -175,7 +174,7 @@ impl TableBuilder {
     }
 }
 
-/// A column whose values have not been sorted.
+/// A column under construction, with an unsorted dictionary.
 #[derive(Default)]
 struct Builder {
     known: FxHashMap<Box<str>, u32>,

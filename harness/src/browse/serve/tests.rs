@@ -3,7 +3,7 @@ use serde_json::json;
 use super::table::{COLUMNS, Table};
 use super::*;
 
-/// Four runs, the newest first, of which the second is not kept.
+/// Four runs, newest first. The second has no run directory.
 fn table() -> Table {
     let rows = [
         // verdict, time, system, nodes, seed, faults, violated, undecided, reason
@@ -45,7 +45,7 @@ fn table() -> Table {
     }))
 }
 
-/// The runs that are listed for a query, in this order, by the names of their systems and their times.
+/// The rows that a query lists, in order, each as its system and time.
 fn listed(query: &str) -> (String, Vec<usize>) {
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join("run-0")).unwrap();
@@ -90,7 +90,7 @@ fn only_runs_whose_records_are_there_have_a_link_and_text_stays_text() {
     assert_eq!(text.matches("href=\"/run/").count(), 1, "{text}");
     assert!(text.contains("href=\"/run/run-0\""), "{text}");
     assert!(text.contains("&lt;b&gt;") && !text.contains("<b>"), "{text}");
-    // Its head turns the order round, and a search keeps it.
+    // The column header reverses the order, and a search preserves it.
     assert!(
         text.contains("aria-sort=\"descending\"><a href=\"/?sort=system&amp;text=run\""),
         "{text}"
@@ -107,7 +107,7 @@ async fn until_the_folder_has_been_read_a_page_says_so() {
     assert_eq!(page.again_after, Some(AGAIN_S));
     let found = server.look(None);
     assert!(server.table().await.is_ok());
-    // What has not changed is not read again.
+    // Unchanged runs are not read again.
     let known = server.table().await.ok();
     let found = server.look(found);
     assert!(found.is_some() && Arc::ptr_eq(&known.unwrap(), &server.table().await.ok().unwrap()));
