@@ -1,4 +1,4 @@
-//! In what two runs differ: in what was asked of them, in what came of it, and from when on.
+//! Compares two runs: their configuration, their results, and the first divergent event.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -11,34 +11,35 @@ use serde::Serialize;
 use serde_json::{Value as Json, json};
 
 use crate::manifest::Manifest;
+use crate::search::cpu_meter::CPU_STAT;
 
-/// Characters of a value that people are shown, and how many of them stand before the first difference.
+/// The length of an excerpt, and its context before the first difference, in characters.
 const EXCERPT_CHARS: usize = 400;
 const CHARS_BEFORE: usize = 80;
-/// Figures of a verdict that say where and how fast it was found, or what the scenario says already.
-const PASSED_OVER: [&str; 4] = ["check_seconds", "digest", "directory", "seed"];
+/// Statistics that always differ, or that are compared elsewhere.
+const IGNORED_STATS: [&str; 5] = ["check_seconds", CPU_STAT, "digest", "directory", "seed"];
 
-/// Two runs beside each other.
+/// The differences between two runs.
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Comparison {
-    /// Where the first one lies.
+    /// The directory of the first run.
     pub one: String,
-    /// Where the second one lies.
+    /// The directory of the second run.
     pub other: String,
-    /// Differences of the scenarios, and of what was tested.
+    /// Differences in the scenarios, versions and binaries.
     pub asked: Vec<Difference>,
     /// Differences of the verdicts.
     pub came: Vec<Difference>,
-    /// The first event that differs. Only for runs in lockstep, where the same scenario does the same.
-    pub parted: Option<Parting>,
+    /// The first event that differs. Only for two lockstep runs.
+    pub parted: Option<Divergence>,
 }
 
-/// Something that is not the same.
+/// A value that differs.
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Difference {
-    /// What.
+    /// Its dotted path.
     pub what: String,
-    /// In the first run; empty: it is not there.
+    /// In the first run; empty if it is absent.
     pub one: String,
     /// In the second run.
     pub other: String,
@@ -46,14 +47,14 @@ pub struct Difference {
 
 /// The first event that differs.
 #[derive(Debug, PartialEq, Serialize)]
-pub struct Parting {
-    /// When, in nanoseconds of the run.
+pub struct Divergence {
+    /// Nanoseconds since the start of the run.
     pub time_ns: u64,
-    /// The file that shows it first.
+    /// The file with the earliest difference.
     pub file: String,
-    /// The line there, from 1.
+    /// The 1-based line number.
     pub line: u64,
-    /// The line in the first run; empty: it had ended.
+    /// The line in the first run; empty at the end of the file.
     pub one: String,
     /// The line in the second run.
     pub other: String,
@@ -63,7 +64,7 @@ impl Comparison {
     /// Compares the runs in these directories.
     ///
     /// # Errors
-    /// One of them is no run, or cannot be read; in a sentence.
+    /// One of them is not a readable run directory.
     pub fn of(one: &Path, other: &Path) -> Result<Comparison, String> {
         let text = |error: results::Error| error.to_string();
         let open = |path: &Path| -> Result<(RunDir, Manifest, Option<RunVerdict>), String> {
@@ -74,19 +75,19 @@ impl Comparison {
         };
         let ((one, one_is, one_came), (other, other_is, other_came)) = (open(one)?, open(other)?);
         let is_exact = [&one_is, &other_is].iter().all(|it| it.scenario.mode == Mode::Lockstep);
-        let ones = came(&one, &one_is, one_came.as_ref());
-        let others = came(&other, &other_is, other_came.as_ref());
+        let ones = outcome(&one, &one_is, one_came.as_ref());
+        let others = outcome(&other, &other_is, other_came.as_ref());
         Ok(Comparison {
-            asked: differences(&asked(&one_is), &asked(&other_is)),
+            asked: differences(&configuration(&one_is), &configuration(&other_is)),
             came: differences(&ones, &others),
-            parted: if is_exact { parting(&one, &other)? } else { None },
+            parted: if is_exact { divergence(&one, &other)? } else { None },
             one: one.path().display().to_string(),
             other: other.path().display().to_string(),
         })
     }
 }
 
-fn asked(manifest: &Manifest) -> Json {
+fn configuration(manifest: &Manifest) -> Json {
     let mut asked = json!(manifest.scenario);
     asked["seed"] = manifest.seed.into();
     asked["version of the system"] = json!(manifest.versions.system);
@@ -95,7 +96,7 @@ fn asked(manifest: &Manifest) -> Json {
     asked
 }
 
-fn came(run: &RunDir, manifest: &Manifest, verdict: Option<&RunVerdict>) -> Json {
+fn outcome(run: &RunDir, manifest: &Manifest, verdict: Option<&RunVerdict>) -> Json {
     let mut came = json!({ "verdict": "not judged", "digest": manifest.digest });
     for (name, file) in [("history.jsonl", run.history()), ("faults.jsonl", run.faults())] {
         if !file.exists() {
@@ -110,12 +111,12 @@ fn came(run: &RunDir, manifest: &Manifest, verdict: Option<&RunVerdict>) -> Json
         came[&check.name] = format!("{}{reason}{}", check.verdict.as_str(), check.reason).into();
     }
     if let Some(stats) = came["stats"].as_object_mut() {
-        stats.retain(|name, _| !PASSED_OVER.contains(&name.as_str()));
+        stats.retain(|name, _| !IGNORED_STATS.contains(&name.as_str()));
     }
     came
 }
 
-/// Values that differ, by their names; those within objects by the way to them.
+/// The values that differ, recursing into objects.
 fn differences(one: &Json, other: &Json) -> Vec<Difference> {
     let mut all = Vec::new();
     descend("", one, other, &mut all);
@@ -147,16 +148,16 @@ fn shown(value: &Json) -> String {
     }
 }
 
-/// The earliest line that differs, of what clients saw and of what was done to the cluster.
-fn parting(one: &RunDir, other: &RunDir) -> Result<Option<Parting>, String> {
+/// The earliest difference in the histories or the fault logs.
+fn divergence(one: &RunDir, other: &RunDir) -> Result<Option<Divergence>, String> {
     let files = [(one.history(), other.history()), (one.faults(), other.faults())];
     let found = files.iter().map(|(one, other)| first_difference(one, other));
-    let found: Vec<Option<Parting>> = found.collect::<Result<_, _>>()?;
+    let found: Vec<Option<Divergence>> = found.collect::<Result<_, _>>()?;
     Ok(found.into_iter().flatten().min_by_key(|it| it.time_ns))
 }
 
-/// `None` also if one of the files is missing: that is a difference of its own.
-fn first_difference(one: &Path, other: &Path) -> Result<Option<Parting>, String> {
+/// `None` also if a file is missing, which is reported separately.
+fn first_difference(one: &Path, other: &Path) -> Result<Option<Divergence>, String> {
     if !one.exists() || !other.exists() {
         return Ok(None);
     }
@@ -182,7 +183,7 @@ fn first_difference(one: &Path, other: &Path) -> Result<Option<Parting>, String>
         let text = |line: Option<Vec<u8>>| {
             line.map_or_else(String::new, |line| String::from_utf8_lossy(&line).into_owned())
         };
-        return Ok(Some(Parting {
+        return Ok(Some(Divergence {
             time_ns: times.into_iter().flatten().min().unwrap_or(0),
             file: one.file_name().unwrap_or_default().to_string_lossy().into_owned(),
             line,
@@ -193,7 +194,7 @@ fn first_difference(one: &Path, other: &Path) -> Result<Option<Parting>, String>
     Ok(None)
 }
 
-/// Two long texts from shortly before their first difference on, so that it can be seen.
+/// Excerpts of two texts that begin shortly before their first difference.
 pub fn excerpts(one: &str, other: &str) -> [String; 2] {
     let alike = one.chars().zip(other.chars()).take_while(|(a, b)| a == b).count();
     let longest = one.chars().count().max(other.chars().count());
@@ -215,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_that_differ_are_named_by_the_way_to_them() {
+    fn nested_differences_have_dotted_paths() {
         let one = json!({ "nodes": 3, "options": { "a": 1, "b": 2 }, "faults": ["kill"] });
         let other = json!({ "nodes": 3, "options": { "a": 1, "b": 5 }, "faults": [], "rate": 9.5 });
         let found = differences(&one, &other);
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_difference_of_long_texts_is_in_sight() {
+    fn excerpts_include_the_first_difference() {
         let long = |end: &str| format!("{}{end}{}", "é".repeat(900), "x".repeat(900));
         let [one, other] = excerpts(&long("a"), &long("b"));
         assert!(one.contains('a') && other.contains('b') && one.starts_with("…é"), "{one}");

@@ -1,8 +1,47 @@
-//! What `--help` says beyond flags: examples that can be typed as they are, and exit codes.
+//! The parts of `--help` that clap does not generate: command groups, examples and exit codes.
 
+use clap::Command;
 use clap::builder::styling::Styles;
 
-/// Exit codes of everything that ends with a verdict.
+use super::text::Page;
+
+/// A heading, and a predicate for the names of the commands below it.
+pub type Group = (&'static str, fn(&str) -> bool);
+
+/// A clap help template that lists the program's commands by group.
+pub fn grouped_template(program: &Command, groups: &[Group], columns: usize) -> String {
+    let styles = Styles::styled();
+    let (header, literal) = (styles.get_header(), *styles.get_literal());
+    let widest = program.get_subcommands().map(|it| it.get_name().len()).max().unwrap_or(0);
+    let mut page = Page::new(columns);
+    page.line("{about-with-newline}\n{usage-heading} {usage}\n");
+    for (heading, contains) in groups {
+        page.line(format!("{header}{heading}:{header:#}"));
+        for command in program.get_subcommands().filter(|it| contains(it.get_name())) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            page.item(2, (literal, command.get_name()), widest + 4, &about);
+        }
+        page.gap();
+    }
+    page.line("See `whitewater help COMMAND` for the flags of a command.\n");
+    page.into_text() + &format!("{header}Options:{header:#}\n{{options}}{{after-help}}")
+}
+
+/// Explains the `[default: …]` notes of the scenario flags.
+fn defaults() -> String {
+    let styles = Styles::styled();
+    let header = styles.get_header();
+    format!(
+        "{header}Defaults:{header:#}\n  \
+         Flags override the scenario file, which overrides `[defaults]` in the system\n  \
+         file. Most built-in products set their own cluster size and rate there.\n  \
+         \"Traced\" means an unmodified binary in lockstep. Systems that declare long\n  \
+         election timeouts or block intervals get longer faults, and may run longer.\n  \
+         Each run records its effective settings in run.json.\n\n"
+    )
+}
+
+/// Exit codes of the commands that end with a verdict.
 const VERDICT_CODES: &[(&str, &str)] = &[
     ("0", "valid: every check held"),
     ("1", "violation: a check failed"),
@@ -11,7 +50,7 @@ const VERDICT_CODES: &[(&str, &str)] = &[
     ("4", "harness failure: whitewater itself failed"),
 ];
 
-/// Exit codes of many runs together.
+/// Exit codes of a soak.
 const SOAK_CODES: &[(&str, &str)] = &[
     ("0", "passed: no failures, or only known ones"),
     ("1", "failed: a failure that --known does not accept"),
@@ -20,12 +59,12 @@ const SOAK_CODES: &[(&str, &str)] = &[
     ("4", "harness failure: whitewater itself failed, or the disk is full"),
 ];
 
-/// Of `whitewater` itself.
 pub fn program() -> String {
     help(
         &[
             ("whitewater run", "a minute of faults on the reference Raft, then the verdict"),
             ("whitewater run --mode lockstep --seed 1..101", "100 short deterministic runs"),
+            ("whitewater init --product my-db", "a starter kit for an unmodified server"),
             ("whitewater run --system ./my.toml", "your own system (docs/SYSTEM-FILES.md)"),
             ("whitewater check history.edn", "check a history recorded by another tool"),
         ],
@@ -33,77 +72,80 @@ pub fn program() -> String {
     )
 }
 
-/// Of `run`.
 pub fn run() -> String {
-    help(
-        &[
-            ("whitewater run --time-limit 20s --seed 7", "one run"),
-            ("whitewater run --faults partition,kill --nodes 3", "only some faults"),
-            (
-                "whitewater run --mode lockstep --seed 1..1001 --until violation",
-                "up to a thousand short runs, until one fails",
-            ),
-            (
-                "whitewater run --mode lockstep --bug ack-before-write --seed 1..101",
-                "find a seeded bug in the reference Raft",
-            ),
-            (
-                "whitewater run --system etcd --nodes 3 --mode lockstep --seed 7 --repeat 2",
-                "unmodified etcd, traced in virtual time; both runs must be identical",
-            ),
-            ("whitewater run --corpus regressions", "saved scenarios as regression tests"),
-            ("whitewater run --seed 1..11 --format json | jq '.[].verdict'", "for scripts"),
-        ],
-        VERDICT_CODES,
-    )
+    defaults()
+        + &help(
+            &[
+                ("whitewater run --time-limit 20s --seed 7", "one run"),
+                ("whitewater run --faults partition,kill --nodes 3", "only some faults"),
+                (
+                    "whitewater run --mode lockstep --seed 1..1001 --until violation",
+                    "up to a thousand short runs, until one fails",
+                ),
+                (
+                    "whitewater run --mode lockstep --bug ack-before-write --seed 1..101",
+                    "find a seeded bug in the reference Raft",
+                ),
+                (
+                    "whitewater run --system etcd --nodes 3 --mode lockstep --seed 7 --repeat 2",
+                    "unmodified etcd, traced in virtual time; both runs must be identical",
+                ),
+                ("whitewater run --regressions regressions", "saved scenarios as regression tests"),
+                ("whitewater run --seed 1..9 --rate 100 --jobs 4", "four real-time runs at a time"),
+                ("whitewater run --seed 1..11 --format json | jq '.[].verdict'", "for scripts"),
+            ],
+            VERDICT_CODES,
+        )
 }
 
-/// Of `soak`.
 pub fn soak() -> String {
-    help(
-        &[
-            ("whitewater soak --for 8h --system ./my.toml", "a night of runs with fresh seeds"),
-            (
-                "whitewater soak --for 1h --mode lockstep --vary nodes=3,5 --vary faults=kill,all",
-                "each combination in turn",
-            ),
-            ("whitewater soak --runs 1000 --known known-failures.toml", "accept known failures"),
-            (
-                "whitewater soak --runs 9000 --seed 1 --shard 2/3",
-                "the second of three machines; `soak merge` joins their results",
-            ),
-        ],
-        SOAK_CODES,
-    )
+    defaults()
+        + &help(
+            &[
+                ("whitewater soak --for 8h --system ./my.toml", "a night of runs with fresh seeds"),
+                (
+                    "whitewater soak --for 1h --mode lockstep --vary nodes=3,5 --vary faults=kill,all",
+                    "each combination in turn",
+                ),
+                (
+                    "whitewater soak --runs 1000 --known known-failures.toml",
+                    "accept known failures",
+                ),
+                (
+                    "whitewater soak --runs 9000 --seed 1 --shard 2/3",
+                    "the second of three machines; `soak merge` joins their results",
+                ),
+            ],
+            SOAK_CODES,
+        )
 }
 
-/// Of `score`.
 pub fn score() -> String {
-    help(
-        &[
-            (
-                "whitewater score --tries 1",
-                "the seeded bugs of the reference node, guided and random",
-            ),
-            (
-                "whitewater score results/bugs/published.toml --cpu 10m",
-                "published bugs of products",
-            ),
-            (
-                "whitewater score --bug old-answers-count --ablate aim,strikes",
-                "what two heuristics add",
-            ),
-        ],
-        &[
-            ("0", "the trials are done, whether or not they found the bugs"),
-            ("2", "usage or configuration error, or the nodes never became ready"),
-            ("3", "interrupted: the same command resumes"),
-            ("4", "harness failure: whitewater itself failed, or the disk is full"),
-        ],
-    )
+    defaults()
+        + &help(
+            &[
+                (
+                    "whitewater score --tries 1",
+                    "the seeded bugs of the reference node, guided and random",
+                ),
+                (
+                    "whitewater score results/bugs/published.toml --cpu 10m",
+                    "published bugs of products",
+                ),
+                (
+                    "whitewater score --bug old-answers-count --ablate aim,strikes",
+                    "the effect of two heuristics",
+                ),
+            ],
+            &[
+                ("0", "the trials are done, whether or not they found the bugs"),
+                ("2", "usage or configuration error, or the nodes never became ready"),
+                ("3", "interrupted: the same command resumes"),
+                ("4", "harness failure: whitewater itself failed, or the disk is full"),
+            ],
+        )
 }
 
-/// Of `debug`.
 pub fn debug() -> String {
     help(
         &[
@@ -127,18 +169,15 @@ pub fn debug() -> String {
     )
 }
 
-/// Of `soak merge`.
 pub fn merge() -> String {
     help(&[("whitewater soak merge shards/", "all soaks below this folder")], SOAK_CODES)
 }
 
-/// Of `replay`.
 pub fn replay() -> String {
     help(
         &[
             ("whitewater replay results/runs/latest", "replay the latest run"),
             ("whitewater replay results/runs/latest --times 50", "measure the reproduction rate"),
-            ("whitewater replay history.edn --system etcd", "reproduce a history's anomaly"),
             ("whitewater replay results/runs/latest --variants 40", "test a fix on variations"),
         ],
         &[
@@ -151,11 +190,29 @@ pub fn replay() -> String {
     )
 }
 
-/// Of `init`.
+pub fn reproduce() -> String {
+    defaults()
+        + &help(
+            &[
+                ("whitewater reproduce history.edn --system etcd", "search on a built-in system"),
+                (
+                    "whitewater reproduce store/latest --system ./my.toml --budget 10m",
+                    "a Jepsen or Maelstrom store, on your own system",
+                ),
+            ],
+            &[
+                ("1", "a run found a violation; the output says whether it is the same kind"),
+                ("2", "usage or configuration error, or the history has no anomaly"),
+                ("3", "the anomaly was not reproduced"),
+                ("4", "harness failure: whitewater itself failed"),
+            ],
+        )
+}
+
 pub fn init() -> String {
     help(
         &[
-            ("whitewater init --lang go my-raft", "a node to put your Raft into"),
+            ("whitewater init --lang go my-raft", "a node skeleton for your own Raft"),
             ("whitewater init --product my-db", "a client for an unmodified server"),
         ],
         &[
@@ -165,12 +222,14 @@ pub fn init() -> String {
     )
 }
 
-/// Of `explain`.
 pub fn explain() -> String {
     help(
         &[
             ("whitewater explain results/runs/latest", "the run that has just failed"),
-            ("whitewater explain results/runs/latest --samples 40", "resolve a smaller rise"),
+            (
+                "whitewater explain results/runs/latest --samples 40",
+                "detect a smaller rise in the failure rate",
+            ),
         ],
         &[
             ("0", "a rise of the failure rate was found"),
@@ -181,7 +240,6 @@ pub fn explain() -> String {
     )
 }
 
-/// Of `shrink`.
 pub fn shrink() -> String {
     help(
         &[
@@ -197,7 +255,6 @@ pub fn shrink() -> String {
     )
 }
 
-/// Of `check`.
 pub fn check() -> String {
     help(
         &[
@@ -209,13 +266,12 @@ pub fn check() -> String {
     )
 }
 
-/// Of `conform`.
 pub fn conform() -> String {
     help(
         &[
             ("whitewater conform ./my.toml", "the node contract, rule by rule (docs/CONFORM.md)"),
             ("whitewater conform ./my.toml --junit conform.xml", "in continuous integration"),
-            ("whitewater conform raft --raft", "the hard cases of Raft"),
+            ("whitewater conform raft --raft", "the Raft test suite"),
         ],
         &[
             ("0", "nothing failed"),
@@ -227,7 +283,6 @@ pub fn conform() -> String {
     )
 }
 
-/// Of `tradeoff`.
 pub fn tradeoff() -> String {
     help(
         &[
@@ -239,7 +294,6 @@ pub fn tradeoff() -> String {
     )
 }
 
-/// Of `runs`.
 pub fn runs() -> String {
     help(
         &[
@@ -251,11 +305,10 @@ pub fn runs() -> String {
                 "a custom query (docs/RUNS.md)",
             ),
         ],
-        &[("0", "answered"), ("2", "no such directory, or an invalid query")],
+        &[("0", "the query succeeded"), ("2", "no such directory, or an invalid query")],
     )
 }
 
-/// Of `diff`.
 pub fn diff() -> String {
     help(
         &[("whitewater diff results/runs/latest ~/saved/run", "compare with a saved run")],
@@ -263,7 +316,6 @@ pub fn diff() -> String {
     )
 }
 
-/// Of `list`.
 pub fn list() -> String {
     help(
         &[
@@ -275,7 +327,6 @@ pub fn list() -> String {
     )
 }
 
-/// Of `doctor`.
 pub fn doctor() -> String {
     help(
         &[("whitewater doctor", "")],
@@ -283,7 +334,6 @@ pub fn doctor() -> String {
     )
 }
 
-/// Of `completions`.
 pub fn completions() -> String {
     help(
         &[
@@ -295,7 +345,6 @@ pub fn completions() -> String {
     )
 }
 
-/// Of `man`.
 pub fn man() -> String {
     help(
         &[

@@ -1,5 +1,4 @@
-//! `whitewater completions` and `whitewater man`: made from the command line itself, so that they are
-//! never out of date.
+//! `whitewater completions` and `whitewater man`: generated from the clap definitions.
 
 use clap::{Args, Command};
 use clap_complete::Shell;
@@ -9,7 +8,7 @@ use results::exit_code;
 
 use super::{help, output};
 
-/// Columns that help is laid out for before a manual page lays it out anew.
+/// The width of the help text, which roff then reflows.
 const COLUMNS: usize = 80;
 
 /// Flags of `completions`.
@@ -113,7 +112,11 @@ mod tests {
         for command in super::super::command(COLUMNS).get_subcommands() {
             let heading = format!("WHITEWATER {}", command.get_name().to_uppercase());
             assert!(page.contains(&heading), "{heading}");
-            for flag in command.get_arguments().filter_map(|argument| argument.get_long()) {
+            for flag in command
+                .get_arguments()
+                .filter(|it| !it.is_hide_set())
+                .filter_map(|it| it.get_long())
+            {
                 assert!(page.contains(&flag.replace('-', "\\-")), "--{flag}");
             }
         }

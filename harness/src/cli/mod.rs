@@ -1,8 +1,7 @@
-//! The command line: one file a command, one place for what all of them share.
+//! The command line: argument parsing and output, with one module per command.
 
 mod check;
 mod conform;
-mod corpus;
 mod debug;
 mod diff;
 mod doctor;
@@ -19,6 +18,7 @@ mod manual;
 mod outcomes;
 mod output;
 mod progress;
+mod regressions;
 mod replay;
 mod report;
 mod reproduce;
@@ -57,50 +57,121 @@ struct Arguments {
     command: Command,
 }
 
+/// The commands, by their groups in `--help`.
 #[derive(Subcommand)]
 enum Command {
+    #[command(flatten)]
+    Test(Test),
+    #[command(flatten)]
+    Investigate(Investigate),
+    #[command(flatten)]
+    Browse(Browse),
+    #[command(flatten)]
+    Research(Research),
+    #[command(flatten)]
+    Shell(Shell),
+}
+
+const GROUPS: [help::Group; 5] = [
+    ("Start and test", Test::has_subcommand),
+    ("Investigate a failure", Investigate::has_subcommand),
+    ("Browse results", Browse::has_subcommand),
+    ("Research", Research::has_subcommand),
+    ("Shell integration", Shell::has_subcommand),
+];
+
+#[derive(Subcommand)]
+enum Test {
+    /// Write a starter kit for your own Raft node or server.
+    Init(init::Arguments),
     /// Run a cluster under fault injection and check the result.
     Run(Box<run::Arguments>),
-    /// Run many seeds in parallel and summarise the results.
+    /// Test for hours, resumably, and group the failures in a summary.
     Soak(Box<soak::Arguments>),
-    /// Measure how fast searches find known bugs.
-    Score(Box<score::Arguments>),
-    /// Replay a recorded run, or reproduce the anomaly of a history.
-    Replay(Box<replay::Arguments>),
-    /// Minimise a failing run or scenario and print its timeline.
-    Shrink(shrink::Arguments),
-    /// Freeze a lockstep run at any moment and inspect a node.
-    Debug(Box<debug::Arguments>),
-    /// Find the moment at which a lockstep failure became likely.
-    Explain(explain::Arguments),
-    /// Check run directories and history files (JSON Lines, also .zst; EDN).
+    /// Check recorded runs and history files (JSON Lines or EDN).
     Check(check::Arguments),
-    /// Check a system against the node contract, or run the Raft test suite.
+    /// Check a system against the node contract or the Raft test suite.
     Conform(Box<conform::Arguments>),
-    /// Compare protocol families under one partition: who stops, who goes on, what is undone.
-    Tradeoff(tradeoff::Arguments),
-    /// Write the HTML report of a run.
-    Report(report::Arguments),
-    /// Print the node logs, faults and operations of a run in time order.
-    Logs(logs::Arguments),
-    /// Export a run for other tools.
-    Export(export::Arguments),
-    /// Serve a web interface for a directory of runs.
-    Serve(serve::Arguments),
-    /// List runs and their verdicts, or query them in SQL.
-    Runs(runs::Arguments),
-    /// Compare two runs and show where they diverge.
-    Diff(diff::Arguments),
-    /// Write a starter kit: a system file, a node skeleton or client program, and a CI job.
-    Init(init::Arguments),
     /// List systems, workloads, faults, invariants, models or bugs.
     List(list::Arguments),
     /// Check the kernel features and privileges of this machine.
     Doctor(doctor::Arguments),
+}
+
+#[derive(Subcommand)]
+enum Investigate {
+    /// Minimise a failing run or scenario and print its timeline.
+    Shrink(shrink::Arguments),
+    /// Repeat a recorded run, or test variations of it.
+    Replay(Box<replay::Arguments>),
+    /// Search for a run with the same anomaly as a history file.
+    Reproduce(Box<reproduce::Arguments>),
+    /// Print a run's node logs, faults and operations in time order.
+    Logs(logs::Arguments),
+    /// Freeze a lockstep run at any moment and inspect a node.
+    Debug(Box<debug::Arguments>),
+    /// Find the moment at which a lockstep failure became likely.
+    Explain(explain::Arguments),
+    /// Compare two runs and show where they diverge.
+    Diff(diff::Arguments),
+}
+
+#[derive(Subcommand)]
+enum Browse {
+    /// Write the HTML report of a run.
+    Report(report::Arguments),
+    /// Serve a web interface for a directory of runs.
+    Serve(serve::Arguments),
+    /// List runs and their verdicts, or query them in SQL.
+    Runs(runs::Arguments),
+    /// Export a run as a Perfetto trace or a Jepsen history.
+    Export(export::Arguments),
+}
+
+#[derive(Subcommand)]
+enum Research {
+    /// Measure how fast searches find known bugs.
+    Score(Box<score::Arguments>),
+    /// Compare the availability and safety of protocols in a partition.
+    Tradeoff(tradeoff::Arguments),
+}
+
+#[derive(Subcommand)]
+enum Shell {
     /// Print a shell completion script.
     Completions(manual::CompletionArguments),
     /// Print the manual page.
     Man(manual::ManArguments),
+}
+
+impl Command {
+    /// Executes the command and returns its exit code.
+    fn execute(self) -> anyhow::Result<u8> {
+        match self {
+            Self::Test(Test::Init(it)) => Ok(init::main(&it)),
+            Self::Test(Test::Run(it)) => run::main(&it),
+            Self::Test(Test::Soak(it)) => soak::main(&it),
+            Self::Test(Test::Check(it)) => Ok(check::main(&it)),
+            Self::Test(Test::Conform(it)) => conform::main(&it),
+            Self::Test(Test::List(it)) => Ok(list::main(&it)),
+            Self::Test(Test::Doctor(it)) => Ok(doctor::main(&it)),
+            Self::Investigate(Investigate::Shrink(it)) => shrink::main(&it),
+            Self::Investigate(Investigate::Replay(it)) => replay::main(&it),
+            Self::Investigate(Investigate::Reproduce(it)) => reproduce::main(&it),
+            Self::Investigate(Investigate::Logs(it)) => Ok(logs::main(&it)),
+            Self::Investigate(Investigate::Debug(it)) => debug::main(&it),
+            Self::Investigate(Investigate::Explain(it)) => explain::main(&it),
+            Self::Investigate(Investigate::Diff(it)) => Ok(diff::main(&it)),
+            Self::Browse(Browse::Report(it)) => Ok(report::main(&it)),
+            Self::Browse(Browse::Serve(it)) => Ok(serve::main(&it)),
+            Self::Browse(Browse::Runs(it)) => Ok(runs::main(&it)),
+            Self::Browse(Browse::Export(it)) => Ok(export::main(&it)),
+            Self::Research(Research::Score(it)) => score::main(&it),
+            Self::Research(Research::Tradeoff(it)) => tradeoff::main(&it),
+            Self::Shell(Shell::Completions(it)) => Ok(manual::completions(&it)),
+            Self::Shell(Shell::Man(it)) => Ok(manual::man(&it)),
+        }
+    }
 }
 
 /// How results are printed.
@@ -113,19 +184,22 @@ enum Format {
     Json,
 }
 
-/// The command line as clap knows it, for a terminal of so many columns.
+/// The clap definition of the command line, with help wrapped at `columns`.
 fn command(columns: usize) -> clap::Command {
     let rebuild = Arg::new(REBUILD).long(REBUILD).action(ArgAction::SetTrue).help_heading("System");
     let rebuild = rebuild.help("Run the system's `build` even if its output is cached");
-    let builds = ["run", "soak", "score", "replay", "shrink", "debug", "explain", "conform"];
+    let builds =
+        ["run", "soak", "score", "replay", "reproduce", "shrink", "debug", "explain", "conform"];
     let add = |command: clap::Command| match builds.contains(&command.get_name()) {
         true => command.arg(rebuild.clone().hide_short_help(true)),
         false => command,
     };
-    Arguments::command().term_width(columns).mut_subcommands(add)
+    let program = Arguments::command().term_width(columns).mut_subcommands(add);
+    let template = help::grouped_template(&program, &GROUPS, columns);
+    program.help_template(template)
 }
 
-/// Reads the command line and does what it says.
+/// Parses the command line and executes the command.
 pub fn main() -> ExitCode {
     panics::remember();
     let matches = command(text::columns_of_stdout()).try_get_matches();
@@ -136,7 +210,7 @@ pub fn main() -> ExitCode {
     }
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
-        // Help and version are no errors.
+        // clap reports --help and --version as errors.
         Err(error) if !error.use_stderr() => {
             let _ = error.print();
             return ExitCode::from(exit_code::VALID);
@@ -147,30 +221,8 @@ pub fn main() -> ExitCode {
         }
     };
     logging::start();
-    let done = std::panic::catch_unwind(move || match arguments.command {
-        Command::Run(arguments) => run::main(&arguments).unwrap_or_else(failed),
-        Command::Soak(arguments) => soak::main(&arguments).unwrap_or_else(failed),
-        Command::Score(arguments) => score::main(&arguments).unwrap_or_else(failed),
-        Command::Replay(arguments) => replay::main(&arguments).unwrap_or_else(failed),
-        Command::Shrink(arguments) => shrink::main(&arguments).unwrap_or_else(failed),
-        Command::Debug(arguments) => debug::main(&arguments).unwrap_or_else(failed),
-        Command::Explain(arguments) => explain::main(&arguments).unwrap_or_else(failed),
-        Command::Check(arguments) => check::main(&arguments),
-        Command::Conform(arguments) => conform::main(&arguments).unwrap_or_else(failed),
-        Command::Tradeoff(arguments) => tradeoff::main(&arguments).unwrap_or_else(failed),
-        Command::Report(arguments) => report::main(&arguments),
-        Command::Logs(arguments) => logs::main(&arguments),
-        Command::Export(arguments) => export::main(&arguments),
-        Command::Serve(arguments) => serve::main(&arguments),
-        Command::Runs(arguments) => runs::main(&arguments),
-        Command::Diff(arguments) => diff::main(&arguments),
-        Command::Init(arguments) => init::main(&arguments),
-        Command::List(arguments) => list::main(&arguments),
-        Command::Doctor(arguments) => doctor::main(&arguments),
-        Command::Completions(arguments) => manual::completions(&arguments),
-        Command::Man(arguments) => manual::man(&arguments),
-    });
-    // A panic has been printed by then.
+    let done = std::panic::catch_unwind(move || arguments.command.execute().unwrap_or_else(failed));
+    // The panic hook has printed the message.
     let code = done.unwrap_or(exit_code::HARNESS_FAILURE);
     ExitCode::from(match output::lost() {
         Some(output::Lost::Failed(why)) => {
@@ -181,7 +233,7 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// Prints a usage or configuration error and gives its exit code.
+/// Prints a usage or configuration error and returns its exit code.
 fn usage_error(error: &dyn std::fmt::Display) -> u8 {
     output::print_error(error);
     exit_code::USAGE

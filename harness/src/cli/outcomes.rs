@@ -1,8 +1,9 @@
-//! What `run` says: of each run as soon as it has ended, and of all of them after the last.
+//! The output of `run`: the verdict of each run as it ends, and the summary of a series.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use results::coverage::Coverage;
 use results::{CheckVerdict, HarnessFailure, Overall, RunDir, RunVerdict, exit_code};
@@ -15,52 +16,54 @@ use super::verdict_text::{self, TEXT_AT, plural, shown, text_of};
 use crate::host::shell::quoted;
 use crate::judge::{self, unchecked_in, unchecked_text};
 use crate::run::{Finished, Prepared, Repeated, RunResult, storage_problem};
+use crate::search::cpu_meter::{CPU_STAT, CpuMeter};
 use crate::search::interrupts::Interrupts;
 use crate::search::launcher::Failure;
+use crate::search::statistics::Counts;
 
-/// Most runs that the end of a range lists, the worst first.
+/// The most failed runs that a summary lists.
 const LISTED: usize = 20;
-/// Digits of a digest that tell runs apart; `run.json` has the whole.
+/// The digits of a digest that are shown; `run.json` has all.
 const DIGEST_DIGITS: usize = 16;
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Style {
-    /// As JSON.
     pub json: bool,
-    /// Several runs: a line each, or an array.
+    /// A series: one line per run, or a JSON array.
     pub several: bool,
-    /// Every check.
+    /// Show all checks.
     pub verbose: bool,
-    /// The first violation ends it.
+    /// Stop at the first violation.
     pub until_violation: bool,
 }
 
-/// Reports what runs came to.
+/// Prints the results of a campaign.
 pub struct Outcomes<'a> {
     style: Style,
     out: &'a Path,
     prepared: &'a Prepared,
     interrupts: &'a Interrupts,
+    cpu: &'a CpuMeter,
     array: Option<ClosedAtEnd>,
-    tally: Tally,
-    /// The first run that violated something, for `latest`. Shared with what a second Ctrl-C does.
+    series: Series,
+    /// The first run with a violation, for `latest`. Shared with the handler of a second Ctrl-C.
     failing: Arc<Mutex<Option<RunDir>>>,
-    /// Its verdict.
+    /// The verdict of that run.
     first_violation: Option<Box<RunVerdict>>,
     newest: Option<RunDir>,
-    /// Whether every seed that was repeated did the same again.
+    /// Whether all repetitions of each seed were identical.
     all_alike: bool,
     code: u8,
 }
 
 impl<'a> Outcomes<'a> {
-    /// Of runs that are recorded under `out`.
     pub fn new(
         style: Style,
         out: &'a Path,
         prepared: &'a Prepared,
         interrupts: &'a Interrupts,
+        cpu: &'a CpuMeter,
     ) -> Outcomes<'a> {
         let array = (style.json && style.several).then(|| JsonArray::new(std::io::stdout()));
         let failing: Arc<Mutex<Option<RunDir>>> = Arc::default();
@@ -78,8 +81,9 @@ impl<'a> Outcomes<'a> {
             out,
             prepared,
             interrupts,
+            cpu,
             array: array.map(ClosedAtEnd),
-            tally: Tally::default(),
+            series: Series::default(),
             failing,
             first_violation: None,
             newest: None,
@@ -88,7 +92,7 @@ impl<'a> Outcomes<'a> {
         }
     }
 
-    /// Reports what came of a seed, and says whether to go on.
+    /// Reports the runs of a seed, and returns whether to continue.
     pub fn take(&mut self, seed: u64, outcome: Result<Repeated, Failure>) -> bool {
         let storage_problem = storage_problem(outcome.as_ref().ok(), self.out);
         let repeated = match outcome {
@@ -132,35 +136,40 @@ impl<'a> Outcomes<'a> {
             return false;
         }
         let is_found = self.style.until_violation && self.first_violation.is_some();
-        // Options that a seed draws may keep nodes from serving; where they never do, it is enough to
-        // see it twice.
-        let ever_serves = self.tally.judged() > 0 || self.tally.never_served < 2;
+        // One seed's options may keep the nodes from serving. Give up after two such seeds.
+        let ever_serves = self.series.counts.runs > 0 || self.series.never_served < 2;
         ever_serves && !is_found && output::lost().is_none()
     }
 
     fn never_served(&mut self, seed: u64, run: &RunDir, why: &str) {
         let text = format!("{why}\n(seed {seed}, recorded in {})", shown(run.path()));
         self.code = exit_code::worst(self.code, super::usage_error(&text));
-        self.tally.never_served += 1;
+        self.series.never_served += 1;
     }
 
-    fn judged(&mut self, seed: u64, run: Option<RunDir>, verdict: Box<RunVerdict>) {
-        // A run that was ended because its output is not read any more says nothing.
+    fn judged(&mut self, seed: u64, run: Option<RunDir>, mut verdict: Box<RunVerdict>) {
+        // The run may have been cancelled because the reader closed standard output.
         if output::lost().is_some() && verdict.verdict != Overall::Violation {
             return;
         }
         self.code = exit_code::worst(self.code, verdict.exit_code());
-        // Of many runs those are looked at that did not pass.
+        // The runs of a series share the process, so only their total CPU time is known.
+        if let Some(run) = run.as_ref().filter(|_| !self.style.several) {
+            set_cpu_time(&mut verdict, self.cpu.elapsed());
+            // If this fails, the stored verdict only lacks the CPU time.
+            let _ = verdict.write(&run.verdict());
+        }
+        // In a series, valid runs get no HTML report.
         if let Some(run) = &run
             && (!self.style.several || verdict.verdict != Overall::Valid)
         {
             report::keep(run, &verdict);
         }
-        self.tally.add(seed, run.as_ref(), &verdict);
+        self.series.add(seed, run.as_ref(), &verdict);
         match &self.array {
             Some(array) => output::note_loss(array.0.push(&verdict)),
             None if self.style.json => output::print_json(&verdict),
-            // The end tells all of it.
+            // The summary prints this verdict in full.
             None if self.is_wanted(&verdict) => {}
             None => {
                 let mut page = output::results_page();
@@ -180,13 +189,13 @@ impl<'a> Outcomes<'a> {
         }
     }
 
-    /// Whether this is the violation that the runs are made for.
+    /// Whether this violation ends a series with `--until violation`.
     fn is_wanted(&self, verdict: &RunVerdict) -> bool {
         let is_violation = verdict.verdict == Overall::Violation;
         self.style.several && self.style.until_violation && is_violation
     }
 
-    /// Reports all of them together and gives the exit code. No run is under way any more.
+    /// Prints the summary once all runs have ended, and returns the exit code.
     pub fn end(self) -> u8 {
         let failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(run) = self.latest(failing) {
@@ -194,7 +203,8 @@ impl<'a> Outcomes<'a> {
         }
         if let Some(array) = &self.array {
             output::note_loss(array.0.close());
-        } else if self.style.several && !self.style.json && self.tally.runs() > 0 {
+            print_total_cpu_time(self.cpu.elapsed());
+        } else if self.style.several && !self.style.json && self.series.runs() > 0 {
             let mut page = output::results_page();
             self.conclude(&mut page);
             output::print(page);
@@ -202,8 +212,8 @@ impl<'a> Outcomes<'a> {
         self.code
     }
 
-    /// The run that `latest` is to link to: the first that failed, else the newest. Another range that
-    /// ended meanwhile keeps the link to what it has found, unless this one has found something.
+    /// The target of `latest`: the first failing run, or else the newest. Without a failure, a link
+    /// that a concurrent command has set is left alone.
     fn latest(&self, failing: Option<RunDir>) -> Option<RunDir> {
         let is_ours = || {
             let link = std::fs::read_link(self.out.join("latest")).ok()?;
@@ -219,34 +229,37 @@ impl<'a> Outcomes<'a> {
     }
 
     fn conclude(&self, page: &mut Page) {
-        let is_only = self.tally.runs() == 1;
+        let is_only = self.series.runs() == 1;
         if !is_only {
-            let alike = match self.all_alike && self.tally.is_repeated {
+            let alike = match self.all_alike && self.series.is_repeated {
                 true => "; every seed was deterministic",
                 false => "",
             };
             page.gap();
-            page.paragraph(0, &format!("{}{alike}", self.tally.words()));
+            page.paragraph(0, &format!("{}{alike}", self.series.words()));
         }
         match &self.first_violation {
             Some(verdict) if self.style.until_violation => {
                 if !is_only {
                     page.gap();
                 }
-                verdict_text::write(page, verdict, self.style.verbose);
+                let mut verdict = verdict.clone();
+                set_cpu_time(&mut verdict, self.cpu.elapsed());
+                verdict_text::write(page, &verdict, self.style.verbose);
             }
             _ => {
-                if let Some(names) = self.tally.unchecked.as_ref().and_then(unchecked_text) {
+                if let Some(names) = self.series.unchecked.as_ref().and_then(unchecked_text) {
                     page.item(0, (YELLOW, "unchecked"), TEXT_AT, &format!("in every run: {names}"));
                 }
-                if self.tally.judged() > 0 {
-                    verdict_text::exercised(page, &self.tally.coverage.report(), true);
+                if self.series.counts.runs > 0 {
+                    verdict_text::exercised(page, &self.series.coverage.report(), true);
                 }
-                self.tally.list(page, &shown(self.out));
+                verdict_text::cpu_time(page, self.cpu.elapsed());
+                self.series.list(page, &shown(self.out));
             }
         }
         if let (true, None, Some(last)) =
-            (self.style.until_violation, &self.first_violation, self.tally.last_seed)
+            (self.style.until_violation, &self.first_violation, self.series.last_seed)
         {
             let next = last.saturating_add(1);
             let seeds = format!("--seed {next}..{}", next.saturating_add(SEEDS_NEXT));
@@ -260,10 +273,21 @@ impl<'a> Outcomes<'a> {
     }
 }
 
-/// Seeds that are suggested when a search has found nothing.
+fn set_cpu_time(verdict: &mut RunVerdict, time: Duration) {
+    verdict.stats.insert(CPU_STAT.to_owned(), (time.as_millis() as u64).into());
+}
+
+/// Prints the CPU time of a series to standard error, because a JSON array has no field for it.
+pub fn print_total_cpu_time(time: Duration) {
+    let mut page = Page::new(text::columns_of_stderr());
+    verdict_text::cpu_time(&mut page, time);
+    output::tell(page);
+}
+
+/// The size of the seed range that is suggested after a search without a violation.
 const SEEDS_NEXT: u64 = 1_000;
 
-/// A run among several, in a line.
+/// Writes the one-line verdict of a run in a series.
 fn line(page: &mut Page, seed: u64, verdict: &RunVerdict) {
     let digest = verdict.stats.get("digest").map(text_of);
     let digest = digest.as_deref().and_then(|digest| digest.get(..DIGEST_DIGITS));
@@ -277,7 +301,7 @@ fn line(page: &mut Page, seed: u64, verdict: &RunVerdict) {
     verdict_text::write_caveats(page, verdict);
 }
 
-/// The checks, or the failure of the harness, that a verdict rests on.
+/// The checks, or the harness failure, that determined a verdict.
 fn what_failed(verdict: &RunVerdict) -> String {
     let wanted = match verdict.verdict {
         Overall::Violation => CheckVerdict::Violation,
@@ -299,11 +323,10 @@ fn style_of(verdict: Overall) -> clap::builder::styling::Style {
     }
 }
 
-/// How many runs came to what, and which of them did not pass.
+/// The summary of a series.
 #[derive(Debug, Default)]
-struct Tally {
-    /// Valid, violation, unknown, harness failure.
-    counts: [u64; 4],
+struct Series {
+    counts: Counts,
     never_served: u64,
     coverage: Coverage,
     /// The protocol properties that no run checked.
@@ -319,17 +342,13 @@ struct Failed {
     seed: u64,
     verdict: Overall,
     about: String,
-    /// Its directory as it is typed; empty if there is none.
+    /// The run directory as displayed; empty if there is none.
     path: String,
 }
 
-const KINDS: [Overall; 4] =
-    [Overall::Valid, Overall::Violation, Overall::Unknown, Overall::HarnessFailure];
-
-impl Tally {
+impl Series {
     fn add(&mut self, seed: u64, run: Option<&RunDir>, verdict: &RunVerdict) {
-        let kind = KINDS.iter().position(|kind| *kind == verdict.verdict).unwrap_or_default();
-        self.counts[kind] += 1;
+        self.counts.add(verdict.verdict);
         self.coverage.add(Coverage::of(verdict).unwrap_or_default());
         judge::keep_unchecked(&mut self.unchecked, unchecked_in(verdict));
         self.is_repeated |= self.last_seed == Some(seed);
@@ -346,16 +365,12 @@ impl Tally {
         }
     }
 
-    fn judged(&self) -> u64 {
-        self.counts.iter().sum()
-    }
-
     fn runs(&self) -> u64 {
-        self.judged() + self.never_served
+        self.counts.runs + self.never_served
     }
 
     fn words(&self) -> String {
-        let parts = KINDS.iter().zip(self.counts).filter(|(_, count)| *count > 0);
+        let parts = self.counts.by_verdict().into_iter().filter(|(_, count)| *count > 0);
         let mut parts: Vec<String> =
             parts.map(|(kind, count)| format!("{count} {}", kind.as_str())).collect();
         if self.never_served > 0 {
@@ -364,7 +379,7 @@ impl Tally {
         format!("{}: {}", plural(self.runs(), "run"), parts.join(", "))
     }
 
-    /// Lists what did not pass, the worst first, and says what to type next.
+    /// Lists the runs that did not pass, worst first, and the commands to investigate them.
     fn list(&self, page: &mut Page, out: &str) {
         let of = |kind: Overall| self.failed.iter().filter(move |run| run.verdict == kind);
         let worst = [Overall::Violation, Overall::HarnessFailure, Overall::Unknown];

@@ -1,36 +1,41 @@
-//! `whitewater run --corpus`.
+//! `whitewater run --regressions`.
 
 use std::path::Path;
+use std::time::Duration;
 
 use results::exit_code;
 use results::scenario::Overrides;
 
 use super::output::{GREEN, RED};
-use super::verdict_text::{TEXT_AT, plural};
+use super::verdict_text::{TEXT_AT, cpu_time, plural};
 use super::{Format, output};
 use crate::search::corpus::{Row, run};
 
-/// Where the corpus lies by default.
-pub const DEFAULT_CORPUS: &str = "results/corpus";
+/// The default directory of regression tests.
+pub const DEFAULT_DIR: &str = "results/corpus";
 
-/// Runs the whole corpus and prints what became of it; gives the exit code. `system` replaces that of
-/// the scenarios, `times` how often those with a mark are run in real time.
+/// Runs the regression tests and returns the exit code. `system` overrides that of the scenarios,
+/// and `times` limits the runs of a marked real-time scenario.
 pub fn main(
     folder: &Path,
     system: Option<&str>,
     overrides: &Overrides,
     times: Option<u32>,
+    jobs: Option<u32>,
     format: Format,
 ) -> anyhow::Result<u8> {
-    let rows = run(folder, system, overrides, times, super::runtime()?.handle())?;
+    let (rows, cpu) = run(folder, system, overrides, times, jobs, super::runtime()?.handle())?;
     match format {
-        Format::Json => output::print_json(&rows),
-        Format::Text => print(&rows),
+        Format::Json => {
+            output::print_json(&rows);
+            super::outcomes::print_total_cpu_time(cpu);
+        }
+        Format::Text => print(&rows, cpu),
     }
     Ok(rows.iter().map(Row::exit_code).fold(exit_code::VALID, exit_code::worst))
 }
 
-fn print(rows: &[Row]) {
+fn print(rows: &[Row], cpu: Duration) {
     let mut page = output::results_page();
     for row in rows {
         let label = if row.ok { (GREEN, "ok") } else { (RED, "NOT OK") };
@@ -43,5 +48,6 @@ fn print(rows: &[Row]) {
         0 => format!("{all}: all ok"),
         bad => format!("{all}: {} ok, {bad} not ok", rows.len() - bad),
     });
+    cpu_time(&mut page, cpu);
     output::print(page);
 }

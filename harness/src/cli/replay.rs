@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use results::scenario::Branch;
-use results::{DEFAULT_OUT, RunVerdict, exit_code};
+use results::{RunVerdict, exit_code};
 use serde_json::{Value as Json, json};
 
 use super::output::{BOLD, GREEN, YELLOW};
-use super::reproduce::{self, HistoryFlags};
+use super::reproduce::{self, HistoryFlags, OutputFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime, variants};
@@ -18,21 +18,20 @@ use crate::run::{Finished, RunResult};
 use crate::search::frontend::usage;
 use crate::search::launcher::{recurrences, violations};
 use crate::search::replay::{Difference, Replay, first_difference};
-use crate::search::statistics::wilson;
+use crate::search::statistics::Rate;
 
-/// Runs of a replay in real time, by default.
+/// The default of `--times` in real time.
 const TIMES_DEFAULT: u32 = 10;
 
 /// Flags of `replay`.
 #[derive(Args)]
 #[command(after_long_help = help::replay())]
-#[command(mut_arg("system", |arg| arg.help("The system under test [default: the run's own; raft for a history]")))]
-#[command(mut_arg("mode", |arg| arg.help("`tcp`, `stdio` or `lockstep` [default: lockstep if the system runs in it]")))]
-#[command(mut_arg("budget", |arg| arg.help("Time limit of the search [default: 2m]").help_heading("History").hide_short_help(false)))]
+#[command(mut_arg("system", |arg| arg.help("Override the recorded system, for example if its file has moved")))]
+#[command(mut_args(HistoryFlags::hider()))]
 pub struct Arguments {
-    /// A run directory, such as `results/runs/latest`, or a history in any form that `check` reads.
+    /// A run directory, such as `results/runs/latest`. For a history file, use `reproduce`.
     run: PathBuf,
-    /// Number of replays [default: 10 in real time, 1 in lockstep]; for a history, the most runs.
+    /// Number of replays [default: 10 in real time, 1 in lockstep].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     times: Option<u32>,
     /// Run N variations around the failure, and report the failure rate.
@@ -41,21 +40,16 @@ pub struct Arguments {
     /// Keep a lockstep run identical up to TIME, and draw everything after it from SEED.
     #[arg(long, value_name = "TIME:SEED", conflicts_with_all = ["times", "variants"])]
     branch: Option<Branch>,
-    /// Parent directory for run directories.
-    #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT)]
-    out: PathBuf,
-    /// Show all checks, including passed and skipped ones.
-    #[arg(long, short)]
-    verbose: bool,
-    /// Output format.
-    #[arg(long, value_enum, default_value_t)]
-    format: Format,
+    #[command(flatten)]
+    output: OutputFlags,
     #[command(flatten)]
     flags: HistoryFlags,
 }
 
-/// Replays, compares, prints; gives the exit code.
+/// Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    let OutputFlags { out, verbose, format } = &arguments.output;
+    // `replay HISTORY` is the old form of `reproduce`.
     if let Some(history) = reproduce::history_at(&arguments.run)? {
         if arguments.variants.is_some() || arguments.branch.is_some() {
             return Err(usage("--variants and --branch need a run directory").into());
@@ -63,8 +57,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         if arguments.flags.scenario.overrides.get().trust_embedded {
             return Err(usage("--trust-embedded needs a run directory").into());
         }
-        let Arguments { flags, times, out, verbose, format, .. } = arguments;
-        return reproduce::main(&history, flags, *times, out, *verbose, *format);
+        return reproduce::search(&history, &arguments.flags, arguments.times, &arguments.output);
     }
     if arguments.run.exists() {
         arguments.flags.refuse_for_run()?;
@@ -76,15 +69,14 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         &Terminal,
     )?;
     if let Some(count) = arguments.variants {
-        return variants::rate(replay, count, &arguments.out, arguments.format);
+        return variants::rate(replay, count, out, *format);
     }
     if let Some(branch) = arguments.branch {
-        let Arguments { out, verbose, format, .. } = arguments;
         return variants::branch(replay, branch, out, *verbose, *format);
     }
     match replay.prepared.backend().is_deterministic() {
-        true => same_again(&replay, arguments),
-        false => how_often(&replay, arguments),
+        true => compare(&replay, arguments),
+        false => measure_rate(&replay, arguments),
     }
 }
 
@@ -95,27 +87,27 @@ fn judged(finished: &Finished) -> Result<&RunVerdict, String> {
     }
 }
 
-/// In lockstep: the same, or where not.
-fn same_again(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
+/// Replays a lockstep run, and reports its first divergence from the recording.
+fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let Replay { recorded, manifest, .. } = replay;
+    let OutputFlags { out, verbose, format } = &arguments.output;
     let mut worst = exit_code::VALID;
     let mut rows: Vec<Json> = Vec::new();
-    replay.run(arguments.times.unwrap_or(1), &arguments.out, runtime()?.handle(), |finished| {
+    replay.run(arguments.times.unwrap_or(1), out, runtime()?.handle(), |finished| {
         let verdict = judged(&finished).map_err(usage)?;
-        // The digest proves that the run came out as it did then; only the files themselves show
-        // that they still say what they said.
+        // The digests compare the executions. Comparing the files also detects later edits.
         let was_cut_off = manifest.times.end.is_none();
         let difference =
             first_difference(recorded, &finished.run_dir, was_cut_off).map_err(usage)?;
         let digest_holds = manifest.digest.is_empty() || finished.digest == manifest.digest;
         let is_same = digest_holds && difference.is_none();
-        if arguments.format == Format::Text {
-            // Without a digest only the records can tell.
+        if *format == Format::Text {
+            // A run without a digest is compared by its records alone.
             let by_digest = match manifest.digest.is_empty() {
                 true => difference.is_none().then_some(true).filter(|_| !was_cut_off),
                 false => Some(digest_holds),
             };
-            tell(&finished, verdict, by_digest, difference.as_ref(), arguments.verbose);
+            print_comparison(&finished, verdict, by_digest, difference.as_ref(), *verbose);
         }
         rows.push(json!({
             "run": finished.run_dir.id(),
@@ -134,7 +126,7 @@ fn same_again(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         worst = exit_code::worst(worst, exit_code::worst(code, verdict.exit_code()));
         Ok(())
     })?;
-    if arguments.format == Format::Json {
+    if *format == Format::Json {
         match rows.as_slice() {
             [only] if arguments.times.is_none() => output::print_json(only),
             all => output::print_json(&all),
@@ -143,9 +135,9 @@ fn same_again(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     Ok(worst)
 }
 
-/// Says whether it was the same; `digest_holds` if the run came out as the recorded one did, whatever its
-/// files say today.
-fn tell(
+/// Prints the comparison. `digest_holds` is `None` if the recording was cut off, or if it has no
+/// digest and its records differ.
+fn print_comparison(
     finished: &Finished,
     verdict: &RunVerdict,
     digest_holds: Option<bool>,
@@ -193,28 +185,29 @@ fn tell(
     output::print(page);
 }
 
-/// In real time: how often it fails again.
-fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
+/// Replays a real-time run, and reports how often its failure recurs.
+fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let Replay { recorded, scenario, .. } = replay;
+    let OutputFlags { out, format, .. } = &arguments.output;
     let before = RunVerdict::read(&recorded.verdict());
     let (wanted, signatures) =
         before.map(|it| (violations(&it), recurrences(&it))).unwrap_or_default();
     let times = arguments.times.unwrap_or(TIMES_DEFAULT);
-    if arguments.format == Format::Text {
+    if *format == Format::Text {
         let length = scenario.time_limit;
         output::print_step(&format!("replaying {times} times, {length} each (--times)"));
     }
-    let (mut hits, mut judged_runs, mut worst) = (0, 0, exit_code::VALID);
+    let (mut rate, mut worst) = (Rate::default(), exit_code::VALID);
     let mut of_check = vec![0; wanted.len()];
     let mut rows: Vec<Json> = Vec::new();
     let mut never_served = String::new();
-    replay.run(times, &arguments.out, runtime()?.handle(), |finished| {
+    replay.run(times, out, runtime()?.handle(), |finished| {
         let turn = rows.len() + 1;
         let verdict = match judged(&finished) {
             Ok(verdict) => verdict,
-            // It happens on a busy machine, and says nothing of the others.
+            // Nodes may fail to start on a busy machine. The other replays still count.
             Err(why) => {
-                if arguments.format == Format::Text {
+                if *format == Format::Text {
                     output::print_step(&format!("{turn} of {times}: does not count: {why}"));
                 }
                 rows.push(json!({ "run": finished.run_dir.id(), "never_served": why }));
@@ -222,16 +215,15 @@ fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                 return Ok(());
             }
         };
-        judged_runs += 1;
         let violated = violations(verdict);
         let mut again = findings(verdict);
         again.retain(|finding| signatures.iter().any(|it| it.describes(finding)));
         for (count, check) in of_check.iter_mut().zip(&wanted) {
             *count += u32::from(again.iter().any(|finding| finding.check.name == *check));
         }
-        hits += u32::from(!again.is_empty());
+        rate.add(!again.is_empty());
         worst = exit_code::worst(worst, verdict.exit_code());
-        if arguments.format == Format::Text {
+        if *format == Format::Text {
             output::print_step(&format!(
                 "{turn} of {times}: {}{}",
                 verdict.verdict.as_str(),
@@ -248,17 +240,16 @@ fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         }));
         Ok(())
     })?;
-    if judged_runs == 0 {
+    if rate.runs == 0 {
         return Err(usage(never_served).into());
     }
-    let times = judged_runs;
-    let (low, high) = wilson(hits, times);
-    match arguments.format {
+    let Rate { failed: hits, runs: times } = rate;
+    match *format {
         Format::Json => output::print_json(&json!({
             "replays": rows, "of": recorded.id(), "violated": wanted, "signatures": signatures,
             "times": times, "reproduced": hits,
-            "rate": f64::from(hits) / f64::from(times),
-            "interval_95": [low, high],
+            "rate": rate.share(),
+            "interval_95": rate.interval(),
             "by_check": wanted.iter().zip(&of_check).collect::<BTreeMap<_, _>>(),
         })),
         Format::Text if wanted.is_empty() => {
@@ -277,11 +268,9 @@ fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
             page.paragraph(
                 0,
                 &format!(
-                    "The violation was reproduced in {hits} of {times} replays: {:.0}% (95% \
-                     confidence interval {:.0} to {:.0}%)",
-                    f64::from(hits) / f64::from(times) * 100.0,
-                    low * 100.0,
-                    high * 100.0
+                    "The violation was reproduced in {hits} of {times} replays: {:.0}% ({})",
+                    rate.share() * 100.0,
+                    rate.interval_text()
                 ),
             );
             for (check, hits) in wanted.iter().zip(&of_check).filter(|_| wanted.len() > 1) {
@@ -291,7 +280,7 @@ fn how_often(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         }
     }
     Ok(match (wanted.is_empty(), hits) {
-        // What was to be seen again was not, and it is not known why.
+        // A failure that does not recur may still exist.
         (false, 0) => exit_code::worst(worst, exit_code::UNKNOWN),
         _ => worst,
     })

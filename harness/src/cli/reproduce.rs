@@ -1,44 +1,91 @@
-//! `whitewater replay HISTORY`.
+//! `whitewater reproduce`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
 use results::history::HistorySource;
-use results::{Scenario, Span, exit_code};
+use results::{DEFAULT_OUT, Scenario, Span, exit_code};
 use serde_json::{Value as Json, json};
 
 use super::output::{BOLD, YELLOW};
-use super::scenario_flags::ScenarioFlags;
+use super::scenario_flags::{OverrideFlags, ScenarioFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
-use super::{Format, output, report, runtime};
-use crate::judge::subjects::{Discovery, Subject};
-use crate::judge::{CheckerChoice, HistoryRules, Init};
+use super::{Format, help, output, report, runtime};
+use crate::judge::subjects::{Found, Subject};
+use crate::judge::{By, HistoryRules, Init};
 use crate::run::UsageError;
 use crate::search::frontend::usage;
 use crate::search::reproduce::{Anomaly, Outcome, Reproduction};
 
 const BUDGET_DEFAULT: Duration = Duration::from_secs(120);
-/// Lines of text output about what was not translated; JSON has all.
+/// The most untranslated items in the text output. JSON has all of them.
 const UNTRANSLATED_SHOWN: usize = 20;
 
-/// Flags of `replay` that describe the history and the system.
+/// Flags of `reproduce`.
+#[derive(Args)]
+#[command(after_long_help = help::reproduce())]
+#[command(mut_arg("trust_embedded", super::scenario_flags::no_embedded))]
+#[command(mut_arg("mode", |arg| arg.help("`tcp`, `stdio` or `lockstep` [default: lockstep if the system supports it]")))]
+#[command(mut_arg("nodes", |arg| arg.help("Cluster size [default: inferred from the history]")))]
+#[command(mut_arg("workload", |arg| arg.help("Client workload [default: inferred from the history]")))]
+#[command(mut_arg("budget", |arg| arg.help("Time limit of the search [default: 2m]").help_heading("Search").hide_short_help(false)))]
+pub struct Arguments {
+    /// A history with an anomaly, in any form that `check` reads.
+    history: PathBuf,
+    /// Maximum number of runs [default: as many as fit into --budget].
+    #[arg(long, alias = "times", help_heading = "Search")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    runs: Option<u32>,
+    #[command(flatten)]
+    flags: HistoryFlags,
+    #[command(flatten)]
+    output: OutputFlags,
+}
+
+/// The output flags of `reproduce` and `replay`.
+#[derive(Args)]
+pub struct OutputFlags {
+    /// Parent directory for run directories.
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT)]
+    pub out: PathBuf,
+    /// Show all checks, including passed and skipped ones.
+    #[arg(long, short)]
+    pub verbose: bool,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    pub format: Format,
+}
+
+/// Flags that describe the history and the system. `replay` accepts them too, for compatibility.
 #[derive(Args)]
 pub struct HistoryFlags {
     /// Model to check the history against [default: inferred from the operations].
-    #[arg(long, help_heading = "History")]
-    model: Option<CheckerChoice>,
+    #[arg(long, help_heading = "Search")]
+    model: Option<By>,
     /// First seed of the search [default: 1].
-    #[arg(long, help_heading = "History")]
+    #[arg(long, help_heading = "Search")]
     seed: Option<u32>,
     #[command(flatten)]
     pub scenario: ScenarioFlags,
 }
 
 impl HistoryFlags {
+    /// Returns a function that hides these flags, except those that also apply to a run directory.
+    pub fn hider() -> impl Fn(clap::Arg) -> clap::Arg {
+        let all = HistoryFlags::augment_args(clap::Command::new(""));
+        let kept =
+            OverrideFlags::augment_args(clap::Command::new("")).arg(clap::Arg::new("system"));
+        move |flag| {
+            let has =
+                |it: &clap::Command| it.get_arguments().any(|it| it.get_id() == flag.get_id());
+            if has(&all) && !has(&kept) { flag.hide(true) } else { flag }
+        }
+    }
+
     /// Refuses the flags that the replay of a run directory would ignore.
     pub fn refuse_for_run(&self) -> Result<(), UsageError> {
         let allowed =
@@ -46,7 +93,8 @@ impl HistoryFlags {
         let has_own = self.model.is_some() || self.seed.is_some();
         if has_own || self.scenario.scenario() != allowed {
             return Err(usage(
-                "a run directory fixes its scenario: to change it, replay the run's history.jsonl",
+                "a run directory fixes its scenario: to change it, pass the run's history.jsonl to \
+                 `whitewater reproduce`",
             ));
         }
         Ok(())
@@ -91,14 +139,26 @@ pub fn history_at(path: &Path) -> Result<Option<HistorySource>, UsageError> {
     }
 }
 
-/// Translates, searches, prints; returns the exit code.
-pub fn main(
+/// Returns the exit code.
+pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    let Arguments { history, runs, flags, output } = arguments;
+    let name = shown(history);
+    match history_at(history)? {
+        Some(source) => search(&source, flags, *runs, output),
+        None if history.exists() => Err(usage(format!(
+            "{name} is a run directory: use `whitewater replay`, or name the run's history.jsonl"
+        ))
+        .into()),
+        None => Err(usage(format!("{name}: no such file or directory")).into()),
+    }
+}
+
+/// Translates the history into scenarios, searches them for its anomaly, and returns the exit code.
+pub fn search(
     source: &HistorySource,
     flags: &HistoryFlags,
     runs_max: Option<u32>,
-    out: &Path,
-    verbose: bool,
-    format: Format,
+    &OutputFlags { ref out, verbose, format }: &OutputFlags,
 ) -> anyhow::Result<u8> {
     // `--init` describes the history; the system starts in its own initial state.
     let scenario = flags.scenario.without_init();
@@ -182,7 +242,7 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
             0 => format!("not reproduced in {runs}"),
             some => format!("not reproduced in {runs} ({some} inconclusive)"),
         };
-        page.item(0, (YELLOW, "replay"), TEXT_AT, &text);
+        page.item(0, (YELLOW, "result"), TEXT_AT, &text);
         return output::print(page);
     };
     page.line(String::new());
@@ -204,7 +264,7 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
             listed(&reproduction.wanted)
         ),
     };
-    page.item(0, (BOLD, "replay"), TEXT_AT, &text);
+    page.item(0, (BOLD, "result"), TEXT_AT, &text);
     page.item(0, (BOLD, "found by"), TEXT_AT, hit.tactic.summary());
     output::print(page);
 }

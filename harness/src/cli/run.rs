@@ -6,8 +6,8 @@ use clap::{Args, ValueEnum};
 use results::scenario::Seeds;
 use results::{DEFAULT_OUT, Scenario, exit_code};
 
-use super::corpus::{self, DEFAULT_CORPUS};
 use super::outcomes::{Outcomes, Style};
+use super::regressions::{self, DEFAULT_DIR};
 use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;
 use super::verdict_text::plural;
@@ -15,6 +15,8 @@ use super::{Format, failed, help, output, progress, runtime};
 use crate::host::machine;
 use crate::run::Prepared;
 use crate::search::campaign::Campaign;
+use crate::search::cpu_meter::CpuMeter;
+use crate::search::executor::processors;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::interrupts::Interrupts;
 
@@ -23,7 +25,7 @@ use crate::search::interrupts::Interrupts;
 #[command(after_long_help = help::run())]
 #[command(mut_arg("trust_embedded", super::scenario_flags::no_embedded))]
 pub struct Arguments {
-    /// A scenario file (TOML), or with --corpus a directory of them.
+    /// A scenario file (TOML).
     scenario: Option<PathBuf>,
 
     #[command(flatten)]
@@ -39,12 +41,19 @@ pub struct Arguments {
     #[arg(long, value_name = "TIMES", default_value_t = 1, help_heading = "Seeds",
           value_parser = clap::value_parser!(u32).range(1..))]
     repeat: u32,
-    /// Run saved scenarios as regression tests first; without a scenario or a seed, run only those.
-    #[arg(long, help_heading = "Seeds")]
+    /// Parallel runs of a seed range or of regression tests. Real-time runs compete for CPUs
+    /// [default: the number of CPUs; 1 for a seed range in real time].
+    #[arg(long, help_heading = "Seeds", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    jobs: Option<u32>,
+    /// Run the scenarios in DIR as regression tests. A scenario or --seed, if given, runs afterwards
+    /// [default DIR: results/corpus].
+    #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = DEFAULT_DIR)]
+    #[arg(help_heading = "Seeds", conflicts_with_all = ["corpus", "corpus_dir"])]
+    regressions: Option<PathBuf>,
+    /// The old form of --regressions. Its directory is --corpus-dir, or takes the scenario's place.
+    #[arg(long, hide = true)]
     corpus: bool,
-    /// Corpus directory, unless one follows --corpus.
-    #[arg(long, value_name = "DIR", default_value = DEFAULT_CORPUS, help_heading = "Seeds",
-          hide_short_help = true)]
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_DIR, hide = true)]
     corpus_dir: PathBuf,
 
     /// Show all checks, including passed and skipped ones.
@@ -58,30 +67,33 @@ pub struct Arguments {
     format: Format,
 }
 
-/// When to go on no further.
+/// The stop condition of a seed range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Until {
     /// A check found a violation.
     Violation,
 }
 
-/// Runs, judges, prints; gives the exit code.
+/// Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
-    if !arguments.corpus {
-        return run_scenario(arguments, arguments.scenario.as_deref());
-    }
-    // `--corpus DIR`: the folder stands where a scenario would.
-    let given = arguments.scenario.as_deref();
-    let (folder, scenario) = match given.filter(|path| path.is_dir()) {
-        Some(folder) => (folder, None),
-        None => (arguments.corpus_dir.as_path(), given),
+    let (folder, scenario) = match (&arguments.regressions, arguments.scenario.as_deref()) {
+        (Some(folder), scenario) => (folder.as_path(), scenario),
+        (None, Some(folder)) if arguments.corpus && folder.is_dir() => (folder, None),
+        (None, scenario) if arguments.corpus => (arguments.corpus_dir.as_path(), scenario),
+        (None, scenario) => return run_scenario(arguments, scenario),
     };
     let system = arguments.flags.system.as_deref();
     let times = Some(arguments.repeat).filter(|times| *times > 1);
-    let code =
-        corpus::main(folder, system, &arguments.flags.overrides.get(), times, arguments.format)?;
-    let is_all = scenario.is_none() && arguments.seed.is_none();
-    match is_all || code == exit_code::USAGE {
+    let code = regressions::main(
+        folder,
+        system,
+        &arguments.flags.overrides.get(),
+        times,
+        arguments.jobs,
+        arguments.format,
+    )?;
+    let is_done = scenario.is_none() && arguments.seed.is_none();
+    match is_done || code == exit_code::USAGE {
         true => Ok(code),
         false => {
             Ok(exit_code::worst(code, run_scenario(arguments, scenario).unwrap_or_else(failed)))
@@ -96,7 +108,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
     let seeds = match (&arguments.seed, scenario.seed) {
         (Some(seeds), _) => seeds.0.clone(),
         (None, Some(seed)) => seed..seed.saturating_add(1),
-        // Small enough to be typed again without a slip.
+        // Nine digits are easy to retype.
         (None, None) => {
             let seed = machine::entropy() % 1_000_000_000;
             seed..seed + 1
@@ -122,13 +134,23 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         let interrupts = interrupts.clone();
         output::when_reader_leaves(move || interrupts.end_runs_from(0));
     }
-    if is_range && (is_deterministic || style.until_violation) {
+    let jobs = match arguments.jobs {
+        _ if !is_range => 1,
+        Some(jobs) => jobs as usize,
+        // CPU contention cannot change a deterministic run.
+        None if is_deterministic => processors(),
+        None => 1,
+    };
+    if is_range && (is_deterministic || jobs > 1 || style.until_violation) {
         prepared.link_first_run_only();
     }
+    let cpu = CpuMeter::start();
     let campaign = Campaign {
         prepared: &prepared,
         out: &arguments.out,
         repeat: arguments.repeat,
+        jobs,
+        cpu: &cpu,
         watcher: &|| progress::watcher(length, style.json),
         note: &|text| {
             if !style.json {
@@ -138,12 +160,12 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         until_violation: style.until_violation,
         interrupts: &interrupts,
     };
-    let mut report = Outcomes::new(style, &arguments.out, &prepared, &interrupts);
+    let mut report = Outcomes::new(style, &arguments.out, &prepared, &interrupts, &cpu);
     campaign.run(runtime.handle(), seeds, |seed, outcome| report.take(seed, outcome));
     Ok(report.end())
 }
 
-/// Says what the user may not expect of the runs to come.
+/// Prints notes on omitted faults and ignored settings.
 fn notes(prepared: &Prepared, verbose: bool) {
     let left_out = prepared.left_out();
     if !left_out.is_empty() {

@@ -1,4 +1,4 @@
-//! Flags for the keys of a scenario: the same for each command that makes runs.
+//! Flags for the keys of a scenario, shared by all commands that start runs.
 
 use clap::Args;
 use protocol::launch::Disk;
@@ -66,12 +66,12 @@ pub struct ScenarioFlags {
     node: Option<String>,
     #[command(flatten)]
     pub overrides: OverrideFlags,
-    /// Cluster size [default: 5].
+    /// Cluster size [default: the system file's, else 5].
     #[arg(long, help_heading = "System")]
     nodes: Option<u32>,
     /// `tcp`: real time over TCP. `stdio`: real time over standard input and output. `lockstep`:
     /// deterministic, in virtual time; unmodified binaries run under ptrace, other nodes use the
-    /// lockstep protocol [default: tcp].
+    /// lockstep protocol [default: the system file's default or only mode, else tcp].
     #[arg(long, help_heading = "System")]
     mode: Option<Mode>,
     /// Seeded bugs to enable (see `list bugs`).
@@ -86,7 +86,7 @@ pub struct ScenarioFlags {
     /// late-sync].
     #[arg(long, value_parser = disk, help_heading = "System", hide_short_help = true)]
     disk: Option<Disk>,
-    /// Key for random latency, message loss and fsync time in lockstep, with the seed: the sequence
+    /// Key of the random draws for latency, message loss and fsync time in lockstep: the sequence
     /// number (`by-number`) or the virtual time (`by-time`) [default: by-number].
     #[arg(long, help_heading = "System", hide_short_help = true)]
     draws: Option<Draws>,
@@ -97,43 +97,44 @@ pub struct ScenarioFlags {
     /// Disable node traces, which skips the invariant checks.
     #[arg(long, help_heading = "System")]
     no_trace: bool,
-    /// Minimum election timeout, in milliseconds.
+    /// Minimum election timeout, in milliseconds [default: 300; lockstep 150].
     #[arg(long, help_heading = "System", hide_short_help = true)]
     election_timeout_ms_min: Option<u64>,
-    /// Maximum election timeout, in milliseconds.
+    /// Maximum election timeout, in milliseconds [default: 600; lockstep 300].
     #[arg(long, help_heading = "System", hide_short_help = true)]
     election_timeout_ms_max: Option<u64>,
-    /// Heartbeat interval of the nodes, in milliseconds.
+    /// Heartbeat interval of the nodes, in milliseconds [default: 50].
     #[arg(long, help_heading = "System", hide_short_help = true)]
     heartbeat_ms: Option<u64>,
 
-    /// Client workload [default: register].
+    /// Client workload [default: the system file's, else register].
     #[arg(long, help_heading = "Workload")]
     workload: Option<String>,
     /// Isolation level to check transactions against [default: the one the system declares].
     #[arg(long, value_name = "LEVEL", help_heading = "Workload")]
     consistency: Option<String>,
-    /// Initial state of the workload's objects, as for `check`; in `replay`, that of the history
-    /// [default: the model's initial state].
+    /// Initial state of the workload's objects, as for `check`; in `reproduce`, that of the
+    /// history [default: the model's initial state].
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true, help_heading = "Workload")]
     #[arg(hide_short_help = true)]
     pub init: Option<String>,
-    /// Concurrent clients [default: 10, in lockstep 12].
+    /// Concurrent clients [default: the system file's, else 10; lockstep 12; traced 6].
     #[arg(long, help_heading = "Workload")]
     clients: Option<u32>,
-    /// Total operations per second, or `inf` for no limit [default: inf, in lockstep 100].
+    /// Total operations per second, or `inf` for no limit [default: the system file's or the
+    /// workload's, else inf; lockstep 100; traced 10].
     #[arg(long, help_heading = "Workload")]
     rate: Option<f64>,
-    /// Number of active keys [default: 5, in lockstep 2].
+    /// Number of active keys [default: 5; lockstep 2].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     keys: Option<u32>,
-    /// Operations after which a key is retired.
+    /// Operations after which a key is retired [default: 500].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     ops_per_key: Option<u32>,
-    /// Indeterminate operations after which a key is retired.
+    /// Indeterminate operations after which a key is retired [default: 8].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     unknowns_per_key: Option<u32>,
-    /// Client request timeout [default: 1s, in lockstep 250ms].
+    /// Client request timeout [default: the system file's, else 1s; lockstep 250ms; traced 1s].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     op_timeout: Option<Span>,
 
@@ -157,20 +158,22 @@ pub struct ScenarioFlags {
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Faults")]
     #[arg(hide_short_help = true)]
     heuristics: Option<Vec<String>>,
-    /// Mean interval between fault injections [default: 1500ms, in lockstep 300ms].
+    /// Mean interval between fault injections [default: the system file's, else 1500ms; lockstep
+    /// 300ms; traced 800ms].
     #[arg(long, help_heading = "Faults", hide_short_help = true)]
     fault_interval: Option<Span>,
-    /// Mean fault duration [default: 2s, in lockstep 500ms].
+    /// Mean fault duration [default: the system file's, else 2s; lockstep 500ms; traced 800ms].
     #[arg(long, help_heading = "Faults", hide_short_help = true)]
     fault_duration: Option<Span>,
 
-    /// Duration of the workload under faults [default: 60s, in lockstep 4s].
+    /// Duration of the workload under faults [default: the system file's, else 60s; lockstep 4s;
+    /// traced 20s].
     #[arg(long, help_heading = "Length")]
     time_limit: Option<Span>,
-    /// Timeout for the nodes to become ready at first start [default: 60s].
+    /// Timeout for the nodes to become ready at first start [default: the system file's, else 60s].
     #[arg(long, help_heading = "Length", hide_short_help = true)]
     start_limit: Option<Span>,
-    /// Timeout for the healed cluster to make progress [default: 30s].
+    /// Timeout for the healed cluster to make progress [default: the system file's, else 30s].
     #[arg(long, help_heading = "Length", hide_short_help = true)]
     recovery_limit: Option<Span>,
     /// Wall-clock limit, after which the run is stopped and checked [default: the limits above plus
@@ -178,11 +181,11 @@ pub struct ScenarioFlags {
     #[arg(long, help_heading = "Length", hide_short_help = true)]
     wall_limit: Option<Span>,
 
-    /// Time and memory limit of the checks, such as `60s,4GiB`.
+    /// Time and memory limit of the checks [default: 60s,4GiB].
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     budget: Option<BudgetLimits>,
-    /// Minimum number of successful operations; with fewer, the run is vacuous [default: 100, in
-    /// lockstep 20].
+    /// Minimum number of successful operations; with fewer, the run is vacuous [default: the system
+    /// file's, else 100; lockstep 20].
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     min_ok: Option<u64>,
 }
@@ -193,7 +196,7 @@ impl ScenarioFlags {
         Scenario { init: self.init.clone(), ..self.without_init() }
     }
 
-    /// The same without `--init`.
+    /// Like [`ScenarioFlags::scenario`], without `--init`.
     pub fn without_init(&self) -> Scenario {
         Scenario {
             system: self.system.clone().or_else(|| self.node.clone()),
@@ -236,7 +239,7 @@ impl ScenarioFlags {
     }
 }
 
-/// `NAME=VALUE`; a value that is no JSON is a text.
+/// `NAME=VALUE`; a value that is not valid JSON is a string.
 pub fn option(text: &str) -> Result<(String, Json), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
@@ -270,7 +273,7 @@ mod tests {
             .map(|flag| flag.replace('-', "_"))
             .collect();
         for key in results::scenario::KEYS {
-            // How seeds are given differs from command to command.
+            // Each command defines its own --seed.
             let known = flags.iter().any(|flag| flag == key)
                 || *key == "seed"
                 || (*key == "trace" && flags.contains(&"no_trace".to_owned()))

@@ -1,9 +1,10 @@
-//! A verdict for people. What broke comes first, then what shows it, then what to do next; a verdict
-//! with nothing to tell takes a few lines. `--verbose` adds every check.
+//! A verdict as text: the violation, its counterexample, and the next steps. A valid verdict takes
+//! a few lines. `--verbose` adds every check.
 
 use std::borrow::Cow;
 use std::io::IsTerminal as _;
 use std::path::Path;
+use std::time::Duration;
 
 use clap::builder::styling::Style;
 use report::meaning::{self, Remedy};
@@ -18,13 +19,14 @@ use crate::host::shell::quoted;
 use crate::host::words::successes;
 pub use crate::host::words::{plural, shown};
 use crate::judge::{OK_UNDER_FAULTS, unchecked_in, unchecked_text};
+use crate::search::cpu_meter::CPU_STAT;
 
-/// Where text begins beside labels such as `violation`.
+/// The column at which text begins beside labels such as `violation`.
 pub const TEXT_AT: usize = 11;
 
-/// Most lines of what happened around a finding, unless everything is asked for.
+/// The most context lines of a finding, without `--verbose`.
 const AROUND_LINES: usize = 12;
-/// Of those, the ones that come after what the finding rests on.
+/// The context lines after the counterexample's last event.
 const AFTER_LINES: usize = 2;
 
 /// Writes a verdict; with `verbose` every check of it.
@@ -70,6 +72,9 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             page.item(0, (BOLD, name), TEXT_AT, &value);
         }
     }
+    if let Some(ms) = verdict.stats.get(CPU_STAT).and_then(Json::as_u64) {
+        cpu_time(page, Duration::from_millis(ms));
+    }
     if let Some(run) = run {
         page.item(0, (BOLD, "run"), TEXT_AT, &plain(&run));
         let report = Path::new(&run).join(report::FILE_NAME);
@@ -80,6 +85,12 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             next_steps(page, &run);
         }
     }
+}
+
+/// Writes the CPU time of a run or a series.
+pub fn cpu_time(page: &mut Page, time: Duration) {
+    let text = format!("{:.2} s, including the nodes", time.as_secs_f64());
+    page.item(0, (BOLD, "cpu"), TEXT_AT, &text);
 }
 
 /// Writes what was exercised, and lists or counts the assertions and patterns that never occurred.
@@ -100,8 +111,8 @@ pub fn exercised(page: &mut Page, report: &Report, lists: bool) {
     }
 }
 
-/// The path of a run or a file in it as people type it: on a terminal by `latest`, where that is the run.
-/// Logs are read later, when `latest` may be another one.
+/// Abbreviates a path with `latest` if that links to its run. Only on a terminal: a log is read
+/// later, when the link may have changed.
 pub fn typed(path: &str) -> Cow<'_, str> {
     if !std::io::stdout().is_terminal() {
         return path.into();
@@ -116,7 +127,7 @@ pub fn typed(path: &str) -> Cow<'_, str> {
     latest.trim_end_matches('/').to_owned().into()
 }
 
-/// What to type after a violation.
+/// Writes the commands to investigate a violation.
 pub fn next_steps(page: &mut Page, run: &str) {
     let run = &*typed(run);
     page.item(0, (BOLD, "next"), TEXT_AT, "Find the smallest scenario that still fails:");
@@ -125,7 +136,7 @@ pub fn next_steps(page: &mut Page, run: &str) {
     page.line(format!("{:TEXT_AT$}  whitewater replay {}", "", quoted(run)));
 }
 
-/// What happened in a run or history, in a few words.
+/// The counts of operations, keys and faults of a run or history.
 pub fn summary(verdict: &RunVerdict) -> String {
     let count = |name: &str, one: &str| match verdict.stats.get(name).and_then(Json::as_u64) {
         Some(count) => plural(count, one),
@@ -216,7 +227,7 @@ fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     }
 }
 
-/// What a check found: in words, as the check says it, and what shows it.
+/// Writes a violated check: headline, reason, diagram and evidence.
 fn finding(page: &mut Page, check: &Check, verbose: bool) {
     page.item(0, (RED, "violation"), TEXT_AT, &check.name);
     page.gap();
@@ -250,10 +261,10 @@ fn lost_writes(page: &mut Page, verdict: &RunVerdict) {
     page.gap();
 }
 
-/// Characters of a long operation that are shown of its beginning and of its end.
+/// The bytes shown of the beginning and of the end of a long operation.
 const BRIEF: [usize; 2] = [1_000, 500];
 
-/// An operation without the middle of what it read, if that is long.
+/// Elides the middle of a long operation.
 fn brief(line: &str) -> Cow<'_, str> {
     let [begin, end] = BRIEF;
     if line.len() <= begin + end {
@@ -280,7 +291,7 @@ fn evidence(page: &mut Page, check: &Check, verbose: bool) {
         let line = if verbose { Cow::Borrowed(line.as_str()) } else { brief(line) };
         page.hanging(2, 4, &line);
     }
-    // How it follows from a part of the history that the whole cannot be ordered.
+    // Why a non-linearizable sub-history makes the full history non-linearizable.
     if let Some(implies) = implies.filter(|_| verbose) {
         page.paragraph(2, &implies);
     }
@@ -304,7 +315,7 @@ fn evidence(page: &mut Page, check: &Check, verbose: bool) {
     page.gap();
 }
 
-/// Evidence of any other shape. What equals a part of the reason has just been said.
+/// Writes evidence of any other shape, omitting strings that the reason contains.
 fn outline(page: &mut Page, evidence: &Json, reason: &str, indent: usize) {
     match evidence {
         Json::Null => {}
@@ -335,7 +346,7 @@ fn outline(page: &mut Page, evidence: &Json, reason: &str, indent: usize) {
     }
 }
 
-/// What could not be decided, why, and what helps. Checks with the same reason stand together.
+/// Writes the undecided checks, grouped by reason, with remedies.
 fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
     let mut groups: Vec<(&str, Vec<&Check>)> = Vec::new();
     for check in verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Unknown) {
@@ -350,7 +361,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
         page.item(0, (YELLOW, "unknown"), TEXT_AT, &text);
         return;
     }
-    // Where a node breaks the contract, everything else may follow from that.
+    // A breach of the node contract may be the cause of all other unknowns.
     let is_about_contract =
         |(_, checks): &(&str, Vec<&Check>)| checks.iter().any(|it| it.name == "node-contract");
     groups.sort_by_key(|group| !is_about_contract(group));
@@ -391,13 +402,13 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
     }
 }
 
-/// A table of all checks, what faults did, and how the times of the run related.
+/// Writes a table of all checks, the fault counts, and the run's timing.
 fn checks(page: &mut Page, verdict: &RunVerdict) {
     let column = verdict.checks.iter().map(|check| check.name.len()).max().unwrap_or(0) + 2;
     for check in &verdict.checks {
         let (style, word) = (style_of(check.verdict), check.verdict.as_str());
         let name = format!("{:column$}{word}", check.name);
-        // The reason of a violation follows with what shows it.
+        // A violation's reason is printed later, with its evidence.
         let reason = match check.verdict {
             CheckVerdict::Violation => "",
             _ => check.reason.as_str(),
@@ -423,7 +434,8 @@ fn checks(page: &mut Page, verdict: &RunVerdict) {
     }
 }
 
-/// Broadcast time far below election timeout, far below the time between failures: what they were.
+/// The measured terms of Raft's timing requirement: broadcast time, election timeout, and the time
+/// between failures.
 fn timing(verdict: &RunVerdict) -> Option<String> {
     let timing = verdict.stats.get("timing")?;
     let millis = |name: &str| timing.get(name).and_then(Json::as_f64);
@@ -438,7 +450,7 @@ fn timing(verdict: &RunVerdict) -> Option<String> {
     ))
 }
 
-/// JSON as people read it: a string without its quotes.
+/// A JSON value as text; strings are unquoted.
 pub fn text_of(value: &Json) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

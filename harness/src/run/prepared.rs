@@ -331,7 +331,7 @@ impl Prepared {
             warnings.push("`disk_model` is ignored: it needs power loss in traced lockstep".into());
         }
         if scenario.variants.is_some() {
-            warnings.push("`variants` is ignored: it applies to `run --corpus`".into());
+            warnings.push("`variants` is ignored: it applies to `run --regressions`".into());
         }
         warnings
     }

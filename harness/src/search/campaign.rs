@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use results::Overall;
 use tokio::runtime::Handle;
 
+use super::cpu_meter::CpuMeter;
 use super::executor::{self, Strategy};
 use super::interrupts::Interrupts;
 use super::launcher::{Failure, Unwatched, caught};
@@ -29,6 +30,10 @@ pub struct Campaign<'a> {
     pub out: &'a Path,
     /// Times that each seed is run.
     pub repeat: u32,
+    /// Seeds that run in parallel.
+    pub jobs: usize,
+    /// Accumulates the CPU time of all runs, including cancelled ones.
+    pub cpu: &'a CpuMeter,
     /// Creates the progress display of a run. Parallel runs have none.
     pub watcher: &'a (dyn Fn() -> Box<dyn Watcher> + Sync),
     /// Receives notes about slow seeds.
@@ -51,10 +56,10 @@ impl Campaign<'_> {
         seeds: Range<u64>,
         take: impl FnMut(u64, Result<Repeated, Failure>) -> bool,
     ) {
-        // CPU contention cannot change a deterministic run.
-        let is_parallel = self.prepared.backend().is_deterministic() && seeds.end - seeds.start > 1;
-        let workers = if is_parallel { executor::processors() } else { 1 };
-        let mut range = SeedRange::new(self, seeds, workers > 1, take);
+        let workers = self.jobs;
+        // A real-time run is silent for its whole length.
+        let notes_silence = workers > 1 && self.prepared.backend().is_deterministic();
+        let mut range = SeedRange::new(self, seeds, notes_silence, take);
         executor::execute(&mut range, workers, |seed| {
             let mut watcher = if workers > 1 { Box::new(Unwatched) } else { (self.watcher)() };
             let interrupts = || self.interrupts.receiver(seed);
@@ -70,7 +75,7 @@ impl Campaign<'_> {
 struct SeedRange<'a, F> {
     campaign: &'a Campaign<'a>,
     take: F,
-    is_parallel: bool,
+    notes_silence: bool,
     first: u64,
     /// Seeds that have not started.
     seeds: Range<u64>,
@@ -84,11 +89,11 @@ struct SeedRange<'a, F> {
 }
 
 impl<'a, F: FnMut(u64, Result<Repeated, Failure>) -> bool> SeedRange<'a, F> {
-    fn new(campaign: &'a Campaign<'a>, seeds: Range<u64>, is_parallel: bool, take: F) -> Self {
+    fn new(campaign: &'a Campaign<'a>, seeds: Range<u64>, notes_silence: bool, take: F) -> Self {
         SeedRange {
             campaign,
             take,
-            is_parallel,
+            notes_silence,
             first: seeds.start,
             due: seeds.start,
             seeds,
@@ -121,7 +126,10 @@ impl<F: FnMut(u64, Result<Repeated, Failure>) -> bool> Strategy for SeedRange<'_
     }
 
     fn observe(&mut self, (seed, repeated): Outcome) {
-        let Campaign { interrupts, out, until_violation, .. } = *self.campaign;
+        let Campaign { interrupts, out, until_violation, cpu, .. } = *self.campaign;
+        if self.campaign.prepared.backend().is_traced() {
+            repeated.iter().flat_map(|it| &it.runs).for_each(|run| cpu.add(&run.run_dir));
+        }
         if storage_problem(repeated.as_ref().ok(), out).is_some() {
             self.seeds.end = self.seeds.start;
         }
@@ -148,7 +156,7 @@ impl<F: FnMut(u64, Result<Repeated, Failure>) -> bool> Strategy for SeedRange<'_
         if self.is_found && silence >= EARLIER_SEEDS {
             self.campaign.interrupts.end_runs_from(0);
             self.silent_since = Instant::now();
-        } else if self.is_parallel && silence >= SILENCE {
+        } else if self.notes_silence && silence >= SILENCE {
             let running = (self.due..self.seeds.start).filter(|it| !self.early.contains_key(it));
             let seeds = running.map(|it| it.to_string()).collect::<Vec<_>>().join(" and ");
             (self.campaign.note)(&format!(
@@ -209,6 +217,8 @@ mod tests {
             prepared: &Prepared::new(resolve(scenario).unwrap()).unwrap(),
             out: out.path(),
             repeat: 1,
+            jobs: 2,
+            cpu: &CpuMeter::start(),
             watcher: &|| Box::new(Unwatched),
             note: &|_| (),
             until_violation,

@@ -8,7 +8,8 @@
 use std::time::{Duration, Instant};
 
 use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeValLike;
+
+use super::cpu_meter::own_and_reaped;
 
 /// Share of the processors that runs may keep busy.
 const BUSY_MAX: f64 = 0.7;
@@ -77,12 +78,12 @@ pub struct Gauge {
 impl Gauge {
     /// Begins to measure.
     pub fn start() -> Gauge {
-        Gauge { began: Instant::now(), processor_time: processor_time(), machine: ticks() }
+        Gauge { began: Instant::now(), processor_time: own_and_reaped(), machine: ticks() }
     }
 
     /// What each of `runs` runs of `nodes` nodes needed that went on side by side since, and ended.
     pub fn stop(self, runs: usize, nodes: u32) -> Need {
-        let spent = processor_time().saturating_sub(self.processor_time).as_secs_f64();
+        let spent = own_and_reaped().saturating_sub(self.processor_time).as_secs_f64();
         let wall = self.began.elapsed().as_secs_f64().max(1e-3);
         let busy = self.machine.zip(ticks()).map(|((busy, all), (busy_now, all_now))| {
             (busy_now - busy) / (all_now - all).max(1.0) * Machine::here().processors as f64
@@ -103,15 +104,6 @@ fn ticks() -> Option<(f64, f64)> {
     let ticks: Vec<f64> = line.split_whitespace().take(8).map_while(|n| n.parse().ok()).collect();
     let (all, idle) = (ticks.iter().sum::<f64>(), ticks.get(3)? + ticks.get(4)?);
     Some((all - idle, all))
-}
-
-fn processor_time() -> Duration {
-    [UsageWho::RUSAGE_SELF, UsageWho::RUSAGE_CHILDREN]
-        .into_iter()
-        .filter_map(|who| getrusage(who).ok())
-        .flat_map(|usage| [usage.user_time(), usage.system_time()])
-        .map(|time| Duration::from_micros(time.num_microseconds().unsigned_abs()))
-        .sum()
 }
 
 #[cfg(test)]

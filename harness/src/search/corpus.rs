@@ -5,12 +5,14 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use results::scenario::{Mark, Overrides};
 use results::{Check, CheckVerdict, Resolved, RunDir, RunVerdict, Scenario, exit_code};
 use serde::Serialize;
 use tokio::runtime::Handle;
 
+use super::cpu_meter::CpuMeter;
 use super::executor;
 use super::statistics::Rate;
 use super::variants::Variations;
@@ -107,6 +109,7 @@ impl Seen {
         Case { scenario, expected, .. }: &Case,
         run: &RunDir,
         count: u32,
+        workers: usize,
         launcher: &Launcher<'_>,
     ) -> Option<Rate> {
         let variations = match Variations::of(scenario, run, None) {
@@ -118,7 +121,7 @@ impl Seen {
             }
         };
         let checks = Vec::from_iter(scenario.expect.iter().map(|_| expected.clone()));
-        let tally = variations.measure(count, executor::processors(), &checks, launcher, |_| ());
+        let tally = variations.measure(count, workers, &checks, launcher, |_| ());
         self.is_found |= tally.all.failed > 0;
         for check in tally.examples.keys().flat_map(|checks| checks.split(", ")) {
             if !self.violated.iter().any(|known| known == check) {
@@ -286,13 +289,14 @@ pub struct Case {
 /// # Errors
 /// [`UsageError`]: there is none, one is wrong, or one does not say what it leads to.
 pub fn read(folder: &Path) -> Result<Vec<Case>, UsageError> {
-    let fail = |why: String| UsageError(format!("corpus {}: {why}", results::shown(folder)));
+    let fail =
+        |why: String| UsageError(format!("regression tests in {}: {why}", results::shown(folder)));
     let entries = std::fs::read_dir(folder).map_err(|error| fail(error.to_string()))?;
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     paths.sort();
     if paths.is_empty() {
-        return Err(fail("it holds no scenario".to_owned()));
+        return Err(fail("no scenario file (*.toml)".to_owned()));
     }
     paths
         .iter()
@@ -313,7 +317,7 @@ pub fn read(folder: &Path) -> Result<Vec<Case>, UsageError> {
         .collect()
 }
 
-/// Runs the whole corpus, several scenarios at once.
+/// Runs all scenarios, `jobs` runs at a time. Returns their results and their total CPU time.
 ///
 /// # Errors
 /// [`UsageError`] as for [`read`], or a system cannot be prepared.
@@ -322,8 +326,9 @@ pub fn run(
     system: Option<&str>,
     overrides: &Overrides,
     times: Option<u32>,
+    jobs: Option<u32>,
     runtime: &Handle,
-) -> Result<Vec<Row>, UsageError> {
+) -> Result<(Vec<Row>, Duration), UsageError> {
     let mut scenarios = read(folder)?;
     for Case { scenario, .. } in &mut scenarios {
         scenario.apply(overrides);
@@ -347,14 +352,18 @@ pub fn run(
         };
         prepared.push(next);
     }
-    Ok(executor::map(
-        scenarios.iter().zip(&prepared),
-        executor::processors(),
-        |(case, prepared)| row(case, times, &Launcher::new(prepared, scratch.path(), runtime)),
-    ))
+    let workers = jobs.map_or_else(executor::processors, |jobs| jobs as usize);
+    // Concurrent scenarios share an explicit limit for their variations.
+    let variation_workers = if jobs.is_some() { workers / scenarios.len() } else { workers };
+    let cpu = CpuMeter::start();
+    let rows = executor::map(scenarios.iter().zip(&prepared), workers, |(case, prepared)| {
+        let launcher = Launcher::new(prepared, scratch.path(), runtime);
+        row(case, times, variation_workers.max(1), &Launcher { cpu: Some(&cpu), ..launcher })
+    });
+    Ok((rows, cpu.elapsed()))
 }
 
-fn row(case: &Case, times: Option<u32>, launcher: &Launcher<'_>) -> Row {
+fn row(case: &Case, times: Option<u32>, workers: usize, launcher: &Launcher<'_>) -> Row {
     let Case { scenario, expected, .. } = case;
     let run = |scenario: &Resolved| {
         let finished = launcher.run(scenario);
@@ -375,7 +384,7 @@ fn row(case: &Case, times: Option<u32>, launcher: &Launcher<'_>) -> Row {
     }
     let mut variants = None;
     if let (Some(count), Some(first)) = (scenario.variants.filter(|it| *it > 0), &first) {
-        variants = seen.vary(case, &first.run_dir, count, launcher);
+        variants = seen.vary(case, &first.run_dir, count, workers, launcher);
     }
     if scenario.mark.is_some() {
         return Row { variants, ..Row::new(case, seen, None) };

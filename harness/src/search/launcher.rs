@@ -10,6 +10,7 @@ use results::{CheckVerdict, Resolved, RunVerdict, Span};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use super::cpu_meter::CpuMeter;
 use crate::coordinator::Snapshot;
 use crate::driver::{Watcher, storage};
 use crate::host::{doctor, panics};
@@ -34,6 +35,8 @@ pub struct Launcher<'a> {
     pub recovery_max: Option<Duration>,
     /// Receives the first storage problem of any run, for searches that discard their runs.
     pub storage_problem: Option<&'a OnceLock<String>>,
+    /// Accumulates the CPU time of traced nodes.
+    pub cpu: Option<&'a CpuMeter>,
 }
 
 /// Shows no progress.
@@ -53,6 +56,7 @@ impl<'a> Launcher<'a> {
             should_stop: &|| false,
             recovery_max: None,
             storage_problem: None,
+            cpu: None,
         }
     }
 
@@ -82,6 +86,9 @@ impl<'a> Launcher<'a> {
     /// Runs a scenario once, with its seed; `None` if it cannot be run.
     pub fn run(&self, scenario: &Resolved) -> Option<Finished> {
         let finished = self.launch(scenario);
+        if let (Some(cpu), Some(finished)) = (self.cpu, &finished) {
+            cpu.add(&finished.run_dir);
+        }
         if let Some(first) = self.storage_problem
             && let Some(problem) = self.storage_problem_of(finished.as_ref())
         {

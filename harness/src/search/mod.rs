@@ -6,7 +6,7 @@
 pub(crate) mod campaign;
 mod capacity;
 pub(crate) mod corpus;
-mod cpu_meter;
+pub(crate) mod cpu_meter;
 pub(crate) mod executor;
 pub(crate) mod explain;
 pub(crate) mod frontend;

@@ -1,11 +1,13 @@
-//! Output that scripts rely on.
+//! The command line: help, the flags of `run`, and the output that scripts rely on.
+
+use std::path::Path;
 
 use nix::sys::signal::{Signal, kill};
-use results::exit_code::VALID;
+use results::exit_code::{USAGE, VALID};
 use serde_json::Value as Json;
 
-use crate::scene::{Scene, read_json};
-use crate::support::wait_until;
+use crate::scene::{Outcome, Scene, read_json};
+use crate::support::{wait_until, whitewater};
 
 #[test]
 fn every_list_is_an_array_of_named_objects() {
@@ -93,4 +95,154 @@ fn an_interrupted_range_is_an_array_all_the_same() {
     let verdicts = done.json();
     assert!(verdicts.as_array().is_some_and(|verdicts| !verdicts.is_empty()), "{done}");
     scene.wait_nothing_left();
+}
+
+#[test]
+fn help_lists_every_command_once_in_a_group() {
+    let scene = Scene::new("help-groups");
+    // The manual page is generated independently of the groups.
+    let man = scene.whitewater("man").expect(VALID).stdout.to_lowercase().replace('"', "");
+    let sections = man.lines().filter_map(|line| line.strip_prefix(".sh whitewater "));
+    let all: Vec<&str> = sections.filter(|name| !name.contains(' ')).collect();
+    for flag in ["-h", "--help"] {
+        let help = scene.whitewater(flag).expect(VALID).stdout;
+        let groups = &help[help.find("Start and test:").unwrap()..help.find("Options:").unwrap()];
+        let rows = groups.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let listed: Vec<&str> = rows.filter(|name| !name.is_empty()).collect();
+        assert_eq!(listed, all, "{help}");
+        assert_eq!(listed[..4], ["init", "run", "soak", "check"]);
+        assert!(groups.contains("Research:\n  score "), "{help}");
+    }
+}
+
+#[test]
+fn old_forms_are_hidden_from_help() {
+    let scene = Scene::new("help-hidden");
+    let has_flag = |command: &str, flag: &str| {
+        let help = scene.whitewater(&format!("{command} --help")).expect(VALID).stdout;
+        help.lines().any(|line| line.split_whitespace().next() == Some(flag))
+    };
+    for flag in ["--nodes", "--model", "--budget"] {
+        assert!(has_flag("reproduce", flag) && !has_flag("replay", flag), "{flag}");
+    }
+    for flag in ["--system", "--binary", "--trust-embedded", "--variants", "--times"] {
+        assert!(has_flag("replay", flag), "{flag}");
+    }
+    assert!(has_flag("run", "--regressions") && !has_flag("run", "--corpus"));
+}
+
+/// Asserts that each default that `run --help` gives after `label` is the value in a run's manifest.
+pub fn assert_defaults_in_help(scene: &Scene, run: &Path, label: &str, keys: &[&str]) {
+    let help = scene.whitewater("run --help").expect(VALID).words();
+    let scenario = &read_json(&run.join("run.json"))["scenario"];
+    for key in keys {
+        let (_, entry) = help.split_once(&format!("--{} <", key.replace('_', "-"))).unwrap();
+        let (_, defaults) = entry.split_once("[default: ").unwrap();
+        let (defaults, _) = defaults.split_once(']').unwrap();
+        let value = scenario[key].to_string().replace('"', "");
+        let expected = format!("{label} {}", value.trim_end_matches(".0"));
+        assert!(defaults.split("; ").any(|it| it == expected), "{key}: {defaults}, not {value}");
+    }
+}
+
+/// The scenario keys whose defaults differ between protocol lockstep and traced lockstep.
+pub const PACE_KEYS: [&str; 6] =
+    ["clients", "rate", "op_timeout", "fault_interval", "fault_duration", "time_limit"];
+
+#[test]
+fn help_shows_the_defaults_of_lockstep() {
+    let scene = Scene::new("help-defaults");
+    scene.whitewater("run --mode lockstep --seed 1 --out out").expect(VALID);
+    let keys = [&PACE_KEYS[..], &["keys", "min_ok"]].concat();
+    assert_defaults_in_help(&scene, &scene.only_run("out"), "lockstep", &keys);
+}
+
+/// The CPU time that `run` printed, in seconds.
+pub fn printed_cpu_time(done: &Outcome) -> f64 {
+    let mut lines = done.stdout.lines().chain(done.stderr.lines());
+    let line = lines.find_map(|line| line.strip_prefix("cpu "));
+    let seconds = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
+    seconds.unwrap_or_else(|| panic!("no CPU time: {done}"))
+}
+
+#[test]
+fn the_cpu_time_of_a_run_or_series_includes_its_nodes() {
+    let scene = Scene::new("cpu-time");
+    // Each node first spins in a child until RLIMIT_CPU kills that, after one second.
+    let node = format!(
+        "sh -c 'ulimit -t 1; while :; do :; done'; \
+         exec {} reference-node --mode \"$0\" --config \"$1\"",
+        whitewater().display()
+    );
+    let system = scene.system("spinning", "sh", &["-c", &node, "{mode}", "{config}"]);
+    let text = std::fs::read_to_string(&system).unwrap();
+    scene.file("spinning.toml", format!("modes = [\"tcp\", \"lockstep\"]\n{text}"));
+    let run = |flags: &str| {
+        let short =
+            "--nodes 1 --faults none --time-limit 1s --rate 20 --min-ok 1 --start-limit 10m";
+        scene.whitewater(&format!("run --system {system} {short} {flags}")).expect(VALID)
+    };
+    for mode in ["tcp", "lockstep"] {
+        let verdict = run(&format!("--mode {mode} --format json")).json();
+        assert!(verdict["stats"]["cpu_ms"].as_u64() > Some(900), "{verdict}");
+    }
+    assert!(printed_cpu_time(&run("--mode lockstep")) > 0.9);
+    for format in ["text", "json"] {
+        let series = run(&format!("--seed 1..3 --jobs 2 --format {format}"));
+        assert!(printed_cpu_time(&series) > 1.8, "{series}");
+    }
+    scene.wait_nothing_left();
+}
+
+#[test]
+fn jobs_sets_the_number_of_parallel_real_time_runs() {
+    let scene = Scene::new("jobs");
+    let system = scene.misbehaving("well");
+    let args = format!(
+        "run --system {system} --nodes 1 --seed 1..9 --jobs 3 --rate 20 --time-limit 10m \
+         --faults none --out out"
+    );
+    let mut running = scene.start_with(&args, &[]);
+    wait_until("three runs are under way", || scene.runs("out").len() >= 3 || running.has_ended());
+    kill(running.pid(), Signal::SIGINT).unwrap();
+    let done = running.finish();
+    assert_eq!(scene.runs("out").len(), 3, "{done}");
+    scene.wait_nothing_left();
+}
+
+#[test]
+fn jobs_does_not_change_lockstep_runs_or_their_order() {
+    let scene = Scene::new("jobs-lockstep");
+    let digests = |jobs: u32| {
+        let args = format!("run --mode lockstep --nodes 3 --seed 1..4 --jobs {jobs} --format json");
+        let verdicts = scene.whitewater(&args).expect(VALID).json();
+        Vec::from_iter(verdicts.as_array().unwrap().iter().map(|it| it["stats"]["digest"].clone()))
+    };
+    assert_eq!(digests(1), digests(3));
+    scene.whitewater("run --jobs 0").expect(USAGE);
+}
+
+#[test]
+fn regressions_and_its_old_forms_run_the_same_tests() {
+    let scene = Scene::new("regressions");
+    let saved = Path::new(env!("CARGO_MANIFEST_DIR")).join("../results/corpus");
+    for folder in ["saved", "results/corpus"] {
+        let scenario = std::fs::read(saved.join("ack-before-write.toml")).unwrap();
+        scene.file(&format!("{folder}/a.toml"), scenario);
+    }
+    let rows =
+        |flags: &str| scene.whitewater(&format!("run {flags} --format json")).expect(VALID).json();
+    let expected = rows("--regressions saved");
+    assert_eq!(expected[0]["ok"], true, "{expected}");
+    for flags in
+        ["--regressions --jobs 1", "--corpus", "--corpus saved", "--corpus --corpus-dir saved"]
+    {
+        assert_eq!(rows(flags), expected, "{flags}");
+    }
+    let both = scene.whitewater("run --regressions saved --mode lockstep --seed 1 --out out");
+    let both = both.expect(VALID);
+    assert!(both.stdout.contains("1 scenario: all ok\ncpu "), "{both}");
+    scene.only_run("out");
+    scene.whitewater("run --regressions nowhere").expect(USAGE);
+    scene.whitewater("run --regressions saved --corpus").expect(USAGE);
 }

@@ -10,6 +10,7 @@ use nix::sys::signal::{Signal, kill, killpg};
 use results::exit_code::{UNKNOWN, VALID};
 use serde_json::Value as Json;
 
+use crate::command_line::{PACE_KEYS, assert_defaults_in_help, printed_cpu_time};
 use crate::own_networks::{allows_with, raft};
 use crate::scene::{Scene, read_json};
 use crate::search::lines;
@@ -74,6 +75,22 @@ fn a_branch_kills_a_node_at_a_sighted_file_operation() {
     let marks = lines(&struck.join("marks.jsonl"));
     let exit = marks.iter().find(|it| it[1] == node && it[2]["exit"] == 0).unwrap();
     assert!((time..time + 2_000_000).contains(&exit[0].as_u64().unwrap()), "{point} {exit}");
+}
+
+#[test]
+fn a_traced_run_prints_its_cpu_time_and_has_the_defaults_in_the_help() {
+    let scene = Scene::new("unmodified-defaults");
+    if !allows_with(&scene, "traced-programs", Some("python3")) {
+        return;
+    }
+    // The node's own work far exceeds that of the harness.
+    let system = raft(&scene, r#"init = ["python3", "-c", "sum(range(2 * 10**8))"]"#);
+    let args = format!("run --system {system} --mode lockstep --nodes 1 --faults none --out out");
+    let done = scene.whitewater(&args).expect(VALID);
+    let run = scene.only_run("out");
+    let nodes_ms = read_json(&run.join("run.json"))["traced_cpu_ms"].as_f64().unwrap();
+    assert!(printed_cpu_time(&done) * 1e3 > nodes_ms, "{nodes_ms} ms: {done}");
+    assert_defaults_in_help(&scene, &run, "traced", &PACE_KEYS);
 }
 
 #[test]

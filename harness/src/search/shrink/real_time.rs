@@ -40,7 +40,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
     })?;
     let starts = plan(job, &check).map_err(usage)?;
     let display = (job.display)(check.check(), job.began, job.budget());
-    // A failure that run_time half the budget to reproduce cannot be shrunk in the other half.
+    // A failure that takes half the budget to reproduce cannot be shrunk in the other half.
     let should_give_up = || job.is_over(job.budget() / 2);
     let depends_on_timing = [LIVENESS, AVAILABILITY, DURABILITY].contains(&check.check());
     let recovery_max = (!depends_on_timing).then_some(RECOVERY_MAX);
@@ -130,7 +130,7 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Resolved>, results::Erro
         }
         None => (scenario.clone(), None),
     };
-    // A short candidate must not count as vacuous.
+    // A short candidate must not be judged vacuous.
     let full = Resolved {
         system: scenario.system.clone(),
         seed: Some(scenario.seed.unwrap_or(1)),
