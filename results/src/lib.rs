@@ -51,7 +51,6 @@ pub mod vacuity;
 pub mod verdict;
 pub mod window;
 
-mod compat;
 mod error;
 mod json_file;
 mod lines;

@@ -295,7 +295,7 @@ impl RunVerdict {
 
     /// Unsupported syscalls that traced programs made, and reasons why the run may not repeat.
     pub fn caveats(&self) -> impl Iterator<Item = &str> {
-        let listed = self.stats.caveats.clone().and_then(|it| it.as_array());
+        let listed = self.stats.get(RunVerdict::CAVEATS).and_then(|it| it.as_array());
         listed.into_iter().flatten().filter_map(|it| it.as_str())
     }
 

@@ -15,8 +15,8 @@ use super::scenario_flags::{OverrideFlags, ScenarioFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, report, runtime};
-use crate::judge::subjects::{Found, Subject};
-use crate::judge::{By, HistoryRules, Init};
+use crate::judge::subjects::{Discovery, Subject};
+use crate::judge::{CheckerChoice, HistoryRules, Init};
 use crate::run::UsageError;
 use crate::search::frontend::usage;
 use crate::search::reproduce::{Anomaly, Outcome, Reproduction};
@@ -65,7 +65,7 @@ pub struct OutputFlags {
 pub struct HistoryFlags {
     /// Model to check the history against [default: inferred from the operations].
     #[arg(long, help_heading = "Search")]
-    model: Option<By>,
+    model: Option<CheckerChoice>,
     /// First seed of the search [default: 1].
     #[arg(long, help_heading = "Search")]
     seed: Option<u32>,

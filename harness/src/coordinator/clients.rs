@@ -16,8 +16,8 @@ use protocol::NodeId;
 use protocol::any::AnyReply;
 use protocol::message::Reply;
 use results::script::OpScript;
-use workloads::behaviour::Behaviours;
-use workloads::{Meaning, Operation, Outcome};
+use workloads::generator::Generators;
+use workloads::{Operation, Outcome, ReplyOutcome};
 
 use super::answers::{AnswerTally, Refusal};
 use super::client::{Client, PendingOp, Stage, TargetedOp};
@@ -274,7 +274,7 @@ impl Clients {
     /// Starts the final operations, which run until they are exhausted or
     /// [`Clients::cancel_queued`]. Unanswered ones are repeated. A read that misses an acknowledged
     /// write is repeated until one is invoked at or after `confirm_until`.
-    pub fn finish(&mut self, now: Nanos, workload: &Behaviours, confirm_until: Option<Nanos>) {
+    pub fn finish(&mut self, now: Nanos, workload: &Generators, confirm_until: Option<Nanos>) {
         self.confirm_until = confirm_until;
         self.mode = Mode::Finishing;
         self.pacing = Pacing::after(self.totals.all());
@@ -316,7 +316,7 @@ impl Clients {
     }
 
     /// Invokes due operations, and handles expired timers.
-    pub fn advance(&mut self, now: Nanos, workload: &mut Behaviours, out: &mut Vec<Action>) {
+    pub fn advance(&mut self, now: Nanos, workload: &mut Generators, out: &mut Vec<Action>) {
         for at in 0..self.clients.len() {
             self.advance_one(at, now, workload, out);
         }
@@ -326,7 +326,7 @@ impl Clients {
         &mut self,
         at: ClientIndex,
         now: Nanos,
-        workload: &mut Behaviours,
+        workload: &mut Generators,
         out: &mut Vec<Action>,
     ) {
         let client = &mut self.clients[at];
@@ -369,7 +369,7 @@ impl Clients {
         &mut self,
         at: ClientIndex,
         now: Nanos,
-        workload: &mut Behaviours,
+        workload: &mut Generators,
     ) -> Option<(NextOp, bool)> {
         if let Some(operation) = self.clients[at].queued.pop() {
             self.clients[at].schedule_next(now, None);
@@ -415,7 +415,7 @@ impl Clients {
         next: NextOp,
         is_final: bool,
         now: Nanos,
-        workload: &mut Behaviours,
+        workload: &mut Generators,
         out: &mut Vec<Action>,
     ) {
         let NextOp { operation, at: due, node } = next;
@@ -453,7 +453,7 @@ impl Clients {
         self.send_attempt(at, workload, out);
     }
 
-    fn send_attempt(&mut self, at: ClientIndex, workload: &Behaviours, out: &mut Vec<Action>) {
+    fn send_attempt(&mut self, at: ClientIndex, workload: &Generators, out: &mut Vec<Action>) {
         let client = &mut self.clients[at];
         let Some(current) = &mut client.current else { return };
         let msg_id = match current.msg_ids.last() {
@@ -481,14 +481,14 @@ impl Clients {
         msg_id: u64,
         reply: &AnyReply,
         now: Nanos,
-        workload: &mut Behaviours,
+        workload: &mut Generators,
         out: &mut Vec<Action>,
     ) -> (Option<Served>, Option<(NodeId, String)>) {
         let Some(current) = self.current_attempt(at, msg_id) else { return (None, None) };
         let invoked_at = current.invoked_at;
         let node = current.node;
         match workload.interpret(at, &current.operation, reply) {
-            Meaning::Done(outcome) => {
+            ReplyOutcome::Done(outcome) => {
                 let outcome = match outcome {
                     Outcome::Fail(why) => current.refused(why),
                     other => other,
@@ -502,7 +502,7 @@ impl Clients {
                 self.complete(at, outcome, now, workload, out);
                 (served, None)
             }
-            Meaning::Retry(why) => {
+            ReplyOutcome::Retry(why) => {
                 let leader = match reply {
                     AnyReply::Known(Reply::Error { leader, .. }) => leader.clone(),
                     _ => None,
@@ -513,7 +513,7 @@ impl Clients {
                 self.retry(at, hint, why, now, workload, out);
                 (None, None)
             }
-            Meaning::Breach(what) => {
+            ReplyOutcome::Breach(what) => {
                 let node = self.nodes[node].clone();
                 let outcome = Outcome::Info(format!("node-contract: {what}"));
                 self.complete(at, outcome, now, workload, out);
@@ -531,7 +531,7 @@ impl Clients {
         sent: bool,
         why: &str,
         now: Nanos,
-        workload: &mut Behaviours,
+        workload: &mut Generators,
         out: &mut Vec<Action>,
     ) {
         if self.current_attempt(at, msg_id).is_none() {
@@ -554,7 +554,7 @@ impl Clients {
     }
 
     /// The node to which the operation or its client is pinned, if any.
-    fn home(&self, at: ClientIndex, operation: &Operation, workload: &Behaviours) -> Option<usize> {
+    fn home(&self, at: ClientIndex, operation: &Operation, workload: &Generators) -> Option<usize> {
         let position = |name| self.nodes.iter().position(|id| id.as_str() == name);
         let named = workload.node(at, operation).and_then(position);
         named
@@ -562,7 +562,7 @@ impl Clients {
             .filter(|node| !self.excluded.contains(node))
     }
 
-    fn current_home(&self, at: ClientIndex, workload: &Behaviours) -> Option<usize> {
+    fn current_home(&self, at: ClientIndex, workload: &Generators) -> Option<usize> {
         self.home(at, &self.clients[at].current.as_ref()?.operation, workload)
     }
 
@@ -572,7 +572,7 @@ impl Clients {
         &mut self,
         at: ClientIndex,
         now: Nanos,
-        workload: &Behaviours,
+        workload: &Generators,
         out: &mut Vec<Action>,
     ) -> bool {
         let may_resend = self.retry_safe && self.mode == Mode::Working;
@@ -610,7 +610,7 @@ impl Clients {
         hint: Option<usize>,
         why: String,
         now: Nanos,
-        workload: &mut Behaviours,
+        workload: &mut Generators,
         out: &mut Vec<Action>,
     ) {
         let nodes = self.nodes.len() as u64;
@@ -645,7 +645,7 @@ impl Clients {
         at: ClientIndex,
         outcome: Outcome,
         now: Nanos,
-        workload: &mut Behaviours,
+        workload: &mut Generators,
         out: &mut Vec<Action>,
     ) {
         let count = self.clients.len() as i64;

@@ -45,7 +45,7 @@ use protocol::launch::Timing;
 use results::scenario::Branch;
 use results::script::{FaultScript, OpScript};
 use workloads::Operation;
-use workloads::behaviour::Behaviours;
+use workloads::generator::Generators;
 
 use crate::host::guardian::ExitStatus;
 use crate::nemesis::availability::Terms;
@@ -140,7 +140,7 @@ pub struct Plan {
     pub timing: Timing,
     /// Whether nodes support `local-read`, so that replicas can be compared.
     pub has_local_reads: bool,
-    pub workload: Behaviours,
+    pub workload: Generators,
 }
 
 impl Plan {
@@ -175,7 +175,7 @@ pub struct Coordinator {
     forwards: bool,
     transient: Transient,
     timing: Timing,
-    workload: Behaviours,
+    workload: Generators,
     nodes: Nodes,
     clients: Clients,
     aim: Option<Aim>,

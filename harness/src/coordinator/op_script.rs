@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use protocol::NodeId;
 use results::script::OpScript;
 use workloads::Operation;
-use workloads::behaviour::Behaviours;
+use workloads::generator::Generators;
 
 use super::event::{ClientIndex, Nanos, nanos};
 
@@ -80,14 +80,14 @@ impl Script {
     }
 
     /// Whether the workload can read back anything that the script accesses.
-    pub fn has_final_reads(&self, workload: &Behaviours) -> bool {
+    pub fn has_final_reads(&self, workload: &Generators) -> bool {
         self.first_accesses
             .iter()
             .any(|(client, accessed)| workload.look(*client, accessed).is_some())
     }
 
     /// A read with which the client probes for progress.
-    pub fn probe(&mut self, client: ClientIndex, workload: &Behaviours) -> Option<Operation> {
+    pub fn probe(&mut self, client: ClientIndex, workload: &Generators) -> Option<Operation> {
         let final_reads = self.final_reads(workload);
         let is_own = |(other, _): &&(ClientIndex, Operation)| {
             other % workload.count() == client % workload.count()
@@ -99,7 +99,7 @@ impl Script {
     }
 
     /// Reads of everything that the script accesses, each with a client of the right workload.
-    pub fn final_reads(&self, workload: &Behaviours) -> Vec<(ClientIndex, Operation)> {
+    pub fn final_reads(&self, workload: &Generators) -> Vec<(ClientIndex, Operation)> {
         let (parts, clients) = (workload.count(), self.queues.len());
         let final_reads = self.first_accesses.iter().filter_map(|(client, accessed)| {
             Some((client % parts, workload.look(*client, accessed)?))

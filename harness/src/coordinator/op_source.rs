@@ -4,7 +4,7 @@
 use protocol::NodeId;
 use results::script::OpScript;
 use workloads::Operation;
-use workloads::behaviour::Behaviours;
+use workloads::generator::Generators;
 
 use super::event::{ClientIndex, Nanos, nanos};
 use super::limits;
@@ -89,7 +89,7 @@ impl OpSource {
         client: ClientIndex,
         now: Nanos,
         read_only_began: bool,
-        workload: &mut Behaviours,
+        workload: &mut Generators,
     ) -> Option<NextOp> {
         let at = self.since_begin(now);
         let Some(script) = &mut self.script else {
@@ -126,7 +126,7 @@ impl OpSource {
 
     /// Final reads of everything that the script accessed, each with its client. `None` without a
     /// script.
-    pub fn final_reads(&self, workload: &Behaviours) -> Option<Vec<(ClientIndex, Operation)>> {
+    pub fn final_reads(&self, workload: &Generators) -> Option<Vec<(ClientIndex, Operation)>> {
         self.script.as_ref().map(|script| script.final_reads(workload))
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use workloads::Outcome;
-use workloads::behaviour::Behaviours;
+use workloads::generator::Generators;
 
 use super::event::Complete;
 use super::limits::{REJECTIONS_BY_ALL, REJECTIONS_BY_SOME};
@@ -37,7 +37,7 @@ struct Outcomes {
 }
 
 impl Support {
-    pub fn new(workloads: &Behaviours, clients: usize, nodes: usize) -> Support {
+    pub fn new(workloads: &Generators, clients: usize, nodes: usize) -> Support {
         let workloads = workloads.judged_by().map(|(name, _)| name.to_owned()).collect();
         Support {
             workloads,

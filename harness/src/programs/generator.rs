@@ -9,8 +9,8 @@ use protocol::any::{AnyReply, AnyRequest};
 use protocol::message::Reply;
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
-use workloads::behaviour::{Behaviour, JudgedBy};
-use workloads::{Meaning, Operation, Outcome, Settings, error_meaning};
+use workloads::generator::{Generator, ModelRef};
+use workloads::{Operation, Outcome, ReplyOutcome, Settings, error_meaning};
 
 use super::conversation::Conversation;
 use super::{MODEL, OwnWorkload};
@@ -19,8 +19,8 @@ use super::{MODEL, OwnWorkload};
 const NAMES_MAX: usize = 1_000;
 
 /// A program as a behaviour.
-pub struct Generator {
-    judged_by: JudgedBy,
+pub struct ProgramGenerator {
+    judged_by: ModelRef,
     /// Requests may be asked for while nothing else changes.
     program: RefCell<Conversation>,
     probe: Option<Map<String, Json>>,
@@ -54,7 +54,7 @@ struct Asked {
     answer: Option<String>,
 }
 
-impl Generator {
+impl ProgramGenerator {
     /// Starts the program.
     ///
     /// # Errors
@@ -63,7 +63,7 @@ impl Generator {
         own: &OwnWorkload,
         settings: &Settings,
         nodes: &[NodeId],
-    ) -> Result<Generator, String> {
+    ) -> Result<ProgramGenerator, String> {
         let named = |why| format!("the generator of workload {}: {why}", own.name);
         let mut program = Conversation::start(&own.generator).map_err(named)?;
         let first = json!({
@@ -72,8 +72,8 @@ impl Generator {
         });
         let answer = program.ask(&first).map_err(named)?;
         let model = own.model.clone().unwrap_or_else(|| MODEL.to_owned());
-        Ok(Generator {
-            judged_by: JudgedBy { model: model.into(), init: None },
+        Ok(ProgramGenerator {
+            judged_by: ModelRef { model: model.into(), init: None },
             program: RefCell::new(program),
             probe: answer.get("probe").and_then(Json::as_object).cloned(),
             asked: HashMap::new(),
@@ -140,8 +140,8 @@ pub fn interned(name: &str) -> Option<&'static str> {
     })
 }
 
-impl Behaviour for Generator {
-    fn judged_by(&self) -> JudgedBy {
+impl Generator for ProgramGenerator {
+    fn judged_by(&self) -> ModelRef {
         self.judged_by.clone()
     }
 
@@ -167,21 +167,21 @@ impl Behaviour for Generator {
         )
     }
 
-    fn interpret(&self, client: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
+    fn interpret(&self, client: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
         let body = match reply {
             AnyReply::Known(Reply::Error { code, text, .. }) => {
                 return error_meaning(*code, text);
             }
             AnyReply::Known(other) => {
-                return Meaning::Breach(format!("{other:?} where any other was due"));
+                return ReplyOutcome::Breach(format!("{other:?} where any other was due"));
             }
             AnyReply::Other(body) => body,
         };
         let field = self.asked(client, operation).and_then(|asked| asked.answer.as_deref());
         match (body.get(field.unwrap_or("value")), field) {
-            (Some(value), _) => Meaning::Done(Outcome::Ok(value.clone())),
-            (None, None) => Meaning::Done(Outcome::Ok(operation.value.clone())),
-            (None, Some(field)) => Meaning::Breach(format!(
+            (Some(value), _) => ReplyOutcome::Done(Outcome::Ok(value.clone())),
+            (None, None) => ReplyOutcome::Done(Outcome::Ok(operation.value.clone())),
+            (None, Some(field)) => ReplyOutcome::Breach(format!(
                 "an answer without `{field}`: {}",
                 Json::Object(body.clone())
             )),

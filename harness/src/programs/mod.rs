@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 pub use checker::{Answer, ask};
 pub(crate) use conversation::Conversation;
-pub use generator::{Generator, interned};
+pub use generator::{ProgramGenerator, interned};
 
 /// What the model of a history is called that a program judges.
 pub const MODEL: &str = "program";

@@ -14,7 +14,7 @@ use results::manifest::{
 use results::scenario::Overrides;
 use tokio::sync::mpsc;
 use workloads::Settings;
-use workloads::behaviour::Behaviours;
+use workloads::generator::Generators;
 
 use super::byzantine::Byzantine;
 use super::faults::clock_errors_max;
@@ -205,7 +205,7 @@ impl Prepared {
         }))
     }
 
-    fn workload(&self, seed: u64, nodes: &[NodeId]) -> Result<Behaviours, String> {
+    fn workload(&self, seed: u64, nodes: &[NodeId]) -> Result<Generators, String> {
         let settings = Settings {
             seed,
             clients: self.scenario.clients as usize,
@@ -215,12 +215,12 @@ impl Prepared {
         };
         let workload = self.workloads.begin(&settings, self.system.keys(), nodes)?;
         Ok(match &self.hooks.workload {
-            Some(wrap) => Behaviours::new(vec![(self.scenario.workload.clone(), wrap(workload))]),
+            Some(wrap) => Generators::new(vec![(self.scenario.workload.clone(), wrap(workload))]),
             None => workload,
         })
     }
 
-    fn plan(&self, seed: u64, nodes: Vec<NodeId>, workload: Behaviours) -> Plan {
+    fn plan(&self, seed: u64, nodes: Vec<NodeId>, workload: Generators) -> Plan {
         let scenario = &self.scenario;
         let can = self.backend().capabilities();
         let byzantine = self.byzantine(seed);
@@ -280,7 +280,7 @@ impl Prepared {
         epoch_ns: u64,
         nodes: &[NodeId],
         subnet: Option<String>,
-        workload: &Behaviours,
+        workload: &Generators,
     ) -> Manifest {
         let parts = self.workloads.parts(workload, self.recovery_limit());
         let first = &parts[0];

@@ -1,13 +1,13 @@
 //! Instrumentation of a run that a scenario cannot express. `conform` uses it.
 
 use protocol::describe::Describe;
-use workloads::behaviour::{Behaviour, Behaviours};
+use workloads::generator::{Generator, Generators};
 
 use super::Prepared;
 use crate::net::Rewrite;
 use crate::system::System;
 
-type Wrap = Box<dyn Fn(Behaviours) -> Box<dyn Behaviour> + Send + Sync>;
+type Wrap = Box<dyn Fn(Generators) -> Box<dyn Generator> + Send + Sync>;
 
 #[derive(Default)]
 pub struct Hooks {

@@ -9,14 +9,14 @@ use protocol::NodeId;
 use results::manifest::WorkloadModel;
 use results::script::OpScript;
 use results::{Resolved, RunDir, Span};
-use workloads::behaviour::{Behaviours, JudgedBy};
 use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
+use workloads::generator::{Generators, ModelRef};
 use workloads::{Keys, Settings};
 
 use super::UsageError;
 use crate::judge::{CheckerChoice, Init, Part, history_part, note_answer};
 use crate::manifest::Manifest;
-use crate::programs::{self, Generator, OwnWorkload};
+use crate::programs::{self, OwnWorkload, ProgramGenerator};
 use crate::system::{Promises, Reads, System};
 
 /// The workloads of a run.
@@ -148,7 +148,7 @@ impl Workloads {
         settings: &Settings,
         keys: Keys,
         nodes: &[NodeId],
-    ) -> Result<Behaviours, String> {
+    ) -> Result<Generators, String> {
         let has_stale_reads = self.promises.reads == Reads::Eventual;
         let common = Common { settings, keys, nodes, has_stale_reads };
         let entries: Vec<Option<&Entry>> = self.all.iter().map(Chosen::entry).collect();
@@ -159,12 +159,12 @@ impl Workloads {
                 (None, Chosen::Known(_)) => unreachable!("it is in the catalogue"),
                 (None, Chosen::Own(own)) => {
                     let settings = common.settings_of(at, entries.len());
-                    Box::new(Generator::begin(own, &settings, nodes)?)
+                    Box::new(ProgramGenerator::begin(own, &settings, nodes)?)
                 }
             };
             parts.push((chosen.name().to_owned(), part));
         }
-        Ok(Behaviours::new(parts))
+        Ok(Generators::new(parts))
     }
 
     /// Has users' programs judge the histories that are theirs, and notes what they say.
@@ -200,8 +200,8 @@ impl Workloads {
     }
 
     /// How the history of each is judged.
-    pub fn parts(&self, behaviours: &Behaviours, recovery_limit: Duration) -> Vec<Part> {
-        let part = |((name, judged_by), chosen): ((&str, JudgedBy), &Chosen)| {
+    pub fn parts(&self, behaviours: &Generators, recovery_limit: Duration) -> Vec<Part> {
+        let part = |((name, judged_by), chosen): ((&str, ModelRef), &Chosen)| {
             let WorkloadModel { name: model, init } = recorded(&judged_by);
             let mut part = Part {
                 workload: name.to_owned(),
@@ -302,7 +302,7 @@ fn lacking(entry: &Entry, promises: &Promises) -> Option<&'static str> {
 
 /// The model as records have it. A history is judged by this, whatever the workload of a later version
 /// begins with.
-pub fn recorded(judged_by: &JudgedBy) -> WorkloadModel {
+pub fn recorded(judged_by: &ModelRef) -> WorkloadModel {
     // Values are written as JSON; what JSON cannot say stays a text.
     let as_json = |value: &Value| {
         let text = value.to_string();
@@ -396,7 +396,7 @@ mod tests {
     fn a_run_is_judged_from_the_state_that_its_workload_begins_with() {
         let list = Value::list([1.into(), "a".into()]);
         for init in [None, Some(Value::Null), Some(0.into()), Some(list)] {
-            let judged_by = JudgedBy { init, ..JudgedBy::model("set") };
+            let judged_by = ModelRef { init, ..ModelRef::model("set") };
             let recorded = recorded(&judged_by);
             assert_eq!(recorded.name, "set");
             assert_eq!(recorded.init.as_ref().map(json_to_value), judged_by.init);

@@ -27,7 +27,7 @@ impl CpuMeter {
     /// Adds the traced nodes of a finished run.
     pub fn add(&self, run: &RunDir) {
         let manifest = Manifest::read(&run.manifest()).ok();
-        let traced = manifest.and_then(|it| it.get(TRACED_CPU_MS)).unwrap_or(0);
+        let traced = manifest.and_then(|it| it.traced_cpu_ms).unwrap_or(0);
         self.traced_ms.fetch_add(traced, Ordering::Relaxed);
     }
 

@@ -8,11 +8,11 @@ use checker::budget::Budget;
 use checker::history::{Event, EventKind, Failure, History, HistoryBuilder};
 use checker::invariants::{Invariants, TraceItem};
 use checker::model::{ModelKind, ModelSpec};
-use checker::questions::{Answer, Asking, Question};
 use checker::stream::StreamChecker;
 use checker::value::Value;
 use checker::verdict::{Method, Verdict};
 use checker::verify::{verify_linearization, verify_violation};
+use checker::workload_checkers::{CheckOutcome, CheckerKind, WorkloadChecker};
 use protocol::NodeId;
 use protocol::trace::TraceEvent;
 use whitewater_results::assertions::Assertion;
@@ -90,10 +90,10 @@ fn records(bytes: &[u8]) {
 
 /// The workload checkers parse any values, and a violation cites an operation.
 fn workload_checkers(events: &[Event]) {
-    for question in Question::ALL {
-        let mut asking = Asking::new(question);
+    for question in CheckerKind::ALL {
+        let mut asking = WorkloadChecker::new(question);
         if events.iter().all(|event| asking.push(event.clone()).is_ok())
-            && let Answer::Violated { why, operations } = asking.finish()
+            && let CheckOutcome::Violated { why, operations } = asking.finish()
         {
             assert!(!operations.is_empty(), "{question}: {why}");
         }

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 
 use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Value as Json, json};
-use workloads::behaviour::{Behaviour, Behaviours, JudgedBy};
-use workloads::{Keys, Meaning, Operation, Outcome};
+use workloads::generator::{Generator, Generators, ModelRef};
+use workloads::{Keys, Operation, Outcome, ReplyOutcome};
 
 use super::subject::key;
 
@@ -31,7 +31,7 @@ const ROLES: [Role; 4] = [Role::Inserter, Role::Updater, Role::Reader, Role::Com
 pub const CLIENTS_PER_NODE: u32 = ROLES.len() as u32;
 
 pub struct Ledger {
-    inner: Behaviours,
+    inner: Generators,
     /// `None` keeps the operations of `inner`.
     keys: Option<Keys>,
     nodes: usize,
@@ -48,7 +48,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(inner: Behaviours, keys: Option<Keys>, nodes: usize) -> Ledger {
+    pub fn new(inner: Generators, keys: Option<Keys>, nodes: usize) -> Ledger {
         let turns = vec![0; nodes * CLIENTS_PER_NODE as usize];
         Ledger {
             inner,
@@ -77,8 +77,8 @@ fn read(key: Json) -> Operation {
     Operation { f: "read", key: Some(key), value: Json::Null }
 }
 
-impl Behaviour for Ledger {
-    fn judged_by(&self) -> JudgedBy {
+impl Generator for Ledger {
+    fn judged_by(&self) -> ModelRef {
         self.inner.judged_by().next().expect("there is a workload").1
     }
 
@@ -107,9 +107,11 @@ impl Behaviour for Ledger {
         self.inner.request(client, operation)
     }
 
-    fn interpret(&self, client: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
+    fn interpret(&self, client: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
         match self.inner.interpret(client, operation, reply) {
-            Meaning::Retry(why) if self.unread.is_none() => Meaning::Done(Outcome::Fail(why)),
+            ReplyOutcome::Retry(why) if self.unread.is_none() => {
+                ReplyOutcome::Done(Outcome::Fail(why))
+            }
             other => other,
         }
     }

@@ -15,8 +15,8 @@ use results::scenario::Mode;
 use results::{Resolved, Span};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
-use workloads::behaviour::{Behaviour, Behaviours, JudgedBy};
-use workloads::{Keys, Meaning, Operation, Outcome};
+use workloads::generator::{Generator, Generators, ModelRef};
+use workloads::{Keys, Operation, Outcome, ReplyOutcome};
 
 use super::cases::{self, Case};
 use super::recorded::Run;
@@ -163,7 +163,7 @@ impl Script {
 
 struct Prober {
     script: Arc<Mutex<Script>>,
-    inner: Behaviours,
+    inner: Generators,
     stop: mpsc::Sender<()>,
 }
 
@@ -172,9 +172,9 @@ fn lock(script: &Mutex<Script>) -> MutexGuard<'_, Script> {
 }
 
 /// The script judges the replies, so the history only echoes the requests.
-impl Behaviour for Prober {
-    fn judged_by(&self) -> JudgedBy {
-        JudgedBy::model("echo")
+impl Generator for Prober {
+    fn judged_by(&self) -> ModelRef {
+        ModelRef::model("echo")
     }
 
     fn next(&mut self, _: usize) -> Operation {
@@ -194,9 +194,9 @@ impl Behaviour for Prober {
         AnyRequest::Other(operation.value[1].as_object().cloned().unwrap_or_default())
     }
 
-    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> Meaning {
+    fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
         lock(&self.script).reply = json!(reply);
-        Meaning::Done(Outcome::Ok(operation.value.clone()))
+        ReplyOutcome::Done(Outcome::Ok(operation.value.clone()))
     }
 
     fn completed(&mut self, _: usize, _: &Operation, _: &Outcome) {

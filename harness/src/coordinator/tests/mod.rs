@@ -1,7 +1,7 @@
 //! Tests of the coordinator in a simulated cluster, and of its parts.
 
-use workloads::behaviour::Behaviours;
 use workloads::catalogue::{self, Common};
+use workloads::generator::Generators;
 use workloads::{Keys, Settings};
 
 mod auditor;
@@ -14,7 +14,7 @@ mod simulation;
 mod simulator;
 
 /// The register workload.
-fn register(settings: &Settings) -> Behaviours {
+fn register(settings: &Settings) -> Generators {
     let common = Common { settings, keys: Keys::Text, nodes: &[], has_stale_reads: false };
     catalogue::begin(&[catalogue::named("register").expect("a built-in workload")], &common)
 }

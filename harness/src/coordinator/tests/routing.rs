@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::NodeId;
 use protocol::error_code;
 use protocol::message::Reply;
-use workloads::behaviour::Behaviours;
+use workloads::generator::Generators;
 use workloads::{Outcome, Settings};
 
 use super::register;
@@ -19,7 +19,7 @@ const TIMEOUT: Nanos = 500 * MS;
 /// One client of three nodes.
 struct Fixture {
     clients: Clients,
-    workload: Behaviours,
+    workload: Generators,
     now: Nanos,
     out: Vec<Action>,
 }

@@ -2,7 +2,7 @@
 //! as to a CRDT. If no model was named and they disagree, the verdict is `unknown`.
 
 use checker::model::ModelKind;
-use checker::questions::Question;
+use checker::workload_checkers::CheckerKind;
 use results::{Check, CheckVerdict};
 
 use super::model::Model;
@@ -12,16 +12,19 @@ use crate::judge::{CheckerChoice, HistoryJudged};
 pub fn weaker(model: CheckerChoice) -> &'static [CheckerChoice] {
     match model {
         CheckerChoice::Object(Model::Standard(ModelKind::Counter)) => {
-            &[CheckerChoice::Workload(Question::PnCounter)]
+            &[CheckerChoice::Workload(CheckerKind::PnCounter)]
         }
-        CheckerChoice::Object(Model::Standard(ModelKind::Set)) => {
-            &[CheckerChoice::Workload(Question::GSet), CheckerChoice::Workload(Question::SetFull)]
-        }
+        CheckerChoice::Object(Model::Standard(ModelKind::Set)) => &[
+            CheckerChoice::Workload(CheckerKind::GSet),
+            CheckerChoice::Workload(CheckerKind::SetFull),
+        ],
         CheckerChoice::Object(Model::Standard(ModelKind::Queue)) => &[
             CheckerChoice::Object(Model::UnorderedQueue),
-            CheckerChoice::Workload(Question::TotalQueue),
+            CheckerChoice::Workload(CheckerKind::TotalQueue),
         ],
-        CheckerChoice::Workload(Question::Bank) => &[CheckerChoice::Workload(Question::Ledger)],
+        CheckerChoice::Workload(CheckerKind::Bank) => {
+            &[CheckerChoice::Workload(CheckerKind::Ledger)]
+        }
         _ => &[],
     }
 }

@@ -5,8 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use checker::model::ModelKind;
-use checker::questions::Question;
 use checker::revisioned;
+use checker::workload_checkers::CheckerKind;
 
 use super::model::Model;
 
@@ -22,7 +22,7 @@ pub enum CheckerChoice {
     /// A key-value store with revisions and watches, such as etcd.
     Revisioned,
     /// A workload-specific checker, such as `bank`.
-    Workload(Question),
+    Workload(CheckerKind),
 }
 
 impl CheckerChoice {
@@ -35,7 +35,7 @@ impl CheckerChoice {
                 CheckerChoice::RwRegister,
                 CheckerChoice::Revisioned,
             ])
-            .chain(Question::ALL.map(CheckerChoice::Workload))
+            .chain(CheckerKind::ALL.map(CheckerChoice::Workload))
     }
 
     /// The name that flags and files use.
@@ -53,7 +53,7 @@ impl CheckerChoice {
     pub fn operations() -> impl Iterator<Item = &'static str> {
         let of_objects = ModelKind::ALL.into_iter().flat_map(ModelKind::operations);
         let of_workloads =
-            Question::ALL.into_iter().filter_map(Question::operations).flatten().copied();
+            CheckerKind::ALL.into_iter().filter_map(CheckerKind::operations).flatten().copied();
         let all: BTreeSet<&str> =
             of_objects.chain(of_workloads).chain(revisioned::OPERATIONS).collect();
         all.into_iter()

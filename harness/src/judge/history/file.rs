@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use checker::model::ModelKind;
-use checker::questions::Question;
 use checker::transactions::{Level, Requirement};
 use checker::value::Value;
+use checker::workload_checkers::CheckerKind;
 use results::history::HistorySource;
 use results::{Check, CheckVerdict, RunVerdict};
 
@@ -217,8 +217,8 @@ impl HistoryFile<'_> {
             HistoryJudged { checks, failures, tally: found.tally, extent: found.extent, stats };
         // The checker that covers the observations which the model ignores.
         let second = found.ignored.and_then(|event| match found.model {
-            Model::Standard(ModelKind::Mutex) => event.value.as_int().map(|_| Question::Lock),
-            Model::Standard(ModelKind::Queue) => Some(Question::TotalQueue),
+            Model::Standard(ModelKind::Mutex) => event.value.as_int().map(|_| CheckerKind::Lock),
+            Model::Standard(ModelKind::Queue) => Some(CheckerKind::TotalQueue),
             _ => None,
         });
         let inferred = CheckerChoice::Object(found.model);
@@ -239,7 +239,7 @@ impl HistoryFile<'_> {
         self,
         model: CheckerChoice,
         mut judged: HistoryJudged,
-        question: Question,
+        question: CheckerKind,
     ) -> HistoryJudged {
         match self.judge_with(CheckerChoice::Workload(question)) {
             Ok(second) if second.is(CheckVerdict::Violation) => ambiguous_model::disagree(
@@ -247,7 +247,7 @@ impl HistoryFile<'_> {
                 &format!("--model {question}"),
                 &format!("--model {model}"),
             ),
-            Ok(second) if question == Question::Lock => {
+            Ok(second) if question == CheckerKind::Lock => {
                 judged.checks.retain(|check| check.name != Check::NOT_COVERED);
                 judged.checks.extend(second.checks);
                 judged
@@ -261,7 +261,7 @@ impl HistoryFile<'_> {
         if !judged.is(CheckVerdict::Violation) {
             return judged;
         }
-        let is_bank = model == CheckerChoice::Workload(Question::Bank) && self.init.is_none();
+        let is_bank = model == CheckerChoice::Workload(CheckerKind::Bank) && self.init.is_none();
         let (init, flag) =
             if is_bank { (Some(&Init::Unknown), " --init unknown") } else { (self.init, "") };
         let mut weaker = ambiguous_model::weaker(model).iter();

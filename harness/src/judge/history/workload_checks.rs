@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use checker::history::{Event, HistoryError, Operation};
-use checker::questions::{Answer, Asking, Opening, Question};
+use checker::workload_checkers::{CheckOutcome, CheckerKind, Opening, WorkloadChecker};
 use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
 use results::{Check, CheckVerdict};
@@ -15,7 +15,7 @@ use super::tally::Origin;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
 
-impl EventSink for Asking {
+impl EventSink for WorkloadChecker {
     type Error = HistoryError;
 
     fn event(&mut self, event: Event) -> Result<(), HistoryError> {
@@ -29,12 +29,12 @@ impl EventSink for Asking {
 /// A line is malformed, or the history is ill-formed.
 pub fn judge(
     source: &HistorySource,
-    question: Question,
+    question: CheckerKind,
     init: Option<&Init>,
     origin: Origin,
     watch: &Arc<Watch>,
 ) -> Result<HistoryJudged, JudgeError> {
-    let mut asking = Asking::new(question);
+    let mut asking = WorkloadChecker::new(question);
     if let Some(init) = init {
         let opening =
             opening(question, init).map_err(|problem| events::refused(source, &problem))?;
@@ -53,12 +53,14 @@ pub fn judge(
     };
     let conclusion = asking.conclude(&has_settled);
     let check = match (conclusion.answer, extent) {
-        (Answer::Violated { .. }, _) if !is_settled && question.turns_on_the_end() => {
+        (CheckOutcome::Violated { .. }, _) if !is_settled && question.needs_complete_history() => {
             let why = "data is missing, but the run ended before convergence was due, or the \
                        machine was too busy to tell";
             check(CheckVerdict::Unknown, why.to_owned())
         }
-        (Answer::Violated { why, operations }, _) if !is_cut || !question.turns_on_the_end() => {
+        (CheckOutcome::Violated { why, operations }, _)
+            if !is_cut || !question.needs_complete_history() =>
+        {
             check(CheckVerdict::Violation, why)
                 .with_evidence(Evidence::of_operations(&operations).into())
         }
@@ -68,12 +70,12 @@ pub fn judge(
             let ended = watch.ended().unwrap_or(Ended::Time);
             ended.explain(check(CheckVerdict::Unknown, format!("after line {line}")))
         }
-        (Answer::Violated { .. }, _) => {
+        (CheckOutcome::Violated { .. }, _) => {
             let why = "data is missing, but the file is truncated and may have contained it";
             check(CheckVerdict::Unknown, why.to_owned())
         }
-        (Answer::Unknown(why), _) => check(CheckVerdict::Unknown, why),
-        (Answer::Holds(what), _) => check(CheckVerdict::Valid, what),
+        (CheckOutcome::Unknown(why), _) => check(CheckVerdict::Unknown, why),
+        (CheckOutcome::Holds(what), _) => check(CheckVerdict::Valid, what),
     };
     let mut stats = tally.stats();
     stats.insert("model".to_owned(), question.name().into());
@@ -82,8 +84,8 @@ pub fn judge(
 }
 
 /// The opening balances that `--init` gives.
-pub(super) fn opening(question: Question, init: &Init) -> Result<Opening, String> {
-    if !matches!(question, Question::Bank | Question::Ledger) {
+pub(super) fn opening(question: CheckerKind, init: &Init) -> Result<Opening, String> {
+    if !matches!(question, CheckerKind::Bank | CheckerKind::Ledger) {
         return Err(format!(
             "--init is for objects, transactions, bank and ledger, not for {question}"
         ));

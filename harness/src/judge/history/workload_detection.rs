@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use checker::history::Event;
-use checker::questions::Question;
+use checker::workload_checkers::CheckerKind;
 use results::history::{HistoryReader, HistorySource};
 
 use crate::judge::watch::Watch;
@@ -12,7 +12,7 @@ use crate::judge::watch::Watch;
 const EVENTS_MAX: usize = 4_096;
 
 /// The workload-specific checker for a history, if it needs one.
-pub fn detect(source: &HistorySource, watch: &Arc<Watch>) -> Option<Question> {
+pub fn detect(source: &HistorySource, watch: &Arc<Watch>) -> Option<CheckerKind> {
     if !source.is_lasting() || source.is_sorted_by_time(&watch.for_reader()) {
         return None;
     }
@@ -21,22 +21,22 @@ pub fn detect(source: &HistorySource, watch: &Arc<Watch>) -> Option<Question> {
 }
 
 /// Whether every operation of the history belongs to the checker's workload.
-pub fn fits(question: Question, source: &HistorySource, watch: &Arc<Watch>) -> bool {
+pub fn fits(question: CheckerKind, source: &HistorySource, watch: &Arc<Watch>) -> bool {
     let reader = HistoryReader::open_source(source, &watch.for_reader());
     reader.is_ok_and(|reader| reader.map_while(Result::ok).all(|event| question.knows(&event.f)))
 }
 
 /// `Some(None)`: an operation of an object or a transaction. `None`: the event does not decide.
-fn classify(event: &Event) -> Option<Option<Question>> {
+fn classify(event: &Event) -> Option<Option<CheckerKind>> {
     let first_step = || event.value.as_list()?.first()?.as_list()?.first()?.as_name();
     Some(Some(match &*event.f {
-        "echo" => Question::Echo,
-        "broadcast" => Question::GSet,
-        "generate" => Question::UniqueIds,
-        "transfer" => Question::Bank,
-        "watch" => Question::Watch,
-        "send" | "poll" | "assign" | "subscribe" => Question::Kafka,
-        "txn" if matches!(first_step(), Some("send" | "poll")) => Question::Kafka,
+        "echo" => CheckerKind::Echo,
+        "broadcast" => CheckerKind::GSet,
+        "generate" => CheckerKind::UniqueIds,
+        "transfer" => CheckerKind::Bank,
+        "watch" => CheckerKind::Watch,
+        "send" | "poll" | "assign" | "subscribe" => CheckerKind::Kafka,
+        "txn" if matches!(first_step(), Some("send" | "poll")) => CheckerKind::Kafka,
         "txn" | "write" | "put" | "cas" | "add" | "enqueue" | "acquire" => return Some(None),
         _ => return None,
     }))

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use results::evidence::Evidence;
-use results::manifest::Manifest;
 use results::{Check, Resolved, RunDir};
 
 use super::passes::time::truncated;
+use crate::manifest::Manifest;
 
 /// Workload time kept after the finding. The heal and the final reads follow it.
 const MARGIN: Duration = Duration::from_millis(500);

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use results::manifest::Manifest;
 use results::scenario::Mode;
 use results::timeline::Detail;
 use results::{Resolved, RunDir, RunVerdict, Span};
@@ -20,6 +19,7 @@ use super::passes::{reduce, reseeded};
 use super::seed_search::{self, SmallRunSearch, first_failing_seed};
 use super::shrinker::{Oracle, Runner as _, Shrinker};
 use crate::judge::signature::Signature;
+use crate::manifest::Manifest;
 use crate::search::executor;
 use crate::search::launcher::Launcher;
 use crate::search::statistics::Rate;
@@ -312,7 +312,7 @@ fn start_from_run(
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
     let violated = check.find(&verdict);
     let mut candidates = match violated {
-        Some(found) => explicit::of_evidence(run, manifest, &found.evidence).map_err(text)?,
+        Some(found) => explicit::of_evidence(run, manifest, found).map_err(text)?,
         None => Vec::new(),
     };
     candidates.extend([

@@ -10,7 +10,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use protocol::describe::NodeOption;
-use results::manifest::Manifest;
 use results::scenario::Draws;
 use results::{FaultOp, Resolved, RunDir, Span};
 use serde_json::{Value as Json, json};
@@ -21,6 +20,7 @@ use super::passes::reseeded;
 use super::shrinker::Shrinker;
 use crate::judge::signature::Signature;
 use crate::judge::{AVAILABILITY, ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
+use crate::manifest::Manifest;
 use crate::run::RunResult;
 use crate::search::executor;
 use crate::search::launcher::{Launcher, recurrences};

@@ -3,7 +3,6 @@
 use results::Resolved;
 use results::link::Link;
 use results::scenario::ByzantineNodes;
-use results::scenario::Overrides;
 use serde_json::{Map, Value as Json};
 
 use super::Shrinker;
@@ -36,7 +35,7 @@ pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
 
 /// Whether the scenario names Byzantine nodes, which a smaller cluster might not tolerate.
 pub fn has_fixed_size(scenario: &Resolved) -> bool {
-    matches!(scenario.overrides().byzantine, Some(ByzantineNodes::Named(_)))
+    matches!(scenario.byzantine, Some(ByzantineNodes::Named(_)))
 }
 
 /// The scenario on its first `nodes` nodes. References to other nodes are removed, as are faults
@@ -89,9 +88,7 @@ fn resized(scenario: &Resolved, nodes: u32) -> Resolved {
 /// Resets node options to their defaults: all at once, then one by one.
 pub fn reset_options(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
     shrinker.report("setting options to their defaults", &best);
-    let is_set = |(name, value): &(&String, &Json)| {
-        *value != DEFAULT && *name != STEADY_TIMEOUTS.0 && !Overrides::is_reserved(name)
-    };
+    let is_set = |(name, value): &(&String, &Json)| *value != DEFAULT && *name != STEADY_TIMEOUTS.0;
     let set: Vec<String> = best.options.iter().filter(is_set).map(|it| it.0.clone()).collect();
     let reset = |scenario: &Resolved, names: &[String]| {
         let mut reset = scenario.clone();
