@@ -4,7 +4,7 @@
 #   docker run --rm --init --volume "$PWD/runs:/data/results/runs" whitewater run
 #
 # To test a node of your own, start from this image and add the node and its system file.
-# Unmodified servers need more privileges than the default: see "Privileges" in docs/INSTALL.md.
+# Unmodified servers need more privileges than the default: see "Privileges" in docs/start/install.md.
 FROM docker.io/library/rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .

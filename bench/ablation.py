@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Estimates what each heuristic adds to the guided search, and prints the table of docs/SEARCH.md.
+"""Estimates what each heuristic adds to the guided search, and prints a table.
 
 `score --ablate` spends its trials on one heuristic at a time. Here each trial switches off a random quarter of
 them, so every trial informs about all. A Poisson regression then fits the finds per CPU second as the product of

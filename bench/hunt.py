@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Soaks the current release of each built-in product and library, and prints the table of docs/FOUND.md.
+"""Soaks the current release of each built-in product and library, and prints a table.
 
 Each soak continues the corpus of the previous one in DIRECTORY, and an interrupted one resumes. Without --for,
 nothing runs. Exit code 1: a soak did not start, or whitewater failed. To shard, give each machine other

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs products twice per seed in lockstep, and prints the table of docs/LOCKSTEP.md."""
+"""Runs products twice per seed in lockstep, and prints a table."""
 
 import argparse
 import json

@@ -1,4 +1,4 @@
-// The decoder protocol of docs/OBSERVERS.md. Each decoder's directory has a symlink to this file.
+// The decoder protocol of docs/reference/observers.md. Each decoder's directory has a symlink to this file.
 
 package main
 

@@ -1,6 +1,6 @@
 //! User-facing explanations of the checks.
 //!
-//! `docs/VERDICTS.md` defines each check. This module has the text that is printed after a run: the
+//! `docs/reference/checks.md` defines each check. This module has the text that is printed after a run: the
 //! meaning of a violation, and advice for an undecided check.
 
 use std::sync::LazyLock;
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn every_check_of_the_documentation_is_explained() {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/VERDICTS.md");
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/checks.md");
         let page = std::fs::read_to_string(page).unwrap();
         let rows: Vec<[&str; 2]> = page
             .lines()
@@ -351,7 +351,7 @@ mod tests {
         let protocol = std::fs::read_to_string(protocol).unwrap();
         for name in Invariant::ALL.map(Invariant::name) {
             assert!(meaning(name).is_some(), "{name} is not explained");
-            assert!(rows.iter().any(|[row, _]| *row == name), "{name} has no row in VERDICTS.md");
+            assert!(rows.iter().any(|[row, _]| *row == name), "{name} has no row in checks.md");
             let row = format!("\n| `{name}` | ");
             assert!(protocol.contains(&row), "{name} has no row in PROTOCOL.md");
         }

@@ -477,10 +477,10 @@ mod tests {
         }
     }
 
-    /// `docs/SCENARIOS.md` lists each key with its default.
+    /// `docs/reference/scenarios.md` lists each key with its default.
     #[test]
     fn the_documentation_names_every_key_and_its_default() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/SCENARIOS.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/scenarios.md");
         let page = std::fs::read_to_string(path).unwrap();
         let defaults = serde_json::to_value(Settings::default()).unwrap();
         for key in

@@ -1,4 +1,4 @@
-//! Deterministic execution of unmodified Linux programs. `docs/TRACER.md` describes the design.
+//! Deterministic execution of unmodified Linux programs. `docs/internals/tracer.md` describes the design.
 //!
 //! A [`Machine`] runs programs on simulated hosts. It traces every thread with ptrace and schedules
 //! one at a time. Sources of nondeterminism are emulated: clocks, sleeps, futexes and randomness.
@@ -7,7 +7,7 @@
 //! Outgoing traffic is returned as [`Packet`]s and [`Datagram`]s; the caller decides when, and
 //! whether, each is delivered.
 //!
-//! Every syscall is emulated, native or unsupported (`docs/SYSCALLS.md`); [`Machine::caveats`] names
+//! Every syscall is emulated, native or unsupported (`docs/internals/tracer.md#syscall-table`); [`Machine::caveats`] names
 //! the unsupported ones that a program called.
 //!
 //! [`real_time`] only skews the clocks of programs that the kernel schedules.

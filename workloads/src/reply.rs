@@ -34,7 +34,7 @@ pub(crate) fn of_reply(
             match value(body) {
                 Some(value) => ReplyOutcome::Done(Outcome::Ok(value)),
                 None => ReplyOutcome::Breach(format!(
-                    "`{expected}` lacks a field, or it is of the wrong type (docs/WORKLOADS.md has the list): {}",
+                    "`{expected}` lacks a field, or it is of the wrong type (docs/reference/workloads.md has the list): {}",
                     Json::Object(body.clone())
                 )),
             }

@@ -65,7 +65,10 @@ pub fn program() -> String {
             ("whitewater run", "a minute of faults on the reference Raft, then the verdict"),
             ("whitewater run --mode lockstep --seed 1..101", "100 short deterministic runs"),
             ("whitewater init --product my-db", "a starter kit for an unmodified server"),
-            ("whitewater run --system ./my.toml", "your own system (docs/SYSTEM-FILES.md)"),
+            (
+                "whitewater run --system ./my.toml",
+                "your own system (docs/reference/system-files.md)",
+            ),
             ("whitewater check history.edn", "check a history recorded by another tool"),
         ],
         VERDICT_CODES,
@@ -269,7 +272,10 @@ pub fn check() -> String {
 pub fn conform() -> String {
     help(
         &[
-            ("whitewater conform ./my.toml", "the node contract, rule by rule (docs/CONFORM.md)"),
+            (
+                "whitewater conform ./my.toml",
+                "the node contract, rule by rule (docs/start/your-raft.md#conformance)",
+            ),
             ("whitewater conform ./my.toml --junit conform.xml", "in continuous integration"),
             ("whitewater conform raft --raft", "the Raft test suite"),
         ],
@@ -286,7 +292,10 @@ pub fn conform() -> String {
 pub fn tradeoff() -> String {
     help(
         &[
-            ("whitewater tradeoff", "one system of each family (docs/TRADEOFF.md)"),
+            (
+                "whitewater tradeoff",
+                "one system of each family (docs/reference/families.md#tradeoff)",
+            ),
             ("whitewater tradeoff raft pbft --sides 4,1", "both have a quorum"),
             ("whitewater tradeoff ./my.toml raft --duration 5s", "your own system"),
         ],
@@ -302,7 +311,7 @@ pub fn runs() -> String {
             ("whitewater runs --nights", "nightly trend"),
             (
                 "whitewater runs --sql 'SELECT nodes, avg(p99_ms) FROM runs GROUP BY nodes'",
-                "a custom query (docs/RUNS.md)",
+                "a custom query (docs/guide/reports.md#queries)",
             ),
         ],
         &[("0", "the query succeeded"), ("2", "no such directory, or an invalid query")],

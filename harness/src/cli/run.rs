@@ -188,7 +188,7 @@ fn notes(prepared: &Prepared, verbose: bool) {
     if prepared.syncs_go_unseen() {
         output::print_note(
             "kills do not lose unsynced writes: the node supports neither `late-sync` nor \
-             `forgetful-disk`, and has no `promises.power_loss` (docs/LOCKSTEP.md)",
+             `forgetful-disk`, and has no `promises.power_loss` (docs/reference/faults.md#power-loss)",
         );
     }
     if prepared.ignores_date() {

@@ -63,7 +63,11 @@ pub fn main(arguments: &Arguments) -> u8 {
     };
     let table = match index.ask(&question) {
         Ok(table) => table,
-        Err(why) => return usage_error(&format!("{why} (docs/RUNS.md names tables and columns)")),
+        Err(why) => {
+            return usage_error(&format!(
+                "{why} (docs/guide/reports.md#queries names tables and columns)"
+            ));
+        }
     };
     match arguments.format {
         Format::Json => output::print_json(&objects(table)),

@@ -154,7 +154,7 @@ pub struct ScenarioFlags {
     #[arg(long, value_name = "N", help_heading = "Faults")]
     byzantine: Option<ByzantineNodes>,
     /// Comma-separated heuristics to switch on (`NAME`, `all`) or off (`no-NAME`); see
-    /// docs/SEARCH.md.
+    /// docs/guide/soak.md#heuristics.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Faults")]
     #[arg(hide_short_help = true)]
     heuristics: Option<Vec<String>>,

@@ -3,7 +3,7 @@
 
 macro_rules! heuristics {
     ($($variant:ident $name:literal $is_default:literal,)*) => {
-        /// docs/SEARCH.md describes them.
+        /// docs/guide/soak.md#heuristics describes them.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Heuristic { $($variant,)* }
 

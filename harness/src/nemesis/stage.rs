@@ -1,4 +1,4 @@
-//! The parameters `stage` and `ask`, with which a script sequences its faults (docs/SCENARIOS.md).
+//! The parameters `stage` and `ask`, with which a script sequences its faults (docs/reference/scenarios.md).
 
 use protocol::NodeId;
 use results::script::{FaultScript, Trigger};

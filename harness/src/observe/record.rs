@@ -1,4 +1,4 @@
-//! The decoder protocol: records in, outputs back. docs/OBSERVERS.md specifies it.
+//! The decoder protocol: records in, outputs back. docs/reference/observers.md specifies it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

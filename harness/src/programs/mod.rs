@@ -1,7 +1,7 @@
 //! Workloads and checks of users' own, as programs in any language.
 //!
 //! A workload file names a program that says what clients do (`generator`), and what judges the history: a
-//! program (`checker`), or a model. docs/WORKLOADS.md says what the programs read and write.
+//! program (`checker`), or a model. docs/reference/workloads.md says what the programs read and write.
 
 mod checker;
 mod conversation;

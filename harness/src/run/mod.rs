@@ -294,7 +294,7 @@ impl Prepared {
             });
             let parts: Vec<&str> = parts.map(|(part, _)| part.as_str()).collect();
             let parting = parting.as_ref().map_or(String::new(), |parting| {
-                format!(": {parting}; docs/LOCKSTEP.md lists common sources of nondeterminism")
+                format!(": {parting}; docs/internals/determinism.md#when-runs-differ lists common sources of nondeterminism")
             });
             format!(
                 "seed {seed} is not deterministic: runs {} and {} differ in {}{parting}",

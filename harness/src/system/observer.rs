@@ -21,7 +21,7 @@ pub struct Observers {
     pub decoder: Option<Decoder>,
 }
 
-/// Maps log lines to an event. docs/OBSERVERS.md describes the keys.
+/// Maps log lines to an event. docs/reference/observers.md describes the keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -41,7 +41,7 @@ pub struct LogPattern {
     pub inherits_term: bool,
 }
 
-/// A program that decodes streams and files. docs/OBSERVERS.md describes the keys.
+/// A program that decodes streams and files. docs/reference/observers.md describes the keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

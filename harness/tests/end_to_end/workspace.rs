@@ -7,7 +7,7 @@ use std::process::Command;
 use regex_lite::Regex;
 use serde_json::Value as Json;
 
-/// Each crate, and the crates that it may depend on; docs/ARCHITECTURE.md says why.
+/// Each crate, and the crates that it may depend on; docs/internals/architecture.md says why.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("whitewater-protocol", &[]),
     ("whitewater-raft", &["whitewater-protocol"]),

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Traces the best chain of each btcd node: decoder.py CONFIRMATIONS. See docs/OBSERVERS.md.
+"""Traces the best chain of each btcd node: decoder.py CONFIRMATIONS. See docs/reference/observers.md.
 
 The log says what a node did with each block (blockchain/process.go and chain.go of btcd 0.26.2). The
 `block` messages of the Bitcoin wire protocol give each block's parent, and check that reading.

@@ -1,4 +1,4 @@
-"""Status, leadership transfer and member replacement for etcd (docs/SYSTEM-FILES.md, "Member replacement")."""
+"""Status, leadership transfer and member replacement for etcd (docs/reference/system-files.md#member-replacement)."""
 
 import contextlib
 import http.client

@@ -1,4 +1,4 @@
-"""The requests of the workload `revisioned-kv` (docs/ETCD.md), over etcd's JSON gateway."""
+"""The requests of the workload `revisioned-kv` (see README.md), over etcd's JSON gateway."""
 
 import base64
 import itertools

@@ -1,4 +1,4 @@
-"""Prepares etcd for a change of version (docs/FAULTS.md, "Rolling upgrades")."""
+"""Prepares etcd for a change of version (docs/reference/faults.md#rolling-upgrades)."""
 
 import contextlib
 import functools

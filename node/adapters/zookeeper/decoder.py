@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Turns ZooKeeper's quorum protocol into the trace events of the family `zab`. See docs/OBSERVERS.md."""
+"""Turns ZooKeeper's quorum protocol into the trace events of the family `zab`. See docs/reference/observers.md."""
 
 import binascii
 import json

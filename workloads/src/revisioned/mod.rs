@@ -1,4 +1,4 @@
-//! `revisioned-kv`: requests, watches and leases of a store such as etcd (`docs/ETCD.md`).
+//! `revisioned-kv`: requests, watches and leases of a store such as etcd (`docs/reference/models.md#revisioned-kv`).
 //!
 //! An operation's value is its whole request, so any subset of a run's operations is a valid script.
 

@@ -103,7 +103,7 @@ pub struct Arguments {
 // Shared by `soak` and `soak merge`.
 #[derive(Args)]
 struct CriteriaFlags {
-    /// Known failures, each with an expiry date (a TOML file; docs/SOAK.md).
+    /// Known failures, each with an expiry date (a TOML file; docs/guide/soak.md#known-failures).
     #[arg(long, value_name = "FILE", help_heading = "Verdict")]
     known: Option<PathBuf>,
     /// Fail on the open upstream bugs that the system file lists, too.

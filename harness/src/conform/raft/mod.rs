@@ -1,4 +1,4 @@
-//! `whitewater conform --raft`: steers a cluster into Raft's hard cases (docs/RAFT-SUITE.md).
+//! `whitewater conform --raft`: steers a cluster into Raft's hard cases (docs/start/your-raft.md#raft-suite).
 //!
 //! [`cases`] scripts each scenario, [`situations`] decides whether a run reached it, and the
 //! ordinary judge whether the system held.

@@ -1,7 +1,7 @@
 //! A run's digest: equal for two runs in which the same happened.
 //!
 //! BLAKE3 over declared fields, in the order in which they were recorded; several parts, so that one
-//! sees in which the first difference lies, and one over them. docs/LOCKSTEP.md lists the fields.
+//! sees in which the first difference lies, and one over them. docs/internals/determinism.md#digest lists the fields.
 //! What depends on the machine is in none of them: pids, paths, addresses, real time, versions,
 //! the run's id. Each field is preceded by its length, so that no two sequences of fields hash
 //! alike.
