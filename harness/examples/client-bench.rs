@@ -21,7 +21,7 @@ use protocol::error_code;
 use protocol::launch::NodeConfig;
 use protocol::message::{Body, Envelope, Reply, Request};
 use results::scenario::Mode;
-use results::{Scenario, Span};
+use results::{PartialSettings, Span};
 use serde_json::Value as Json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -30,6 +30,7 @@ use tokio::sync::mpsc;
 use whitewater::coordinator::Snapshot;
 use whitewater::driver::Watcher;
 use whitewater::run::{Prepared, RunResult};
+use whitewater::update;
 
 const CLIENTS: u32 = 64;
 const LONG: Duration = Duration::from_secs(5);
@@ -226,7 +227,7 @@ fn drive_by_harness(runtime: &Runtime, clients: u32) -> Result<Figures, String> 
         program.display().to_string()
     );
     std::fs::write(&system, text).map_err(|error| error.to_string())?;
-    let scenario = Scenario {
+    let scenario = update!(PartialSettings {
         system: Some(system.display().to_string()),
         mode: Some(Mode::Tcp),
         nodes: Some(1),
@@ -234,8 +235,8 @@ fn drive_by_harness(runtime: &Runtime, clients: u32) -> Result<Figures, String> 
         rate: Some(f64::INFINITY),
         faults: Some(vec![]),
         time_limit: Some(Span(LONG)),
-        ..Scenario::default()
-    };
+        ..PartialSettings::default()
+    });
     let scenario = scenario.resolve().map_err(|error| error.to_string())?;
     let prepared = Prepared::new(scenario).map_err(|error| error.to_string())?;
     let before = processor_time(UsageWho::RUSAGE_CHILDREN);

@@ -18,11 +18,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use results::scenario::Mode;
-use results::{Resolved, Scenario, Span};
+use results::{PartialSettings, Settings, Span};
 use tokio::sync::mpsc;
 use whitewater::coordinator::Snapshot;
 use whitewater::driver::Watcher;
 use whitewater::run::{Finished, Prepared, RunResult};
+use whitewater::update;
 
 struct Quiet;
 
@@ -38,12 +39,14 @@ fn main() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.expect("a runtime can be had");
     let out = tempfile::tempdir().expect("a temporary directory can be had");
-    let base = || Scenario {
-        system: Some(system.clone()),
-        mode: Some(Mode::Lockstep),
-        faults: Some(vec![]),
-        time_limit: Some(Span(Duration::from_secs(60))),
-        ..Scenario::default()
+    let base = || {
+        update!(PartialSettings {
+            system: Some(system.clone()),
+            mode: Some(Mode::Lockstep),
+            faults: Some(vec![]),
+            time_limit: Some(Span(Duration::from_secs(60))),
+            ..PartialSettings::default()
+        })
     };
     println!(
         "{:<34} {:>7} {:>7} {:>10} {:>9} {:>6} {:>6} {:>8} {:>10} {:>9} {:>8}",
@@ -59,17 +62,25 @@ fn main() -> ExitCode {
         "nodes us",
         "judge s"
     );
-    let cases: [(&str, Scenario); 3] = [
-        ("idle, 60 s", Scenario { clients: Some(1), rate: Some(0.2), min_ok: Some(0), ..base() }),
-        ("50 operations a second, 60 s", Scenario { rate: Some(50.0), ..base() }),
+    let cases: [(&str, PartialSettings); 3] = [
+        (
+            "idle, 60 s",
+            update!(PartialSettings {
+                clients: Some(1),
+                rate: Some(0.2),
+                min_ok: Some(0),
+                ..base()
+            }),
+        ),
+        ("50 operations a second, 60 s", update!(PartialSettings { rate: Some(50.0), ..base() })),
         (
             "20 clients in a closed loop, 20 s",
-            Scenario {
+            update!(PartialSettings {
                 clients: Some(20),
                 rate: Some(f64::INFINITY),
                 time_limit: Some(Span(Duration::from_secs(20))),
                 ..base()
-            },
+            }),
         ),
     ];
     for (name, scenario) in cases {
@@ -80,7 +91,7 @@ fn main() -> ExitCode {
         };
         print_row(name, virtual_s, &run);
     }
-    let scenario = Scenario { faults: None, time_limit: None, ..base() };
+    let scenario = update!(PartialSettings { faults: None, time_limit: None, ..base() });
     let scenario = scenario.resolve().expect("the scenario makes sense");
     let began = std::time::Instant::now();
     let (mut stepping, mut processes) = (Duration::ZERO, Duration::ZERO);
@@ -112,7 +123,7 @@ struct Run {
 
 fn measure(
     runtime: &tokio::runtime::Runtime,
-    scenario: Resolved,
+    scenario: Settings,
     out: &std::path::Path,
     seed: u64,
 ) -> Option<Run> {

@@ -17,7 +17,6 @@
 
 pub mod assertions;
 pub mod checkpoints;
-pub mod compat;
 pub mod compressed;
 pub mod coverage;
 pub mod coverage_events;
@@ -51,6 +50,7 @@ pub mod vacuity;
 pub mod verdict;
 pub mod window;
 
+mod compat;
 mod error;
 mod json_file;
 mod lines;
@@ -69,7 +69,9 @@ pub use manifest::Manifest;
 pub use manifest::RunManifest;
 pub use run_dir::{DEFAULT_OUT, RunDir, write_atomically};
 pub use run_id::RunId;
-pub use scenario::{PartialSettings, Resolved, Scenario, Settings};
+pub use scenario::{PartialSettings, Settings};
+#[expect(deprecated, reason = "the released paths")]
+pub use scenario::{Resolved, Scenario};
 pub use shown::{is_control, shown};
 pub use units::{BudgetLimits, Span};
 pub use verdict::{

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::json_file::{self, HasFormat};
 use crate::manifest::AsRunManifest;
-use crate::manifest::RunManifest;
 use crate::{Error, RunDir, write_atomically};
 
 /// The version of the file's format.

@@ -22,10 +22,11 @@ use serde_json::Value as Json;
 pub use branch::Branch;
 pub use byzantine::ByzantineNodes;
 pub use choices::{Draws, Mark, Mode, TimingKeys};
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::{Resolved, Scenario};
 pub use overrides::Overrides;
 
 pub use crate::toml_file::parse_toml;
-pub use {PartialSettings as Scenario, Settings as Resolved}; // TEMPORARY
 
 use crate::power_loss::DiskModel;
 use crate::script::{Expectation, FaultScript, OpScript};
@@ -50,7 +51,7 @@ macro_rules! scenario_keys {
         /// The keys of a scenario file. Each is optional.
         #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
         #[serde(default, deny_unknown_fields)]
-        //NON_EXHAUSTIVE
+        #[non_exhaustive]
         pub struct PartialSettings {
             $($(#[$doc])* pub $key: Option<$ty>,)*
             /// Raft's timeouts.
@@ -66,7 +67,7 @@ macro_rules! scenario_keys {
         ///
         /// The module `compat` defines the stored form. A key that an old file lacks gets its default.
         #[derive(Clone, Debug, PartialEq)]
-        //NON_EXHAUSTIVE
+        #[non_exhaustive]
         pub struct Settings {
             $($(#[$doc])* pub $key: $ty,)*
             /// Raft's timeouts.

@@ -336,9 +336,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::scenario::{Scenario, parse_toml};
+    use crate::scenario::{PartialSettings, parse_toml};
 
-    fn parse(text: &str) -> Result<Scenario, Error> {
+    fn parse(text: &str) -> Result<PartialSettings, Error> {
         parse_toml(text, Path::new("s.toml"))
     }
 
@@ -362,7 +362,7 @@ mod tests {
         assert_eq!(drop.when.as_ref().unwrap().point, Some(Point::Arriving));
         assert_eq!(resolved.op[0].value, json!(3));
         let json = serde_json::to_value(&resolved).unwrap();
-        let again: crate::Resolved = serde_json::from_value(json).unwrap();
+        let again: crate::Settings = serde_json::from_value(json).unwrap();
         assert_eq!(again, resolved);
     }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use results::scenario::Mode;
-use results::{DEFAULT_OUT, Scenario, exit_code};
+use results::{DEFAULT_OUT, PartialSettings, exit_code};
 use serde_json::Value as Json;
 
 use super::output::{self, BOLD, DIM, GREEN, RED, YELLOW};
@@ -77,14 +77,14 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let runtime = runtime()?;
     let interrupts = Interrupts::listen(runtime.handle(), &Terminal);
     let request = Request {
-        scenario: Scenario {
+        scenario: update!(PartialSettings {
             system: Some(arguments.system.clone()),
             mode: arguments.mode,
             bug: arguments.bug.clone(),
             seed: Some(arguments.seed),
             options: arguments.option.iter().cloned().collect(),
             ..arguments.overrides.keys()
-        },
+        }),
         out: &arguments.out,
         frontend: &Terminal,
         runtime: runtime.handle(),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
 use results::history::HistorySource;
-use results::{DEFAULT_OUT, Scenario, Span, exit_code};
+use results::{DEFAULT_OUT, PartialSettings, Span, exit_code};
 use serde_json::{Value as Json, json};
 
 use super::output::{BOLD, YELLOW};
@@ -88,8 +88,10 @@ impl HistoryFlags {
 
     /// Refuses the flags that the replay of a run directory would ignore.
     pub fn refuse_for_run(&self) -> Result<(), UsageError> {
-        let allowed =
-            Scenario { system: self.scenario.system.clone(), ..self.scenario.overrides.keys() };
+        let allowed = update!(PartialSettings {
+            system: self.scenario.system.clone(),
+            ..self.scenario.overrides.keys()
+        });
         let has_own = self.model.is_some() || self.seed.is_some();
         if has_own || self.scenario.scenario() != allowed {
             return Err(usage(

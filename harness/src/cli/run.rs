@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use results::scenario::Seeds;
-use results::{DEFAULT_OUT, Scenario, exit_code};
+use results::{DEFAULT_OUT, PartialSettings, exit_code};
 
 use super::outcomes::{Outcomes, Style};
 use super::regressions::{self, DEFAULT_DIR};
@@ -102,7 +102,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 }
 
 fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8> {
-    let file = file.map(Scenario::read).transpose().map_err(usage)?.unwrap_or_default();
+    let file = file.map(PartialSettings::read).transpose().map_err(usage)?.unwrap_or_default();
     let scenario =
         crate::run::resolve(file.overlaid_by(arguments.flags.scenario())).map_err(usage)?;
     let seeds = match (&arguments.seed, scenario.seed) {

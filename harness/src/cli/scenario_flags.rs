@@ -4,7 +4,7 @@ use clap::Args;
 use protocol::launch::Disk;
 use results::power_loss::DiskModel;
 use results::scenario::{ByzantineNodes, Draws, Mode, Overrides, TimingKeys};
-use results::{BudgetLimits, Date, Scenario, Span};
+use results::{BudgetLimits, Date, PartialSettings, Span};
 use serde_json::Value as Json;
 
 /// Flags that override the system file.
@@ -49,9 +49,16 @@ impl OverrideFlags {
     }
 
     /// The flags as scenario keys.
-    pub fn keys(&self) -> Scenario {
+    pub fn keys(&self) -> PartialSettings {
         let Overrides { binary, env, disk_model, upgrade_to, rollback, .. } = self.get();
-        Scenario { binary, env, disk_model, upgrade_to, rollback, ..Scenario::default() }
+        update!(PartialSettings {
+            binary,
+            env,
+            disk_model,
+            upgrade_to,
+            rollback,
+            ..PartialSettings::default()
+        })
     }
 }
 
@@ -192,13 +199,13 @@ pub struct ScenarioFlags {
 
 impl ScenarioFlags {
     /// The flags as a scenario; the seed is not part of it.
-    pub fn scenario(&self) -> Scenario {
-        Scenario { init: self.init.clone(), ..self.without_init() }
+    pub fn scenario(&self) -> PartialSettings {
+        update!(PartialSettings { init: self.init.clone(), ..self.without_init() })
     }
 
-    /// Like [`ScenarioFlags::scenario`], without `--init`.
-    pub fn without_init(&self) -> Scenario {
-        Scenario {
+    /// Like [`PartialSettingsFlags::scenario`], without `--init`.
+    pub fn without_init(&self) -> PartialSettings {
+        update!(PartialSettings {
             system: self.system.clone().or_else(|| self.node.clone()),
             nodes: self.nodes,
             workload: self.workload.clone(),
@@ -235,7 +242,7 @@ impl ScenarioFlags {
                 heartbeat_ms: self.heartbeat_ms,
             },
             ..self.overrides.keys()
-        }
+        })
     }
 }
 

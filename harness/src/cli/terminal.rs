@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use results::exit_code;
-use results::scenario::Resolved;
+use results::scenario::Settings;
 use tokio::runtime::Runtime;
 
 use super::output;
@@ -35,7 +35,7 @@ impl Frontend for Terminal {
         output::print_error(&text);
     }
 
-    fn prepare(&self, scenario: Resolved) -> Result<Prepared, UsageError> {
+    fn prepare(&self, scenario: Settings) -> Result<Prepared, UsageError> {
         output::print_step(&format!("preparing system {}", scenario.system));
         let mut progress = Progress::new();
         let prepared = Prepared::new_watched(scenario, &mut |line| progress.show(line))?;

@@ -6,7 +6,7 @@ mod report;
 
 use std::path::Path;
 
-use results::Scenario;
+use results::PartialSettings;
 use tokio::runtime::Handle;
 
 use crate::search::frontend::Frontend;
@@ -17,7 +17,7 @@ pub use report::{Report, Row, Status};
 /// The system to check, and the means to run it.
 pub struct Request<'a> {
     /// The user's flags: system, mode, bugs, options and overrides. The seed is always set.
-    pub scenario: Scenario,
+    pub scenario: PartialSettings,
     /// Parent directory for run directories.
     pub out: &'a Path,
     pub frontend: &'a dyn Frontend,

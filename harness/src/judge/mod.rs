@@ -24,7 +24,7 @@ pub use history::durability::DURABILITY;
 pub use history::file::history_file;
 pub use history::init::Init;
 pub use run::availability::AVAILABILITY;
-pub use run::outside_files::{Access, OUTSIDE_FILES, OutsideFile};
+pub use run::outside_files::{Access, OutsideFile};
 pub use run::parts::{Part, file as history_part, note as note_parts, note_answer};
 pub use run::regression::REGRESSION;
 pub use run::run_checks::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use protocol::NodeId;
-use results::Span;
 use workloads::random::Stream;
 
 use super::impact::{Excuse, Impact, NodeSet};
@@ -11,7 +10,6 @@ use super::moments::Moment;
 use super::schedule::{Due, Pace, SHORTEST, schedule};
 use super::targets::majority;
 use super::{FaultKind, NodeView, View};
-use crate::host::time::Nanos;
 pub use crate::manifest::Terms;
 
 /// With a shorter `op_timeout`, a slow cluster looks like a stalled one.
@@ -119,7 +117,7 @@ mod tests {
                 let terms = Terms {
                     tolerates: 2,
                     partial_partitions,
-                    stall_limit: Span(SHORTEST),
+                    stall_limit: results::Span(SHORTEST),
                     byzantine: 0,
                     twins: 0,
                 };

@@ -324,7 +324,7 @@ pub fn by_name(name: &str) -> Option<&'static FaultKind> {
 }
 
 /// Whether a scenario asks for any fault, drawn or scripted.
-pub fn are_requested(scenario: &results::Resolved) -> bool {
+pub fn are_requested(scenario: &results::Settings) -> bool {
     scenario.faults.iter().any(|name| name != "none") || !scenario.fault.is_empty()
 }
 

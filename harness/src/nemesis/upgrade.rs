@@ -3,7 +3,7 @@
 use protocol::NodeId;
 use results::fault_group::Group;
 use results::script::{FaultScript, Roles};
-use results::{Resolved, Span};
+use results::{Settings, Span};
 use serde_json::Map;
 use workloads::random::Stream;
 
@@ -38,7 +38,7 @@ const FIRST_ID: u32 = 1_000_000_000;
 /// The faults that switch all nodes, unless the scenario scripts its own. They are evenly spaced,
 /// with a double interval at the end, in which delayed ones catch up.
 pub fn rollout(
-    scenario: &Resolved,
+    scenario: &Settings,
     seed: u64,
     nodes: &[NodeId],
 ) -> Vec<(FaultScript, &'static FaultKind)> {

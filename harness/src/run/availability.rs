@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use protocol::launch::Timing;
-use results::{Resolved, Span};
+use results::{Settings, Span};
 
 use super::Prepared;
 use crate::judge::ELECTIONS_MIN;
@@ -16,7 +16,7 @@ const OP_TIMEOUTS: u32 = 6;
 /// Consecutive faults in a run of the default length.
 const EPISODES: u32 = 3;
 
-fn terms(scenario: &Resolved, system: &System, timing: Timing) -> Option<Terms> {
+fn terms(scenario: &Settings, system: &System, timing: Timing) -> Option<Terms> {
     scenario.availability.filter(|is_on| *is_on)?;
     let tolerates = model::tolerated(&system.model, scenario.nodes);
     let elections = Duration::from_millis(timing.election_timeout_ms_max) * ELECTIONS_MIN;
@@ -31,7 +31,7 @@ fn terms(scenario: &Resolved, system: &System, timing: Timing) -> Option<Terms> 
 
 /// Raises `op_timeout` and `time_limit`, except where the user gave them.
 pub(super) fn raise_defaults(
-    run: &mut Resolved,
+    run: &mut Settings,
     system: &System,
     op_timeout: Option<Span>,
     time_limit: Option<Span>,

@@ -1,7 +1,7 @@
 //! The Byzantine nodes of a scenario: how many it has, and which ones a seed draws.
 
 use protocol::NodeId;
-use results::Resolved;
+use results::Settings;
 use results::scenario::{ByzantineNodes, NODES_MAX};
 use results::script::FaultScript;
 use workloads::random::Stream;
@@ -29,7 +29,7 @@ pub fn is_byzantine(kind: &FaultKind) -> bool {
 
 /// Whether a Byzantine fault that only `all` selects is injected. By default Byzantine nodes must
 /// be within the model, and `availability` keeps the tolerance for other faults.
-pub fn are_wanted(scenario: &Resolved, system: &System) -> bool {
+pub fn are_wanted(scenario: &Settings, system: &System) -> bool {
     match &scenario.byzantine {
         Some(ByzantineNodes::Named(nodes)) => !nodes.is_empty(),
         Some(nodes) => *nodes != ByzantineNodes::Count(0),
@@ -48,7 +48,7 @@ impl Quota {
     /// # Errors
     /// A sentence for the user.
     pub fn new(
-        scenario: &Resolved,
+        scenario: &Settings,
         system: &System,
         drawn: &[&FaultKind],
     ) -> Result<Quota, UsageError> {
@@ -79,7 +79,7 @@ impl Quota {
         Ok(quota)
     }
 
-    fn check(&self, scenario: &Resolved, system: &System) -> Result<(), String> {
+    fn check(&self, scenario: &Settings, system: &System) -> Result<(), String> {
         let (count, members) = (self.count, system.nodes(scenario.nodes));
         let most = system.client_nodes(&members).len().saturating_sub(1);
         if count == 0 {
@@ -113,7 +113,7 @@ impl Quota {
     }
 
     /// The members, then the twins.
-    pub fn nodes(&self, scenario: &Resolved, system: &System) -> Vec<NodeId> {
+    pub fn nodes(&self, scenario: &Settings, system: &System) -> Vec<NodeId> {
         system.nodes(scenario.nodes + if self.has_twins { self.count } else { 0 })
     }
 
@@ -160,16 +160,16 @@ impl Prepared {
 
     /// The settings that the run with this seed records. They name the drawn options and Byzantine
     /// nodes, so these stay the same if the seed or the faults change.
-    pub(super) fn recorded_settings(&self, seed: u64) -> Resolved {
+    pub(super) fn recorded_settings(&self, seed: u64) -> Settings {
         let Byzantine { originals, twins } = self.byzantine(seed);
         let named = (!originals.is_empty()).then_some(ByzantineNodes::Named(originals));
-        Resolved {
+        update!(Settings {
             seed: Some(seed),
             options: self.options(seed),
             byzantine: named.or_else(|| self.scenario.byzantine.clone()),
             twins: self.scenario.twins || !twins.is_empty(),
             ..self.scenario.clone()
-        }
+        })
     }
 
     /// The correct nodes that serve clients.

@@ -8,15 +8,12 @@ use std::time::{Duration, Instant, SystemTime};
 use protocol::NodeId;
 use results::RunDir;
 use results::RunManifest;
-use results::manifest::{
-    Formats, RUN_FORMAT, RunOutcome, TimeMarks, Versions, WorkloadModel, file_digest,
-};
+use results::manifest::{RunOutcome, Versions, WorkloadModel, file_digest};
 use results::scenario::Overrides;
 use tokio::sync::mpsc;
 use workloads::Settings;
 use workloads::generator::Generators;
 
-use super::byzantine::Byzantine;
 use super::faults::clock_errors_max;
 use super::inputs::{self, Snapshot};
 use super::wall_limit::WallLimit;
@@ -286,7 +283,7 @@ impl Prepared {
         let first = &parts[0];
         let is_foreign = self.system.client.is_some();
         let traces = self.scenario.trace && self.system.writes_traces(self.describe.as_ref());
-        let Byzantine { originals, twins } = self.byzantine(seed);
+        let byzantine = self.byzantine(seed);
         let promised = self.system.promises.confirmation();
         let describe = self.describe.as_ref();
         let model = WorkloadModel { name: first.model.clone(), init: first.init.clone() };
@@ -306,8 +303,8 @@ impl Prepared {
             environment: machine::environment(),
             machine: machine::describe(),
             outside_model: self.outside_model.clone(),
-            twins: self.byzantine(seed).pairs(),
-            byzantine: [originals, twins].concat(),
+            twins: byzantine.pairs(),
+            byzantine: [byzantine.originals, byzantine.twins].concat(),
             system_version: self.system.version.clone().filter(|_| self.binary().is_none()),
             status_is_a_hint: is_foreign && self.system.model.family != "raft",
             observed: traces && self.system.is_observed(),

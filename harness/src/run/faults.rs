@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use checker::families::{Failures, Progress};
 use protocol::describe::Describe;
 use protocol::framing::Framing;
-use results::Resolved;
+use results::Settings;
 use results::fault_group::Group;
 use results::manifest::PeerDelivery;
 use results::scenario::Mode;
@@ -53,7 +53,7 @@ impl Prepared {
 /// # Errors
 /// A sentence for the user.
 pub fn choose(
-    scenario: &Resolved,
+    scenario: &Settings,
     system: &System,
     describe: Option<&Describe>,
 ) -> Result<Faults, UsageError> {
@@ -144,7 +144,7 @@ fn is_listed(kind: &FaultKind, system: &System) -> bool {
 
 /// Whether neither the system nor the user opted in to this opt-in fault. The user does so by its
 /// name, or by a group that has only opt-in faults.
-pub fn is_unrequested(kind: &FaultKind, scenario: &Resolved, system: &System) -> bool {
+pub fn is_unrequested(kind: &FaultKind, scenario: &Settings, system: &System) -> bool {
     let is_opt_in = |kind: &FaultKind| kind.assumes == Some(Assumption::Listed);
     let is_opt_in_group =
         || nemesis::all().into_iter().filter(|it| it.group == kind.group).all(is_opt_in);
@@ -155,7 +155,7 @@ pub fn is_unrequested(kind: &FaultKind, scenario: &Resolved, system: &System) ->
 
 /// The faults spelt out, each with its kind; what is wrong with one is said before anything runs.
 fn script(
-    scenario: &Resolved,
+    scenario: &Settings,
     system: &System,
     describe: Option<&Describe>,
     quota: &Quota,
@@ -237,7 +237,7 @@ fn check_process(
 /// Checks that the backend and the system support a fault.
 pub fn check_fault(
     kind: &FaultKind,
-    scenario: &Resolved,
+    scenario: &Settings,
     system: &System,
     describe: Option<&Describe>,
 ) -> Result<(), UsageError> {
@@ -277,7 +277,7 @@ pub fn check_fault(
 /// The missing requirement, if the run cannot observe a trigger's event.
 fn trigger_need(
     condition: &Condition,
-    scenario: &Resolved,
+    scenario: &Settings,
     system: &System,
     describe: Option<&Describe>,
 ) -> Option<&'static str> {
@@ -309,7 +309,7 @@ fn trigger_need(
 /// The scripted triggers that cannot fire. The run is not refused, so that older scenarios and
 /// replays still show their violations, but it cannot be `valid`.
 pub fn unsupported_triggers(
-    scenario: &Resolved,
+    scenario: &Settings,
     system: &System,
     describe: Option<&Describe>,
 ) -> Vec<String> {
@@ -327,7 +327,7 @@ pub fn unsupported_triggers(
 /// Whether the backend and the system meet a requirement.
 pub fn offers(
     need: Need,
-    scenario: &Resolved,
+    scenario: &Settings,
     system: &System,
     describe: Option<&Describe>,
 ) -> bool {
@@ -370,7 +370,7 @@ pub fn offers(
 }
 
 /// In real time, clock faults are opt-in: `all` does not include them.
-fn clocks_are_asked_for(scenario: &Resolved) -> bool {
+fn clocks_are_asked_for(scenario: &Settings) -> bool {
     let is_clock = |name: &str| {
         let kinds = nemesis::all().into_iter();
         let mut kinds = kinds.filter(|kind| kind.needs == Some(Need::OwnedClocks));
@@ -382,7 +382,7 @@ fn clocks_are_asked_for(scenario: &Resolved) -> bool {
 
 /// How far each kind of clock fault may set clocks off. One that was asked for by its own name goes as
 /// far as it gets.
-pub fn clock_errors_max(scenario: &Resolved, system: &System) -> BTreeMap<&'static str, Nanos> {
+pub fn clock_errors_max(scenario: &Settings, system: &System) -> BTreeMap<&'static str, Nanos> {
     let Some(bound) = system.model.clock_bound else { return BTreeMap::new() };
     let kinds = nemesis::all().into_iter();
     kinds
@@ -397,7 +397,7 @@ pub fn clock_errors_max(scenario: &Resolved, system: &System) -> BTreeMap<&'stat
 fn broken(
     kind: &FaultKind,
     is_bounded: bool,
-    scenario: &Resolved,
+    scenario: &Settings,
     system: &System,
     describe: Option<&Describe>,
 ) -> Option<Assumption> {
@@ -464,7 +464,7 @@ fn refuse_stream(
 /// # Errors
 /// A sentence for the user: a function or a node that does not exist.
 pub fn operations(
-    scenario: &Resolved,
+    scenario: &Settings,
     has_own: bool,
 ) -> Result<Vec<(OpScript, Operation)>, UsageError> {
     scenario
@@ -503,7 +503,7 @@ mod tests {
         toml::from_str(&format!("{base}{}", if text.is_empty() { promises } else { text })).unwrap()
     }
 
-    fn chosen(scenario: &Resolved, system: &System) -> Vec<&'static str> {
+    fn chosen(scenario: &Settings, system: &System) -> Vec<&'static str> {
         let describe = json!({
             "name": "x", "version": "1", "protocol": 1, "family": "raft", "modes": [], "features": ["halt"],
         });
@@ -514,7 +514,7 @@ mod tests {
 
     #[test]
     fn groups_stay_inside_what_is_offered_and_promised() {
-        let scenario = |mode| Resolved { mode, ..Resolved::default() };
+        let scenario = |mode| update!(Settings { mode, ..Settings::default() });
         let tcp = chosen(&scenario(Mode::Tcp), &system(""));
         assert!(tcp.contains(&"replay-all") && tcp.contains(&"client-links-delay"), "{tcp:?}");
         for absent in ["clock-jump", "client-links-drop", "client-links-replay"] {
@@ -538,7 +538,7 @@ mod tests {
         let fair = chosen(&scenario(Mode::Lockstep), &forgetful);
         assert!(fair.contains(&"client-links-replay") && fair.contains(&"pause-one"));
         assert!(fair.contains(&"clock-jump"), "clocks stay within the bound");
-        let asked = Resolved { faults: vec!["clock".into()], ..Resolved::default() };
+        let asked = update!(Settings { faults: vec!["clock".into()], ..Settings::default() });
         assert_eq!(chosen(&asked, &system("")), ["clock-jump", "clock-drift"], "in real time");
         for absent in ["kill-one", "drop-all", "reorder-all"] {
             assert!(!fair.contains(&absent), "{absent}");
@@ -562,7 +562,8 @@ mod tests {
             (script(json!({ "offset_ns": 50_000_000 })), false),
             (script(json!({ "offset_ns": 60_000_000 })), true),
         ] {
-            let scenario = Resolved { mode: Mode::Lockstep, faults, fault, ..Resolved::default() };
+            let scenario =
+                update!(Settings { mode: Mode::Lockstep, faults, fault, ..Settings::default() });
             let chosen = choose(&scenario, &bounded, None).unwrap_or_else(|e| panic!("{e}"));
             let expected: &[&str] = if is_outside { &["clock_bound"] } else { &[] };
             assert_eq!(chosen.outside, expected, "{:?} {:?}", scenario.faults, scenario.fault);
@@ -579,7 +580,7 @@ mod tests {
             ("damage", "needs protocol-lockstep or traced-lockstep"),
             ("client-links-drop", "unsupported on backend real-time-tcp"),
         ] {
-            let scenario = Resolved { faults: vec![faults.into()], ..Resolved::default() };
+            let scenario = update!(Settings { faults: vec![faults.into()], ..Settings::default() });
             let error = choose(&scenario, &system(""), None).err().unwrap().to_string();
             assert!(error.contains(expected), "{error}");
         }
@@ -608,7 +609,8 @@ mod tests {
             ),
         ] {
             let script: FaultScript = serde_json::from_value(fault).unwrap();
-            let scenario = Resolved { faults: vec![], fault: vec![script], ..Resolved::default() };
+            let scenario =
+                update!(Settings { faults: vec![], fault: vec![script], ..Settings::default() });
             let error = choose(&scenario, &system(""), None).err().unwrap().to_string();
             assert!(error.contains(expected), "{error}");
         }

@@ -3,7 +3,7 @@
 use checker::families::{self, Progress};
 use protocol::framing::Framing;
 use results::script::{FaultScript, Roles};
-use results::{Error, Resolved, Scenario, Span};
+use results::{Error, PartialSettings, Settings, Span};
 
 use super::Prepared;
 use crate::nemesis::adversary::{Aim, KIND};
@@ -19,7 +19,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub(super) fn take(scenario: &mut Scenario) -> Request {
+    pub(super) fn take(scenario: &mut PartialSettings) -> Request {
         let has_pace = scenario.fault_interval.is_some() || scenario.fault_duration.is_some();
         Request {
             gst: scenario.gst.take(),
@@ -35,7 +35,7 @@ impl Request {
     }
 
     /// Spells the period out as a scripted fault, which replay and shrinking treat like any other.
-    pub(super) fn apply(self, run: &mut Resolved) -> Result<(), Error> {
+    pub(super) fn apply(self, run: &mut Settings) -> Result<(), Error> {
         let gst = match self.gst {
             Some(gst) => gst,
             None if self.is_alone => Span(run.time_limit.0 / 2),

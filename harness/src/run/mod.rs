@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use results::manifest::RunOutcome;
 use results::scenario::{Mode, Overrides};
-use results::{HarnessFailure, Resolved, RunDir, RunVerdict, Scenario, Span};
+use results::{HarnessFailure, PartialSettings, RunDir, RunVerdict, Settings, Span};
 use tokio::sync::mpsc;
 
 use crate::coordinator::event::Ending;
@@ -43,14 +43,14 @@ pub struct UsageError(pub String);
 ///
 /// # Errors
 /// [`results::Error::Setting`] names the first key whose value makes no sense.
-pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
+pub fn resolve(scenario: PartialSettings) -> Result<Settings, results::Error> {
     let mut scenario = scenario.without_reserved_options()?;
     let gst = gst::Request::take(&mut scenario);
-    let system = scenario.system.clone().unwrap_or_else(|| Resolved::default().system);
+    let system = scenario.system.clone().unwrap_or_else(|| Settings::default().system);
     // What is wrong with the system is reported when it is prepared.
     let name = system;
     let system = System::load(&name).ok();
-    let Scenario { op_timeout, time_limit, .. } = scenario;
+    let PartialSettings { op_timeout, time_limit, .. } = scenario;
     let defaults = system.as_ref().and_then(|system| system.scenario(&name));
     let mut scenario = match defaults {
         Some(mut defaults) => {
@@ -71,7 +71,7 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
     {
         true => {
             let rate = rate.or_else(|| workloads::traced_rate(scenario.workload.as_deref()?));
-            completed(Scenario { rate, ..scenario }, traced_defaults()).resolve()
+            completed(update!(PartialSettings { rate, ..scenario }), traced_defaults()).resolve()
         }
         false => scenario.resolve(),
     }?;
@@ -95,7 +95,7 @@ pub fn resolve(scenario: Scenario) -> Result<Resolved, results::Error> {
 ///
 /// # Errors
 /// As for [`resolve`].
-pub fn resolve_standalone(scenario: Scenario) -> Result<Resolved, results::Error> {
+pub fn resolve_standalone(scenario: PartialSettings) -> Result<Settings, results::Error> {
     let mut scenario = scenario.without_reserved_options()?;
     let gst = gst::Request::take(&mut scenario).if_given();
     make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
@@ -114,29 +114,29 @@ pub fn make_absolute(binary: &mut Option<String>, upgrade_to: &mut Option<String
 }
 
 /// The scenario, with these defaults for what it leaves open.
-fn completed(scenario: Scenario, defaults: Scenario) -> Scenario {
-    Scenario {
+fn completed(scenario: PartialSettings, defaults: PartialSettings) -> PartialSettings {
+    update!(PartialSettings {
         fault: scenario.fault.clone(),
         op: scenario.op.clone(),
         expect: scenario.expect.clone(),
         mark: scenario.mark,
         ..defaults.overlaid_by(scenario)
-    }
+    })
 }
 
 /// What scenarios in lockstep leave open for products: they take seconds to start and to elect a leader, and a request
 /// costs them far more than a node of ours.
-fn traced_defaults() -> Scenario {
+fn traced_defaults() -> PartialSettings {
     let span = |ms| Some(Span(Duration::from_millis(ms)));
-    Scenario {
+    update!(PartialSettings {
         clients: Some(6),
         op_timeout: span(1_000),
         rate: Some(10.0),
         fault_interval: span(800),
         fault_duration: span(800),
         time_limit: span(20_000),
-        ..Scenario::default()
-    }
+        ..PartialSettings::default()
+    })
 }
 
 /// What came of a run.
@@ -273,7 +273,7 @@ impl Prepared {
             transcript = finished.transcript.take().map(Transcript::rewound);
             let parted = transcript.as_ref().and_then(Transcript::parting);
             parting = parting.or(parted.map(str::to_owned));
-            let outcome = Manifest::read(&finished.run_dir.manifest()).map(|it| it.outcome);
+            let outcome = Manifest::read(&finished.run_dir.manifest()).map(|it| it.outcome.clone());
             let was_interrupted = matches!(outcome, Ok(RunOutcome::Interrupted));
             let is_over = was_interrupted || !matches!(finished.result, RunResult::Judged(_));
             if was_interrupted {
@@ -417,11 +417,12 @@ mod tests {
                 format!("name = \"x\"\ncommand = [\"x\"]\nmodes = {modes}\n[model]\n{model}\n");
             std::fs::write(&path, text).unwrap();
             let system = Some(path.display().to_string());
-            resolve(Scenario { system, mode: said, ..Scenario::default() }).unwrap()
+            resolve(update!(PartialSettings { system, mode: said, ..PartialSettings::default() }))
+                .unwrap()
         };
         assert_eq!(mode("[\"stdio\"]", None).mode, Mode::Stdio);
         let lockstep = mode("[\"lockstep\"]", None);
-        assert_eq!(lockstep.time_limit, Resolved::of_mode(Mode::Lockstep).time_limit);
+        assert_eq!(lockstep.time_limit, Settings::of_mode(Mode::Lockstep).time_limit);
         assert_eq!(mode("[\"stdio\", \"lockstep\"]", None).mode, Mode::Tcp);
         // It is refused later, with what there is.
         assert_eq!(mode("[\"stdio\"]", Some(Mode::Tcp)).mode, Mode::Tcp);
@@ -444,10 +445,11 @@ mod tests {
         let run_dir = RunDir::create(out.path(), 0, || 7).unwrap();
         let why = || "no address is free".to_owned();
         assert_eq!(keep_failure(&run_dir, why()), Err(why()));
-        let running = Manifest { outcome: RunOutcome::Running, ..crate::testing::manifest() };
+        let running =
+            update!(Manifest { outcome: RunOutcome::Running, ..crate::testing::manifest() });
         running.write(&run_dir.manifest()).unwrap();
         assert_eq!(keep_failure(&run_dir, why()), Ok(()));
-        let kept = Manifest::read(&run_dir.manifest()).unwrap().outcome;
+        let kept = Manifest::read(&run_dir.manifest()).unwrap().outcome.clone();
         assert_eq!(kept, RunOutcome::Failed { reason: why() });
     }
 }

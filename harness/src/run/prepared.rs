@@ -12,7 +12,7 @@ use protocol::lockstep::{FEATURE_FORGETFUL_DISK, FEATURE_LATE_SYNC};
 use results::manifest::PeerDelivery;
 use results::scenario::Mode;
 use results::script::{FaultScript, OpScript};
-use results::{Resolved, RunDir};
+use results::{RunDir, Settings};
 use workloads::{Keys, Operation};
 
 use super::UsageError;
@@ -34,7 +34,7 @@ use crate::system::{self, Backend, ElectionTimeouts, Options, Places, System};
 
 /// A scenario whose system is built and whose every name is known.
 pub struct Prepared {
-    pub(super) scenario: Resolved,
+    pub(super) scenario: Settings,
     pub(super) system: System,
     pub(super) workloads: Workloads,
     pub(super) places: Places,
@@ -76,7 +76,7 @@ impl Prepared {
     ///
     /// # Errors
     /// [`UsageError`] says what is wrong and what would be right.
-    pub fn new(scenario: Resolved) -> Result<Prepared, UsageError> {
+    pub fn new(scenario: Settings) -> Result<Prepared, UsageError> {
         Prepared::new_watched(scenario, &mut |_| ())
     }
 
@@ -84,7 +84,7 @@ impl Prepared {
     ///
     /// # Errors
     /// [`UsageError`] as for [`Prepared::new`].
-    pub fn new_watched(scenario: Resolved, watch: Watch) -> Result<Prepared, UsageError> {
+    pub fn new_watched(scenario: Settings, watch: Watch) -> Result<Prepared, UsageError> {
         let usage = |error: &dyn std::fmt::Display| UsageError(error.to_string());
         let mut system = System::load(&scenario.system).map_err(|e| usage(&e))?;
         check_mode(scenario.mode, &system)?;
@@ -145,7 +145,7 @@ impl Prepared {
     ///
     /// # Errors
     /// [`UsageError`] as for [`Prepared::new`]; another system is one, too.
-    pub fn for_scenario(&self, scenario: Resolved) -> Result<Prepared, UsageError> {
+    pub fn for_scenario(&self, scenario: Settings) -> Result<Prepared, UsageError> {
         if scenario.system != self.scenario.system {
             return Err(UsageError(format!(
                 "system {} was prepared, not {}",
@@ -191,12 +191,12 @@ impl Prepared {
     }
 
     /// The same system for one run of a search, which `latest` does not link to.
-    pub(crate) fn for_search(&self, scenario: Resolved) -> Result<Prepared, UsageError> {
+    pub(crate) fn for_search(&self, scenario: Settings) -> Result<Prepared, UsageError> {
         let links = Links { first_only: true, linked: Mutex::new(Some(String::new())) };
         Ok(Prepared { links, ..self.for_scenario(scenario)? })
     }
 
-    pub(crate) fn scenario(&self) -> &Resolved {
+    pub(crate) fn scenario(&self) -> &Settings {
         &self.scenario
     }
 
@@ -218,7 +218,7 @@ impl Prepared {
     /// The open bugs of the version under test. A user's own build, or a second version, may have
     /// fixed them.
     pub(crate) fn known_bugs(&self) -> impl Iterator<Item = &system::KnownBug> {
-        let Resolved { binary, upgrade_to, .. } = &self.scenario;
+        let Settings { binary, upgrade_to, .. } = &self.scenario;
         self.system.known_bugs().filter(move |_| binary.is_none() && upgrade_to.is_none())
     }
 
@@ -234,7 +234,7 @@ impl Prepared {
 
     /// Whether `other` overrides the system file in the same way. Byzantine nodes do not affect
     /// how the system is prepared.
-    pub fn has_overrides_of(&self, other: &Resolved) -> bool {
+    pub fn has_overrides_of(&self, other: &Settings) -> bool {
         let (own, mut other) = (self.scenario.overrides(), other.overrides());
         (other.byzantine, other.twins) = (own.byzantine.clone(), own.twins);
         own == other
@@ -377,7 +377,7 @@ impl Prepared {
 
     /// Whether the scenario sets a date that no program sees.
     pub fn ignores_date(&self) -> bool {
-        self.scenario.date != Resolved::default().date && !self.backend().is_traced()
+        self.scenario.date != Settings::default().date && !self.backend().is_traced()
     }
 
     /// What the nodes are set to in the run with this seed.
@@ -447,7 +447,7 @@ impl Prepared {
     /// enough to tell a cluster that is stuck from one whose elections take their time.
     pub(super) fn recovery_limit(&self) -> Duration {
         let limit = self.scenario.recovery_limit;
-        if limit != Resolved::of_mode(self.scenario.mode).recovery_limit {
+        if limit != Settings::of_mode(self.scenario.mode).recovery_limit {
             return limit.0;
         }
         let longest = Duration::from_millis(self.timing().election_timeout_ms_max);
@@ -537,7 +537,7 @@ fn check_mode(mode: Mode, system: &System) -> Result<(), UsageError> {
     Ok(())
 }
 
-fn check_roles(scenario: &Resolved, system: &System) -> Result<(), UsageError> {
+fn check_roles(scenario: &Settings, system: &System) -> Result<(), UsageError> {
     system.check_node_count(scenario.nodes).map_err(UsageError)?;
     let nodes = system.nodes(scenario.nodes);
     let serving = system.client_nodes(&nodes);
@@ -549,7 +549,7 @@ fn check_roles(scenario: &Resolved, system: &System) -> Result<(), UsageError> {
 }
 
 fn check_bugs(
-    scenario: &Resolved,
+    scenario: &Settings,
     system: &System,
     describe: Option<&Describe>,
 ) -> Result<(), UsageError> {

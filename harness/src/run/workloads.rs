@@ -8,10 +8,10 @@ use checker::value::Value;
 use protocol::NodeId;
 use results::manifest::WorkloadModel;
 use results::script::OpScript;
-use results::{Resolved, RunDir, Span};
+use results::{RunDir, Settings, Span};
+use workloads::Keys;
 use workloads::catalogue::{self, CATALOGUE, Common, Entry, Need};
 use workloads::generator::{Generators, ModelRef};
-use workloads::{Keys, Settings};
 
 use super::UsageError;
 use crate::judge::{CheckerChoice, Init, Part, history_part, note_answer};
@@ -89,7 +89,7 @@ impl Workloads {
     ///
     /// # Errors
     /// A sentence for the user.
-    pub fn new(scenario: &Resolved, system: &System) -> Result<Workloads, UsageError> {
+    pub fn new(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> {
         let mut all: Vec<Chosen> = Vec::new();
         for name in scenario.workload.split(',').map(str::trim) {
             let chosen = match OwnWorkload::is_path(name) {
@@ -145,7 +145,7 @@ impl Workloads {
     /// A program of a user's cannot be started.
     pub fn begin(
         &self,
-        settings: &Settings,
+        settings: &workloads::Settings,
         keys: Keys,
         nodes: &[NodeId],
     ) -> Result<Generators, String> {
@@ -231,7 +231,7 @@ impl Workloads {
 }
 
 /// Checks that the model of each workload can start from the scenario's `init`.
-fn check_init(scenario: &Resolved, all: &[Chosen], promises: &Promises) -> Result<(), String> {
+fn check_init(scenario: &Settings, all: &[Chosen], promises: &Promises) -> Result<(), String> {
     let Some(init) = Init::of_scenario(scenario)? else { return Ok(()) };
     all.iter().try_for_each(|chosen| {
         let model = match chosen {
@@ -329,11 +329,16 @@ mod tests {
     }
 
     fn parts(workload: &str, promises: &str) -> Result<Vec<Part>, String> {
-        let scenario = Resolved { workload: workload.into(), ..Resolved::default() };
+        let scenario = update!(Settings { workload: workload.into(), ..Settings::default() });
         let workloads =
             Workloads::new(&scenario, &system(promises)).map_err(|error| error.to_string())?;
-        let settings =
-            Settings { seed: 1, clients: 10, keys: 2, ops_per_key: 9, unknowns_per_key: 9 };
+        let settings = workloads::Settings {
+            seed: 1,
+            clients: 10,
+            keys: 2,
+            ops_per_key: 9,
+            unknowns_per_key: 9,
+        };
         Ok(workloads.parts(
             &workloads.begin(&settings, Keys::Text, &[]).unwrap(),
             scenario.recovery_limit.0,

@@ -178,7 +178,7 @@ fn has_violation(repeated: &Result<Repeated, Failure>) -> bool {
 #[cfg(test)]
 mod tests {
     use results::scenario::Mode;
-    use results::{Check, CheckVerdict, RunDir, RunVerdict, Scenario};
+    use results::{Check, CheckVerdict, PartialSettings, RunDir, RunVerdict};
 
     use super::*;
     use crate::run::{Finished, resolve};
@@ -212,7 +212,11 @@ mod tests {
                     family = \"raft\"\ndurable = true\nretry_safe = true\npeer_delivery = \"fifo\"\n";
         std::fs::write(&path, text).unwrap();
         let system = Some(path.display().to_string());
-        let scenario = Scenario { system, mode: Some(Mode::Lockstep), ..Scenario::default() };
+        let scenario = update!(PartialSettings {
+            system,
+            mode: Some(Mode::Lockstep),
+            ..PartialSettings::default()
+        });
         let campaign = Campaign {
             prepared: &Prepared::new(resolve(scenario).unwrap()).unwrap(),
             out: out.path(),

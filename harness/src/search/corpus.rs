@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use results::scenario::{Mark, Overrides};
-use results::{Check, CheckVerdict, Resolved, RunDir, RunVerdict, Scenario, exit_code};
+use results::{Check, CheckVerdict, PartialSettings, RunDir, RunVerdict, Settings, exit_code};
 use serde::Serialize;
 use tokio::runtime::Handle;
 
@@ -262,7 +262,7 @@ impl Row {
 ///
 /// # Errors
 /// The table's two keys contradict each other.
-pub fn expected(scenario: &Resolved, path: &Path) -> Result<Option<Signature>, String> {
+pub fn expected(scenario: &Settings, path: &Path) -> Result<Option<Signature>, String> {
     let Some(expect) = &scenario.expect else { return Ok(None) };
     let signature = Signature::from(expect.signature.as_deref().unwrap_or(&expect.violation));
     match signature.is_of(&expect.violation) {
@@ -279,7 +279,7 @@ pub fn expected(scenario: &Resolved, path: &Path) -> Result<Option<Signature>, S
 #[derive(Debug)]
 pub struct Case {
     name: String,
-    scenario: Resolved,
+    scenario: Settings,
     /// Empty without `[expect]`.
     expected: Signature,
 }
@@ -301,7 +301,7 @@ pub fn read(folder: &Path) -> Result<Vec<Case>, UsageError> {
     paths
         .iter()
         .map(|path| {
-            let scenario = Scenario::read(path)
+            let scenario = PartialSettings::read(path)
                 .and_then(crate::run::resolve_standalone)
                 .map_err(|error| UsageError(error.to_string()))?;
             // One that must hold need not say how it once failed.
@@ -365,7 +365,7 @@ pub fn run(
 
 fn row(case: &Case, times: Option<u32>, workers: usize, launcher: &Launcher<'_>) -> Row {
     let Case { scenario, expected, .. } = case;
-    let run = |scenario: &Resolved| {
+    let run = |scenario: &Settings| {
         let finished = launcher.run(scenario);
         Seen::of(finished.as_ref().map(|run| &run.result), expected)
     };
@@ -390,7 +390,7 @@ fn row(case: &Case, times: Option<u32>, workers: usize, launcher: &Launcher<'_>)
         return Row { variants, ..Row::new(case, seen, None) };
     }
     let without = (!scenario.bug.is_empty())
-        .then(|| run(&Resolved { bug: Vec::new(), ..scenario.clone() }).or_not_run());
+        .then(|| run(&update!(Settings { bug: Vec::new(), ..scenario.clone() })).or_not_run());
     let seen = Seen { violated: seen.clone().or_not_run(), ..seen };
     Row { variants, ..Row::new(case, seen, without) }
 }
@@ -411,7 +411,7 @@ mod tests {
 
     fn case(mark: Option<Mark>) -> Case {
         let expect = Some(Expectation::new("a".to_owned(), None));
-        let scenario = Resolved { mark, expect, ..Resolved::default() };
+        let scenario = update!(Settings { mark, expect, ..Settings::default() });
         Case { name: "x".to_owned(), scenario, expected: "a".into() }
     }
 

@@ -1,6 +1,6 @@
 //! The interface from a search to its user.
 
-use results::Resolved;
+use results::Settings;
 
 use crate::run::{Prepared, UsageError};
 
@@ -11,7 +11,7 @@ pub trait Frontend: Sync {
     fn note(&self, text: &str);
     fn error(&self, text: &str);
     /// Loads and builds a system, showing the build output.
-    fn prepare(&self, scenario: Resolved) -> Result<Prepared, UsageError>;
+    fn prepare(&self, scenario: Settings) -> Result<Prepared, UsageError>;
 }
 
 /// Classifies an error as a usage or configuration error.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use results::{CheckVerdict, Resolved, RunVerdict, Span};
+use results::{CheckVerdict, RunVerdict, Settings, Span};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -64,7 +64,7 @@ impl<'a> Launcher<'a> {
     ///
     /// # Errors
     /// The run failed because of its storage. The error names the disk.
-    pub fn run_on_sound_disk(&self, scenario: &Resolved) -> anyhow::Result<Option<Finished>> {
+    pub fn run_on_sound_disk(&self, scenario: &Settings) -> anyhow::Result<Option<Finished>> {
         let finished = self.run(scenario);
         match self.storage_problem_of(finished.as_ref()) {
             Some(problem) => Err(anyhow::anyhow!(problem)),
@@ -84,7 +84,7 @@ impl<'a> Launcher<'a> {
     }
 
     /// Runs a scenario once, with its seed; `None` if it cannot be run.
-    pub fn run(&self, scenario: &Resolved) -> Option<Finished> {
+    pub fn run(&self, scenario: &Settings) -> Option<Finished> {
         let finished = self.launch(scenario);
         if let (Some(cpu), Some(finished)) = (self.cpu, &finished) {
             cpu.add(&finished.run_dir);
@@ -97,7 +97,7 @@ impl<'a> Launcher<'a> {
         finished
     }
 
-    fn launch(&self, scenario: &Resolved) -> Option<Finished> {
+    fn launch(&self, scenario: &Settings) -> Option<Finished> {
         let mut scenario = scenario.clone();
         if let Some(most) = self.recovery_max {
             scenario.recovery_limit = Span(scenario.recovery_limit.0.min(most));

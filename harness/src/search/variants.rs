@@ -11,7 +11,7 @@ use std::time::Duration;
 use results::scenario::{Branch, Mode};
 use results::script::{FaultScript, Roles, SCRIPT_IDS, fault_scripts};
 use results::status_log::{StatusRecord, read_status_log};
-use results::{CheckVerdict, Error, Resolved, RunDir, RunVerdict, Span, exit_code, fault_log};
+use results::{CheckVerdict, Error, RunDir, RunVerdict, Settings, Span, exit_code, fault_log};
 use serde::Serialize;
 use workloads::random::Stream;
 
@@ -36,15 +36,15 @@ pub enum Kind {
 
 /// An endless, deterministic sequence of variations.
 pub struct Variations {
-    base: Resolved,
-    with_roles: Resolved,
+    base: Settings,
+    with_roles: Settings,
     /// Branches begin before this time of the run, in ns.
     horizon: u64,
 }
 
 impl Variations {
     /// The variations of a scenario, given a run of it and the time of its finding.
-    pub fn of(base: &Resolved, run: &RunDir, found_at: Option<u64>) -> Result<Variations, Error> {
+    pub fn of(base: &Settings, run: &RunDir, found_at: Option<u64>) -> Result<Variations, Error> {
         let times = Manifest::read(&run.manifest())?.times;
         let mut events = fault_log::read_fault_log(&run.faults())?.records;
         if base.mode == Mode::Lockstep && base.upgrade_to.is_none() {
@@ -70,13 +70,13 @@ impl Variations {
                 fault.push(FaultScript { id, ..script.clone() });
             }
         }
-        let with_roles = Resolved { faults: vec!["none".into()], fault, ..base.clone() };
+        let with_roles = update!(Settings { faults: vec!["none".into()], fault, ..base.clone() });
         let horizon = found_at.into_iter().chain(times.healed_at).min().or(times.end).unwrap_or(0);
         Ok(Variations { base: base.clone(), with_roles: with_roles.unbranched(), horizon })
     }
 
     /// The variation with this number. Number 0 is the scenario itself.
-    pub fn get(&self, number: u32) -> (Kind, Resolved) {
+    pub fn get(&self, number: u32) -> (Kind, Settings) {
         let mut draw = Stream::new(self.base.seed.unwrap_or(0), "variants").at(number.into());
         let seed = draw.below(1 << 32);
         if number == 0 {
@@ -87,7 +87,7 @@ impl Variations {
             branch.keep_faults = true;
             (Kind::Branch, self.base.branched(branch))
         } else {
-            (Kind::OtherSeed, Resolved { seed: Some(seed), ..self.with_roles.clone() })
+            (Kind::OtherSeed, update!(Settings { seed: Some(seed), ..self.with_roles.clone() }))
         }
     }
 
@@ -104,7 +104,7 @@ impl Variations {
         let is_parallel = launcher.prepared.backend().is_deterministic();
         let workers = if is_parallel { workers } else { 1 };
         let mut results = VariationResults::default();
-        let run = |(kind, scenario): (Kind, Resolved)| (kind, launcher.run(&scenario));
+        let run = |(kind, scenario): (Kind, Settings)| (kind, launcher.run(&scenario));
         executor::for_each((0..count).map(|it| self.get(it)), workers, run, |(kind, finished)| {
             let Some(finished) = finished else {
                 results.undecide(exit_code::USAGE, "the run could not be started".to_owned());

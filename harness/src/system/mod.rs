@@ -42,7 +42,7 @@ use protocol::describe::{Describe, NodeOption};
 use protocol::framing::Framing;
 use results::Span;
 use results::manifest::{PeerDelivery, SystemModel};
-use results::scenario::{Mode, Scenario};
+use results::scenario::{Mode, PartialSettings};
 use serde::{Deserialize, Serialize};
 use workloads::Keys;
 
@@ -168,7 +168,7 @@ pub struct System {
     pub action: BTreeMap<String, Action>,
     /// What scenarios of this system leave open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub defaults: Option<Box<Scenario>>,
+    pub defaults: Option<Box<PartialSettings>>,
     /// Texts that no line of a node's log may contain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,
@@ -465,7 +465,7 @@ impl System {
     }
 
     /// What scenarios leave open; `name` is how the system was asked for.
-    pub fn scenario(&self, name: &str) -> Option<Scenario> {
+    pub fn scenario(&self, name: &str) -> Option<PartialSettings> {
         let nodes = self.roles.fixed_count();
         let mut defaults = *self.defaults.clone().or_else(|| nodes.map(|_| Box::default()))?;
         defaults.nodes = defaults.nodes.or(nodes);

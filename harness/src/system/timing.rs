@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use protocol::launch::Timing;
-use results::{Resolved, Scenario, Span};
+use results::{PartialSettings, Settings, Span};
 use serde::{Deserialize, Serialize};
 
 use super::System;
@@ -37,7 +37,7 @@ pub struct ElectionTimeouts {
 impl System {
     /// Lengthens the default pace of an observed system, so that most faults outlast an election.
     /// `given` holds the settings of the user and of the system file, which are kept.
-    pub fn scale_pace(&self, given: &Scenario, run: &mut Resolved) {
+    pub fn scale_pace(&self, given: &PartialSettings, run: &mut Settings) {
         let Some(timing) = self.timing.filter(|_| self.is_observed()) else { return };
         let mean = Duration::from_millis(timing.election_timeout_ms_max).min(SCALED_RUN_MAX)
             * TIMEOUTS_PER_FAULT;
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn only_the_default_pace_of_observed_systems_is_scaled() {
         let pace = |system: &System, settings: &str| {
-            let given: Scenario = toml::from_str(settings).unwrap();
+            let given: PartialSettings = toml::from_str(settings).unwrap();
             let mut run = given.clone().resolve().unwrap();
             system.scale_pace(&given, &mut run);
             [run.fault_interval, run.fault_duration, run.time_limit].map(|span| span.0.as_secs())

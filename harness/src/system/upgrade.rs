@@ -1,6 +1,6 @@
 //! Builds the second version of a rolling upgrade.
 
-use results::Resolved;
+use results::Settings;
 use results::scenario::Overrides;
 
 use super::{Places, System, build, split_version};
@@ -21,7 +21,7 @@ impl Upgrade {
     ///
     /// # Errors
     /// The system cannot run that version, or the build fails.
-    pub fn prepare(scenario: &Resolved, watch: Watch) -> Result<Option<Upgrade>, String> {
+    pub fn prepare(scenario: &Settings, watch: Watch) -> Result<Option<Upgrade>, String> {
         match &scenario.upgrade_to {
             None if scenario.rollback => Err("--rollback needs --upgrade-to".to_owned()),
             None => Ok(None),
@@ -32,7 +32,7 @@ impl Upgrade {
     }
 
     fn build(
-        scenario: &Resolved,
+        scenario: &Settings,
         target: &str,
         watch: Watch,
     ) -> Result<Upgrade, Box<dyn std::error::Error>> {

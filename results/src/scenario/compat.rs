@@ -6,6 +6,7 @@
 //! of its own, next to a flattened [`Resolved`].
 
 #![expect(deprecated, reason = "defines the deprecated items")]
+#![expect(missing_docs, reason = "the successors document the fields and methods")]
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,7 +1,5 @@
 //! Superseded parts of [`Expectation`].
 
-#![expect(deprecated, reason = "defines the deprecated items")]
-
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@
 use checker::invariants::{Finding, Timing, Witness};
 
 use super::{Assessment, assess, stories_until};
-use crate::manifest::Manifest;
+use crate::manifest::AsRunManifest;
 use crate::{Error, RunDir};
 
 /// The result of checking a run's traces.
@@ -23,7 +23,7 @@ pub struct Judged {
 /// # Errors
 /// [`Error::Io`] if an existing file cannot be read.
 #[deprecated(note = "use `trace_file::assess`")]
-pub fn judge(run: &RunDir, manifest: &Manifest) -> Result<Judged, Error> {
+pub fn judge(run: &RunDir, manifest: &impl AsRunManifest) -> Result<Judged, Error> {
     judge_until(run, manifest, &|| false)
 }
 
@@ -34,7 +34,7 @@ pub fn judge(run: &RunDir, manifest: &Manifest) -> Result<Judged, Error> {
 #[deprecated(note = "use `trace_file::assess`")]
 pub fn judge_until(
     run: &RunDir,
-    manifest: &Manifest,
+    manifest: &impl AsRunManifest,
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Judged, Error> {
     let Assessment { findings, timing, .. } = assess(run, manifest, should_stop)?;
@@ -48,7 +48,7 @@ pub fn judge_until(
 #[deprecated(note = "use `Assessment::stories`")]
 pub fn stories(
     run: &RunDir,
-    manifest: &Manifest,
+    manifest: &impl AsRunManifest,
     findings: &[Finding],
 ) -> Result<Vec<Vec<Witness>>, Error> {
     stories_until(run, manifest, findings, &|| false)

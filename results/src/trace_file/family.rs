@@ -7,7 +7,7 @@ use super::STOP_POLL_ITEMS;
 use super::assessment::supply;
 use super::node_trace::NodeTrace;
 use crate::manifest::AsRunManifest;
-use crate::manifest::{RunManifest, RunOutcome};
+use crate::manifest::RunOutcome;
 use crate::observers::Observed;
 use crate::trace_ends::TraceEnds;
 use crate::{Error, RunDir};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use results::manifest::RunSummary;
-use results::{Resolved, RunId, RunVerdict};
+use results::{RunId, RunVerdict, Settings};
 use rustc_hash::FxHashSet;
 
 use crate::run::RunResult;
@@ -227,7 +227,7 @@ impl Source {
     }
 }
 
-fn row(scenario: &Resolved, record: Record) -> Row {
+fn row(scenario: &Settings, record: Record) -> Row {
     Row {
         system: scenario.system.clone(),
         version: record.system,

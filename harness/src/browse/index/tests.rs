@@ -1,7 +1,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use results::{Overall, Resolved};
+use results::{Overall, Settings};
 use serde_json::json;
 
 use super::*;
@@ -18,7 +18,7 @@ fn soak(folder: &Path, runs: std::ops::Range<u64>) {
     if !soak.join("plan.json").exists() {
         let plan = json!({
             "format": 1, "first_seed": 100, "is_seed_given": false, "runs": null, "length": null,
-            "cells": [{ "name": "nodes=3", "scenario": Resolved { nodes: 3, ..Resolved::default() } }],
+            "cells": [{ "name": "nodes=3", "scenario": update!(Settings { nodes: 3, ..Settings::default() }) }],
             "shard": { "number": 1, "of": 1 }, "began_unix_ms": 5,
         });
         fs::write(soak.join("plan.json"), plan.to_string()).unwrap();

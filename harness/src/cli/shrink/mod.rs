@@ -11,7 +11,7 @@ use std::time::Instant;
 use anyhow::Context as _;
 use clap::Args;
 use results::scenario::{Mark, Seeds};
-use results::{Resolved, Span};
+use results::{Settings, Span};
 
 use super::scenario_flags::OverrideFlags;
 use super::terminal::{Terminal, listen};
@@ -71,7 +71,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
     if let Some((run, manifest, _)) = &mut target.run {
         manifest.scenario = locate(run, manifest, system, &overrides, &Terminal)?;
-        target.scenario = Resolved { seed: Some(manifest.seed), ..manifest.scenario.clone() };
+        target.scenario =
+            update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
     } else if overrides.trust_embedded {
         return Err(usage("--trust-embedded needs a run directory").into());
     } else {

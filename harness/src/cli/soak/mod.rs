@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use results::{Scenario, Span, units};
+use results::{PartialSettings, Span, units};
 
 use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;
@@ -183,11 +183,12 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     let text = |error: results::Error| error.to_string();
     let file = match &arguments.scenario {
-        Some(path) => Scenario::read(path).map_err(text)?,
-        None => Scenario::default(),
+        Some(path) => PartialSettings::read(path).map_err(text)?,
+        None => PartialSettings::default(),
     };
     let first_seed = arguments.seed.or(file.seed);
-    let scenario = Scenario { seed: None, ..file.overlaid_by(arguments.flags.scenario()) };
+    let scenario =
+        update!(PartialSettings { seed: None, ..file.overlaid_by(arguments.flags.scenario()) });
     let cells = plan::cells(&scenario, &arguments.vary, arguments.length, crate::run::resolve)?;
     let known = arguments.criteria.known()?;
     for doubt in known.doubts(cells.iter().map(|cell| cell.name.as_str()), &own_checks(&cells)) {

@@ -20,7 +20,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use anyhow::Result;
-use results::Scenario;
+use results::PartialSettings;
 use results::scenario::Mode;
 
 use super::{Request, Row};
@@ -73,11 +73,11 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
     let mut modes = vec![Mode::Lockstep, Mode::Stdio, Mode::Tcp];
     modes.retain(|mode| system.modes.contains(&mode.to_string()));
     let modes = request.scenario.mode.map_or(modes, |mode| vec![mode]);
-    let scenario = Scenario {
+    let scenario = update!(PartialSettings {
         mode: modes.first().copied(),
         faults: Some(Vec::new()),
         ..request.scenario.clone()
-    };
+    });
     let prepared = match request.frontend.prepare(crate::run::resolve(scenario).map_err(usage)?) {
         Ok(prepared) => prepared,
         Err(error) if error.0.contains("the `describe` command") => {

@@ -12,7 +12,7 @@ use protocol::lockstep::quoted;
 use protocol::{NodeId, error_code};
 use results::manifest::RunOutcome;
 use results::scenario::Mode;
-use results::{Resolved, Span};
+use results::{Settings, Span};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 use workloads::generator::{Generator, Generators, ModelRef};
@@ -224,13 +224,13 @@ pub fn send(
 ) -> Result<(Run, Script)> {
     let is_virtual = subject.mode == Mode::Lockstep;
     let limit = |limit| Span(if is_virtual { limit } else { patience(limit) });
-    let scenario = Resolved {
+    let scenario = update!(Settings {
         clients: 1,
         rate: Some(RATE),
         op_timeout: limit(REPLY_LIMIT.max(subject.base.op_timeout.0)),
         time_limit: limit(RUN_LIMIT),
         ..subject.with_default_options()
-    };
+    });
     let script = Script {
         cases: cases.into(),
         nodes: subject.nodes.clone(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use results::scenario::Mode;
 use results::script::FaultScript;
-use results::{Check, CheckVerdict, Resolved, Span};
+use results::{Check, CheckVerdict, Settings, Span};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 
@@ -27,7 +27,7 @@ const UNIT_MAX: Duration = Duration::from_millis(1500);
 /// Runs a scenario until it ends, or until its hooks send on the channel that they are given.
 pub fn until_stopped(
     subject: &Subject,
-    scenario: Resolved,
+    scenario: Settings,
     hooks: impl FnOnce(mpsc::Sender<()>) -> Hooks,
 ) -> Result<Run> {
     let (request, seed) = (subject.request, scenario.seed.unwrap_or_default());
@@ -50,7 +50,7 @@ pub fn until_stopped(
 }
 
 /// Runs a scenario, and checks what holds in every run. One per lockstep backend runs twice.
-fn repeated(subject: &Subject, mut scenario: Resolved, hooks: Hooks) -> Result<(Run, Findings)> {
+fn repeated(subject: &Subject, mut scenario: Settings, hooks: Hooks) -> Result<(Run, Findings)> {
     let (request, seed) = (subject.request, scenario.seed.unwrap_or_default());
     let is_random = !scenario.faults.is_empty();
     let conclusive = (subject.election * (ELECTIONS_MIN + 1)).max(scenario.op_timeout.0 * 3);
@@ -89,7 +89,7 @@ pub fn random(subject: &Subject) -> Result<Findings> {
     if subject.backend() != Backend::ProtocolLockstep {
         return Ok(Findings::default());
     }
-    let scenario = Resolved { faults: vec!["all".into()], ..subject.base.clone() };
+    let scenario = update!(Settings { faults: vec!["all".into()], ..subject.base.clone() });
     let (run, mut found) = repeated(subject, scenario, Hooks::default())?;
     // The recovery limit is too short to judge liveness after arbitrary faults.
     let is_violated = |it: &&Check| it.verdict == CheckVerdict::Violation && it.name != "liveness";
@@ -104,7 +104,7 @@ pub fn faults(subject: &Subject) -> Result<Findings> {
     let unit = subject.election.clamp(UNIT_MIN, UNIT_MAX);
     let (fault, length) = script(subject, unit)?;
     let clients = subject.base.nodes * ledger::CLIENTS_PER_NODE;
-    let scenario = Resolved {
+    let scenario = update!(Settings {
         fault,
         clients,
         rate: Some(f64::from(clients) * 4.0 / unit.as_secs_f64()),
@@ -112,7 +112,7 @@ pub fn faults(subject: &Subject) -> Result<Findings> {
         op_timeout: Span(unit * 6),
         time_limit: Span(length),
         ..subject.base.clone()
-    };
+    });
     let (keys, nodes) = (subject.has_registers.then(|| subject.system.keys()), subject.nodes.len());
     let mut hooks = Hooks::default();
     if subject.has_registers || scenario.workload == "set" {

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use protocol::NodeId;
-use results::RunDir;
 use results::scenario::Mode;
+use results::{RunDir, Settings};
 use serde_json::{Value as Json, json};
 
 use super::Subject;
@@ -78,7 +78,7 @@ impl Session {
     pub fn start(subject: &Subject, size: u32, edit: impl FnOnce(&mut Json)) -> Result<Session> {
         let (mode, scratch) = (subject.mode, tempfile::tempdir()?);
         let dir = RunDir::create_unlinked(scratch.path(), 0, || 0)?;
-        let scenario = results::Resolved { nodes: size, ..subject.with_default_options() };
+        let scenario = update!(Settings { nodes: size, ..subject.with_default_options() });
         let seed = scenario.seed.unwrap_or_default();
         let launcher =
             subject.prepared.for_scenario(scenario)?.launcher(seed, &dir, machine::unix_ns())?;

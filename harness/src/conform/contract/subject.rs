@@ -8,7 +8,7 @@ use protocol::NodeId;
 use protocol::describe::Describe;
 use protocol::framing::Framing as WireFraming;
 use results::scenario::Mode;
-use results::{Resolved, Scenario, Span};
+use results::{PartialSettings, Settings, Span};
 use serde_json::Value as Json;
 use workloads::Keys;
 
@@ -32,7 +32,7 @@ pub struct Subject<'a> {
     /// The maximum election timeout.
     pub election: Duration,
     /// A scenario without faults.
-    pub base: Resolved,
+    pub base: Settings,
     /// Whether it serves `read` and `write` with linearizable reads.
     pub has_registers: bool,
 }
@@ -56,13 +56,13 @@ impl<'a> Subject<'a> {
     pub fn new(request: &'a Request, prepared: &'a Prepared, mode: Mode) -> Result<Self> {
         let (system, describe, _) = prepared.declarations();
         let defaults = system.defaults.as_deref().cloned().unwrap_or_default();
-        let scenario = Scenario {
+        let scenario = update!(PartialSettings {
             mode: Some(mode),
             nodes: defaults.nodes.or(Some(3)),
             faults: Some(Vec::new()),
             min_ok: Some(1),
             ..request.scenario.clone()
-        };
+        });
         let mut base = crate::run::resolve(scenario).map_err(usage)?;
         let first = base.workload.split(',').next().unwrap_or_default().trim();
         let has_registers = ["register", "read-write", "revisioned-kv"].contains(&first)
@@ -87,7 +87,7 @@ impl<'a> Subject<'a> {
     }
 
     /// The base scenario without randomised options.
-    pub fn with_default_options(&self) -> Resolved {
+    pub fn with_default_options(&self) -> Settings {
         let mut scenario = self.base.clone();
         for (name, _) in self.prepared.nodes_options().iter() {
             scenario.options.entry(name.clone()).or_insert(options::DEFAULT.into());

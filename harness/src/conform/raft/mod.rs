@@ -16,7 +16,7 @@ use anyhow::bail;
 use protocol::NodeId;
 use protocol::trace::TraceKind;
 use results::scenario::Mode;
-use results::{CheckVerdict, Overall, RunDir, RunVerdict, Scenario};
+use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict};
 use serde_json::json;
 
 use super::{Request, Row, Status};
@@ -69,7 +69,7 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Vec<Row>> {
 struct Suite<'a> {
     request: &'a Request<'a>,
     /// The settings that all runs share.
-    base: Scenario,
+    base: PartialSettings,
     prepared: Prepared,
     system: System,
     nodes: Vec<NodeId>,
@@ -83,14 +83,14 @@ struct Attempt {
 
 impl<'a> Suite<'a> {
     fn new(request: &'a Request<'a>) -> anyhow::Result<Self> {
-        let mut base = Scenario {
+        let mut base = update!(PartialSettings {
             nodes: Some(script::ALL.len() as u32),
             workload: Some("register".to_owned()),
             faults: Some(Vec::new()),
             trace: Some(true),
             min_ok: Some(1),
             ..request.scenario.clone()
-        };
+        });
         let resolved = run::resolve(base.clone()).map_err(usage)?;
         let system = System::load(&resolved.system).map_err(usage)?;
         if *system.family() != checker::families::raft::FAMILY {
@@ -128,7 +128,7 @@ impl<'a> Suite<'a> {
         Script::new(self.nodes.clone(), self.prepared.nominal_timing(), effect)
     }
 
-    fn scenario(&self, case: &Case, attempt: u64) -> Scenario {
+    fn scenario(&self, case: &Case, attempt: u64) -> PartialSettings {
         // Some transports reconnect slowly after a reset; others deliver stale data after a stall.
         let mut script = self.script(if attempt % 4 < 2 { "cut" } else { "block" });
         (case.steer)(&mut script, attempt % 2 == 1);
@@ -145,10 +145,11 @@ impl<'a> Suite<'a> {
         scenario
     }
 
-    fn run(&self, scenario: Scenario, attempt: u64) -> anyhow::Result<Attempt> {
+    fn run(&self, scenario: PartialSettings, attempt: u64) -> anyhow::Result<Attempt> {
         let Request { runtime, out, interrupts, .. } = self.request;
         let seed = scenario.seed.unwrap_or_default().wrapping_add(attempt);
-        let scenario = run::resolve(Scenario { seed: Some(seed), ..scenario }).map_err(usage)?;
+        let scenario = run::resolve(update!(PartialSettings { seed: Some(seed), ..scenario }))
+            .map_err(usage)?;
         let prepared = self.prepared.for_scenario(scenario)?;
         let finished =
             runtime.block_on(prepared.run(seed, out, interrupts.receiver(seed), &mut Unwatched))?;

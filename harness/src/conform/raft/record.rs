@@ -44,7 +44,7 @@ impl Record {
                 events.push(event);
             }
         })?;
-        let options = crate::manifest::Manifest::read(&run.manifest())?.scenario.options;
+        let options = crate::manifest::Manifest::read(&run.manifest())?.scenario.options.clone();
         Ok(Record {
             nodes: nodes.to_vec(),
             events,

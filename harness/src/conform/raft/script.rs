@@ -7,7 +7,7 @@ use std::time::Duration;
 use protocol::NodeId;
 use protocol::launch::Timing;
 use results::script::{FaultScript, OpScript, Roles};
-use results::{Scenario, Span};
+use results::{PartialSettings, Span};
 use serde_json::{Value as Json, json};
 
 use crate::nemesis::stage::{ASK, STAGE};
@@ -259,7 +259,7 @@ impl Script {
     }
 
     /// Heals the cluster and writes, so that all logs must converge.
-    pub fn finish(mut self, base: Scenario) -> Scenario {
+    pub fn finish(mut self, base: PartialSettings) -> PartialSettings {
         for node in [2, 3, 4] {
             self.hold(only(&ALL), 1.5);
             self.write(node, 1);
@@ -267,13 +267,13 @@ impl Script {
         self.hold(only(&ALL), 1.0);
         self.delay(Duration::ZERO, self.links(pairs(&ALL)), LATENCY);
         self.faults.sort_by_key(|fault| fault.at.0);
-        Scenario {
+        update!(PartialSettings {
             clients: Some(self.operations.len().min(CLIENTS) as u32),
             op_timeout: Some(Span(self.duration(1.0))),
             time_limit: Some(Span(self.now)),
             fault: self.faults,
             op: self.operations,
             ..base
-        }
+        })
     }
 }

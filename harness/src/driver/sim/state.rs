@@ -21,7 +21,6 @@ use super::timers::TimerQueue;
 use super::transcript::Transcript;
 use crate::coordinator::event::{Ending, Event, Nanos, nanos};
 use crate::coordinator::{Coordinator, Plan};
-use crate::driver::record::digest;
 use crate::driver::record::kept_data::keep_data;
 use crate::driver::record::records::Records;
 use crate::driver::{DriveError, Launcher, Recorder, storage};

@@ -7,7 +7,7 @@ use checker::history::History;
 use checker::model::{ModelKind, ModelSpec};
 use checker::transactions::InitialState;
 use checker::value::Value;
-use results::Resolved;
+use results::Settings;
 use results::history::{json_to_value, parse_value};
 use serde_json::Value as Json;
 
@@ -53,7 +53,7 @@ impl Init {
     ///
     /// # Errors
     /// It cannot be parsed.
-    pub fn of_scenario(scenario: &Resolved) -> Result<Option<Init>, String> {
+    pub fn of_scenario(scenario: &Settings) -> Result<Option<Init>, String> {
         let init = scenario.init.clone();
         init.as_deref().map(Init::parse).transpose().map_err(|error| format!("--init is {error}"))
     }

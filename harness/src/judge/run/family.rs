@@ -119,7 +119,7 @@ mod tests {
         use CheckVerdict::{Skipped, Valid, Violation};
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
-        let manifest = Manifest { traces: false, ..crate::testing::manifest() };
+        let manifest = update!(Manifest { traces: false, ..crate::testing::manifest() });
         for (violated, expected) in [
             (Invariant::ElectionSafety, [Valid, Valid, Valid]),
             (Invariant::LogMatching, [Valid, Skipped, Valid]),

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use protocol::NodeId;
 use results::{Check, CheckVerdict};
+use serde::Serialize;
 use serde_json::json;
 
 use crate::manifest::Manifest;

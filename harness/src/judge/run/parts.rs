@@ -10,7 +10,8 @@ use std::sync::Arc;
 use checker::history::{HistoryBuilder, Operation};
 use checker::transactions::{Isolation, UnknownLevel};
 use results::history::{HistoryReader, HistorySource};
-use results::{Check, CheckVerdict, Error, RunDir, Span};
+use results::{Check, CheckVerdict, Error, RunDir};
+use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
 use crate::judge::history::checker_choice::CheckerChoice;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use results::scenario::Mark;
-use results::{Check, CheckVerdict, FaultEvent, FaultOp, Resolved};
+use results::{Check, CheckVerdict, FaultEvent, FaultOp, Settings};
 
 use super::run_checks::skipped_faults;
 use super::under_faults::scripted_ids;
@@ -21,7 +21,7 @@ const TO_DO: &str = "Correct the fault or its trigger, or give the trigger a `pa
 /// `None` unless the scenario is marked `must-stay-fixed`. `unserved` is set if clients made no
 /// progress, and says why. The other rules of `vacuity` do not suit a minimal scenario.
 pub fn check(
-    scenario: &Resolved,
+    scenario: &Settings,
     faults: &[FaultEvent],
     unserved: Option<String>,
 ) -> Option<Check> {
@@ -68,9 +68,9 @@ mod tests {
         use FaultOp::{Evidence, Inject, Skip};
         let script = serde_json::from_value(json!({ "kind": "drop-all" })).unwrap();
         let mark = Some(Mark::MustStayFixed);
-        let drawn = Resolved { mark, ..Resolved::default() };
-        let calm = Resolved { faults: vec!["none".to_owned()], ..drawn.clone() };
-        let scripted = Resolved { fault: vec![script], ..calm.clone() };
+        let drawn = update!(Settings { mark, ..Settings::default() });
+        let calm = update!(Settings { faults: vec!["none".to_owned()], ..drawn.clone() });
+        let scripted = update!(Settings { fault: vec![script], ..calm.clone() });
         for (scenario, ops, expected) in [
             (&scripted, &[Inject, Evidence][..], ""),
             (&scripted, &[Inject], "scripted fault 1 (drop-all) had no effect"),
@@ -90,6 +90,6 @@ mod tests {
         }
         let idle = check(&calm, &[], Some("why".to_owned())).unwrap();
         assert_eq!(idle.verdict, CheckVerdict::Unknown);
-        assert_eq!(check(&Resolved { mark: None, ..scripted }, &[], None), None);
+        assert_eq!(check(&update!(Settings { mark: None, ..scripted }), &[], None), None);
     }
 }

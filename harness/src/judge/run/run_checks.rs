@@ -9,7 +9,7 @@ use results::manifest::{Recovery, RunOutcome};
 use results::scenario::Mode;
 use results::vacuity::{self, Activity};
 use results::{
-    Check, CheckVerdict, FaultCount, FaultEvent, FaultOp, HarnessFailure, Resolved, RunDir,
+    Check, CheckVerdict, FaultCount, FaultEvent, FaultOp, HarnessFailure, RunDir, Settings,
 };
 use serde_json::json;
 
@@ -175,7 +175,7 @@ fn refused_faults(requested: &[String], faults: &[FaultEvent]) -> Vec<String> {
 }
 
 /// A reason for each scripted fault that was skipped.
-pub fn skipped_faults(scenario: &Resolved, faults: &[FaultEvent]) -> Vec<String> {
+pub fn skipped_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
     let skips: BTreeMap<u64, &FaultEvent> =
         faults.iter().filter(|it| it.op == results::FaultOp::Skip).map(|it| (it.id, it)).collect();
     let scripts = under_faults::scripted_ids(scenario).zip(&scenario.fault);
@@ -407,7 +407,7 @@ mod tests {
             (recovery(stuck, 12, 600, 0), Violation, "no node reports"),
             (recovery(stuck, 11, 600, 0), Unknown, "12.0 s"),
         ] {
-            let manifest = Manifest { recovery: Some(recovery.clone()), ..manifest() };
+            let manifest = update!(Manifest { recovery: Some(recovery.clone()), ..manifest() });
             let check = liveness(&manifest);
             assert_eq!(check.verdict, verdict, "{recovery:?}");
             assert!(check.reason.contains(why), "{}", check.reason);
@@ -417,7 +417,10 @@ mod tests {
     #[test]
     fn a_lagging_replica_is_distinguished_from_a_stalled_cluster() {
         let check = |unmet: &[&str]| {
-            liveness(&Manifest { recovery: Some(recovery(unmet, 30, 600, 0)), ..manifest() })
+            liveness(&update!(Manifest {
+                recovery: Some(recovery(unmet, 30, 600, 0)),
+                ..manifest()
+            }))
         };
         let lags = "n3 has applied up to 39, but 40 was committed before the last heal";
         let one = check(&[lags]);
@@ -432,7 +435,7 @@ mod tests {
     #[test]
     fn the_minimum_wait_uses_the_actual_election_timeout() {
         let recovery = Some(recovery(&["no node reports being the leader"], 30, 600, 0));
-        let mut manifest = Manifest { recovery, ..manifest() };
+        let mut manifest = update!(Manifest { recovery, ..manifest() });
         manifest.real_election_timeout_ms_max = Some(2_000);
         let check = liveness(&manifest);
         assert_eq!(check.verdict, CheckVerdict::Unknown);
@@ -445,9 +448,9 @@ mod tests {
     fn an_excused_exit_leaves_liveness_undecided() {
         let recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
         let excused = vec![exit(Some("out of memory"))];
-        let manifest = Manifest { recovery, exits: excused, ..manifest() };
+        let manifest = update!(Manifest { recovery, exits: excused, ..manifest() });
         assert_eq!(liveness(&manifest).verdict, CheckVerdict::Unknown);
-        let manifest = Manifest { exits: vec![exit(None)], ..manifest };
+        let manifest = update!(Manifest { exits: vec![exit(None)], ..manifest });
         assert_eq!(liveness(&manifest).verdict, CheckVerdict::Violation);
     }
 
@@ -471,7 +474,7 @@ mod tests {
 
     #[test]
     fn an_exit_is_a_finding_unless_it_is_excused() {
-        let with = |exits| Manifest { exits, ..manifest() };
+        let with = |exits| update!(Manifest { exits, ..manifest() });
         assert_eq!(unexpected_exits(&with(vec![])).verdict, CheckVerdict::Valid);
 
         let excused = with(vec![exit(Some("the disk is full"))]);
@@ -500,7 +503,7 @@ mod tests {
             (RunOutcome::Failed { reason: reason() }, CheckVerdict::Unknown, 1),
             (RunOutcome::NeverServed { reason: reason() }, CheckVerdict::Unknown, 0),
         ] {
-            let manifest = Manifest { outcome, ..manifest() };
+            let manifest = update!(Manifest { outcome, ..manifest() });
             assert_eq!(completed(&manifest).verdict, verdict, "{:?}", manifest.outcome);
             assert_eq!(harness_failures(&manifest).len(), failures, "{:?}", manifest.outcome);
         }
@@ -511,9 +514,9 @@ mod tests {
         let out = tempfile::tempdir().unwrap();
         let run = RunDir::create(out.path(), 0, || 7).unwrap();
         let outcome = |known: RunOutcome| {
-            let mut manifest = Manifest { outcome: known, ..manifest() };
+            let mut manifest = update!(Manifest { outcome: known, ..manifest() });
             add_unrecorded_failure(&run, &mut manifest);
-            manifest.outcome
+            manifest.outcome.clone()
         };
         assert_eq!(outcome(RunOutcome::Running), RunOutcome::Running);
         // If the harness was also killed, the file keeps its padding.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use results::script::SCRIPT_IDS;
-use results::{FaultEvent, FaultOp, Resolved, Span};
+use results::{FaultEvent, FaultOp, Settings, Span};
 
 use crate::judge::history::tally::FaultTimes;
 use crate::manifest::Manifest;
@@ -16,7 +16,7 @@ use crate::manifest::Manifest;
 const SPAN_MIN: Duration = Duration::from_secs(10);
 
 /// The id of each scripted fault, in the order of the scenario.
-pub fn scripted_ids(scenario: &Resolved) -> impl Iterator<Item = u64> {
+pub fn scripted_ids(scenario: &Settings) -> impl Iterator<Item = u64> {
     (SCRIPT_IDS..).zip(&scenario.fault).map(|(default, script)| script.id.unwrap_or(default).into())
 }
 
@@ -77,8 +77,8 @@ mod tests {
     #[test]
     fn only_drawn_faults_that_span_ten_seconds_demand_a_success() {
         let script = serde_json::from_value(json!({ "kind": "kill-one" })).unwrap();
-        let scenario = Resolved { fault: vec![script], ..Resolved::default() };
-        let mut manifest = Manifest { scenario, ..crate::testing::manifest() };
+        let scenario = update!(Settings { fault: vec![script], ..Settings::default() });
+        let mut manifest = update!(Manifest { scenario, ..crate::testing::manifest() });
         manifest.times.ready = Some(SECOND);
         let scripted = u64::from(SCRIPT_IDS);
         for (faults, span_s, is_demanded) in [

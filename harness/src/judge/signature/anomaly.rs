@@ -2,10 +2,12 @@
 //!
 //! Transactions and `revisioned-kv` name their anomalies in the evidence. The other checkers' public
 //! types have only a sentence, so a table recognises each by a phrase. When a sentence is reworded,
-//! its phrase changes here, and the name stays.
+//! its phrase changes here, the name stays, and `judge::compat` gets both wordings.
 
 use results::Check;
 use results::evidence::Evidence;
+
+use crate::judge::compat::current_wording;
 
 /// The name of a finding that its check does not classify.
 pub const OTHER: &str = "other";
@@ -104,11 +106,8 @@ const PHRASES: &[(&str, &[(&str, &str)])] = &[
     (
         "liveness",
         &[
-            // `run.json` stores the conditions, so older runs still have their earlier wording.
-            ("no node says that it leads", "no-leader"),
             ("no node reports being the leader", "no-leader"),
             ("were served", "no-progress"),
-            ("could not be made all nodes", "membership"),
             ("membership could not be restored", "membership"),
             ("was answered", "unanswered-operation"),
             ("has applied up to", "lagging-replica"),
@@ -179,6 +178,8 @@ pub fn names(check: &Check) -> Vec<String> {
     let phrases = PHRASES.iter().find(|(name, _)| *name == check.name);
     let Some((_, phrases)) = phrases.filter(|_| named.is_empty()) else { return named };
     let text = if unmet.is_empty() { &check.reason } else { &unmet.join("\n") };
+    // Stored verdicts and manifests may have an earlier wording.
+    let text = current_wording(text);
     let name = phrases.iter().find(|(phrase, _)| text.contains(phrase)).map(|(_, name)| *name);
     vec![name.unwrap_or(OTHER).to_owned()]
 }

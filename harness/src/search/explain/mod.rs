@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use results::evidence::Evidence;
 use results::scenario::Branch;
 use results::timeline::{self, Step};
-use results::{Resolved, RunVerdict, Span};
+use results::{RunVerdict, Settings, Span};
 use workloads::random::Stream;
 
 use super::executor;
@@ -119,7 +119,7 @@ pub fn found_at(run: &results::RunDir, verdict: &RunVerdict, check: &Signature) 
 /// Runs branches at one time. All probes use the same seeds, which reduces the variance of their
 /// differences.
 fn measure(
-    base: &Resolved,
+    base: &Settings,
     time: u64,
     heal_at: Option<Duration>,
     check: &Signature,

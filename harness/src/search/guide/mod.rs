@@ -14,7 +14,7 @@ mod tests;
 use std::time::Duration;
 
 use results::scenario::Branch;
-use results::{Check, CheckVerdict, Overall, Resolved, Span};
+use results::{Check, CheckVerdict, Overall, Settings, Span};
 use serde::{Deserialize, Serialize};
 use workloads::random::{Draw, Stream};
 
@@ -66,8 +66,12 @@ impl Origin {
     }
 
     /// The run as a scenario.
-    pub fn of(&self, scenario: &Resolved) -> Resolved {
-        Resolved { seed: Some(self.seed), branch: self.branches.clone(), ..scenario.clone() }
+    pub fn of(&self, scenario: &Settings) -> Settings {
+        update!(Settings {
+            seed: Some(self.seed),
+            branch: self.branches.clone(),
+            ..scenario.clone()
+        })
     }
 }
 
@@ -86,9 +90,9 @@ impl From<Origin> for Proposal {
 }
 
 /// The scenario with the heuristics of the guided search. Its own `heuristics` win.
-pub fn guided(scenario: &Resolved) -> Resolved {
+pub fn guided(scenario: &Settings) -> Settings {
     let changes = ["all".to_owned()].into_iter().chain(scenario.heuristics().to_vec());
-    Resolved { heuristics: Some(changes.collect()), ..scenario.clone() }
+    update!(Settings { heuristics: Some(changes.collect()), ..scenario.clone() })
 }
 
 /// What the guided search needs and this scenario lacks. A branch moves faults and ends the run early.
@@ -139,7 +143,7 @@ pub struct Guide {
 
 impl Guide {
     /// A guide for a [`guided`] scenario.
-    pub fn new(scenario: &Resolved, heuristics: Heuristics, corpus: Corpus) -> Guide {
+    pub fn new(scenario: &Settings, heuristics: Heuristics, corpus: Corpus) -> Guide {
         let pace = scenario.fault_interval.0.saturating_add(scenario.fault_duration.0);
         let seconds = scenario.rate.map_or(0.0, |it| MIN_OK_MARGIN * scenario.min_ok as f64 / it);
         Guide {

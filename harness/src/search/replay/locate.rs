@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use results::scenario::Overrides;
-use results::{Resolved, RunDir};
+use results::{RunDir, Settings};
 
 use super::{embedded, with_recorded_version};
 use crate::manifest::Manifest;
@@ -21,7 +21,7 @@ pub fn locate(
     system: Option<&str>,
     overrides: &Overrides,
     frontend: &dyn Frontend,
-) -> Result<Resolved, UsageError> {
+) -> Result<Settings, UsageError> {
     let bundles = manifest.internal.inputs.clone().unwrap_or_default().bundles;
     let mut locator = Locator {
         run: run.path().canonicalize().map_err(usage)?,
@@ -153,7 +153,7 @@ impl Locator<'_> {
     }
 
     /// Guards the recorded `binary`, `upgrade_to`, environment and options that remain in effect.
-    fn settings(&mut self, scenario: &Resolved, overrides: &Overrides) {
+    fn settings(&mut self, scenario: &Settings, overrides: &Overrides) {
         let recorded = |value: &'_ Option<String>, given: &Option<String>| {
             value.clone().filter(|_| given.is_none())
         };

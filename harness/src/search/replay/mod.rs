@@ -11,7 +11,7 @@ use std::path::Path;
 
 use results::manifest::file_digest;
 use results::scenario::{KEYS, Mode, Overrides};
-use results::{Resolved, RunDir, RunVerdict};
+use results::{RunDir, RunVerdict, Settings};
 use serde_json::Value as Json;
 use tokio::runtime::Handle;
 
@@ -32,7 +32,7 @@ pub struct Replay {
     pub recorded: RunDir,
     /// Its scenario has local paths and the overrides.
     pub manifest: Manifest,
-    pub scenario: Resolved,
+    pub scenario: Settings,
     pub prepared: Prepared,
 }
 
@@ -48,7 +48,9 @@ impl Replay {
         let mut manifest = Manifest::read(&recorded.manifest()).map_err(usage)?;
         manifest.scenario = locate(&recorded, &manifest, system, overrides, frontend)?;
         let scenario = match manifest.scenario.mode {
-            Mode::Lockstep => Resolved { seed: Some(manifest.seed), ..manifest.scenario.clone() },
+            Mode::Lockstep => {
+                update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() })
+            }
             Mode::Tcp | Mode::Stdio => {
                 explicit::with_faults(&recorded, &manifest).map_err(usage)?
             }

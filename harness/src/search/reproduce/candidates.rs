@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use results::script::{FaultScript, OpScript, Roles, Trigger};
-use results::{Resolved, Span};
+use results::{Settings, Span};
 use serde::Serialize;
 use serde_json::json;
 use workloads::Keys;
@@ -58,7 +58,7 @@ impl Tactic {
 
 /// A history, translated for one system.
 pub struct Candidates {
-    pub base: Resolved,
+    pub base: Settings,
     pub recording: Recording,
     /// The number of operations that can be scripted.
     pub scriptable: usize,
@@ -120,9 +120,9 @@ impl Candidates {
         tactics
     }
 
-    pub fn scenario(&self, tactic: Tactic, seed: u64, is_first: bool) -> Resolved {
+    pub fn scenario(&self, tactic: Tactic, seed: u64, is_first: bool) -> Settings {
         let choices = &mut Choices { draw: Stream::new(seed, "reproduce").at(0), is_first };
-        let mut scenario = Resolved { seed: Some(seed), ..self.base.clone() };
+        let mut scenario = update!(Settings { seed: Some(seed), ..self.base.clone() });
         if tactic == Tactic::Random {
             if !self.groups.is_empty() && choices.of(&[true, true, true, false]) {
                 scenario.faults.clone_from(&self.groups);

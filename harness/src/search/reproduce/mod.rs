@@ -20,7 +20,7 @@ use std::time::Duration;
 use checker::transactions::Isolation;
 use results::history::HistorySource;
 use results::scenario::Mode;
-use results::{CheckVerdict, Overall, Resolved, RunVerdict, Scenario, Span};
+use results::{CheckVerdict, Overall, PartialSettings, RunVerdict, Settings, Span};
 
 pub use self::anomaly::Anomaly;
 use self::candidates::{Candidates, GUESSES};
@@ -55,7 +55,7 @@ impl Reproduction {
     pub fn open(
         source: &HistorySource,
         mut rules: HistoryRules,
-        mut flags: Scenario,
+        mut flags: PartialSettings,
         frontend: &dyn Frontend,
     ) -> Result<Reproduction, UsageError> {
         let is_named = rules.model.is_some();
@@ -68,7 +68,7 @@ impl Reproduction {
         let recording = Recording::read(source, &cited.collect()).map_err(usage)?;
         let Translation { faults, unknown, mut untranslated, .. } = faults::translate(&recording);
 
-        let name = flags.system.clone().unwrap_or_else(|| Resolved::default().system);
+        let name = flags.system.clone().unwrap_or_else(|| Settings::default().system);
         let system = System::load(&name).map_err(usage)?;
         let (numbers, is_complete) = nodes(&recording, &faults);
         let size = numbers.values().max().map(|last| *last as u32 + 1);
@@ -83,7 +83,7 @@ impl Reproduction {
             untranslated.insert(what.to_owned(), 1);
         }
         flags.nodes =
-            flags.nodes.or(size.filter(|it| is_complete || *it > Resolved::default().nodes));
+            flags.nodes.or(size.filter(|it| is_complete || *it > Settings::default().nodes));
         let inferred =
             |model: judge::CheckerChoice| operations::workload(model.name(), is_named, &recording);
         flags.workload = flags.workload.or(rules.model.map(|model| inferred(model).to_owned()));
@@ -200,7 +200,8 @@ impl Reproduction {
             return Err("excluded by --faults".into());
         }
         let fault = vec![self.candidates.script(fault)];
-        let scenario = Resolved { fault, faults: Vec::new(), ..self.candidates.base.clone() };
+        let scenario =
+            update!(Settings { fault, faults: Vec::new(), ..self.candidates.base.clone() });
         scenario.check().map_err(|error| error.to_string())?;
         let prepared = self.prepared.for_scenario(scenario).map_err(|error| error.0)?;
         if !prepared.outside_model().is_empty() && !is_requested(kind.name) {
@@ -250,11 +251,18 @@ fn nodes(recording: &Recording, faults: &[Fault]) -> (BTreeMap<String, usize>, b
 }
 
 /// Builds the system, for lockstep if it runs in it and no mode is given.
-fn prepare(flags: Scenario, frontend: &dyn Frontend) -> Result<(Resolved, Prepared), UsageError> {
+fn prepare(
+    flags: PartialSettings,
+    frontend: &dyn Frontend,
+) -> Result<(Settings, Prepared), UsageError> {
     let resolve = |mode| {
         // `budget` limits the search, and a window may hold few operations.
-        let scenario =
-            Scenario { mode, budget: None, min_ok: flags.min_ok.or(Some(1)), ..flags.clone() };
+        let scenario = update!(PartialSettings {
+            mode,
+            budget: None,
+            min_ok: flags.min_ok.or(Some(1)),
+            ..flags.clone()
+        });
         let mut base = run::resolve(scenario).map_err(usage)?;
         base.time_limit = flags.time_limit.unwrap_or(Span(base.time_limit.0.min(TIME_LIMIT_MAX)));
         base.clients = flags.clients.unwrap_or(base.clients.max(base.nodes));
@@ -262,8 +270,8 @@ fn prepare(flags: Scenario, frontend: &dyn Frontend) -> Result<(Resolved, Prepar
     };
     // Whether the requested faults are supported depends on the mode.
     let base = resolve(flags.mode)?;
-    let built = frontend.prepare(Resolved { faults: Vec::new(), ..base.clone() })?;
-    let with = |base: Resolved| {
+    let built = frontend.prepare(update!(Settings { faults: Vec::new(), ..base.clone() }))?;
+    let with = |base: Settings| {
         let prepared = built.for_scenario(base.clone())?;
         require_privileges(&prepared).map(|()| (base, prepared))
     };

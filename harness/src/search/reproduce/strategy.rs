@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use results::evidence::Evidence;
 use results::history::HistorySource;
-use results::{CheckVerdict, Overall, Resolved, RunDir, RunVerdict};
+use results::{CheckVerdict, Overall, RunDir, RunVerdict, Settings};
 use tokio::runtime::Handle;
 
 use super::candidates::Tactic;
@@ -72,7 +72,7 @@ impl Search<'_> {
 }
 
 impl Strategy for Search<'_> {
-    type Job = (Tactic, Resolved);
+    type Job = (Tactic, Settings);
     type Output = (Tactic, Result<Finished, UsageError>);
 
     fn next(&mut self) -> Option<Self::Job> {
@@ -181,7 +181,7 @@ impl Reproduction {
     }
 
     /// Refuses a scenario that leaves the fault model further than the user asked for.
-    fn prepare(&self, scenario: Resolved) -> Result<Prepared, UsageError> {
+    fn prepare(&self, scenario: Settings) -> Result<Prepared, UsageError> {
         scenario.check().map_err(usage)?;
         let (prepared, requested) =
             (self.prepared.for_scenario(scenario)?, self.prepared.outside_model());

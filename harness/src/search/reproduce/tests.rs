@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use results::Resolved;
+use results::Settings;
 use results::history::HistorySource;
 use serde_json::json;
 use workloads::Keys;
@@ -168,7 +168,7 @@ fn scenarios_are_valid_bounded_and_write_no_value_twice() {
         let recording = read(&text, &[draw.range(2..600), draw.range(2..600)]);
         assert!((0..).zip(&recording.operations).all(|(turn, op)| op.client == turn % 3));
         let candidates = Candidates {
-            base: Resolved::of_mode(results::scenario::Mode::Lockstep),
+            base: Settings::of_mode(results::scenario::Mode::Lockstep),
             scriptable: 300,
             faults: translate(&recording).faults,
             outages: outages(&recording.operations, &[]),

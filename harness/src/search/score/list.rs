@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use results::scenario::{Mode, parse_toml};
-use results::{Resolved, RunVerdict, Scenario};
+use results::{PartialSettings, RunVerdict, Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::judge::compat::reason_contains;
@@ -28,7 +28,7 @@ pub struct List {
     /// For entries without their own.
     ignore: Vec<Signature>,
     /// The defaults of all entries.
-    scenario: Scenario,
+    scenario: PartialSettings,
     bug: Vec<Entry>,
 }
 
@@ -42,14 +42,14 @@ struct Entry {
     #[serde(default)]
     contains: String,
     #[serde(default)]
-    scenario: Scenario,
+    scenario: PartialSettings,
 }
 
 /// A known bug, and how to recognise it.
 #[derive(Clone, Debug, Serialize)]
 pub struct Bug {
     pub name: String,
-    pub scenario: Resolved,
+    pub scenario: Settings,
     /// The checks or signatures that show it; empty: any.
     checks: Vec<Signature>,
     /// Those of other bugs of the system.
@@ -88,8 +88,8 @@ impl List {
     ///
     /// # Errors
     /// The file is unreadable or invalid.
-    pub fn read(path: Option<&Path>, flags: &Scenario) -> Result<List, String> {
-        let is_reference = flags.system.as_ref().is_none_or(|it| *it == Resolved::default().system);
+    pub fn read(path: Option<&Path>, flags: &PartialSettings) -> Result<List, String> {
+        let is_reference = flags.system.as_ref().is_none_or(|it| *it == Settings::default().system);
         let text = match path {
             Some(path) if path.metadata().is_ok_and(|it| it.len() > FILE_BYTES_MAX) => {
                 return Err(format!("{}: a list has at most 1 MiB", results::shown(path)));
@@ -108,18 +108,21 @@ impl List {
     /// A name or a setting is wrong, or no bug is left.
     pub fn bugs(
         mut self,
-        mut flags: Scenario,
+        mut flags: PartialSettings,
         frontend: &dyn Frontend,
     ) -> Result<Vec<Bug>, String> {
         let wanted = flags.bug.take();
-        let defaults = Scenario { mode: Some(Mode::Lockstep), ..Scenario::default() };
+        let defaults =
+            update!(PartialSettings { mode: Some(Mode::Lockstep), ..PartialSettings::default() });
         let defaults = defaults.overlaid_by(self.scenario);
-        let resolved = |own: Scenario| {
+        let resolved = |own: PartialSettings| {
             let scenario = defaults.clone().overlaid_by(own).overlaid_by(flags.clone());
-            resolve(Scenario { seed: None, ..scenario }).map_err(|error| error.to_string())
+            resolve(update!(PartialSettings { seed: None, ..scenario }))
+                .map_err(|error| error.to_string())
         };
         if self.seeded {
-            let system = frontend.prepare(resolved(Scenario::default())?).map_err(|it| it.0)?;
+            let system =
+                frontend.prepare(resolved(PartialSettings::default())?).map_err(|it| it.0)?;
             let listed = std::mem::take(&mut self.bug);
             let unlisted =
                 system.seeded_bugs().filter(|it| listed.iter().all(|own| own.name != *it));
@@ -128,7 +131,7 @@ impl List {
                 checks: Vec::new(),
                 ignore: None,
                 contains: String::new(),
-                scenario: Scenario::default(),
+                scenario: PartialSettings::default(),
             }));
             self.bug.extend(listed);
         }
@@ -181,15 +184,15 @@ mod tests {
         fn step(&self, _: &str) {}
         fn note(&self, _: &str) {}
         fn error(&self, _: &str) {}
-        fn prepare(&self, _: Resolved) -> Result<Prepared, UsageError> {
+        fn prepare(&self, _: Settings) -> Result<Prepared, UsageError> {
             Err(UsageError("this list needs no build".to_owned()))
         }
     }
 
     fn names(file: &str) -> Vec<String> {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../results/bugs").join(file);
-        let list = List::read(Some(&path), &Scenario::default()).unwrap();
-        let bugs = list.bugs(Scenario::default(), &NoSystems).unwrap();
+        let list = List::read(Some(&path), &PartialSettings::default()).unwrap();
+        let bugs = list.bugs(PartialSettings::default(), &NoSystems).unwrap();
         bugs.into_iter().map(|it| it.name).collect()
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use results::manifest::file_digest;
-use results::{Resolved, exit_code};
+use results::{Settings, exit_code};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use workloads::random::Stream;
@@ -48,7 +48,7 @@ impl Arm {
         self.without.as_ref().map_or(search.to_owned(), |it| format!("{search} {OFF}{it}"))
     }
 
-    fn scenario(&self, bug: &Bug) -> Resolved {
+    fn scenario(&self, bug: &Bug) -> Settings {
         let mut scenario = bug.scenario.clone();
         scenario.trace = self.traces.unwrap_or(scenario.trace);
         if let Some(name) = &self.without {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use results::{Overall, Resolved, exit_code};
+use results::{Overall, Settings, exit_code};
 use serde::{Deserialize, Serialize};
 
 use super::list::Bug;
@@ -37,7 +37,7 @@ pub type Broken = (u8, String);
 pub(super) struct Trial<'a> {
     pub bug: &'a Bug,
     /// With the heuristics of the search.
-    pub scenario: &'a Resolved,
+    pub scenario: &'a Settings,
     pub is_guided: bool,
     pub first_seed: u64,
     pub limit: Duration,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::NodeId;
 use results::scenario::Mode;
 use results::script::{OpScript, Roles, fault_scripts};
-use results::{Error, FaultEvent, Resolved, RunDir, Span};
+use results::{Error, FaultEvent, RunDir, Settings, Span};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -15,10 +15,10 @@ use crate::manifest::Manifest;
 ///
 /// # Errors
 /// A file of the run cannot be read.
-pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Resolved, Error> {
+pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let scenario = with_faults(run, manifest)?;
     let op = operations(run, manifest)?.into_iter().map(|(_, op)| op).collect();
-    Ok(Resolved { op, ..scenario })
+    Ok(update!(Settings { op, ..scenario }))
 }
 
 /// Like [`of_run`], with two subsets of the operations: the counterexample in `evidence`, and all
@@ -30,7 +30,7 @@ pub fn of_evidence(
     run: &RunDir,
     manifest: &Manifest,
     check: &results::Check,
-) -> Result<Vec<Resolved>, Error> {
+) -> Result<Vec<Settings>, Error> {
     let lines = results::evidence::Evidence::of(check).lines;
     let named: Vec<usize> =
         lines.iter().filter_map(|lines| lines.first()).map(|line| *line as usize).collect();
@@ -47,14 +47,14 @@ pub fn of_evidence(
         all.iter().filter(|(_, op)| keys.contains(&op.key)).map(|(_, op)| op.clone()).collect(),
     ];
     subsets.retain(|op| !op.is_empty());
-    Ok(subsets.into_iter().map(|op| Resolved { op, ..scenario.clone() }).collect())
+    Ok(subsets.into_iter().map(|op| update!(Settings { op, ..scenario.clone() })).collect())
 }
 
 /// The run's scenario with its seed and scripted faults. The workload is unchanged.
 ///
 /// # Errors
 /// The fault log cannot be read.
-pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Resolved, Error> {
+pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let ready_ns = manifest.times.ready.unwrap_or(0);
     let events: Vec<FaultEvent> = results::fault_log::read_fault_log(&run.faults())?.records;
     let mut fault = fault_scripts(&events, ready_ns);
@@ -65,12 +65,12 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Resolved, Error>
             (fault.patience, fault.roles) = (None, Roles::default());
         }
     }
-    Ok(Resolved {
+    Ok(update!(Settings {
         seed: Some(manifest.seed),
         faults: vec!["none".into()],
         fault,
         ..manifest.scenario.clone()
-    })
+    }))
 }
 
 /// The fields of a history event that an [`OpScript`] needs.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use results::evidence::Evidence;
-use results::{Check, Resolved, RunDir};
+use results::{Check, RunDir, Settings};
 
 use super::passes::time::truncated;
 use crate::manifest::Manifest;
@@ -13,7 +13,7 @@ const MARGIN: Duration = Duration::from_millis(500);
 
 /// The scenario up to shortly after `found_at`, a time since the start of the workload. `None` if
 /// it cannot be shortened.
-pub fn truncate_after(scenario: &Resolved, found_at: Duration) -> Option<Resolved> {
+pub fn truncate_after(scenario: &Settings, found_at: Duration) -> Option<Settings> {
     let limit = found_at + MARGIN;
     if limit >= scenario.time_limit.0 {
         return None;
@@ -50,7 +50,7 @@ mod tests {
         let trace: String = (0..9).map(|seq| format!("{{\"t_ns\":{}}}\n", seq * 700)).collect();
         std::fs::write(run.node_trace(&"n2".into(), 1), trace).unwrap();
         let times = TimeMarks { ready: Some(500), healed_at: Some(8_500), ..TimeMarks::default() };
-        let manifest = Manifest { times, ..crate::testing::manifest() };
+        let manifest = update!(Manifest { times, ..crate::testing::manifest() });
         let at = |evidence: Json| {
             let check = Check::new("x", CheckVerdict::Violation, "").with_evidence(evidence);
             finding_time(&run, &manifest, &check).map(|at| at.as_nanos())

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use results::scenario::Mark;
-use results::{Resolved, RunDir, RunVerdict, Scenario};
+use results::{PartialSettings, RunDir, RunVerdict, Settings};
 
 use super::shrinker::Progress;
 use crate::judge;
@@ -31,7 +31,7 @@ pub type Display = Box<dyn Fn(&Progress) + Sync>;
 
 /// The scenario or run to shrink.
 pub struct Target {
-    pub scenario: Resolved,
+    pub scenario: Settings,
     /// The failing run, unless the target is a scenario file.
     pub run: Option<(RunDir, Manifest, RunVerdict)>,
     /// The failures of the run, or the one in the scenario's `[expect]`.
@@ -79,10 +79,13 @@ impl Job<'_> {
     }
 
     /// The scenario with the mark that the output file gets.
-    pub fn marked(&self, scenario: &Resolved) -> Resolved {
+    pub fn marked(&self, scenario: &Settings) -> Settings {
         // A seeded bug gets no default mark: `run --regressions` tests it with and without the bug.
         let default = self.target.scenario.bug.is_empty().then_some(Mark::MustFail);
-        Resolved { mark: self.mark.or(self.target.scenario.mark).or(default), ..scenario.clone() }
+        update!(Settings {
+            mark: self.mark.or(self.target.scenario.mark).or(default),
+            ..scenario.clone()
+        })
     }
 
     /// The failure to preserve, if it is known yet.
@@ -113,10 +116,10 @@ pub fn target(path: &Path) -> Result<Target, String> {
         if violated.is_empty() {
             return Err(format!("run {} violates nothing: there is nothing to shrink", run.id()));
         }
-        let scenario = Resolved { seed: Some(manifest.seed), ..manifest.scenario.clone() };
+        let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
         return Ok(Target { scenario, run: Some((run, manifest, verdict)), violated });
     }
-    let scenario = Scenario::read(path).and_then(crate::run::resolve).map_err(text)?;
+    let scenario = PartialSettings::read(path).and_then(crate::run::resolve).map_err(text)?;
     let violated = Vec::from_iter(crate::search::corpus::expected(&scenario, path)?);
     Ok(Target { scenario, run: None, violated })
 }

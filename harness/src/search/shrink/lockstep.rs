@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use results::scenario::Mode;
 use results::timeline::Detail;
-use results::{Resolved, RunDir, RunVerdict, Span};
+use results::{RunDir, RunVerdict, Settings, Span};
 
 use super::explicit;
 use super::finding_time::{finding_time, truncate_after};
@@ -50,18 +50,18 @@ const RESTARTS_MAX: u64 = 12;
 
 /// The failing scenario from which shrinking starts.
 struct Start {
-    scenario: Resolved,
+    scenario: Settings,
     check: Signature,
     small_runs: Option<SmallRunSearch>,
 }
 
 /// The smallest scenario of all restarts.
 #[derive(Default)]
-struct Best(Mutex<Option<Resolved>>);
+struct Best(Mutex<Option<Settings>>);
 
 impl Best {
     /// Keeps a failing scenario if it is the smallest so far, and returns whether it is.
-    fn offer(&self, scenario: &Resolved) -> bool {
+    fn offer(&self, scenario: &Settings) -> bool {
         let mut best = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_smaller = best.as_ref().is_none_or(|best| size_key(scenario) < size_key(best));
         if is_smaller {
@@ -70,7 +70,7 @@ impl Best {
         is_smaller
     }
 
-    fn get(&self) -> Option<Resolved> {
+    fn get(&self) -> Option<Settings> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -84,7 +84,7 @@ impl Best {
 }
 
 /// The order of scenarios by size: explicit ones first, then by events, nodes, text and duration.
-fn size_key(scenario: &Resolved) -> (bool, usize, u32, usize, Duration) {
+fn size_key(scenario: &Settings) -> (bool, usize, u32, usize, Duration) {
     let events = scenario.fault.len() + scenario.op.len();
     let bytes = serde_json::to_string(&(&scenario.fault, &scenario.op, &scenario.options));
     let bytes = bytes.map_or(usize::MAX, |text| text.len());
@@ -116,7 +116,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let display = (job.display)(check.check(), job.began, limit);
     let launcher = Launcher { should_stop: &is_phase_over, ..job.launcher };
     let best = Best::default();
-    let save = |one: &Resolved, rate: Rate| {
+    let save = |one: &Settings, rate: Rate| {
         if best.offer(one) {
             checkpoint(job, one, &check, rate);
         }
@@ -191,7 +191,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
 }
 
 /// Measures whether the scenario also fails with other seeds.
-fn with_other_seeds(job: &Job<'_>, scenario: &Resolved, check: &Signature) -> Rate {
+fn with_other_seeds(job: &Job<'_>, scenario: &Settings, check: &Signature) -> Rate {
     let began = Instant::now();
     let is_over = || (job.is_interrupted)() || began.elapsed() >= job.budget() / SEARCH_DIVISOR;
     let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
@@ -204,12 +204,12 @@ fn with_other_seeds(job: &Job<'_>, scenario: &Resolved, check: &Signature) -> Ra
 }
 
 /// Whether a scenario scripts its operations, so that the passes can remove them.
-fn is_explicit(scenario: &Resolved) -> bool {
+fn is_explicit(scenario: &Settings) -> bool {
     !scenario.op.is_empty()
 }
 
 /// Runs a scenario and converts that run into an explicit scenario.
-fn rerun_as_explicit(job: &Job<'_>, scenario: &Resolved, check: &Signature) -> Option<Resolved> {
+fn rerun_as_explicit(job: &Job<'_>, scenario: &Settings, check: &Signature) -> Option<Settings> {
     let run = job.launcher.run(scenario)?.run_dir;
     let start = start_from_dir(job, &run, scenario, check);
     let _ = std::fs::remove_dir_all(run.path());
@@ -231,12 +231,12 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
     }
     job.frontend.step("looking for the failure in lockstep");
     let length = target.scenario.time_limit.0.min(SEARCH_LENGTH);
-    let search = Resolved {
+    let search = update!(Settings {
         mode: Mode::Lockstep,
         time_limit: Span(length),
         rate: target.scenario.rate.or(Some(SEARCH_RATE)),
         ..target.scenario.clone()
-    };
+    });
     let own = target.scenario.seed.map(|seed| seed..seed.saturating_add(1));
     let seeds = own.into_iter().chain([job.seeds.clone()]);
     for seeds in seeds {
@@ -266,12 +266,12 @@ fn recorded_faults(
     };
     job.frontend.step("trying the recorded faults in lockstep");
     let recorded = explicit::with_faults(run, manifest).map_err(|error| error.to_string())?;
-    let recorded = Resolved {
+    let recorded = update!(Settings {
         mode: Mode::Lockstep,
         system: job.target.scenario.system.clone(),
         rate: recorded.rate.or(Some(SEARCH_RATE)),
         ..recorded
-    };
+    });
     let began = Instant::now();
     let is_over = || job.is_over(Duration::ZERO) || began.elapsed() >= limit;
     let first = manifest.seed;
@@ -286,7 +286,7 @@ fn recorded_faults(
 fn start_from_dir(
     job: &Job<'_>,
     run: &RunDir,
-    scenario: &Resolved,
+    scenario: &Settings,
     check: &Signature,
 ) -> Result<Start, String> {
     let manifest = Manifest::read(&run.manifest()).map_err(|error| error.to_string())?;
@@ -299,15 +299,17 @@ fn start_from_run(
     job: &Job<'_>,
     run: &RunDir,
     manifest: &Manifest,
-    scenario: &Resolved,
+    scenario: &Settings,
     check: &Signature,
 ) -> Result<Start, String> {
     let text = |error: results::Error| error.to_string();
-    let common = |one: Resolved| Resolved {
-        mode: Mode::Lockstep,
-        system: scenario.system.clone(),
-        min_ok: 1,
-        ..one
+    let common = |one: Settings| {
+        update!(Settings {
+            mode: Mode::Lockstep,
+            system: scenario.system.clone(),
+            min_ok: 1,
+            ..one
+        })
     };
     let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
     let violated = check.find(&verdict);
@@ -318,20 +320,19 @@ fn start_from_run(
     candidates.extend([
         explicit::of_run(run, manifest).map_err(text)?,
         explicit::with_faults(run, manifest).map_err(text)?,
-        Resolved { seed: Some(manifest.seed), ..manifest.scenario.clone() },
+        update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() }),
     ]);
     // Truncating after the finding shortens every later run.
     let found_at = violated.and_then(|found| finding_time(run, manifest, found));
-    let with_prefix = |full: Resolved| {
+    let with_prefix = |full: Settings| {
         let prefix = found_at.and_then(|found_at| truncate_after(&full, found_at));
         prefix.into_iter().chain([full])
     };
-    let full: Vec<Resolved> = candidates.into_iter().map(common).flat_map(with_prefix).collect();
-    let with_short_recovery = |one: &Resolved| Resolved {
-        recovery_limit: seed_search::recovery_limit(one, check),
-        ..one.clone()
+    let full: Vec<Settings> = candidates.into_iter().map(common).flat_map(with_prefix).collect();
+    let with_short_recovery = |one: &Settings| {
+        update!(Settings { recovery_limit: seed_search::recovery_limit(one, check), ..one.clone() })
     };
-    let candidates: Vec<Resolved> =
+    let candidates: Vec<Settings> =
         full.iter().map(with_short_recovery).chain(full.iter().cloned()).collect();
     let is_over = || job.is_over(Duration::ZERO);
     let shrinker = Shrinker::new(&job.launcher, check, job.workers(), &is_over);

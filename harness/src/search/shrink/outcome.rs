@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use results::Resolved;
+use results::Settings;
 use results::evidence::Evidence;
 use results::script::Expectation;
 use results::timeline::{self, Detail};
@@ -18,7 +18,7 @@ use crate::search::statistics::Rate;
 pub struct Shrunk {
     /// The file that holds `scenario`.
     pub path: PathBuf,
-    pub scenario: Resolved,
+    pub scenario: Settings,
     /// The preserved failure.
     pub check: Signature,
     /// The number of candidate runs.
@@ -96,7 +96,7 @@ pub struct Confirmation {
 /// Runs a scenario once, and records its timeline if it fails.
 pub fn confirm_once(
     launcher: &Launcher<'_>,
-    scenario: &Resolved,
+    scenario: &Settings,
     check: &Signature,
     detail: Detail,
 ) -> Confirmation {
@@ -140,18 +140,18 @@ impl Confirmation {
 /// Writes a scenario file with a comment header and an `[expect]` table.
 fn write(
     path: &Path,
-    scenario: Resolved,
+    scenario: Settings,
     (violated, check): (&str, &Signature),
     comments: &[String],
 ) -> Result<(), results::Error> {
     let signature = (!check.cause().is_empty()).then(|| check.to_string());
     let expect = Some(Expectation::new(violated.to_owned(), signature));
-    let text = Resolved { expect, ..scenario }.to_toml_for(comments, &crate::run::resolve);
+    let text = update!(Settings { expect, ..scenario }).to_toml_for(comments, &crate::run::resolve);
     results::write_atomically(path, text.as_bytes())
 }
 
 /// Writes the best scenario so far, so that it survives even SIGKILL.
-pub fn checkpoint(job: &Job<'_>, best: &Resolved, check: &Signature, rate: Rate) {
+pub fn checkpoint(job: &Job<'_>, best: &Settings, check: &Signature, rate: Rate) {
     let comments = [
         format!("Violates {check}; {} so far: shrinking has not ended.", size(best)),
         format!("It failed in {} of {} runs.", rate.failed, rate.runs),
@@ -162,7 +162,7 @@ pub fn checkpoint(job: &Job<'_>, best: &Resolved, check: &Signature, rate: Rate)
 }
 
 /// The size of a scenario, such as `2 fault events, 3 operations, 3 nodes`.
-pub fn size(scenario: &Resolved) -> String {
+pub fn size(scenario: &Settings) -> String {
     let counted = |count: usize, one: &str| match count {
         1 => format!("1 {one}"),
         count => format!("{count} {one}s"),

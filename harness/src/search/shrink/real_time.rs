@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use results::timeline::Detail;
-use results::{Resolved, Span};
+use results::{Settings, Span};
 
 use super::explicit;
 use super::finding_time::{finding_time, truncate_after};
@@ -87,7 +87,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
         parallel as u64 * (left.as_secs_f64() / run_time.as_secs_f64().max(0.1)) as u64,
         Span(Duration::from_secs(left.as_secs())),
     ));
-    let save = |best: &Resolved, rate: Rate| checkpoint(job, best, &check, rate);
+    let save = |best: &Settings, rate: Rate| checkpoint(job, best, &check, rate);
     save(&scenario, rate);
     let reserved = run_time * CONFIRMATIONS.div_ceil(parallel) as u32;
     let is_over = || job.is_over(reserved.min(job.budget() / 4));
@@ -117,7 +117,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
 }
 
 /// Returns the target's starting points, and reports how many attempts the budget allows.
-fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Resolved>, results::Error> {
+fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Error> {
     let scenario = &job.target.scenario;
     let mut overhead = OVERHEAD;
     let (full, found_at) = match &job.target.run {
@@ -131,14 +131,14 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Resolved>, results::Erro
         None => (scenario.clone(), None),
     };
     // A short candidate must not be judged vacuous.
-    let full = Resolved {
+    let full = update!(Settings {
         system: scenario.system.clone(),
         seed: Some(scenario.seed.unwrap_or(1)),
         min_ok: 1,
         ..full
-    };
+    });
     let starts = starting_points(full, found_at);
-    let seconds = |one: &Resolved| (one.time_limit.0 + overhead).as_secs_f64();
+    let seconds = |one: &Settings| (one.time_limit.0 + overhead).as_secs_f64();
     let (first, last) = (seconds(&starts[0]), seconds(&starts[starts.len() - 1]));
     if !job.prepared.offers_lockstep() {
         job.frontend.step(&format!(
@@ -164,10 +164,10 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Resolved>, results::Erro
 
 /// Scenarios in which to reproduce a failure, cheapest first: truncated after the finding and then
 /// in full, each at a low request rate and then at its own.
-pub fn starting_points(full: Resolved, found_at: Option<Duration>) -> Vec<Resolved> {
-    let throttled = |one: &Resolved| {
+pub fn starting_points(full: Settings, found_at: Option<Duration>) -> Vec<Settings> {
+    let throttled = |one: &Settings| {
         let rate = Some(one.rate.map_or(LOW_RATE, |rate| rate.min(LOW_RATE)));
-        (one.op.is_empty() && one.rate != rate).then(|| Resolved { rate, ..one.clone() })
+        (one.op.is_empty() && one.rate != rate).then(|| update!(Settings { rate, ..one.clone() }))
     };
     let prefix = found_at.and_then(|found_at| truncate_after(&full, found_at));
     let lengths = prefix.into_iter().chain([full]);
@@ -177,7 +177,7 @@ pub fn starting_points(full: Resolved, found_at: Option<Duration>) -> Vec<Resolv
 /// A scenario that has failed [`FAILURES_MIN`] times.
 #[derive(Clone, Debug)]
 pub struct Reproduced {
-    pub scenario: Resolved,
+    pub scenario: Settings,
     pub rate: Rate,
     /// The CPU and memory use of one run.
     need: Need,
@@ -189,8 +189,8 @@ pub struct Reproduced {
 ///
 /// # Errors
 /// The failure rate of all runs, if the shrinker stops first.
-pub fn reproduce(scenarios: &[Resolved], shrinker: &Shrinker<'_>) -> Result<Reproduced, Rate> {
-    let mut candidates: Vec<(&Resolved, Rate)> =
+pub fn reproduce(scenarios: &[Settings], shrinker: &Shrinker<'_>) -> Result<Reproduced, Rate> {
+    let mut candidates: Vec<(&Settings, Rate)> =
         scenarios.iter().map(|scenario| (scenario, Rate::default())).collect();
     loop {
         for (scenario, rate) in &mut candidates {
@@ -231,8 +231,8 @@ fn confirm(
     job: &Job<'_>,
     check: &Signature,
     parallel: usize,
-    mut accepted: Vec<(Resolved, Rate)>,
-) -> (Resolved, Confirmation) {
+    mut accepted: Vec<(Settings, Rate)>,
+) -> (Settings, Confirmation) {
     let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
     loop {
         let (smallest, at_selection) = accepted.pop().expect("the first entry always returns");

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use protocol::describe::NodeOption;
 use results::scenario::Draws;
-use results::{FaultOp, Resolved, RunDir, Span};
+use results::{FaultOp, RunDir, Settings, Span};
 use serde_json::{Value as Json, json};
 
 use super::job::Job;
@@ -46,7 +46,7 @@ pub struct FailingRun {
 /// concurrent failures it returns the lowest seed. Runs without the failure are deleted.
 pub fn first_failing_seed(
     job: &Job<'_>,
-    scenario: &Resolved,
+    scenario: &Settings,
     seeds: Range<u64>,
     check: Option<&Signature>,
     should_stop: &(dyn Fn() -> bool + Sync),
@@ -78,7 +78,7 @@ pub fn first_failing_seed(
 pub struct SmallRunSearch {
     check: Signature,
     /// The [`templates`], each with its next seed.
-    templates: Vec<(Resolved, u64)>,
+    templates: Vec<(Settings, u64)>,
     /// The round-robin position in `templates`.
     next: usize,
     has_lowered_options: bool,
@@ -108,7 +108,8 @@ impl SmallRunSearch {
         if faults.is_empty() {
             faults.push("none".to_owned());
         }
-        let failed = Resolved { system: job.target.scenario.system.clone(), ..drawn.clone() };
+        let failed =
+            update!(Settings { system: job.target.scenario.system.clone(), ..drawn.clone() });
         let options = job.prepared.nodes_options();
         let first = manifest.seed.wrapping_add(1);
         let templates = templates(&failed, check, &faults, options);
@@ -126,7 +127,8 @@ impl SmallRunSearch {
         let Some((smallest, seed)) = self.templates.first().cloned() else { return };
         for name in numeric_options(job.prepared.nodes_options()) {
             let Some(trial) = lowered_to_one(&smallest, &name) else { continue };
-            let Some(finished) = job.launcher.run(&Resolved { seed: Some(seed), ..trial }) else {
+            let Some(finished) = job.launcher.run(&update!(Settings { seed: Some(seed), ..trial }))
+            else {
                 continue;
             };
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
@@ -145,8 +147,8 @@ impl SmallRunSearch {
         &mut self,
         job: &Job<'_>,
         should_stop: &(dyn Fn() -> bool + Sync),
-        make_explicit: impl Fn(&RunDir, &Resolved) -> Option<Resolved>,
-    ) -> Option<Resolved> {
+        make_explicit: impl Fn(&RunDir, &Settings) -> Option<Settings>,
+    ) -> Option<Settings> {
         if !std::mem::replace(&mut self.has_lowered_options, true) {
             self.lower_options(job);
         }
@@ -179,14 +181,14 @@ impl SmallRunSearch {
 /// Pinned scenarios without a seed, from the smallest to one of the size of `failed`. They draw
 /// their faults from `kinds`.
 fn templates(
-    failed: &Resolved,
+    failed: &Settings,
     check: &Signature,
     kinds: &[String],
     options: &Options,
-) -> Vec<Resolved> {
+) -> Vec<Settings> {
     let shortest = Duration::from_millis(failed.timing.election_timeout_ms_max) * TIMEOUTS_MIN;
     let longest = failed.time_limit.0;
-    let base = Resolved {
+    let base = update!(Settings {
         seed: None,
         draws: Draws::ByTime,
         recovery_limit: recovery_limit(failed, check),
@@ -196,14 +198,16 @@ fn templates(
         expect: None,
         mark: None,
         ..failed.clone()
-    }
+    })
     .unbranched();
     let lowered = lowered(options, &base.options);
-    let of = |length: Duration, nodes: u32, options: &Values| Resolved {
-        time_limit: Span(length.min(longest)),
-        nodes,
-        options: options.clone(),
-        ..base.clone()
+    let of = |length: Duration, nodes: u32, options: &Values| {
+        update!(Settings {
+            time_limit: Span(length.min(longest)),
+            nodes,
+            options: options.clone(),
+            ..base.clone()
+        })
     };
     let few = if has_fixed_size(&base) { base.nodes } else { base.nodes.min(NODES_MIN) };
     let mut all = vec![
@@ -218,7 +222,7 @@ fn templates(
 
 /// The shortest recovery limit at which `check` is still sound. A broken cluster may never recover,
 /// and waiting for it would dominate the run time of a candidate.
-pub fn recovery_limit(scenario: &Resolved, check: &Signature) -> Span {
+pub fn recovery_limit(scenario: &Settings, check: &Signature) -> Span {
     let timeout = Duration::from_millis(scenario.timing.election_timeout_ms_max);
     let least = match check.check() {
         // The limit is also the catch-up time of a node without `status`.
@@ -262,19 +266,21 @@ pub fn numeric_options(options: &Options) -> Vec<String> {
 /// `round` tests other seeds.
 pub fn pin(
     shrinker: &Shrinker<'_>,
-    best: &Resolved,
+    best: &Settings,
     options: &Options,
     round: u64,
-) -> Option<Resolved> {
+) -> Option<Settings> {
     shrinker.report("pinning random choices", best);
     let seed = best.seed.unwrap_or(0).wrapping_add(round * PIN_SEEDS + 1);
-    let pinned = |offset: u64| Resolved {
-        draws: Draws::ByTime,
-        seed: Some(seed.wrapping_add(offset)),
-        options: with_steady_timeouts(&best.options, options),
-        ..best.clone()
+    let pinned = |offset: u64| {
+        update!(Settings {
+            draws: Draws::ByTime,
+            seed: Some(seed.wrapping_add(offset)),
+            options: with_steady_timeouts(&best.options, options),
+            ..best.clone()
+        })
     };
-    let candidates: Vec<Resolved> = (0..PIN_SEEDS).map(pinned).map(Resolved::unbranched).collect();
+    let candidates: Vec<Settings> = (0..PIN_SEEDS).map(pinned).map(Settings::unbranched).collect();
     let at = shrinker.first_failing(&candidates)?;
     candidates.into_iter().nth(at)
 }
@@ -291,19 +297,19 @@ fn with_steady_timeouts(values: &Values, options: &Options) -> Values {
 
 /// Restores the default draws, possibly with another seed, and the original recovery limit, as far
 /// as the scenario still fails with them.
-pub fn unpin(shrinker: &Shrinker<'_>, best: Resolved, recovery_limit: Span) -> Resolved {
+pub fn unpin(shrinker: &Shrinker<'_>, best: Settings, recovery_limit: Span) -> Settings {
     shrinker.report("unpinning random choices", &best);
-    let defaults = Resolved::of_mode(best.mode);
-    let restored = Resolved { recovery_limit, ..best.clone() };
+    let defaults = Settings::of_mode(best.mode);
+    let restored = update!(Settings { recovery_limit, ..best.clone() });
     let seed = best.seed.unwrap_or(0);
     let unpinned = |offset: u64| {
         let mut unpinned = restored.clone();
         unpinned.options.remove(STEADY_TIMEOUTS.0);
-        Resolved {
+        update!(Settings {
             draws: defaults.draws,
             seed: Some(seed.wrapping_add(offset)),
             ..unpinned.unbranched()
-        }
+        })
     };
     let candidates = match best.draws == defaults.draws {
         true => vec![restored],
@@ -339,12 +345,12 @@ mod tests {
     #[test]
     fn templates_grow_from_the_smallest_to_the_size_of_the_failing_run() {
         let values = [("snapshot".to_owned(), json!(40)), ("lease".to_owned(), json!(10))];
-        let failed = Resolved {
+        let failed = update!(Settings {
             nodes: 5,
             seed: Some(7),
             options: values.clone().into(),
-            ..Resolved::of_mode(Mode::Lockstep)
-        };
+            ..Settings::of_mode(Mode::Lockstep)
+        });
         let kinds = ["kill-one".to_owned()];
         let all = templates(&failed, &"linearizable".into(), &kinds, &options());
         let (first, last) = (&all[0], &all[all.len() - 1]);

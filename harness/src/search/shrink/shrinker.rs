@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use results::Resolved;
+use results::Settings;
 
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
@@ -50,11 +50,11 @@ impl Oracle {
 /// Runs candidates. Tests substitute a fake.
 pub trait Runner: Sync {
     /// Whether one run of the scenario violates `check`; `None` if the run was inconclusive.
-    fn violates(&self, scenario: &Resolved, check: &Signature) -> Option<bool>;
+    fn violates(&self, scenario: &Settings, check: &Signature) -> Option<bool>;
 }
 
 impl Runner for Launcher<'_> {
-    fn violates(&self, scenario: &Resolved, check: &Signature) -> Option<bool> {
+    fn violates(&self, scenario: &Settings, check: &Signature) -> Option<bool> {
         let finished = self.run(scenario)?;
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         match &finished.result {
@@ -92,7 +92,7 @@ pub struct Shrinker<'a> {
     /// True once the budget is spent or the user has interrupted.
     should_stop: &'a (dyn Fn() -> bool + Sync),
     on_progress: &'a (dyn Fn(&Progress) + Sync),
-    on_accept: &'a (dyn Fn(&Resolved, Rate) + Sync),
+    on_accept: &'a (dyn Fn(&Settings, Rate) + Sync),
     state: Mutex<State>,
 }
 
@@ -100,7 +100,7 @@ pub struct Shrinker<'a> {
 struct State {
     /// Whether a scenario fails, and its failure rate, by the scenario's hash.
     cache: HashMap<[u8; 32], (bool, Rate)>,
-    accepted: Vec<(Resolved, Rate)>,
+    accepted: Vec<(Settings, Rate)>,
     /// All runs, including inconclusive ones.
     runs: u64,
     rate: Rate,
@@ -144,7 +144,7 @@ impl<'a> Shrinker<'a> {
 
     /// Sets a callback for each accepted candidate and its failure rate.
     #[must_use]
-    pub fn on_accept(self, on_accept: &'a (dyn Fn(&Resolved, Rate) + Sync)) -> Self {
+    pub fn on_accept(self, on_accept: &'a (dyn Fn(&Settings, Rate) + Sync)) -> Self {
         Shrinker { on_accept, ..self }
     }
 
@@ -163,7 +163,7 @@ impl<'a> Shrinker<'a> {
     }
 
     /// The accepted candidates with their failure rates, oldest first.
-    pub fn into_accepted(self) -> Vec<(Resolved, Rate)> {
+    pub fn into_accepted(self) -> Vec<(Settings, Rate)> {
         std::mem::take(&mut self.state().accepted)
     }
 
@@ -172,7 +172,7 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Reports that a pass begins on `best`.
-    pub fn report(&self, pass: &'static str, best: &Resolved) {
+    pub fn report(&self, pass: &'static str, best: &Settings) {
         (self.on_progress)(&Progress {
             pass,
             rate: self.rate(),
@@ -184,7 +184,7 @@ impl<'a> Shrinker<'a> {
 
     /// Accepts the first candidate that fails and returns its index. Candidates run in batches of
     /// `workers`, and later batches are skipped.
-    pub fn first_failing(&self, candidates: &[Resolved]) -> Option<usize> {
+    pub fn first_failing(&self, candidates: &[Settings]) -> Option<usize> {
         for (number, batch) in candidates.chunks(self.workers).enumerate() {
             if self.should_stop() {
                 return None;
@@ -202,13 +202,13 @@ impl<'a> Shrinker<'a> {
     }
 
     /// The first candidate that differs from `best` and fails, or else `best`.
-    pub fn improve(&self, best: Resolved, mut candidates: Vec<Resolved>) -> Resolved {
+    pub fn improve(&self, best: Settings, mut candidates: Vec<Settings>) -> Settings {
         candidates.retain(|candidate| *candidate != best);
         self.first_failing(&candidates).map_or(best, |at| candidates.swap_remove(at))
     }
 
     /// Runs a scenario `times` times in parallel, bypassing the cache.
-    pub fn sample(&self, scenario: &Resolved, times: usize) -> Rate {
+    pub fn sample(&self, scenario: &Settings, times: usize) -> Rate {
         let run = |_| self.runner.violates(scenario, &self.check);
         let rate: Rate = executor::map(0..times, times, run).into_iter().flatten().collect();
         let mut state = self.state();
@@ -218,7 +218,7 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Runs a candidate, up to `parallel` runs at a time, until the oracle can decide.
-    fn test(&self, scenario: &Resolved, parallel: usize) -> (bool, Rate) {
+    fn test(&self, scenario: &Settings, parallel: usize) -> (bool, Rate) {
         // A pass may produce an invalid scenario.
         if scenario.check().is_err() {
             return (false, Rate::default());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use results::scenario::Draws;
 use results::script::{FaultScript, OpScript};
-use results::{Resolved, Span};
+use results::{Settings, Span};
 use serde_json::json;
 use workloads::random::Stream;
 
@@ -22,8 +22,8 @@ struct Fake<F> {
     runs: AtomicU64,
 }
 
-impl<F: Fn(&Resolved) -> bool + Sync> Runner for Fake<F> {
-    fn violates(&self, scenario: &Resolved, check: &Signature) -> Option<bool> {
+impl<F: Fn(&Settings) -> bool + Sync> Runner for Fake<F> {
+    fn violates(&self, scenario: &Settings, check: &Signature) -> Option<bool> {
         self.runs.fetch_add(1, Ordering::Relaxed);
         Some(check.check() == "other" || (self.fails)(scenario))
     }
@@ -40,7 +40,7 @@ fn fault(id: u32, kind: &str, at_ms: u64, targets: &[&str]) -> FaultScript {
     .unwrap()
 }
 
-fn large() -> Resolved {
+fn large() -> Settings {
     let fault: Vec<FaultScript> = (0..30)
         .map(|id| match id % 3 {
             0 => fault(id, "kill-minority", 100 + u64::from(id) * 60, &["n1", "n4"]),
@@ -65,17 +65,17 @@ fn large() -> Resolved {
             node: None,
         })
         .collect();
-    Resolved {
+    update!(Settings {
         seed: Some(5),
         faults: vec!["none".into()],
         fault,
         op,
         time_limit: ms(4_000),
-        ..Resolved::default()
-    }
+        ..Settings::default()
+    })
 }
 
-fn shrunk(fails: impl Fn(&Resolved) -> bool + Sync) -> (Resolved, u64) {
+fn shrunk(fails: impl Fn(&Settings) -> bool + Sync) -> (Settings, u64) {
     let fake = Fake { fails, runs: AtomicU64::new(0) };
     let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
     let smallest = reduce(&shrinker, large());
@@ -104,7 +104,7 @@ fn irrelevant_faults_operations_and_nodes_are_removed() {
 #[test]
 fn reseeding_removes_faults_that_a_single_seed_cannot() {
     // The failure needs fault 20, and a seed that depends on the number of faults.
-    let fails = |one: &Resolved| {
+    let fails = |one: &Settings| {
         let has = one.fault.iter().any(|fault| fault.id == Some(20));
         has && (one.seed.unwrap() + one.fault.len() as u64).is_multiple_of(5)
     };
@@ -122,27 +122,27 @@ fn reseeding_removes_faults_that_a_single_seed_cannot() {
 
 #[test]
 fn lowering_an_option_lets_operations_be_removed() {
-    let entries = |one: &Resolved| one.options["entries"].as_u64().unwrap_or(1_000) as usize;
-    let fails = |one: &Resolved| one.op.len() >= entries(one) && one.options["chunk"] == 64;
+    let entries = |one: &Settings| one.options["entries"].as_u64().unwrap_or(1_000) as usize;
+    let fails = |one: &Settings| one.op.len() >= entries(one) && one.options["chunk"] == 64;
     let fake = Fake { fails, runs: AtomicU64::new(0) };
     let names = ["chunk", "entries", "none"].map(str::to_owned);
     let shrinker =
         Shrinker::new(&fake, &"wanted".into(), 2, &|| false).with_numeric_options(names.into());
     let options = [("chunk".to_owned(), json!(64)), ("entries".to_owned(), json!(10))];
-    let smallest = reduce(&shrinker, Resolved { options: options.into(), ..large() });
+    let smallest = reduce(&shrinker, update!(Settings { options: options.into(), ..large() }));
     assert_eq!((smallest.op.len(), entries(&smallest)), (1, 1));
 }
 
 #[test]
 fn pinning_and_unpinning_find_seeds_that_fail() {
     let options = crate::system::Options::default();
-    let fails = |one: &Resolved| match one.draws {
+    let fails = |one: &Settings| match one.draws {
         Draws::ByTime => one.seed.unwrap().is_multiple_of(30),
         _ => one.seed.unwrap() % 10 == 5,
     };
     let fake = Fake { fails, runs: AtomicU64::new(0) };
     let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
-    let quick = Resolved { recovery_limit: ms(900), ..large() };
+    let quick = update!(Settings { recovery_limit: ms(900), ..large() });
     let pinned = seed_search::pin(&shrinker, &quick, &options, 0).unwrap();
     assert_eq!((pinned.draws, pinned.seed, &pinned.op), (Draws::ByTime, Some(30), &quick.op));
     let again = seed_search::pin(&shrinker, &quick, &options, 1).unwrap();
@@ -183,7 +183,7 @@ fn a_loss_on_one_link_becomes_single_messages() {
 
 #[test]
 fn results_are_cached_and_other_checks_are_ignored() {
-    let fake = Fake { fails: |_: &Resolved| false, runs: AtomicU64::new(0) };
+    let fake = Fake { fails: |_: &Settings| false, runs: AtomicU64::new(0) };
     let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
     for _ in 0..3 {
         assert!(shrinker.first_failing(&[large()]).is_none());
@@ -193,7 +193,7 @@ fn results_are_cached_and_other_checks_are_ignored() {
 
 #[test]
 fn an_interrupt_keeps_the_best_so_far() {
-    let fake = Fake { fails: |s: &Resolved| s.op.len() >= 3, runs: AtomicU64::new(0) };
+    let fake = Fake { fails: |s: &Settings| s.op.len() >= 3, runs: AtomicU64::new(0) };
     let stop = || fake.runs.load(Ordering::Relaxed) >= 12;
     let shrinker = Shrinker::new(&fake, &"wanted".into(), 1, &stop);
     let smallest = reduce(&shrinker, large());
@@ -207,21 +207,21 @@ struct Flaky<F> {
     runs: AtomicU64,
 }
 
-impl<F: Fn(&Resolved) -> u64 + Sync> Runner for Flaky<F> {
-    fn violates(&self, scenario: &Resolved, _: &Signature) -> Option<bool> {
+impl<F: Fn(&Settings) -> u64 + Sync> Runner for Flaky<F> {
+    fn violates(&self, scenario: &Settings, _: &Signature) -> Option<bool> {
         let run = self.runs.fetch_add(1, Ordering::Relaxed);
         let percent = (self.percent)(scenario) as f64;
         Some(Stream::new(7, "moody").at(run).chance(percent / 100.0))
     }
 }
 
-fn has(scenario: &Resolved, id: u32) -> bool {
+fn has(scenario: &Settings, id: u32) -> bool {
     scenario.fault.iter().any(|fault| fault.id == Some(id))
 }
 
 #[test]
 fn real_time_starts_from_the_cheapest_scenario_that_fails() {
-    let full = Resolved { op: Vec::new(), ..large() };
+    let full = update!(Settings { op: Vec::new(), ..large() });
     let found_at = Some(Duration::from_millis(700));
     let starts = real_time::starting_points(full.clone(), found_at);
     let sizes: Vec<_> =
@@ -231,7 +231,7 @@ fn real_time_starts_from_the_cheapest_scenario_that_fails() {
         [(1201, Some(100.0), 19), (1201, None, 19), (4000, Some(100.0), 30), (4000, None, 30)]
     );
     assert_eq!(real_time::starting_points(full, None).len(), 2);
-    let reproduced = |percent: &(dyn Fn(&Resolved) -> u64 + Sync), runs_max: u64| {
+    let reproduced = |percent: &(dyn Fn(&Settings) -> u64 + Sync), runs_max: u64| {
         let runner = Flaky { percent, runs: AtomicU64::new(0) };
         let should_stop = || runner.runs.load(Ordering::Relaxed) >= runs_max;
         real_time::reproduce(&starts, &Shrinker::new(&runner, &"wanted".into(), 1, &should_stop))
@@ -246,11 +246,11 @@ fn real_time_starts_from_the_cheapest_scenario_that_fails() {
 
 #[test]
 fn the_statistical_oracle_keeps_the_required_faults() {
-    let full = Resolved { op: Vec::new(), rate: Some(100.0), ..large() };
-    let percent = |one: &Resolved| if has(one, 6) && has(one, 15) { 70 } else { 2 };
+    let full = update!(Settings { op: Vec::new(), rate: Some(100.0), ..large() });
+    let percent = |one: &Settings| if has(one, 6) && has(one, 15) { 70 } else { 2 };
     let runner = Flaky { percent, runs: AtomicU64::new(0) };
     let kept = Mutex::new(Vec::new());
-    let keep = |best: &Resolved, rate: Rate| kept.lock().unwrap().push((best.clone(), rate));
+    let keep = |best: &Settings, rate: Rate| kept.lock().unwrap().push((best.clone(), rate));
     let oracle = Oracle::for_rate(Rate { runs: 10, failed: 7 });
     let shrinker =
         Shrinker::new(&runner, &"wanted".into(), 1, &|| false).with_oracle(oracle).on_accept(&keep);

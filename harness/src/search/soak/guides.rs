@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use results::{Error, Resolved, write_atomically};
+use results::{Error, Settings, write_atomically};
 
 use super::merge;
 use super::plan::Plan;
@@ -71,7 +71,7 @@ impl Guides {
 }
 
 /// The corpus of a scenario within a soak's folder. Other builds of the system share it.
-fn file_of(scenario: &Resolved) -> PathBuf {
+fn file_of(scenario: &Settings) -> PathBuf {
     let mut scenario = scenario.clone();
     scenario.binary = None;
     let digest = blake3::hash(&serde_json::to_vec(&scenario).expect("a scenario is JSON"));

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use results::scenario::Mode;
-use results::{Error, Resolved, Scenario, Span, write_atomically};
+use results::{Error, PartialSettings, Settings, Span, write_atomically};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -64,7 +64,7 @@ pub struct Cell {
     /// The varied values, such as `nodes=3 faults=kill`; `default` if nothing is varied.
     pub name: String,
     /// What its runs do; each has a seed of its own.
-    pub scenario: Resolved,
+    pub scenario: Settings,
 }
 
 /// A share of a plan, such as `2/5`.
@@ -132,15 +132,15 @@ const NAMES: [&str; 3] = ["system", "binary", "workload"];
 
 impl Variation {
     /// What this value means, as a scenario that says nothing else.
-    fn scenario(&self, value: &str) -> Result<Scenario, String> {
+    fn scenario(&self, value: &str) -> Result<PartialSettings, String> {
         let plain = || serde_json::from_str(value).unwrap_or_else(|_| Json::from(value));
         if let Some(option) = self.key.strip_prefix(OPTION) {
             let options = [(option.to_owned(), plain())].into();
-            return Ok(Scenario { options, ..Scenario::default() });
+            return Ok(update!(PartialSettings { options, ..PartialSettings::default() }));
         }
         if let Some(name) = self.key.strip_prefix("env.") {
             let env = [(name.to_owned(), value.to_owned())].into();
-            return Ok(Scenario { env, ..Scenario::default() });
+            return Ok(update!(PartialSettings { env, ..PartialSettings::default() }));
         }
         if self.key == "seed" {
             return Err("the seed cannot be varied: --seed sets the first one".to_owned());
@@ -164,10 +164,10 @@ impl Variation {
 /// # Errors
 /// A key or value that makes no sense, or too many combinations.
 pub fn cells(
-    scenario: &Scenario,
+    scenario: &PartialSettings,
     vary: &[Variation],
     length: Option<Span>,
-    resolve: impl Fn(Scenario) -> Result<Resolved, Error>,
+    resolve: impl Fn(PartialSettings) -> Result<Settings, Error>,
 ) -> Result<Vec<Cell>, String> {
     let count = vary.iter().try_fold(1_usize, |count, it| count.checked_mul(it.values.len()));
     if count.is_none_or(|count| count > CELLS_MAX) {
@@ -193,7 +193,7 @@ pub fn cells(
     }
     let shares = combined.len() as u64 * RUNS_PER_CELL_MIN;
     let fitting = length.map(|length| Duration::from_secs(length.0.as_secs() / shares));
-    let cell = |(names, scenario): (Vec<String>, Scenario)| {
+    let cell = |(names, scenario): (Vec<String>, PartialSettings)| {
         let name = if names.is_empty() { "default".to_owned() } else { names.join(" ") };
         // A shorter run could end before a scripted fault or operation.
         let is_default =
@@ -201,7 +201,7 @@ pub fn cells(
         let mut scenario = resolve(scenario).map_err(|error| format!("{name}: {error}"))?;
         if let Some(fitting) = fitting.filter(|_| is_default) {
             let least = match scenario.mode {
-                Mode::Lockstep => Resolved::of_mode(Mode::Lockstep).time_limit.0,
+                Mode::Lockstep => Settings::of_mode(Mode::Lockstep).time_limit.0,
                 Mode::Tcp | Mode::Stdio => TIME_LIMIT_MIN,
             };
             scenario.time_limit.0 = scenario.time_limit.0.min(fitting.max(least));
@@ -236,7 +236,7 @@ impl Plan {
     }
 
     /// The scenario of a cell's runs, with the heuristics of its search.
-    pub fn scenario(&self, cell: usize) -> Resolved {
+    pub fn scenario(&self, cell: usize) -> Settings {
         let scenario = &self.cells[cell].scenario;
         if self.guided.contains(&cell) { guide::guided(scenario) } else { scenario.clone() }
     }
@@ -358,7 +358,7 @@ pub mod tests {
 
     /// A plan with so many cells that differ in nothing.
     pub fn plan(cells: usize, runs: Option<u64>, shard: Shard) -> Plan {
-        let cell = |at| Cell { name: format!("cell={at}"), scenario: Resolved::default() };
+        let cell = |at| Cell { name: format!("cell={at}"), scenario: Settings::default() };
         Plan {
             format: PLAN_FORMAT,
             cells: (0..cells).map(cell).collect(),
@@ -377,8 +377,9 @@ pub mod tests {
 
     fn combine(vary: &[&str]) -> Result<Vec<Cell>, String> {
         let vary: Result<Vec<Variation>, String> = vary.iter().map(|text| text.parse()).collect();
-        let base = Scenario { mode: Some(Mode::Lockstep), ..Scenario::default() };
-        cells(&base, &vary?, None, Scenario::resolve)
+        let base =
+            update!(PartialSettings { mode: Some(Mode::Lockstep), ..PartialSettings::default() });
+        cells(&base, &vary?, None, PartialSettings::resolve)
     }
 
     #[test]
@@ -407,8 +408,12 @@ pub mod tests {
             ("3s", "mode=lockstep", 4),
         ] {
             let varied = [vary.parse().unwrap()];
-            let cells =
-                cells(&Scenario::default(), &varied, length.parse().ok(), Scenario::resolve);
+            let cells = cells(
+                &PartialSettings::default(),
+                &varied,
+                length.parse().ok(),
+                PartialSettings::resolve,
+            );
             assert_eq!(
                 cells.unwrap()[0].scenario.time_limit.0.as_secs(),
                 seconds,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use results::{Overall, Resolved, exit_code};
+use results::{Overall, Settings, exit_code};
 use tokio::runtime::Handle;
 
 use super::criteria::Criteria;
@@ -69,7 +69,7 @@ impl Setup<'_> {
 enum Job {
     /// A run, with its scenario if it is guided. It first deletes an earlier run's directory, to
     /// keep that I/O off the scheduler.
-    Run(Place, Option<Box<(Proposal, Resolved)>>, Option<PathBuf>),
+    Run(Place, Option<Box<(Proposal, Settings)>>, Option<PathBuf>),
     /// A failure to shrink, and whether its backend is deterministic.
     Shrink(FirstFailure, bool),
 }

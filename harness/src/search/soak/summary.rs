@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use results::coverage::{Coverage, Report};
-use results::{Resolved, exit_code};
+use results::{Settings, exit_code};
 use serde::Serialize;
 
 use super::criteria::{Criteria, Outcome};
@@ -116,7 +116,7 @@ pub struct Example {
     pub scenario: Option<PathBuf>,
     /// The content of that file.
     #[serde(skip)]
-    pub branch: Option<Resolved>,
+    pub branch: Option<Settings>,
     /// The seed, for people.
     #[serde(skip)]
     pub seed_text: String,

@@ -92,7 +92,7 @@ pub fn run(run: &RunDir) -> anyhow::Result<Measured> {
     Ok(Measured {
         sides: sides.map_err(malformed)?,
         recovery_ms: recovery.map_err(malformed)?.flatten().map(|ns| ns.div_ceil(1_000_000)),
-        family: manifest.system_model.family,
+        family: manifest.system_model.family.clone(),
     })
 }
 

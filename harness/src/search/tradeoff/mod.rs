@@ -9,7 +9,7 @@ use protocol::NodeId;
 use results::link::Link;
 use results::scenario::Mode;
 use results::script::{FaultScript, Roles};
-use results::{RunVerdict, Scenario, Span, exit_code};
+use results::{PartialSettings, RunVerdict, Span, exit_code};
 use serde::Serialize;
 use serde_json::{Map, json};
 use tokio::runtime::Handle;
@@ -70,7 +70,7 @@ impl Partition {
     }
 
     /// Everything else, such as the workload and the timeouts, is the system's default.
-    fn scenario(&self, system: &str) -> Scenario {
+    fn scenario(&self, system: &str) -> PartialSettings {
         let count = self.sides.iter().sum();
         let nodes = node_names(system, count);
         let mut rest = nodes.iter().cloned();
@@ -94,7 +94,7 @@ impl Partition {
             roles: Roles { leader: nodes.last().cloned(), node: None },
             params: Map::from_iter(params.map(|(name, value)| (name.to_owned(), value))),
         };
-        Scenario {
+        update!(PartialSettings {
             system: Some(system.to_owned()),
             nodes: Some(count),
             mode: Some(Mode::Lockstep),
@@ -102,8 +102,8 @@ impl Partition {
             faults: Some(Vec::new()),
             fault: vec![partition],
             time_limit: Some(Span(self.time_limit())),
-            ..Scenario::default()
-        }
+            ..PartialSettings::default()
+        })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Passes that remove nodes and simplify node options.
 
-use results::Resolved;
+use results::Settings;
 use results::link::Link;
 use results::scenario::ByzantineNodes;
 use serde_json::{Map, Value as Json};
@@ -18,7 +18,7 @@ const SEEDS_PER_SIZE: u64 = 24;
 
 /// Tests smaller clusters. The size changes every random draw, so the deterministic oracle needs
 /// several seeds.
-pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing nodes", &best);
     if best.nodes <= NODES_MIN || has_fixed_size(&best) {
         return best;
@@ -26,7 +26,7 @@ pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
     let candidates = if shrinker.oracle.is_deterministic() {
         let (seed, smallest) = (best.seed.unwrap_or(0), resized(&best, NODES_MIN).unbranched());
         let seeds = (0..SEEDS_PER_SIZE).map(|offset| Some(seed.wrapping_add(offset)));
-        seeds.map(|seed| Resolved { seed, ..smallest.clone() }).collect()
+        seeds.map(|seed| update!(Settings { seed, ..smallest.clone() })).collect()
     } else {
         (NODES_MIN..best.nodes).take(2).map(|nodes| resized(&best, nodes)).collect()
     };
@@ -34,13 +34,13 @@ pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
 }
 
 /// Whether the scenario names Byzantine nodes, which a smaller cluster might not tolerate.
-pub fn has_fixed_size(scenario: &Resolved) -> bool {
+pub fn has_fixed_size(scenario: &Settings) -> bool {
     matches!(scenario.byzantine, Some(ByzantineNodes::Named(_)))
 }
 
 /// The scenario on its first `nodes` nodes. References to other nodes are removed, as are faults
 /// that are left without targets, links or voters.
-fn resized(scenario: &Resolved, nodes: u32) -> Resolved {
+fn resized(scenario: &Settings, nodes: u32) -> Settings {
     let all = node_names(&scenario.system, scenario.nodes.max(nodes));
     let remains = |id: &str| all[nodes as usize..].iter().all(|gone| gone.as_str() != id);
     let link_remains = |name: &str| {
@@ -82,15 +82,15 @@ fn resized(scenario: &Resolved, nodes: u32) -> Resolved {
     for op in &mut op {
         op.node = op.node.take().filter(|id| remains(id.as_str()));
     }
-    Resolved { nodes, fault, op, ..scenario.clone() }
+    update!(Settings { nodes, fault, op, ..scenario.clone() })
 }
 
 /// Resets node options to their defaults: all at once, then one by one.
-pub fn reset_options(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn reset_options(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("setting options to their defaults", &best);
     let is_set = |(name, value): &(&String, &Json)| *value != DEFAULT && *name != STEADY_TIMEOUTS.0;
     let set: Vec<String> = best.options.iter().filter(is_set).map(|it| it.0.clone()).collect();
-    let reset = |scenario: &Resolved, names: &[String]| {
+    let reset = |scenario: &Settings, names: &[String]| {
         let mut reset = scenario.clone();
         reset.options.extend(names.iter().map(|name| (name.clone(), Json::from(DEFAULT))));
         reset
@@ -105,7 +105,7 @@ pub fn reset_options(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
 
 /// Sets numeric options to 1. A snapshot after every entry, for example, needs fewer operations
 /// than one after every tenth.
-pub fn lower_options(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
+pub fn lower_options(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     for name in &shrinker.numeric_options {
         if let Some(candidate) = lowered_to_one(&best, name) {
             shrinker.report("lowering options", &best);
@@ -116,7 +116,7 @@ pub fn lower_options(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
 }
 
 /// The scenario with this option set to 1; `None` unless its value is a larger number.
-pub fn lowered_to_one(scenario: &Resolved, name: &str) -> Option<Resolved> {
+pub fn lowered_to_one(scenario: &Settings, name: &str) -> Option<Settings> {
     (scenario.options.get(name)?.as_u64()? > 1).then(|| {
         let mut lowered = scenario.clone();
         lowered.options.insert(name.to_owned(), 1.into());

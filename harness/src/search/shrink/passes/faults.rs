@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::NodeId;
 use results::link::{Link, LinkMessage};
 use results::script::{FaultScript, Trigger};
-use results::{Resolved, Span};
+use results::{Settings, Span};
 use serde_json::{Map, Value as Json, json};
 
 use super::{ddmin_nonempty, reseeded};
@@ -20,7 +20,7 @@ const WINDOW_MAX: usize = 3;
 const MESSAGE_PREFIXES: [u64; 4] = [8, 16, 32, 64];
 
 /// Runs ddmin on the faults. With several seeds per subset, it continues with the seed that failed.
-pub fn remove_faults(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn remove_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing fault events", &best);
     let seed_count = match shrinker.oracle {
         Oracle::Deterministic { seeds } => seeds,
@@ -30,9 +30,9 @@ pub fn remove_faults(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
     let mut first_failing = |lists: &[Vec<FaultScript>]| {
         let seeds = (0..seed_count).map(|offset| seed.map(|seed| seed.wrapping_add(offset)));
         // All subsets run with one seed before the next, which finds a frequent failure early.
-        let candidates: Vec<Resolved> = seeds
+        let candidates: Vec<Settings> = seeds
             .flat_map(|seed| lists.iter().map(move |fault| (fault.clone(), seed)))
-            .map(|(fault, seed)| Resolved { fault, ..reseeded(&best, seed) })
+            .map(|(fault, seed)| update!(Settings { fault, ..reseeded(&best, seed) }))
             .collect();
         let at = shrinker.first_failing(&candidates)?;
         seed = candidates[at].seed;
@@ -44,7 +44,7 @@ pub fn remove_faults(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
         fault = first_failing(&windows).map_or(fault, |at| windows[at].clone());
     }
     let fault = ddmin(fault, first_failing);
-    Resolved { fault, ..reseeded(&best, seed) }
+    update!(Settings { fault, ..reseeded(&best, seed) })
 }
 
 /// Windows of consecutive faults: the shortest first, and of each length the closest to the finding.
@@ -54,7 +54,7 @@ fn short_windows(faults: &[FaultScript]) -> Vec<Vec<FaultScript>> {
 }
 
 /// Applies the first of its [`simplifications`] that still fails to each fault.
-pub fn simplify_faults(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
+pub fn simplify_faults(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     for at in 0..best.fault.len() {
         shrinker.report("simplifying faults", &best);
         let with = |simpler: FaultScript| {
@@ -118,7 +118,7 @@ fn simplifications(fault: &FaultScript) -> Vec<FaultScript> {
 }
 
 /// Runs ddmin on the links of each network fault.
-pub fn remove_links(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
+pub fn remove_links(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     for at in 0..best.fault.len() {
         let Some(Json::Array(links)) = best.fault[at].params.get("links").cloned() else {
             continue;
@@ -132,7 +132,7 @@ pub fn remove_links(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
                 fault[at].params.remove(description);
             }
             fault[at].targets = senders(links);
-            Resolved { fault, ..best.clone() }
+            update!(Settings { fault, ..best.clone() })
         };
         let kept = ddmin_nonempty(shrinker, links.clone(), with);
         if kept.len() < links.len() {
@@ -154,7 +154,7 @@ fn senders(links: &[Json]) -> Vec<NodeId> {
 
 /// Replaces message loss on a single link by a list of dropped messages. It finds a prefix of the
 /// link's messages whose loss suffices, and runs ddmin on that.
-pub fn drop_single_messages(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
+pub fn drop_single_messages(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     for at in 0..best.fault.len() {
         let fault = &best.fault[at];
         let is_loss = matches!(
@@ -178,7 +178,7 @@ pub fn drop_single_messages(shrinker: &Shrinker<'_>, mut best: Resolved) -> Reso
             fault[at].when = None;
             fault[at].patience = None;
             fault[at].lasts = None;
-            Resolved { fault, ..best.clone() }
+            update!(Settings { fault, ..best.clone() })
         };
         let prefixes = MESSAGE_PREFIXES.map(|end| Vec::from_iter(0..end));
         let candidates = prefixes.each_ref().map(|prefix| with(prefix));

@@ -8,12 +8,12 @@ mod faults;
 pub mod time;
 mod workload;
 
-use results::Resolved;
+use results::Settings;
 
 use super::ddmin::ddmin;
 use super::shrinker::Shrinker;
 
-type Pass = fn(&Shrinker<'_>, Resolved) -> Resolved;
+type Pass = fn(&Shrinker<'_>, Settings) -> Settings;
 
 /// The oracles with which a pass runs.
 #[derive(Clone, Copy)]
@@ -49,7 +49,7 @@ const DETERMINISTIC_ROUNDS_MAX: usize = 6;
 const STATISTICAL_ROUNDS_MAX: usize = 3;
 
 /// Applies the passes to a failing scenario, and returns the smallest failing one found.
-pub fn reduce(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
+pub fn reduce(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     let is_deterministic = shrinker.oracle.is_deterministic();
     let passes = PASSES.iter().filter(|(scope, _)| match scope {
         Scope::Both => true,
@@ -67,14 +67,14 @@ pub fn reduce(shrinker: &Shrinker<'_>, mut best: Resolved) -> Resolved {
 }
 
 /// The scenario with this seed. A new seed removes the branches, which would override it.
-pub fn reseeded(scenario: &Resolved, seed: Option<u64>) -> Resolved {
+pub fn reseeded(scenario: &Settings, seed: Option<u64>) -> Settings {
     match seed == scenario.seed {
         true => scenario.clone(),
-        false => Resolved { seed, ..scenario.clone().unbranched() },
+        false => update!(Settings { seed, ..scenario.clone().unbranched() }),
     }
 }
 
-fn remove_branches(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+fn remove_branches(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     let candidate = best.clone().unbranched();
     shrinker.improve(best, vec![candidate])
 }
@@ -84,7 +84,7 @@ fn remove_branches(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
 fn ddmin_nonempty<T: Clone>(
     shrinker: &Shrinker<'_>,
     items: Vec<T>,
-    candidate: impl Fn(&[T]) -> Resolved,
+    candidate: impl Fn(&[T]) -> Settings,
 ) -> Vec<T> {
     ddmin(items, |lists| match lists {
         [only] if only.is_empty() => None,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use results::{Resolved, Span};
+use results::{Settings, Span};
 
 use super::Shrinker;
 
@@ -13,24 +13,24 @@ const WARM_UP: Duration = Duration::from_millis(300);
 
 /// The scenario without its events from `limit` on. `None` if that removes every scripted
 /// operation, because the workload would then generate its own.
-pub fn truncated(scenario: &Resolved, limit: Duration) -> Option<Resolved> {
+pub fn truncated(scenario: &Settings, limit: Duration) -> Option<Settings> {
     let time_limit = Span(limit.max(Duration::from_millis(1)));
-    let mut prefix = Resolved { time_limit, ..scenario.clone() };
+    let mut prefix = update!(Settings { time_limit, ..scenario.clone() });
     prefix.fault.retain(|fault| fault.at.0 < limit);
     prefix.op.retain(|op| op.at.0 < limit);
     (prefix.op.is_empty() == scenario.op.is_empty()).then_some(prefix)
 }
 
-pub fn truncate_by_sixteenths(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn truncate_by_sixteenths(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     truncate(shrinker, best, &[1, 2, 3, 4, 6, 8, 10, 12, 14, 15])
 }
 
-pub fn truncate_by_quarters(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn truncate_by_quarters(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     truncate(shrinker, best, &[4, 8, 12])
 }
 
 /// Tests prefixes of the run, whose lengths are given in sixteenths.
-fn truncate(shrinker: &Shrinker<'_>, best: Resolved, sixteenths: &[u32]) -> Resolved {
+fn truncate(shrinker: &Shrinker<'_>, best: Settings, sixteenths: &[u32]) -> Settings {
     shrinker.report("ending earlier", &best);
     let limit = |share: &u32| (best.time_limit.0 * *share / 16).as_millis() as u64;
     let limits = sixteenths.iter().map(limit).map(Duration::from_millis);
@@ -39,7 +39,7 @@ fn truncate(shrinker: &Shrinker<'_>, best: Resolved, sixteenths: &[u32]) -> Reso
 }
 
 /// Ends the run soon after its last event, and drops the clients above the highest scripted one.
-pub fn trim_end(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn trim_end(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     let ops = best.op.iter().map(|op| op.at.0);
     let faults =
         best.fault.iter().map(|fault| fault.at.0 + fault.lasts.map_or(Duration::ZERO, |s| s.0));
@@ -53,15 +53,15 @@ pub fn trim_end(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
         .into_iter()
         .flat_map(|margin| {
             let time_limit = limit(margin);
-            let shorter = Resolved { time_limit, ..best.clone() };
-            [Resolved { clients, ..shorter.clone() }, shorter]
+            let shorter = update!(Settings { time_limit, ..best.clone() });
+            [update!(Settings { clients, ..shorter.clone() }), shorter]
         })
         .collect();
     shrinker.improve(best, candidates)
 }
 
 /// Shifts all events earlier, by all or half of the time before the first fault.
-pub fn remove_idle_start(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn remove_idle_start(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing idle time", &best);
     let first = best.fault.iter().map(|fault| fault.at.0).min();
     let idle = first.unwrap_or(best.time_limit.0).saturating_sub(WARM_UP);
@@ -83,7 +83,7 @@ pub fn remove_idle_start(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
 }
 
 /// Rounds times down to multiples of 50, 10 or 1 ms, for readability.
-pub fn round_times(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn round_times(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("rounding times", &best);
     let rounded = |unit_ms: u64| {
         let round = |span: Span| {

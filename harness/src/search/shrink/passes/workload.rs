@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use results::Resolved;
+use results::Settings;
 use results::script::OpScript;
 
 use super::{Shrinker, ddmin_nonempty};
@@ -12,11 +12,11 @@ const LOADS: [(u32, f64); 3] = [(2, 10.0), (3, 30.0), (5, 50.0)];
 
 /// Keeps every n-th operation. If the failure only needs some operation at the right moment, this
 /// is much faster than ddmin, which removes contiguous ranges.
-pub fn sample_operations(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn sample_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing operations", &best);
     let every = |nth: &usize| {
         let op = best.op.iter().step_by(*nth).cloned().collect();
-        Resolved { op, ..best.clone() }
+        update!(Settings { op, ..best.clone() })
     };
     let strides = [32, 16, 8, 4, 2].iter().filter(|stride| **stride < best.op.len());
     let candidates = strides.map(every).collect();
@@ -24,26 +24,26 @@ pub fn sample_operations(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
 }
 
 /// Runs ddmin on the clients of the scripted operations.
-pub fn remove_clients(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn remove_clients(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing clients", &best);
     let clients: BTreeSet<u32> = best.op.iter().map(|op| op.client).collect();
     let with = |clients: &[u32]| {
         let mut op = best.op.clone();
         op.retain(|op| clients.contains(&op.client));
-        Resolved { op, ..best.clone() }
+        update!(Settings { op, ..best.clone() })
     };
     with(&ddmin_nonempty(shrinker, clients.into_iter().collect(), with))
 }
 
 /// Runs ddmin on the scripted operations.
-pub fn remove_operations(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn remove_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing operations", &best);
-    let with = |op: &[OpScript]| Resolved { op: op.to_vec(), ..best.clone() };
+    let with = |op: &[OpScript]| update!(Settings { op: op.to_vec(), ..best.clone() });
     with(&ddmin_nonempty(shrinker, best.op.clone(), with))
 }
 
 /// Gives a generated workload fewer clients, a lower rate and a single key.
-pub fn reduce_load(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
+pub fn reduce_load(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing clients", &best);
     if !best.op.is_empty() {
         return best;
@@ -51,7 +51,8 @@ pub fn reduce_load(shrinker: &Shrinker<'_>, best: Resolved) -> Resolved {
     let is_lighter = |(clients, rate): &(u32, f64)| {
         *clients < best.clients && best.rate.is_none_or(|current| *rate < current)
     };
-    let with = |(clients, rate)| Resolved { clients, rate: Some(rate), keys: 1, ..best.clone() };
+    let with =
+        |(clients, rate)| update!(Settings { clients, rate: Some(rate), keys: 1, ..best.clone() });
     let candidates = LOADS.into_iter().filter(is_lighter).map(with).collect();
     shrinker.improve(best, candidates)
 }
