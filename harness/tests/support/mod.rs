@@ -24,7 +24,7 @@ pub fn example(name: &str) -> PathBuf {
     let dir = BUILT.get_or_init(|| {
         let profile_dir = whitewater().parent().expect("binaries lie in a folder");
         let profile = match profile_dir.file_name().and_then(|name| name.to_str()) {
-            Some("debug") => "dev",
+            Some("debug") => "test",
             Some(other) => other,
             None => panic!("the profile's folder has no name: {}", profile_dir.display()),
         };
