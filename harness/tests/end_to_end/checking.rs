@@ -237,7 +237,7 @@ fn a_violation_behind_much_that_was_forgotten_is_told_in_full() {
     let shows = |what: &str| operations.iter().any(|operation| operation.contains(what));
     assert!(shows("line 9-10: process 4 write 4"), "{done}");
     assert!(shows("line 20001-20002: process 9 read -> 4"), "{done}");
-    assert!(!evidence["implies"].as_str().unwrap().contains("forgotten"), "{done}");
+    assert!(!evidence["implies"].as_str().unwrap().contains("while streaming"), "{done}");
     // Held as a whole it is the same, and the verifier agrees.
     let whole =
         scene.whitewater("check stale.jsonl --verify --format json").expect(VIOLATION).json();
