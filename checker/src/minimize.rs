@@ -33,8 +33,8 @@ type Classes<Op> = fn(&[Call<Op>], &[u32]) -> Vec<Vec<u32>>;
 
 /// The model-specific reductions, which drop all calls on some values.
 pub(crate) struct Reduction<Op> {
-    /// Given all calls, the retained ones and a suffix of those: the retained calls on the suffix's
-    /// values and on the values that these derive from.
+    /// Takes all calls, the retained calls, and a suffix of the retained calls. Returns the
+    /// retained calls on the suffix's values, and on the values from which they derive.
     around: Around<Op>,
     /// For each value, the calls that are dropped with it.
     classes: Classes<Op>,

@@ -28,7 +28,7 @@ pub struct Internal {
     /// The files and programs that the run depends on; absent in old runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inputs: Option<Inputs>,
-    /// How each workload's history is checked; empty if `model` says it all.
+    /// How each workload's history is checked; empty if `model` suffices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub judged: Vec<Part>,
     /// The results of users' checkers, by workload.

@@ -1,17 +1,17 @@
-//! A run on disk: where its files lie, what they hold, how they are written and read.
+//! The on-disk format of a run: its directory layout, and a reader and writer for each file.
 //!
-//! - [`RunDir`]: the layout; [`RunManifest`]: `run.json`; [`scenario`]: what a run should do;
-//!   [`script`]: faults and operations that it spells out.
-//! - [`history`]: what clients saw, also in files of other tools; [`fault_log`], [`message_log`]:
-//!   what was done to the cluster and its messages; [`trace_file`]: what the nodes say they did.
-//! - [`checkpoints`]: up to where all of these files belong together.
-//! - [`verdict`]: `verdict.json` and the exit codes; [`evidence`]: what a violation in it rests on;
-//!   [`vacuity`]: whether a run showed anything; [`timeline`]: what happened in it, in sentences;
-//!   [`entry_ops`]: the operations that entries of the log carry.
+//! - [`RunDir`]: the layout; [`RunManifest`]: `run.json`; [`scenario`]: the run's settings;
+//!   [`script`]: scripted faults and operations.
+//! - [`history`]: client operations, also in the formats of other tools; [`fault_log`]: injected
+//!   faults; [`message_log`]: messages and their fates; [`trace_file`]: the nodes' protocol traces.
+//! - [`checkpoints`]: the lengths up to which these files are mutually consistent.
+//! - [`verdict`]: `verdict.json` and the exit codes; [`evidence`]: the evidence for a violation;
+//!   [`vacuity`]: the detection of vacuous runs; [`timeline`]: a run's events as sentences;
+//!   [`entry_ops`]: the client operations in log entries.
 //!
-//! Everything that is appended is readable up to its last whole line whatever kills the writer;
-//! everything else is replaced as a whole. No clock is read and no random number drawn here, and
-//! no verdict is found: that is the checker's.
+//! After a crash of the writer, an append-only file is readable up to its last complete line. All
+//! other files are replaced atomically. This crate reads no clock, draws no random numbers, and
+//! leaves verdicts to the checker.
 
 #![forbid(unsafe_code)]
 

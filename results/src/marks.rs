@@ -17,7 +17,7 @@ use crate::{RunDir, RunManifest};
 /// The time of log lines that no mark covers. It sorts last.
 pub(crate) const UNKNOWN: u64 = u64::MAX;
 
-/// One line of `marks.jsonl`: run time, node, and what was observed.
+/// One line of `marks.jsonl`: run time, node and observation.
 pub type Line = (u64, NodeId, Mark);
 
 /// An observation of a node.

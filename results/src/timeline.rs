@@ -140,8 +140,8 @@ fn records(
     (faults, traces)
 }
 
-/// Adds the faults and sorts by time. A heal precedes the simultaneous steps that it enables, and an
-/// injection follows those that trigger it.
+/// Adds the faults and sorts by time. At equal times, heals sort first, since they enable steps,
+/// and injections last, since steps trigger them.
 fn merge_faults(steps: Vec<Step>, faults: Vec<FaultEvent>) -> Vec<Step> {
     let (heals, faults): (Vec<_>, Vec<_>) =
         faults.into_iter().partition(|event| event.op == FaultOp::Heal);

@@ -51,7 +51,7 @@ pub enum CheckVerdict {
     Violation,
     /// Undecided: for example, a budget ran out, a trace has a gap, or the run was vacuous.
     Unknown,
-    /// The system does not offer what the check needs.
+    /// The system lacks a feature that the check needs.
     Skipped,
 }
 

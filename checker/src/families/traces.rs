@@ -160,7 +160,7 @@ impl Traces {
     /// The distinct members in a list of an event.
     ///
     /// # Errors
-    /// The field is no list of this cluster's nodes.
+    /// The field is not a list of this cluster's nodes.
     pub fn signers(&self, event: &Event, field: &str) -> Result<BTreeSet<NodeId>, Malformed> {
         let member = |node: &NodeId| match self.setting.nodes.contains(node) {
             true => Ok(self.identity(node).clone()),

@@ -3,7 +3,8 @@
 //!
 //! Source: section 5.4.1 of the Raft paper, and Figure 2 (RequestVote, receiver rule 2). Logs are
 //! compared by last term, then by last index. Leader Completeness depends on the restriction, so
-//! violations are reported under that invariant. They show before data is lost.
+//! violations are reported under that invariant. This check detects the bug before any data is
+//! lost.
 //!
 //! Checked: each granted vote, against the least up-to-date durable log that the voter had during
 //! the term. Only durable entries count, since the voter has acknowledged no others. The minimum is

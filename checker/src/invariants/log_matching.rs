@@ -3,9 +3,9 @@
 //! Source: Figure 3 and section 5.3 of the Raft paper.
 //!
 //! Checked: every entry in an `append` or in the tail of a `start`. Entries with the same index and
-//! term must have the same chain hash and the same parent, whenever they were in a log. Entries
-//! that were only applied are left to State Machine Safety. After a gap or a contradiction, a
-//! node's log is unknown until its next `start`.
+//! term must have the same chain hash and the same parent, even if no two logs held them at the
+//! same time. Entries that were only applied are left to State Machine Safety. After a gap or a
+//! contradiction, a node's log is unknown until its next `start`.
 //!
 //! Cost: none beyond the entry table, which detects mismatches when it interns an entry.
 
@@ -68,7 +68,8 @@ impl Rule for LogMatching {
     }
 }
 
-/// A sole voter can lead a term before it is durable, crash, and lead it again with other entries.
+/// Whether a crash explains the mismatch: a sole voter can become leader before it has persisted
+/// the term, crash, and lead the same term again with different entries.
 fn is_undone(place: Place, mismatch: Mismatch, cluster: &Cluster) -> bool {
     let Mismatch::Differs(other) = mismatch else { return false };
     let Some(other) = cluster.table.get(other).filter(|it| it.stored == 0) else { return false };

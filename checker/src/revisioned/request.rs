@@ -217,7 +217,8 @@ impl Call {
         self.response.as_ref().filter(|response| response.refusal.is_none())
     }
 
-    /// The revision at the linearization point. The header of a compaction is filled in later.
+    /// The revision at the linearization point. `None` for a compaction, whose response header may
+    /// carry a later revision.
     pub fn revision(&self) -> Option<i64> {
         self.success()?.revision.filter(|_| !matches!(self.request, Request::Compact(_)))
     }

@@ -37,7 +37,7 @@ pub(super) struct Store {
 }
 
 impl Cell {
-    /// The knowledge that two alternative states of a key share.
+    /// Joins two possible states of a key: only the attributes on which they agree stay known.
     pub fn join(one: Option<&Cell>, other: Option<&Cell>) -> Option<Cell> {
         fn shared<T: Clone + PartialEq>(one: &Option<T>, other: &Option<T>) -> Option<T> {
             one.clone().filter(|_| one == other)

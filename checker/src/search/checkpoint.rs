@@ -80,7 +80,7 @@ pub(crate) fn find_checkpoint<M: Model>(
     let steps_max = STEPS_PER_CALL * calls.len() as u64;
     let options = Options { with_order: false, lookahead: true, steps_max };
     let task = Task { model, calls, start, options, limits: FEW_EQUALS };
-    // A truncated frontier is no valid checkpoint, so retry without limits.
+    // A truncated frontier is not a valid checkpoint, so retry without limits.
     let found = match within(task, &events, criteria, meter)? {
         None => within(Task { limits: UNLIMITED, ..task }, &events, criteria, meter)?,
         found => found,

@@ -140,7 +140,7 @@ const EQUALS_INITIAL: usize = 3;
 /// proves nothing if a bound was hit.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// Equal indeterminate calls in the window at once.
+    /// The maximum number of equal indeterminate calls in the window.
     equals: usize,
     /// Configurations kept after a completion.
     kept: usize,

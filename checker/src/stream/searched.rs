@@ -198,7 +198,7 @@ impl WithModel for Settle<'_, '_, '_> {
     }
 }
 
-/// Beyond so many bytes held, the search tries to forget highly concurrent histories too.
+/// Above this memory use, the search also tries to checkpoint highly concurrent histories.
 const WIDE_BYTES_MAX: u64 = 256 << 20;
 
 /// More indeterminate calls than this count as high concurrency.

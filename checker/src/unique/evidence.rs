@@ -224,8 +224,8 @@ impl Clusters<'_> {
         }
     }
 
-    /// Adds a required call that observed the value, directly or through indeterminate cas, and
-    /// those cas.
+    /// Adds a required call that observed the value. If it observed the value through a chain of
+    /// indeterminate cas, adds the chain too.
     fn include_observer(&self, value: u32, calls: &mut Vec<u32>) {
         let mut value = value;
         for _ in 0..self.clusters.len() {

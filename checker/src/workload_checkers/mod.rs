@@ -340,8 +340,8 @@ impl WorkloadChecker {
 
     /// The worst result of any key, and the parts of the history that were not checked.
     ///
-    /// `has_settled` tells whether the system had had enough time to converge before a final read.
-    /// If not, data missing from that read makes the result unknown instead of a violation.
+    /// `has_settled` returns whether the system had enough time to converge before a final read. If
+    /// not, data missing from that read makes the result unknown instead of a violation.
     pub fn conclude(mut self, has_settled: &dyn Fn(&Operation) -> bool) -> Conclusion {
         let mut open: Vec<Operation> = std::mem::take(&mut self.open).into_values().collect();
         open.sort_by_key(|operation| operation.invoked);

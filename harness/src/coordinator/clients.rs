@@ -33,8 +33,8 @@ use super::totals::Totals;
 /// they should not.
 const STRAY_SHARE: f64 = 0.25;
 
-/// The share of those that go to the previous home, which may be a deposed leader that does not
-/// know it yet. The others go to a random node.
+/// The share of stray operations that go to the previous home, which may be a deposed leader that
+/// does not know it yet. The others go to a random node.
 const FORMER_HOME_SHARE: f64 = 0.5;
 
 /// The probability that a client stays with a node that did not answer.

@@ -361,7 +361,8 @@ pub struct Recovery {
     pub probes: u64,
     /// Probes that were later than a quarter of the shortest election timeout.
     pub late_probes: u64,
-    /// The Byzantine leader on which clients depended in the end, if conditions are unmet.
+    /// The Byzantine leader to which clients were referred at the end of the wait, if conditions
+    /// are unmet.
     pub byzantine_leader: Option<NodeId>,
 }
 

@@ -135,7 +135,7 @@ struct ActiveFault {
 /// refused. Such a fault is extended for a bounded time, until it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EffectState {
-    /// It has had an effect, or always has one at once.
+    /// It has had an effect, or its kind always takes effect immediately.
     Observed,
     /// No message was affected, or no request granted, so far.
     Unobserved,

@@ -1,8 +1,8 @@
 //! The operator's requests for the `lie` fault.
 //!
 //! A node reports its number of lies only in the reply to `stop_lying`. So an expired fault first
-//! stops its nodes, and restarts those that have not lied yet, with another seed. A process exit
-//! ends the lying, so the next incarnation gets a new `lie` request.
+//! sends `stop_lying`, and then sends `lie` with another seed to the nodes that have not lied yet.
+//! A process exit ends the lying, so the next incarnation gets a new `lie` request.
 
 use protocol::NodeId;
 use protocol::any::AnyRequest;

@@ -384,7 +384,7 @@ impl Coordinator {
     /// Ends the run: with SIGTERM if it completed, else with SIGKILL.
     pub(super) fn stop(&mut self, now: Nanos, ending: Ending, out: &mut Vec<Action>) {
         if matches!(self.phase, Phase::Stopping { .. } | Phase::Finished) {
-            // A harness failure replaces an ending that is no failure. Otherwise the first one
+            // A harness failure replaces an ending that is not a failure. Otherwise the first one
             // stays.
             if matches!(ending, Ending::HarnessFailed(_))
                 && matches!(

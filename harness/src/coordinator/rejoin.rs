@@ -35,11 +35,11 @@ enum State {
     Leaving,
     /// Its removal is committed; its process may still run.
     Removed,
-    /// It is no member, and is held down.
+    /// It is not a member, and is held down.
     Stopped,
     /// It was added while stopped.
     Added,
-    /// It was restarted as a new member, and is no voter yet.
+    /// It was restarted as a new member, and is not a voter yet.
     Joining,
 }
 

@@ -1,7 +1,7 @@
 //! Computes verdicts from recorded files alone, so that a saved run gets the same verdict later.
 //!
-//! Each check is a function of only the records that it needs. A check that cannot be decided says
-//! so, and never masks another.
+//! Each check is a function of only the records that it needs. An undecided check is `unknown`, and
+//! never masks another.
 
 pub mod compat;
 pub mod history;

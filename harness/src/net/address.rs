@@ -304,7 +304,7 @@ mod tests {
         let held = guard(ip).unwrap();
         assert_eq!(held.len(), 2);
         assert!(guard(ip).is_err());
-        // The freed port alone is no majority.
+        // The freed port alone is not a majority.
         drop(foreign);
         assert!(guard(ip).is_err());
     }

@@ -14,7 +14,7 @@ const PIECES_PER_SECOND: u64 = 100;
 const SPLITS_MAX: u32 = 8;
 /// The share of splits at an arbitrary offset, so that tiny segments occur throughout a write.
 const SKIP_SHARE: f64 = 0.25;
-/// The gap in which the receiver can read a segment by itself.
+/// The delay between segments, so that the receiver reads each one separately.
 const SEGMENT_GAP_NS: u64 = 20_000;
 
 /// The next part of a write.
@@ -31,7 +31,7 @@ pub(crate) struct Piece {
 /// The state of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Shaper {
-    /// Keys the draws.
+    /// The number of pieces so far. It indexes the random stream.
     pieces: u64,
     busy_until_ns: u64,
 }

@@ -177,8 +177,8 @@ impl KeyEvidence {
         self.has_tuple || self.has_name || self.has_field || self.plain >= PLAIN_MAX
     }
 
-    /// The detected layout. With `pairs_suffice`, as for EDN, values are tuples if all of them may
-    /// be. In JSON a pair is as likely to be a plain value.
+    /// The detected layout. With `pairs_suffice`, as for EDN, values are read as `[key, value]` if
+    /// every one is a pair. In JSON a pair is as likely to be a plain value.
     pub fn keys(self, pairs_suffice: bool) -> KeyLayout {
         let are_all_pairs = pairs_suffice && self.has_any && self.plain == 0 && !self.has_ambiguous;
         match self {

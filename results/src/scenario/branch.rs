@@ -25,10 +25,10 @@ pub struct Branch {
     /// When the workload under faults ends, if that is before `time_limit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heal_at: Option<Span>,
-    /// The number of a node, from 1, that a drawn fault hits at once.
+    /// The node, numbered from 1, on which a random fault is injected at the branch time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strike: Option<u32>,
-    /// Makes that fault a kill after so many effects or file operations. To reach that point, the
+    /// Makes that fault a kill after this many effects or file operations. To reach that point, the
     /// nodes and the network keep their seed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halt_after: Option<u32>,

@@ -72,7 +72,7 @@ impl<'a> Tree<'a> {
             if ceiling.is_some_and(|ceiling| height >= ceiling) {
                 return Err(event.malformed("a block is not higher than its parent"));
             }
-            // The parent of such a block may be the root, which has no `propose`.
+            // Stop one level early: the parent may be the root, which has no `propose`.
             if height <= floor.saturating_add(1) {
                 return Ok(parent == earlier.block);
             }

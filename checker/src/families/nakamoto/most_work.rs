@@ -3,7 +3,7 @@
 //! Source: S. Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System" (2008), section 5.
 //!
 //! Work is compared, not height, and ties may be broken either way. A restarted node may have lost
-//! its latest blocks, so each incarnation is judged by itself.
+//! its latest blocks, so each incarnation is checked separately.
 //!
 //! Cost: O(n) for n events.
 

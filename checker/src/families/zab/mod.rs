@@ -3,8 +3,8 @@
 //!
 //! A slot is a position in a node's history, from 1, and `decide` is the paper's delivery.
 //! `propose` and `decide` also name the transaction's zxid, as `epoch` and `counter`. The shared
-//! checks are the paper's integrity, total order and agreement. `step`, `trunc` and `snap` mean
-//! what they do in Raft, and so do their moments; no check reads them.
+//! checks are the paper's integrity, total order and agreement. `step`, `trunc` and `snap` have the
+//! same meaning as in Raft, also as fault triggers; no check reads them.
 
 mod election_safety;
 mod global_primary_order;

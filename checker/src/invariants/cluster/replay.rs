@@ -155,7 +155,7 @@ impl Cluster {
             ..NodeState::default()
         };
         // `cfg` is the initial configuration unless the log or a snapshot may contain a change. A
-        // snapshot in the first incarnation is one from which all nodes were bootstrapped.
+        // snapshot at the first start is taken to be the bootstrap snapshot, which has no change.
         let has_changes = start.tail.iter().any(|entry| entry.2 == "cfg");
         let has_snapshot = start.first != 1 || start.snap_idx != 0;
         let is_initial = !has_changes
@@ -268,7 +268,8 @@ impl Cluster {
                 state.past_configs.pop_front();
             }
         } else if cfg.idx > state.bootstrapped_to {
-            // If `start` listed the latest voters, that was a coincidence.
+            // The node is reapplying old changes, so its latest one is not in force yet, even if
+            // `start` listed the same voters.
             state.traced_configs.remove(&latest);
             state.active_config = Some(configuration);
         }

@@ -9,13 +9,13 @@ use super::{Node, Nodes, highest_commit};
 use crate::host::guardian::NodeSignal;
 use crate::net::FaultId;
 
-/// Restarts after a corruption. A node that still exits stays down.
+/// The maximum number of restarts after a corruption. A node that exits again stays down.
 const RESTARTS_MAX: u32 = 2;
 
 /// The storage faults that a node is exposed to.
 #[derive(Default)]
 pub(super) struct Exposure {
-    /// Active disk faults that hit the latest incarnation, and whether with an error.
+    /// The active disk faults that hit the latest incarnation; `true` if the hit was an I/O error.
     hits: BTreeMap<FaultId, bool>,
     /// A healed disk fault for which the latest incarnation is being killed.
     healed: Option<FaultId>,

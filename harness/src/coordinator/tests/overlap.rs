@@ -110,7 +110,7 @@ fn a_pause_is_confirmed_once_and_only_to_the_faults_that_requested_it() {
     assert!(!nodes.unsettled().is_empty(), "the SIGCONT is unconfirmed");
     nodes.continued(&n1(), 0, &mut Vec::new());
     assert!(nodes.unsettled().is_empty());
-    // A SIGSTOP that is confirmed only after the SIGCONT is no evidence.
+    // A SIGSTOP that is confirmed only after the SIGCONT is not evidence.
     nodes.pause(&n1(), B, &mut Vec::new());
     nodes.release(B, &mut Vec::new());
     nodes.continued(&n1(), 0, &mut Vec::new());

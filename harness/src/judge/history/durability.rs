@@ -41,8 +41,9 @@ struct Lists {
     last_append_ns: u64,
 }
 
-/// Checks a run's history. `healed_ns` is the time of the last heal, if the run then had its time to
-/// recover; `within` is how long reads may lack an append after that.
+/// Checks a run's history. `healed_ns` is the time of the last heal, or `None` if the recovery
+/// phase was cut short or the host was overloaded. A read may lack an append until `within` after
+/// the last heal and the last append.
 ///
 /// # Errors
 /// The history cannot be read.
@@ -117,7 +118,7 @@ impl Lists {
                     lost += missing.len();
                     first_lost.get_or_insert((key, append, read));
                 }
-                // On a slow host, a complete read still counts.
+                // A read with every append confirms the key, even if `healed_ns` is `None`.
                 (None, _) if read_since(healed_ns.or(Some(0))).is_some() => {}
                 _ => _ = unconfirmed.get_or_insert(key),
             }

@@ -1,4 +1,4 @@
-//! Failure signatures: the cause of a finding, without what differs from run to run.
+//! Failure signatures: the cause of a finding, without run-specific details.
 //!
 //! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name of
 //! an anomaly (`anomaly`). A crash has the signature `crash: MESSAGE`, whether it was seen as an exit,
@@ -23,7 +23,7 @@ use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
 use crate::host::crash_log;
 
-/// Stands for the checks that show a crash.
+/// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
 const CRASH: &str = "crash";
 
 /// The limits of a soak, as checks.
@@ -190,7 +190,8 @@ impl Signature {
         ["; ", " in ", " ["].iter().any(|end| whole.contains(&format!("; {}{end}", other.cause)))
     }
 
-    /// Whether it is of an exit without a diagnostic, which says little about the cause.
+    /// Whether it is the signature of an exit without a diagnostic. Many causes share such a
+    /// signature.
     pub fn is_vague(&self) -> bool {
         let is_status =
             ["SIG", "exit code #", "signal #"].iter().any(|it| self.cause.starts_with(it));
@@ -202,7 +203,8 @@ impl Signature {
         [LIVENESS, AVAILABILITY].contains(&self.check.as_str())
     }
 
-    /// A message says most about the cause, then a broken rule of the protocol, then what clients saw.
+    /// Orders by specificity: crashes, other messages of the system, protocol invariants, history
+    /// anomalies, and lack of progress.
     fn rank(&self) -> u8 {
         match self.check.as_str() {
             CRASH => 0,
@@ -213,8 +215,8 @@ impl Signature {
         }
     }
 
-    /// The pattern for "the same failure again". An anomaly without a name may get one in a smaller
-    /// or later run.
+    /// The pattern that matches a recurrence of this failure. An anomaly without a name may get one
+    /// in a smaller or later run.
     #[must_use]
     pub fn recurrence(&self) -> Signature {
         let is_unnamed = self.cause == anomaly::OTHER && !self.is_message();
@@ -234,7 +236,7 @@ impl Signature {
         is_same_check && text::matches(&self.cause, &found.cause)
     }
 
-    /// Whether it describes this finding. The name of a check stands for that check alone.
+    /// Whether it describes this finding. A bare check name matches only findings of that check.
     pub fn describes(&self, finding: &Finding<'_>) -> bool {
         match self.cause.is_empty() && self.check != CRASH {
             true => self.check == finding.check.name,

@@ -1,4 +1,4 @@
-//! Reduces a message to what two occurrences have in common.
+//! Normalises a message, so that occurrences of one failure compare equal.
 //!
 //! Numbers, identifiers and lists of them become `#`, and absolute paths their last component. Quoted
 //! words stay: two groups for one cause are a nuisance, but one group for two causes hides a bug.
@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use regex_lite::{Captures, Regex};
 use results::Check;
 
-/// The start of a message tells failures apart.
+/// A cause is truncated to this length, which suffices to distinguish failures.
 const CHARS_MAX: usize = 240;
 /// Input beyond this is not read.
 const INPUT_BYTES_MAX: usize = 4_096;
