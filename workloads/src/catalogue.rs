@@ -25,7 +25,7 @@ use crate::{Description, Keys, Settings, bank, kafka};
 /// A generator's constructor.
 type Begin = fn(&Start<'_>) -> Box<dyn Generator>;
 
-/// The guarantee that a workload requires. It is not run on a system that does not promise it.
+/// The guarantee that a workload requires. The workload runs only on systems that promise it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Need {
     /// Reads reflect all writes acknowledged before their invocation.
@@ -39,7 +39,7 @@ pub enum Need {
 }
 
 impl Need {
-    /// The guarantee as the object of "it needs …".
+    /// Describes the guarantee, in a phrase that completes "it needs …".
     pub fn name(self) -> &'static str {
         match self {
             Need::FreshReads => "linearizable reads",
@@ -59,7 +59,7 @@ pub struct Entry {
     pub need: Need,
     /// The prefix of its keys.
     prefix: &'static str,
-    /// Whether each node holds a replica of a single object, and clients are sticky.
+    /// Whether each node holds a replica of a single object, and each client uses one node only.
     pub is_copied: bool,
     begin: Begin,
     /// The variant for systems with arbitrarily stale reads, if there is one.

@@ -91,7 +91,8 @@ macro_rules! register_workload {
             }
 
             fn completed(&mut self, operation: &Operation, outcome: &Outcome) {
-                // The client matters only for final reads, which the caller schedules here.
+                // Any client number will do. It is used only to schedule final reads, and with this
+                // trait the caller schedules them.
                 self.0.completed(0, operation, outcome);
             }
 

@@ -11,7 +11,7 @@ use crate::Outcome;
 pub(crate) struct Elements {
     /// Acknowledged or observed elements, as JSON text.
     added: HashSet<String>,
-    /// Clients whose final read returned all of them.
+    /// Clients whose final read returned every element of `added`.
     converged: HashSet<usize>,
     is_last: bool,
 }

@@ -14,8 +14,8 @@ use crate::{Operation, Outcome, ReplyOutcome, Settings};
 ///
 /// Clients are numbered from 0. A run has three phases: [`next`](Self::next) supplies the main
 /// phase, [`quiet`](Self::quiet) the recovery after the last fault is healed, and
-/// [`last`](Self::last) the final reads. A generator has no clock and does no I/O, and its
-/// randomness is keyed ([`crate::random`]).
+/// [`last`](Self::last) the final reads. A generator has no clock and does no I/O, and each random
+/// choice is a function of the seed, a stream name and a counter ([`crate::random`]).
 pub trait Generator: Send {
     /// The model that checks the history.
     fn judged_by(&self) -> ModelRef;
@@ -46,7 +46,8 @@ pub trait Generator: Send {
         None
     }
 
-    /// Keys for the final comparison of replicas by `local-read`, besides those of operations.
+    /// Extra keys on which replicas are compared with `local-read` at the end of the run, in
+    /// addition to the keys that operations used.
     fn replica_keys(&self) -> Vec<Json> {
         Vec::new()
     }
@@ -62,7 +63,8 @@ pub trait Generator: Send {
     /// The client's next final read; `None` when it has finished.
     fn last(&mut self, client: usize) -> Option<Operation>;
 
-    /// Whether a final read leaves acknowledged writes unconfirmed: it failed, or it misses one.
+    /// Whether a final read leaves acknowledged writes unconfirmed: the read did not succeed, or
+    /// its result lacks such a write.
     fn is_unconfirmed(&self, _outcome: &Outcome) -> bool {
         false
     }
@@ -92,7 +94,8 @@ impl ModelRef {
     }
 }
 
-/// Quiet and final reads of a workload that reads each live key once.
+/// Schedules the reads of the recovery phase and the final phase, for a workload whose final phase
+/// reads each live key once.
 pub(crate) struct FinalReads {
     clients: usize,
     /// By client: a stack of outstanding final reads. `None` before the final phase.

@@ -1,9 +1,10 @@
 //! Workloads: the operations that clients issue, and the model that checks their history.
 //!
 //! A workload is a [`generator::Generator`]. It generates operations lazily, encodes each as a
-//! request of the node protocol, and maps replies to outcomes. It has no clock and does no I/O. Its
-//! randomness is keyed ([`random`]), so a seed yields the same operations, except those that depend
-//! on earlier replies. [`catalogue`] lists the built-in workloads.
+//! request of the node protocol, and maps replies to outcomes. It has no clock and does no I/O.
+//! Each random choice is a function of the seed, a stream name and a counter ([`random`]), so a
+//! seed yields the same operations, except those that depend on earlier replies. [`catalogue`]
+//! lists the built-in workloads.
 
 #![forbid(unsafe_code)]
 
@@ -58,8 +59,9 @@ pub struct Operation {
 pub enum Outcome {
     /// The operation took effect. Holds the completion's value.
     Ok(Json),
-    /// The operation definitely had no effect. Holds the history's `error`. Only a CAS that fails
-    /// with `precondition-failed` or `key-does-not-exist` observes the state.
+    /// The operation definitely had no effect. Holds the history's `error`. A failure reveals
+    /// nothing about the state, unless it is a CAS that fails with `precondition-failed` or
+    /// `key-does-not-exist`.
     Fail(String),
     /// Indeterminate: the operation may have taken effect, or may do so later.
     Info(String),
@@ -85,7 +87,7 @@ pub struct Settings {
     pub clients: usize,
     /// Number of live keys.
     pub keys: usize,
-    /// A key retires after this many operations.
+    /// A key retires (is replaced by a fresh key) after this many operations.
     pub ops_per_key: u64,
     /// A key retires after this many indeterminate operations.
     pub unknowns_per_key: u64,

@@ -1,7 +1,7 @@
 //! A fixed number of live keys, each replaced by a fresh key when it retires.
 //!
-//! A key retires after a number of operations, or of indeterminate operations. This bounds the
-//! concurrency that the checker faces on one key.
+//! A key retires when it reaches its limit of operations, or its limit of indeterminate operations.
+//! This bounds the concurrency that the checker faces on one key.
 
 use std::collections::HashMap;
 

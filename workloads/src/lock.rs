@@ -51,7 +51,8 @@ impl Object for Lock {
             }
             // The lock may now be held under a token that no client knows, so the key retires.
             ("acquire", Outcome::Info(_)) => return true,
-            // An indeterminate release is retried: the client may still hold the lock.
+            // Forget the token only after a definite result. After an indeterminate release, the
+            // client may still hold the lock, so it retries.
             ("release", Outcome::Ok(_)) => {
                 self.held.remove(&client);
             }

@@ -67,7 +67,8 @@ pub(crate) trait Object: Default + Send + 'static {
     /// Whether each client uses one node only.
     const IS_STICKY: bool = Self::IS_REPLICATED;
 
-    /// Whether reads may be stale. Final reads are then sticky, so that they reach every node.
+    /// Whether reads may be stale. If so, each client makes its final reads at a fixed node, so
+    /// that every node is read.
     const HAS_STALE_READS: bool = false;
 
     /// Whether keys are text regardless of the system's key type.

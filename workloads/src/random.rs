@@ -3,8 +3,8 @@
 //! The nemesis and each client, link and node have separate streams. The n-th decision of a stream
 //! depends only on the seed, the stream's name and n, so removing one event leaves the others
 //! unchanged. Replay and shrinking rely on this. ChaCha8's output is fixed by its specification.
-//! The mapping from bits to values is implemented here and pinned by golden tests, because crates
-//! change theirs between releases.
+//! The mapping from bits to values is implemented here and pinned by golden tests, because
+//! libraries such as `rand` change their mappings between releases.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};
@@ -53,8 +53,7 @@ impl Draw {
         let threshold = n.wrapping_neg() % n;
         loop {
             let wide = u128::from(self.bits()) * u128::from(n);
-            // The low half of the product: the choice is biased only if it falls below the
-            // threshold.
+            // Reject the draw if the product's low half is below the threshold, to avoid bias.
             if wide as u64 >= threshold {
                 return (wide >> 64) as u64;
             }

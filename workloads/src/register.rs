@@ -15,12 +15,13 @@ use crate::random::Stream;
 use crate::reply;
 use crate::{Operation, Outcome, ReplyOutcome, Settings};
 
-/// Each client draws its share of reads from these. A read-heavy client keeps going at a
+/// Each client draws its fraction of reads from this list. A read-heavy client keeps going at a
 /// partitioned leader, where a write would block, and so observes stale reads.
 const READ_SHARES: &[f64] = &[0.5, 0.5, 0.95, 0.2];
 /// Share of writes among the other operations; the rest are CAS.
 const WRITE_SHARE: f64 = 0.5;
-/// Share of CAS that expect a value that was never written, so that their failure is observed.
+/// Share of CAS operations that expect a value that was never written, so that histories include
+/// failed CAS.
 const FAILING_CAS_SHARE: f64 = 0.1;
 
 pub(crate) struct Register {
@@ -146,7 +147,7 @@ pub(crate) fn interpret(operation: &Operation, reply: &Reply) -> ReplyOutcome {
         ("write", Reply::WriteOk {}) | ("cas", Reply::CasOk {}) => {
             ReplyOutcome::Done(Outcome::Ok(operation.value.clone()))
         }
-        // Absence is an observation like any other value.
+        // Reading a missing key is a successful read of null.
         ("read", Reply::Error { code: error_code::KEY_DOES_NOT_EXIST, .. }) => {
             ReplyOutcome::Done(Outcome::Ok(Json::Null))
         }

@@ -1,4 +1,4 @@
-//! A trace event whose fields its family interprets.
+//! A generic trace event. The protocol family defines the meaning of its fields.
 
 use std::fmt::Write as _;
 
@@ -6,19 +6,22 @@ use protocol::NodeId;
 use protocol::trace::Head;
 use serde_json::{Map, Value as Json};
 
-/// Longest value in a narration, in characters: enough for a SHA-256 hash in hexadecimal.
+/// Maximum length of a value in an event's description, in characters: enough for a SHA-256 hash in
+/// hexadecimal.
 const SHOWN_MAX: usize = 64;
 
 /// A type of event.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct EventKind {
-    /// Its `ev`.
+    /// The event type, from the field `ev`.
     pub name: &'static str,
-    /// A predicate of the node, with fields in braces: `decides {value} for slot {slot}`. A part in
-    /// square brackets is left out if its field is absent.
+    /// A template for the event's description, which follows the node's name. Fields are in braces:
+    /// `decides {value} for slot {slot}`. A part in square brackets is left out if its field is
+    /// absent.
     pub says: &'static str,
-    /// For a rare event, a plural such as `view changes`. Outlines show it, and runs count it.
+    /// Set for rare events, which appear in a run's outline and are counted under this plural
+    /// label, such as `view changes`.
     pub counted_as: Option<&'static str>,
 }
 
@@ -32,13 +35,14 @@ pub struct Event {
     fields: Box<[(Box<str>, Json)]>,
 }
 
-/// An event lacks a field, or contradicts the setting. The checks that read it are `unknown`.
+/// The error for an event that lacks a field or contradicts the run's parameters. A check that
+/// reads the event has the outcome `unknown`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Malformed(pub String);
 
 impl Event {
-    /// An event from the object of its line.
+    /// Creates an event from the JSON object on a trace line.
     pub fn new(head: Head, mut object: Map<String, Json>) -> Event {
         let name = object.get("ev").and_then(Json::as_str).unwrap_or_default().into();
         for common in ["v", "node", "inc", "seq", "t_ns", "term", "ev"] {
@@ -47,7 +51,7 @@ impl Event {
         Event { head, name, fields: object.into_iter().map(|(k, v)| (k.into(), v)).collect() }
     }
 
-    /// Its `ev`.
+    /// The event type, from the field `ev`.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -60,7 +64,7 @@ impl Event {
     /// A required field, converted. `expected` names its type.
     ///
     /// # Errors
-    /// It is absent, or `convert` refuses it.
+    /// The field is absent, or `convert` returns `None`.
     pub fn field<'a, T>(
         &'a self,
         field: &str,
@@ -74,7 +78,7 @@ impl Event {
     /// A required unsigned integer.
     ///
     /// # Errors
-    /// It is absent, or of another type.
+    /// The field is absent, or has another type.
     pub fn number(&self, field: &str) -> Result<u64, Malformed> {
         self.field(field, "an unsigned integer", Json::as_u64)
     }
@@ -82,22 +86,22 @@ impl Event {
     /// A required string that is not empty.
     ///
     /// # Errors
-    /// It is absent, or of another type.
+    /// The field is absent, or has another type.
     pub fn text(&self, field: &str) -> Result<&str, Malformed> {
         self.field(field, "a non-empty string", |it| it.as_str().filter(|it| !it.is_empty()))
     }
 
-    /// A required list of node ids, with its repetitions.
+    /// A required list of node ids, with duplicates preserved.
     ///
     /// # Errors
-    /// It is absent, or of another type.
+    /// The field is absent, or has another type.
     pub fn nodes(&self, field: &str) -> Result<Vec<NodeId>, Malformed> {
         self.field(field, "a list of node ids", |list| {
             list.as_array()?.iter().map(|id| id.as_str().map(NodeId::new)).collect()
         })
     }
 
-    /// A tracing fault in this event.
+    /// An error that reports `problem` as a tracing fault in this event.
     pub fn malformed(&self, problem: &str) -> Malformed {
         let (Head { node, inc, seq, .. }, name) = (&self.head, self.name.escape_debug());
         let event = format!("`{name}` of {node} (incarnation {inc}, event {seq})");
@@ -141,7 +145,7 @@ impl EventKind {
     }
 }
 
-/// A node's value as text without control characters, of bounded length.
+/// Formats a traced value as text of bounded length, without control characters.
 pub(super) fn shown(value: &Json) -> String {
     match value {
         Json::Array(items) => {

@@ -1,11 +1,12 @@
 //! Protocol families, which `model.family` of a system file selects.
 //!
 //! A [`Family`] is a table: its quorum size, trace events, triggers, checks and notion of progress.
-//! Each has a folder, whose `mod.rs` cites its paper, and a line in [`ALL`]. All share the checks
-//! of [`SHARED`], which are stated over the events `propose`, `decide` and `revert`.
+//! Each family has a directory, whose `mod.rs` cites its paper, and a line in [`ALL`]. All families
+//! share the checks of [`SHARED`], which are stated over the events `propose`, `decide` and
+//! `revert`.
 //!
-//! A violation must follow from traced events of correct nodes. A check that argues from the
-//! absence of an event must first test [`Traces::is_complete`].
+//! A violation must follow from traced events of correct nodes. A check that relies on the absence
+//! of an event must first test [`Traces::is_complete`].
 
 mod casper_ffg;
 mod event;
@@ -58,11 +59,11 @@ pub struct Family {
     pub round: &'static str,
     /// The progress that a healed cluster must make.
     pub progress: Progress,
-    /// Its events, beside the shared ones.
+    /// Its events, in addition to the shared ones.
     pub events: &'static [EventKind],
-    /// Its checks, beside the shared ones. Raft's are [`crate::invariants`].
+    /// Its checks, in addition to the shared ones. Raft's checks are in [`crate::invariants`].
     pub checks: &'static [Property],
-    /// Its named triggers. A name means the same in all families.
+    /// Its named triggers. Families that use the same name must define the trigger identically.
     pub moments: &'static [Moment],
     /// The types of the messages that complete a decision, which an adversarial scheduler delays.
     pub deciding: &'static [&'static str],
@@ -86,7 +87,7 @@ pub enum Progress {
     Leader,
     /// Every node applies all decisions. Leaders rotate, or there is none.
     Decisions,
-    /// Nodes converge on one chain, which a check of the family judges.
+    /// Nodes converge on one chain. The family has its own check for this.
     Convergence,
 }
 
@@ -105,29 +106,30 @@ pub const fn byzantine_max(total: u64) -> u64 {
     total.saturating_sub(1) / 3
 }
 
-/// The smallest q for which any two quorums share a correct node: 2q - n > f. It is 2f+1 only if
-/// n = 3f+1.
+/// The smallest quorum size q for which any two quorums share a correct node: 2q - n > f. This
+/// equals 2f+1 only if n = 3f+1.
 pub const fn byzantine_quorum(total: u64) -> u64 {
     total.midpoint(byzantine_max(total)) + 1
 }
 
-/// The smallest share above two thirds.
+/// The smallest integer above two thirds of `total`.
 pub const fn supermajority(total: u64) -> u64 {
     (total as u128 * 2 / 3) as u64 + 1
 }
 
 impl Family {
-    /// The shared checks, then its own.
+    /// The shared checks, followed by the family's own.
     pub fn properties(&self) -> impl Iterator<Item = &'static Property> + use<> {
         SHARED.iter().chain(self.checks)
     }
 
-    /// The shared events, then its own.
+    /// The shared events, followed by the family's own.
     pub fn event_kinds(&self) -> impl Iterator<Item = &'static EventKind> + use<> {
         shared::EVENTS.iter().chain(self.events)
     }
 
-    /// The event as a predicate of its node, such as `decides ab12 for slot 7`.
+    /// Describes the event in a phrase that follows the node's name, such as
+    /// `decides ab12 for slot 7`.
     pub fn narrate(&self, event: &Event) -> String {
         match self.event_kinds().find(|kind| kind.name == event.name()) {
             Some(kind) => kind.narrate(event),

@@ -25,7 +25,8 @@ pub struct Property {
 pub struct Violation<'a> {
     /// A description, as a clause with nodes, slots and values.
     pub why: String,
-    /// The events that prove it. The first one's `slot`, or else its `term`, selects the story.
+    /// The events that prove it. The report also shows other events with the first event's `slot`,
+    /// or with its `term` if it has no slot (see [`Traces::story`]).
     pub events: Vec<&'a Event>,
 }
 
@@ -36,7 +37,7 @@ impl<'a> Violation<'a> {
 }
 
 impl Property {
-    /// Judges the traces. A violation outranks a gap.
+    /// Judges the traces. A violation is reported even if the traces have gaps.
     pub fn judge(&self, traces: &Traces) -> Outcome {
         let supply = &traces.setting().supply;
         if let Some(event) = self.needs.iter().find(|event| !supply.has(event)) {
@@ -44,7 +45,8 @@ impl Property {
         }
         let mut gaps = traces.gaps().to_vec();
         let missing = self.needs.iter().find(|event| !traces.has(event));
-        // A certificate's votes may be missing only because no node traces them.
+        // If no node traces a required event, such as a vote, an apparent violation may be due to
+        // missing instrumentation, and is reported as unknown.
         let lacks_votes = self.needs.iter().any(|it| *it != "decide" && !traces.has(it));
         match (self.find)(traces) {
             Ok(Some(Violation { why, .. })) if lacks_votes => {
@@ -69,7 +71,7 @@ impl Property {
                     Outcome::Unknown { gaps: vec![format!("no correct node traced `{event}`")] }
                 }
             },
-            // An observer that promised the event and saw none may be blind.
+            // The observer claims to supply this event but reported none, so it may be broken.
             Some(event) if supply.events.is_some() => {
                 Outcome::Unknown { gaps: vec![format!("no `{event}` was observed")] }
             }

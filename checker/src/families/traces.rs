@@ -8,13 +8,15 @@ use super::event::{Event, Malformed, clipped};
 use super::{Confirmation, Family};
 use crate::invariants::{Outcome, Supply, Witness};
 
-/// Maximum number of events per run, at about 400 bytes each. Further events are a gap.
+/// Maximum number of events per run, at about 400 bytes each. Further events are dropped, and
+/// reported as a gap.
 pub const EVENTS_MAX: usize = 4_000_000;
 
 /// Maximum number of gaps that are reported.
 const GAPS_MAX: usize = 8;
 
-/// Approximate number of events in the story of a violation, besides its witnesses.
+/// Approximate number of events shown as context for a violation, in addition to those that prove
+/// it.
 const STORY_MAX: usize = 40;
 
 /// The parameters of a run that the checks need.
@@ -35,7 +37,7 @@ pub struct Setting {
     pub has_settled: bool,
 }
 
-/// The events of all nodes. Each node's events are in order; nodes are not ordered.
+/// The events of all nodes. Each node's events are in order, but there is no order across nodes.
 #[derive(Debug)]
 pub struct Traces {
     family: &'static Family,
@@ -119,7 +121,8 @@ impl Traces {
         self.names.contains(event)
     }
 
-    /// A traced event that is neither the family's nor custom, and so may be misspelt.
+    /// The name of a traced event that the family does not define and that lacks the custom prefix
+    /// `x-`. It may be a typo.
     pub(super) fn foreign_event(&self) -> Option<String> {
         let is_known = |name: &str| self.family.event_kinds().any(|kind| kind.name == name);
         let mut names = self.names.iter().filter(|it| *it != "assert" && !it.starts_with("x-"));
@@ -132,12 +135,12 @@ impl Traces {
         correct.map(|(_, events)| events.as_slice())
     }
 
-    /// The events of this type of correct nodes.
+    /// The correct nodes' events of this type.
     pub fn of_correct<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Event> {
         self.correct().flatten().filter(move |it| it.name() == event)
     }
 
-    /// The events of this type of all nodes, Byzantine ones included.
+    /// All events of this type, including those of Byzantine nodes.
     pub fn of_all<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Event> {
         self.events.values().flatten().filter(move |it| it.name() == event)
     }
@@ -152,12 +155,12 @@ impl Traces {
         self.setting.nodes.iter().filter(|node| !self.setting.twins.contains_key(node))
     }
 
-    /// The family's quorum of the members.
+    /// The family's quorum size for this cluster.
     pub fn quorum(&self) -> usize {
         (self.family.quorum)(self.members().count() as u64) as usize
     }
 
-    /// The distinct members in a list of an event.
+    /// The distinct members that an event lists in `field`. A twin counts as its original.
     ///
     /// # Errors
     /// The field is not a list of this cluster's nodes.
@@ -175,8 +178,8 @@ impl Traces {
         Witness { node: head.node.clone(), incarnation: head.inc, seq: head.seq, term: None, what }
     }
 
-    /// The events around a violation, node by node: its witnesses, and other events of its slot, or
-    /// of its term if it has no slot.
+    /// The events around a violation, node by node: the events that prove it, and others with the
+    /// same slot (or the same term, if the violation has no slot).
     pub fn story(&self, outcome: &Outcome) -> Vec<Witness> {
         let Outcome::Violation { events: witnesses, focus, .. } = outcome else {
             return Vec::new();

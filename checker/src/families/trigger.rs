@@ -16,9 +16,10 @@ pub struct Moment {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum When {
-    /// A trace event, optionally with a field of this value. An empty value matches any but null.
+    /// A trace event, optionally restricted by a (field, value) pair. An empty value matches any
+    /// non-null value.
     Trace(&'static str, Option<(&'static str, &'static str)>),
-    /// A trace event with a list of at least this length in this field.
+    /// A trace event with a long list, given as (event, list field, minimum length).
     TraceOfMany(&'static str, &'static str, usize),
     /// A message of this type arrives.
     Arrives(&'static str),

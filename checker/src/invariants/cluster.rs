@@ -20,7 +20,7 @@ use super::supply::Supply;
 
 pub(super) use super::node_state::{AppliedIndex, ElectedLog, Emitted, NodeState, Update};
 
-/// Maximum run of unapplied entries that is searched for a command.
+/// Maximum number of consecutive unapplied entries to scan for a command.
 pub(super) const SKIPPED_MAX: u64 = 1024;
 
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ pub(super) struct Cluster {
     pub contradictions: Gaps,
     /// The terms that had a leader.
     led: BTreeSet<u64>,
-    /// The first events that gave no chain hash, with the entry's index and term.
+    /// The first few events that lack a chain hash, with the entry's index and term.
     without_hash: Vec<(Place, u64, u64)>,
     /// The nodes whose log replay failed, as a bit set.
     replay_failed: u64,
@@ -82,15 +82,16 @@ impl Cluster {
         self.supply.is_early(event) && self.facts.may_be_undone(place, term)
     }
 
-    /// Marks the configuration changes of the node's previous event as used: it ran on with them.
+    /// Marks the configuration changes of the node's previous event as used, because the node kept
+    /// running with them in its log.
     fn mark_changes_used(&mut self, node: NodeIndex) {
         for config in std::mem::take(&mut self.node(node).new_changes) {
             self.configs.mark_used(config);
         }
     }
 
-    /// A node's replayed log. A node that never traces `append` reveals its log only at `start`, so
-    /// its log is returned only if it has no entries.
+    /// A node's replayed log. If the node has traced no `append`, the log from its `start` may be
+    /// out of date, and is returned only if it has no entries.
     pub fn log(&self, node: NodeIndex) -> Option<&NodeLog> {
         let log = self.nodes.get(node)?.log.as_ref()?;
         (log.base().idx == log.last() || self.emitted_by(node).append).then_some(log)
@@ -116,7 +117,7 @@ impl Cluster {
         self.in_force(node, idx).into_iter().chain(past)
     }
 
-    /// The known nodes among these, as a bit set.
+    /// Converts node ids to a bit set, ignoring unknown nodes.
     pub fn set<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> u64 {
         nodes.into_iter().filter_map(|node| self.names.find(node)).fold(0, |set, at| set | 1 << at)
     }
@@ -200,7 +201,7 @@ impl Cluster {
         if apply.idx > log.last() { AppliedIndex::BeyondLog(log.last()) } else { named }
     }
 
-    /// The index that the node applied, unless it is beyond its log.
+    /// The index that the node applied; `None` if the index is beyond the node's log.
     pub fn applied_index(&self, node: NodeIndex, apply: &Apply) -> Option<u64> {
         match self.which_applied(node, apply) {
             AppliedIndex::Named(idx) | AppliedIndex::Misnamed(idx) => Some(idx),
@@ -244,7 +245,7 @@ impl Cluster {
         }
     }
 
-    /// Drops the log prefixes below `floor`. A log that ends below it becomes unknown.
+    /// Drops the log prefixes below `floor`. A log that ends below `floor` becomes unknown.
     pub fn forget_below(&mut self, floor: u64) {
         for (node, state) in self.nodes.iter_mut().enumerate() {
             if let Some(log) = &mut state.log

@@ -3,15 +3,15 @@
 //!
 //! Source: Figure 2 of the Raft paper ("if there exists an N such that N > commitIndex, a majority
 //! of matchIndex\[i\] >= N, and log\[N\].term == currentTerm: set commitIndex = N"), and section
-//! 5.4.2 with Figure 8. Leader Completeness depends on this rule, whose violation shows before data
-//! is lost.
+//! 5.4.2 with Figure 8. Leader Completeness depends on this rule. This check detects the bug before
+//! any data is lost.
 //!
 //! Checked: each `commit` of a leader, against its own `match`, log and traced configuration.
 //!
 //! Allowed: an older entry that *every* voter holds is committed in any term (dissertation, 3.6.2).
 //! A commit index inherited from before the election is not checked. A leader that omits itself
-//! from `match` is assumed to hold its log. A clause is skipped if the log, configuration or
-//! `match` that it needs is unknown.
+//! from `match` still counts as a replica. Each part of the rule is skipped if the log,
+//! configuration or `match` that it needs is unknown.
 //!
 //! Cost: O(nodes) per commit. Constant memory, or one record per term for partial traces.
 
@@ -32,7 +32,8 @@ use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 pub(super) struct CommitSafety {
     violations: Violations,
     faults: Gaps,
-    /// In partial traces, by term, the highest commit that breaks the rule unless it was inherited.
+    /// For partial traces: each term's highest commit that appears to break the rule. It is not a
+    /// violation if the leader inherited that commit index from an earlier term.
     suspects: BTreeMap<u64, (u64, Place, Outcome)>,
 }
 
@@ -209,7 +210,7 @@ mod tests {
         let mut nodes = leading();
         nodes.restart(1).leader(1, 3).commit(1, 3, 2, &[(1, 2), (2, 2), (3, 0)]);
         assert!(why(&nodes).contains("commits index 2, an entry of term 1, by counting"));
-        // It is committed indirectly, by an entry of the leader's term.
+        // The old entry is committed indirectly, by an entry of the leader's term.
         let mut nodes = leading();
         nodes.restart(1).leader(1, 3).append(1, 3, &[3]);
         nodes.commit(1, 3, 3, &[(1, 3), (2, 3), (3, 0)]);

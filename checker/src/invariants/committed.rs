@@ -1,12 +1,12 @@
 //! Derives the committed entries from `synced` events, without trusting any commit index.
 //!
 //! An entry of term T is committed, with all its predecessors, once a quorum has persisted it while
-//! in term T (section 5.4.2 of the Raft paper). The nodes must be a quorum in every configuration
+//! in term T (section 5.4.2 of the Raft paper). These nodes must be a quorum in every configuration
 //! that the leader of T may have used: the one at the entry, and each later change of term T in any
-//! log. If the configuration at the entry is unknown, all reported configurations are required. In
-//! systems that activate changes on apply, no entry from a change onwards counts until a node
-//! reports that change as committed. This may miss a violation near a configuration change, but
-//! never invents one.
+//! log. If the configuration at the entry is unknown, they must be a quorum in every reported
+//! configuration. In systems that activate changes on apply, no entry from a change onwards counts
+//! until a node reports that change as committed. This may miss a violation near a configuration
+//! change, but never reports a false one.
 //!
 //! Cost: one pass over the entry table.
 
@@ -18,8 +18,8 @@ use super::entry_table::{EntryInfo, EntryRef, EntryTable};
 /// The committed entries.
 #[derive(Debug)]
 pub(super) struct Committed {
-    /// By term, the committed entries without a committed descendant in that term. There is one per
-    /// term, unless the term had two leaders.
+    /// By term, the heads: committed entries without a committed descendant in that term. There is
+    /// one per term, unless the term had two leaders.
     heads: BTreeMap<u64, Vec<EntryRef>>,
     /// Heads whose log holds all committed entries of earlier terms.
     complete: BTreeSet<EntryRef>,
@@ -36,7 +36,8 @@ impl Committed {
                 }
                 let entry = EntryRef { idx, slot };
                 let term_heads = heads.entry(info.term).or_default();
-                // Indexes ascend, so an earlier head on the same branch is an ancestor.
+                // Entries are visited in index order, so this entry replaces any head that is its
+                // ancestor.
                 term_heads.retain(|head| table.ancestor(entry, head.idx) != Some(*head));
                 term_heads.push(entry);
             }

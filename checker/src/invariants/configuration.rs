@@ -41,7 +41,8 @@ pub(super) struct ConfigChange {
     pub term: u64,
     /// The contents that nodes reported; more than one if they disagree.
     pub reported: Vec<Configuration>,
-    /// Some node ran on with the change in its log. Otherwise no quorum can have depended on it.
+    /// Whether some node kept running after it added the change to its log. If none did, no quorum
+    /// can have depended on the change.
     is_used: bool,
     /// The lowest term in which a node reported the entry as committed.
     committed_in: Option<u64>,
@@ -136,8 +137,8 @@ impl ConfigHistory {
         self.activates_before_commit |= !is_committed;
     }
 
-    /// Whether changes take effect when they are applied, and this one was not committed up to
-    /// `term`.
+    /// Whether this change cannot have been in force in `term`: the system activates changes on
+    /// apply, and no node reported this one as committed in `term` or earlier.
     pub fn is_pending(&self, config: &ConfigChange, term: u64) -> bool {
         let is_committed = config.idx == 0 || config.committed_in.is_some_and(|it| it <= term);
         self.activates_after_commit && !self.activates_before_commit && !is_committed

@@ -69,7 +69,8 @@ impl Coverage {
         missing.map(|it| it.3).collect()
     }
 
-    /// Skips an invariant that partial traces could not have violated.
+    /// Turns the outcome into `Skipped` if the partial traces cover no clause of the invariant, and
+    /// so could not have shown a violation.
     pub(super) fn qualify(
         &self,
         invariant: Invariant,

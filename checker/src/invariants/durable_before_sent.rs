@@ -4,14 +4,14 @@
 //! responding to RPCs"); 3.8 and 10.2.1 of the dissertation (a leader may send entries before it
 //! persists them, but must not count itself).
 //!
-//! Checked: a node traces an action after performing it, and before any message that depends on it.
-//! Therefore:
+//! A node traces an action after performing it, and before sending any message that depends on it.
+//! Given that order, these rules are checked:
 //!
 //! 1. A granted `vote` follows a `hard` or `start` with that term and vote.
 //! 2. A leader counts itself towards a quorum only up to its own `synced` index.
 //! 3. A follower that a leader counts for an entry persists that entry at some time.
-//! 4. It does so before it learns of the commit that counted it, because its acknowledgement
-//!    happened before that commit.
+//! 4. The follower persists the entry before it learns of the commit that counted it, because its
+//!    acknowledgement happened before that commit.
 //! 5. A persisted, committed entry is present in the node's next incarnation.
 //! 6. An `ack` follows the `synced` of its entries.
 //!
@@ -48,10 +48,10 @@ const PAIRS_MAX: usize = 1 << 16;
 /// Maximum length of each queue of a [`Pair`].
 const WAITING_MAX: usize = 1 << 16;
 
-/// As `Rule::EVENTS`.
+/// The trace events that this invariant reads, like `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["hard", "vote", "leader", "commit"];
 
-/// As `Rule::needs`.
+/// The required events, and whether any node emitted each, like `Rule::needs`.
 pub(super) fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
     vec![
         ("`hard`", emitted.hard),
@@ -82,9 +82,10 @@ pub(super) struct DurableBeforeSent {
 /// Joins a leader's `match` for one follower with the commits that the follower learned from it.
 #[derive(Debug, Default)]
 struct Pair {
-    /// The leader's commit index and the follower's match index, both ascending.
+    /// From the leader's trace: (commit index, follower's match index), both ascending.
     claims: VecDeque<(u64, u64)>,
-    /// The learned commit index, and the follower's durable index at that event.
+    /// From the follower's trace: (commit index that it learned, its durable index at that time,
+    /// the event).
     learned: VecDeque<(u64, u64, Place)>,
     /// The entry at the highest match index, and the `commit` that reported it.
     highest: Option<(EntryRef, Place)>,
@@ -116,7 +117,8 @@ impl DurableBeforeSent {
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {
                 let term = event.head.term;
                 let Some(hard) = &state.hard else { return };
-                // A delayed event: the durable state has moved on, and may have held this vote.
+                // If the durable state is newer than this vote, the event was traced late. The vote
+                // may have been durable when it was granted.
                 let is_greater = |durable: &NodeId| rank(durable) > rank(&vote.cand);
                 let is_delayed = hard.term > term
                     || cluster.has_several_leaders
@@ -167,7 +169,8 @@ impl DurableBeforeSent {
                     self.claim(node, commit, log, event, cluster);
                 }
             }
-            // The leader may have counted the node's earlier identity.
+            // The node rejoined with an empty disk, and the leader may have counted an
+            // acknowledgement from before that.
             TraceKind::Commit(_) if cluster.replaced.get(&node) >= Some(&event.head.term) => {}
             TraceKind::Commit(commit) => {
                 let Some(leader) = cluster.names.find(&commit.src) else { return };
@@ -233,7 +236,8 @@ impl DurableBeforeSent {
     ) {
         let term = event.head.term;
         let place = Place::new(node, &event.head);
-        // A follower that learns of this index heard from the leader after this event.
+        // A follower that learns a commit index of at least `visible_at` must have heard from the
+        // leader after this event.
         let before = cluster.nodes.get(node).map_or(0, |state| state.commit);
         let visible_at = commit.idx.max(before.saturating_add(1));
         for (voter, &matched) in commit.matched.iter().filter(|(voter, _)| **voter != commit.src) {
@@ -250,7 +254,8 @@ impl DurableBeforeSent {
         }
     }
 
-    /// Rule 4: joins each claim with the first learned commit index at or above the claim's.
+    /// Rule 4: compares each match index in `claims` with the follower's durable index when it
+    /// first learned a commit index at least as high as the claim's.
     fn compare(&mut self, key: (u64, NodeIndex, NodeIndex), cluster: &Cluster) {
         let (term, leader, follower) = key;
         let Some(pair) = self.pairs.get_mut(&key) else { return };
@@ -348,7 +353,8 @@ impl DurableBeforeSent {
         });
     }
 
-    /// Rule 5 uses the committed entries that `completeness` has marked.
+    /// Returns the outcome. `completeness` must have finished first, because rule 5 uses the
+    /// committed entries that it marks.
     pub fn finish(
         &mut self,
         cluster: &Cluster,

@@ -8,7 +8,8 @@ use super::place::NodeIndex;
 pub(super) fn mark_stored(log: &NodeLog, node: NodeIndex, table: &mut EntryTable) {
     let bit = 1 << node;
     let mut idx = log.durable_to();
-    // A log grows only at its end, so the ancestors of a marked entry are marked.
+    // A log grows only at its end, so the ancestors of a marked entry are already marked, and the
+    // walk can stop there.
     while let Some(entry) = log.at(idx)
         && let Some(info) = table.get_mut(entry)
         && info.stored & bit == 0

@@ -11,9 +11,9 @@
 //! needed because another thread may trace the vote late, after the new leader has changed the log,
 //! and because one event may cover several steps.
 //!
-//! Allowed: votes traced after their term are ignored. So are voters that always report (0, 0) for
-//! other candidates' logs, which they evidently do not know. If a voter and the candidate disagree
-//! on the end of the candidate's log, that is a tracing fault.
+//! Allowed: votes traced after their term are ignored. A voter that always reports (0, 0) as the
+//! end of other candidates' logs is also ignored, because it evidently does not know those logs. If
+//! a voter and the candidate disagree on the end of the candidate's log, that is a tracing fault.
 //!
 //! Cost: O(log n) per vote, and memory for each of the n candidacies.
 
@@ -49,8 +49,8 @@ pub(super) struct ElectionRestriction {
     /// By term and candidate.
     candidacies: BTreeMap<(u64, NodeIndex), Candidacy>,
     violations: Violations,
-    /// By voter, the violations for a candidate's log end of (0, 0). They count only if the voter
-    /// is in `reports_ends`.
+    /// By voter, the violations in which the candidate's log end was reported as (0, 0). They count
+    /// only if the voter is in `reports_ends`.
     with_zero_end: BTreeMap<NodeIndex, Violations>,
     /// The voters that have reported a non-zero log end of another candidate, as a bit set.
     reports_ends: u64,

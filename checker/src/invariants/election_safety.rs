@@ -40,7 +40,7 @@ pub(super) struct ElectionSafety {
     leaders: BTreeMap<u64, BTreeMap<NodeIndex, Election>>,
     /// By term and voter, the first granted vote for each candidate.
     votes: BTreeMap<(u64, NodeIndex), BTreeMap<NodeId, Place>>,
-    /// By term and voter, the durable vote, if a `vote` event contradicts it.
+    /// By term and voter, the durable vote. Recorded only if a `vote` event contradicts it.
     durable: BTreeMap<(u64, NodeIndex), NodeId>,
     /// Leaders whose `granted_by` is not a quorum.
     without_quorum: Violations,
@@ -215,7 +215,7 @@ impl ElectionSafety {
     fn rivals(&self, cluster: &Cluster) -> Option<Outcome> {
         let names = &cluster.names;
         // The lowest term is reported, since later violations may be its consequences. Within a
-        // term, two leaders take precedence.
+        // term, two leaders are reported in preference to a double vote.
         let rivals = self.leaders.iter().find(|(_, rivals)| rivals.len() > 1);
         let double = self.votes.iter().find(|(_, candidates)| is_double(candidates, cluster));
         match (rivals, double) {
@@ -250,8 +250,8 @@ impl ElectionSafety {
         None
     }
 
-    /// Removes suspect events from conflicts: distrusted ones, and votes for a candidate that does
-    /// not exist or never reached the term.
+    /// Where leaders or votes conflict, discards the events that are probably tracing faults:
+    /// distrusted events, and votes for a candidate that does not exist or never reached the term.
     fn remove_suspect(&mut self, cluster: &Cluster, gaps: &mut Gaps) {
         let names = &cluster.names;
         let mut is_distrusted = |place: Place| {
@@ -261,7 +261,8 @@ impl ElectionSafety {
             rivals.retain(|_, election| !is_distrusted(election.place));
         }
         for (&(term, _), candidates) in &mut self.votes {
-            // Log lines may name all candidates by the product's own ids.
+            // Facts parsed from a product's log may name all candidates by its internal ids. Such
+            // unknown names are not a tracing fault.
             let has_own_ids =
                 cluster.supply.is_partial() && candidates.keys().all(|it| names.find(it).is_none());
             if !is_double(candidates, cluster) || has_own_ids {
@@ -417,7 +418,8 @@ impl ElectionSafety {
     }
 }
 
-/// Whether the earlier of two votes of a node still bound it at the later one.
+/// Whether a node was still bound by the earlier of two votes when it cast the later one. It was
+/// not if it lost its disk in between, or restarted when the vote may not have been durable.
 fn binds(a: Place, b: Place, cluster: &Cluster) -> bool {
     (a.incarnation == b.incarnation || !cluster.supply.is_early("vote"))
         && cluster.facts.is_same_member(a, b)

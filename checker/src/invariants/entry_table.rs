@@ -6,9 +6,9 @@
 //! compaction, until another trace reveals it.
 //!
 //! Cost: a lookup is O(1), and interning is linear in the number of entries at the index, usually
-//! one. The table holds the indexes from its floor up. The floor follows the oldest of the nodes'
-//! latest snapshots. If the table still exceeds its cap, the lower half is evicted, and checks that
-//! need it are unknown.
+//! one. The table holds the indexes from its floor up. The floor rises to the lowest of the nodes'
+//! latest snapshot indexes. If the table still exceeds its cap, the lower half is evicted, and
+//! checks that need an evicted entry have an unknown outcome.
 
 use protocol::trace::ChainHash;
 use rustc_hash::FxHashMap;
@@ -19,8 +19,8 @@ use super::place::Place;
 /// Rows are allocated and evicted in blocks of this size.
 const BLOCK: u64 = 256;
 
-/// Maximum number of distinct entries at one index. Each needs a leader whose entry was
-/// overwritten.
+/// Maximum number of distinct entries at one index. Each additional entry means that a leader's
+/// entry was overwritten.
 const SLOTS_MAX: usize = 512;
 
 /// A reference into the table.
@@ -95,7 +95,8 @@ pub(super) struct Interned {
 pub(super) enum Mismatch {
     /// This other entry has the same index and term, but a different hash.
     Differs(EntryRef),
-    /// The entry follows this slot in the new log, and a different one in an earlier log.
+    /// The entry's parent is in this slot in the new log, but was a different entry in an earlier
+    /// log.
     After(u16),
 }
 
@@ -292,7 +293,7 @@ impl EntryTable {
 }
 
 impl Parent {
-    /// The parent as a reference, given its index.
+    /// A reference to the parent, where `idx` is the parent's index.
     pub fn at(self, idx: u64) -> Option<EntryRef> {
         match self {
             Parent::Slot(slot) => Some(EntryRef { idx, slot }),

@@ -8,7 +8,7 @@ use protocol::trace::Fact;
 use super::finding::Witness;
 use super::place::{Names, NodeIndex, Place};
 
-/// Index `idx` was committed in `term` at the latest.
+/// Evidence that index `idx` was committed in `term` or earlier.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Commit {
     pub idx: u64,
@@ -46,7 +46,7 @@ impl Frontier {
 pub(super) struct Facts {
     /// The latest incarnation of each node.
     incarnations: BTreeMap<NodeIndex, u32>,
-    /// Where nodes rejoined with an empty disk.
+    /// The events at which nodes rejoined with an empty disk.
     fresh: BTreeSet<Place>,
     /// By term, the nodes with an event in it, as a bit set.
     present: BTreeMap<u64, u64>,
@@ -54,7 +54,7 @@ pub(super) struct Facts {
     sole_voters: BTreeSet<(u64, NodeIndex)>,
     /// By term, node and incarnation.
     commits: BTreeMap<(u64, NodeIndex, u32), Frontier>,
-    /// By term, the commits up to that term. [`Facts::finish`] computes it.
+    /// By term, the frontier of all commits in that term or earlier. [`Facts::finish`] computes it.
     committed: BTreeMap<u64, Frontier>,
 }
 
@@ -104,16 +104,17 @@ impl Facts {
         self.incarnations.get(&place.node()).is_some_and(|latest| *latest > place.incarnation)
     }
 
-    /// Whether a crash may have undone an election or commit that was traced before its fsync.
-    /// That takes a sole voter: any larger quorum includes another node's durable state.
+    /// Whether a crash may have undone an election or commit that was traced before its fsync. This
+    /// is possible only for a sole voter, because any larger quorum includes another node's durable
+    /// state.
     pub fn may_be_undone(&self, place: Place, term: u64) -> bool {
         let is_alone = self.sole_voters.contains(&(term, place.node()))
             || self.present.get(&term) == Some(&(1 << place.node()));
         is_alone && self.has_restarted_since(place)
     }
 
-    /// Whether the node was not replaced between these two events. A `fresh` event may come late in
-    /// its incarnation.
+    /// Whether the node kept its disk between these two events. A `fresh` event may be traced late,
+    /// so if the events are in different incarnations, all of the later incarnation is searched.
     pub fn is_same_member(&self, a: Place, b: Place) -> bool {
         let (from, mut to) = (a.min(b), a.max(b));
         if from.incarnation < to.incarnation {

@@ -160,7 +160,8 @@ impl fmt::Display for Witness {
     }
 }
 
-/// Violations kept per list. The spare ones are used if a witness of the first is later distrusted.
+/// Maximum number of violations per list. Only one is reported; the others are fallbacks in case
+/// its evidence turns out to be a tracing fault.
 const CANDIDATES_MAX: usize = 8;
 
 /// The earliest violations, ordered by index or term and then by place. This order is independent
@@ -204,7 +205,7 @@ impl Violations {
 }
 
 impl Gaps {
-    /// Valid if nothing is missing.
+    /// `Valid` if there are no gaps, and otherwise `Unknown`.
     pub fn into_outcome(self) -> Outcome {
         self.describe().map_or(Outcome::Valid, |gaps| Outcome::Unknown { gaps })
     }

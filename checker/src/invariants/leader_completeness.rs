@@ -5,8 +5,9 @@
 //! Checked: each leader's log at its election, against the entries committed in earlier terms.
 //! Commit indexes are not trusted. An entry of term T is committed once a quorum has persisted it
 //! while in term T (see `committed.rs`); replicating it in a later term is not enough (Figure 8).
-//! No order across nodes is needed: each of these nodes had the entry before it voted in a later
-//! term, so every later election quorum has a member that rejects candidates without the entry.
+//! No order across nodes is needed: each node of that quorum had the entry before it voted in a
+//! later term, so every later election quorum has a member that rejects candidates without the
+//! entry.
 //!
 //! A violation needs proof that the leader lacks the entry: either its `leader` event gives too low
 //! a last index or term, or its replayed log agrees with that event and lacks the entry. If the
@@ -32,10 +33,10 @@ use super::place::{NodeIndex, Place};
 use super::rule::ObservedFact;
 use super::{NODES_MAX, RECORDS_MAX};
 
-/// As `Rule::EVENTS`.
+/// The trace events that this invariant reads, like `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["vote", "leader"];
 
-/// As `Rule::needs`.
+/// The required events, and whether any node emitted each, like `Rule::needs`.
 pub(super) fn needs(emitted: &Emitted) -> Vec<(&'static str, bool)> {
     vec![("`leader`", emitted.leader)]
 }
@@ -46,7 +47,7 @@ pub(super) struct LeaderCompleteness {
     durable: BTreeMap<NodeIndex, VecDeque<DurableRange>>,
     lost: Vec<Lost>,
     leaders: Vec<Elected>,
-    /// This many `leaders` were already checked against the evicted entries.
+    /// The length of the prefix of `leaders` that was already checked against the evicted entries.
     settled_leaders: usize,
     /// By term, the highest committed index that was evicted.
     settled: BTreeMap<u64, u64>,
@@ -109,7 +110,8 @@ impl LeaderCompleteness {
             ranges.push_back(DurableRange { term, from_idx, to_idx, place });
         }
         if update.is_contradiction {
-            // The incarnation's `start` may have been wrong as well.
+            // The trace contradicts itself, so this incarnation's `start` may be wrong too. Discard
+            // the losses that were inferred from it.
             self.lost.retain(|lost| (lost.node, lost.incarnation) != (node, event.head.inc));
         }
         if let Some(entry) = update.lost
@@ -210,7 +212,7 @@ impl LeaderCompleteness {
         });
     }
 
-    /// Also marks the committed entries in the table.
+    /// Returns the outcome, and marks the committed entries in the table.
     pub fn finish(&mut self, cluster: &mut Cluster, gaps: &Gaps) -> Outcome {
         let _ = self.judge(cluster);
         let mut gaps = gaps.clone();
@@ -330,7 +332,8 @@ fn holds(leader: &Elected, head: EntryRef, table: &EntryTable) -> Holds {
     if view.last < head.idx {
         return Holds::No;
     }
-    // If this log's base is unknown, another log with the next entry may reveal it.
+    // If the entry at this log's base is unknown, use the parent of the next entry, which another
+    // node's log may have revealed.
     let base = view.base.entry.at(view.base.idx);
     let base = base.or_else(|| table.before(view.after_base?));
     let from = if head.idx > view.base.idx { view.tip } else { view.tip.or(base) };
@@ -342,8 +345,8 @@ fn holds(leader: &Elected, head: EntryRef, table: &EntryTable) -> Holds {
     if head.idx > view.base.idx {
         return Holds::Unknown;
     }
-    // The leader has compacted the entry. Another trace may have shown the base since, and by Log
-    // Matching its index and term identify it.
+    // The leader has compacted the entry. Another trace may since have shown the entry at the base
+    // of the leader's log. By Log Matching, the base's index and term identify that entry.
     let traced_base = view.base.term.and_then(|term| table.only_of_term(view.base.idx, term));
     if traced_base.and_then(|traced_base| table.ancestor(traced_base, head.idx)) == Some(head) {
         return Holds::Yes;
@@ -436,7 +439,7 @@ mod tests {
         let mut nodes = figure_8();
         nodes.leader(3, 4);
         assert_eq!(judge(&nodes), Outcome::Valid);
-        // With an entry of term 3 after it, it is committed.
+        // The old entry is committed once an entry of term 3 follows it on a majority.
         let mut nodes = figure_8();
         nodes.append(1, 3, &[3]).synced(1, 3).append(2, 3, &[3]).synced(2, 3).leader(3, 4);
         assert!(why(&nodes).contains("index 2 was committed in term 3"));

@@ -5,9 +5,10 @@
 //! that it has accepted. These pairs play the role of Raft's terms: each has one leader, and each
 //! entry belongs to one. A node's votes within a term go to ascending node ids.
 //!
-//! A trace may encode each pair as a distinct term number (see PROTOCOL.md); then all invariants
-//! apply unchanged. With plain terms, entries of two leaders of one term are indistinguishable, and
-//! the invariants that compare entries by term are skipped.
+//! Traces can report terms in two ways. They may encode each pair as a distinct term number (see
+//! PROTOCOL.md); then all invariants apply unchanged. If they report only the plain term, entries
+//! of two leaders of one term are indistinguishable, and the invariants that compare entries by
+//! term are skipped.
 
 use protocol::NodeId;
 

@@ -20,7 +20,7 @@
 //! replays them. A change is not checked if the previous configuration is unknown, as after some
 //! snapshots.
 //!
-//! Cost: O(2^v) per change for v voters. Rule 1 is not checked for more than 16.
+//! Cost: O(2^v) per change for v voters. Rule 1 is not checked for more than 16 voters.
 
 use std::collections::BTreeMap;
 

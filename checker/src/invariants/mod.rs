@@ -10,13 +10,19 @@
 //! interleaving.
 //!
 //! **Outcomes.** An [`Outcome::Violation`] follows from events that are present, whatever else is
-//! missing. A node's commit index is evidence only against that node. [`Outcome::Valid`] requires
-//! traces without gaps. [`Outcome::Skipped`] means that no node traces the required events.
-//! Otherwise the outcome is [`Outcome::Unknown`], and lists the gaps: missing, repeated or
-//! contradictory events.
+//! missing. Except in observed traces, a commit index is evidence only against the node that
+//! reported it. [`Outcome::Valid`] requires traces without gaps. [`Outcome::Skipped`] means that no
+//! node traces the required events. Otherwise the outcome is [`Outcome::Unknown`], and lists the
+//! gaps: missing, repeated or contradictory events.
 //!
-//! **Observed traces** come with a [`Supply`]. If they are partial, each event is an independent
-//! [`Fact`], no log is reconstructed, and the [`Coverage`] lists the clauses that were checked.
+//! **Tracing faults** are events that no system, correct or not, can produce, and so indicate a bug
+//! in the instrumentation. They count as gaps. An event that contradicts others is *distrusted*: a
+//! violation that depends on it is reported as unknown.
+//!
+//! **Observed traces** are derived by an observer instead of being written by the node. Their
+//! [`Supply`] lists the available events. Without `start` events the traces are *partial*: each
+//! event is an independent [`Fact`], no log is reconstructed, and the [`Coverage`] lists the
+//! clauses that were checked.
 //!
 //! **Memory** is proportional to the live log, from the oldest of the nodes' latest snapshots to
 //! the newest entry, and is capped at [`ENTRIES_MAX`] entries. To keep the live log short,
@@ -100,13 +106,15 @@ pub const ENTRIES_MAX: u64 = 4_000_000;
 /// outcome is unknown unless a violation is found.
 const RECORDS_MAX: usize = 4_000_000;
 
-/// The budget of facts per entry of [`ENTRIES_MAX`]. Most facts duplicate another node's.
+/// The limit on facts, as a multiple of the limit on entries ([`ENTRIES_MAX`]). It is higher
+/// because several nodes usually report the same entry.
 const FACTS_PER_ENTRY: u64 = 4;
 
 /// Maximum number of nodes whose traces are checked.
 pub const NODES_MAX: usize = 64;
 
-/// Settled entries are evicted in batches of at least this size.
+/// Entries that every node's snapshot covers are *settled*, and are evicted in batches of at least
+/// this size.
 const SETTLE_EVERY: u64 = 1 << 14;
 
 /// An item from a trace reader.
@@ -124,7 +132,7 @@ pub enum TraceItem {
         /// A description of the gap.
         what: String,
     },
-    /// An incarnation without a trace that sent no message, and so leaves no gap.
+    /// An incarnation that wrote no trace and sent no message. Its missing trace is not a gap.
     Silent {
         /// The node.
         node: NodeId,
@@ -192,7 +200,7 @@ macro_rules! rules {
             match invariant {
                 Invariant::LeaderCompleteness => leader_completeness::needs(emitted),
                 Invariant::DurableBeforeSent => durable_before_sent::needs(emitted),
-                // The others report missing events themselves.
+                // The other invariants report missing events themselves.
                 _ => Vec::new(),
             }
         }
@@ -279,15 +287,15 @@ impl Invariants {
         self
     }
 
-    /// Whether a term may have several leaders, ordered by the numbers in their names, as in
-    /// openraft by default, and the traces give the plain term. Then `log-matching` and
-    /// `leader-completeness` are skipped.
+    /// Declares that a term may have several leaders, as in openraft by default, and that the
+    /// traced terms do not distinguish them. The leaders are ordered by the numbers in their names.
+    /// If set, `log-matching` and `leader-completeness` are skipped.
     pub fn with_several_leaders_a_term(mut self, several: bool) -> Invariants {
         self.cluster.has_several_leaders = several;
         self
     }
 
-    /// Judges traces that observers wrote.
+    /// Declares that observers wrote the traces, and which events they supply.
     pub fn supplied(mut self, supply: Supply) -> Invariants {
         self.streams.are_partial = supply.is_partial();
         self.streams.are_prefixes = supply.gap.is_some();
@@ -305,8 +313,8 @@ impl Invariants {
         self
     }
 
-    /// Declares incarnations that started on a replaced data directory. The durable state of
-    /// earlier incarnations does not bind them.
+    /// Declares incarnations that started on a replaced data directory. They are not expected to
+    /// recover the durable state of earlier incarnations.
     #[must_use]
     pub fn with_replaced_data(mut self, starts: impl IntoIterator<Item = (NodeId, u32)>) -> Self {
         for (node, incarnation) in starts {
@@ -333,7 +341,7 @@ impl Invariants {
         let incarnation = self.streams.incarnation(node);
         let is_partial = self.streams.are_partial;
         if is_partial {
-            // The missing end of a trace may hold a restart.
+            // If the trace may be truncated, assume that its missing end contains a restart.
             let unseen = u32::from(self.streams.are_prefixes);
             self.cluster.facts.note_incarnation(node, incarnation.saturating_add(unseen));
         }
@@ -452,7 +460,8 @@ impl Invariants {
         if is_due {
             self.forget_below(settled);
         }
-        // This evicts live entries. An event that refers to one later is reported as a gap.
+        // This evicts live entries. A later event that refers to an evicted entry is reported as a
+        // gap.
         while self.cluster.table.capacity() > self.entries_max {
             let middle = self.cluster.table.median();
             self.forget_below(middle);
@@ -539,7 +548,8 @@ impl Invariants {
     }
 }
 
-/// Skips an invariant without a violation if no node emitted an event that it requires.
+/// Downgrades a valid outcome to skipped or unknown if the invariant requires an event that no node
+/// emitted. A violation is left unchanged.
 fn or_not_emitted(invariant: Invariant, outcome: Outcome, emitted: &Emitted) -> Outcome {
     let missing: Vec<&str> = needs(invariant, emitted)
         .into_iter()

@@ -26,7 +26,7 @@ use super::node_state::may_be_delayed;
 use super::place::{NodeIndex, Place};
 use super::rule::ObservedFact;
 
-/// As `Rule::EVENTS`.
+/// The trace events that this invariant reads, like `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["start", "hard", "trunc", "commit", "apply"];
 
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ struct TermMark {
     term: u64,
     /// Its first event.
     place: Place,
-    /// A second event confirms the term.
+    /// Whether a second event has reported the same term.
     is_confirmed: bool,
 }
 
@@ -70,7 +70,7 @@ struct DurableVote {
     term: u64,
     vote: Option<NodeId>,
     place: Place,
-    /// A second event confirms the term.
+    /// Whether a second event has reported the same term.
     is_confirmed: bool,
 }
 
@@ -113,7 +113,7 @@ impl Monotonicity {
         if let TraceKind::Start(start) = &event.kind {
             regression = self.restart(event, start, place, cluster, gaps);
         } else if place.incarnation != self.nodes[node].incarnation {
-            // Its `start` is missing.
+            // A new incarnation has begun, but its `start` is missing.
             self.end_incarnation(node, cluster, gaps);
             let hard = self.nodes[node].hard.take();
             self.nodes[node] =
@@ -395,8 +395,10 @@ impl Monotonicity {
     }
 }
 
-/// Whether replacing the durable vote `old` within its term is a violation. Observers report the
-/// state on disk; a node's own `hard` may report a term and its vote separately.
+/// Whether replacing the durable vote `old` within its term is a violation. With several leaders
+/// per term, only a change to a lower candidate is. Otherwise any change is, but only in observed
+/// traces: observers report the state on disk, whereas a node's own `hard` events may report a term
+/// and its vote separately.
 fn is_withdrawn(old: &NodeId, new: Option<&NodeId>, cluster: &Cluster) -> bool {
     match cluster.has_several_leaders {
         true => new.is_some_and(|new| rank(new) < rank(old)),

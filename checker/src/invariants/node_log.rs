@@ -49,7 +49,8 @@ fn contradiction<T>(what: impl Into<String>) -> Result<T, ReplayError> {
 }
 
 /// The entries from which a restarted node continues. Some systems keep obsolete entries after they
-/// install a snapshot, so that the log ends before the snapshot or has a hole. Those are dropped.
+/// install a snapshot, so that the log ends before the snapshot or has a hole. The obsolete entries
+/// are omitted.
 pub(super) fn live_tail(start: &Start) -> &[Entry] {
     let Start { snap_idx, tail, .. } = start;
     let is_old_end =
@@ -112,7 +113,7 @@ pub(super) struct NodeLog {
 }
 
 impl NodeLog {
-    /// The log at a `start` event. `before` is the previous incarnation's log, if known. `founding`
+    /// The log at a `start` event. `before` is the previous incarnation's log, if known. `initial`
     /// is the initial configuration, if the cluster was bootstrapped from a snapshot.
     pub fn from_start(
         start: &Start,
@@ -360,7 +361,8 @@ impl NodeLog {
         entries.iter().enumerate().take_while(is_held).count()
     }
 
-    /// Resolves `may_end` with the last index of a `leader` event.
+    /// Resolves `may_end` at a `leader` event: if the event's last index equals `may_end`, the node
+    /// did truncate its log there.
     pub fn elected_at(&mut self, last: u64) {
         if self.may_end.take() == Some(last) {
             self.remove_from(last.saturating_add(1));
@@ -470,7 +472,7 @@ impl NodeLog {
         }
     }
 
-    /// Moves the base up to `floor`. Returns false if the log ends below it.
+    /// Moves the base up to `floor`. Returns false if the log ends below `floor`.
     pub fn forget_below(&mut self, floor: u64, table: &EntryTable) -> bool {
         if floor > self.last() {
             return false;

@@ -46,8 +46,8 @@ pub(super) struct NodeState {
     pub bootstrapped_to: u64,
     /// The last event that changed the log.
     pub log_changed_at: Option<Place>,
-    /// The configuration changes that the last event added to the log. If the incarnation ends
-    /// here, it never used them.
+    /// The configuration changes that the last event added to the log. If that event is the
+    /// incarnation's last, the node never used them.
     pub new_changes: Vec<ConfigId>,
     /// The trace has ended.
     pub has_ended: bool,

@@ -227,8 +227,8 @@ mod tests {
 
     #[test]
     fn the_quorum_may_be_of_an_earlier_configuration() {
-        // n1 and n2 confirmed as two of three voters. The read then waited for the change to be
-        // applied.
+        // n1 and n2 confirmed the read while they were two of three voters. The read then waited
+        // for the change to be applied.
         let read = |idx: u64| {
             let mut nodes = leading();
             nodes.append_kind(1, 2, "cfg").synced(1, 2).commit(1, 2, 3, &[]).apply(1, 3, 7);
@@ -249,7 +249,8 @@ mod tests {
         };
         for (mode, acks) in [("index", &[1, 2][..]), ("lease", &[])] {
             assert!(why(elected().read(1, mode, 1, acks)).contains("before it has committed"));
-            // An index that covers the whole log at the election needs no no-op.
+            // A no-op is not required if the read index covers the leader's whole log at its
+            // election.
             assert_eq!(judge(elected().read(1, mode, 2, acks)), Outcome::Valid);
         }
         assert!(

@@ -1,8 +1,8 @@
 //! Election Safety and Monotonicity from `status` samples, for nodes without traces.
 //!
 //! The harness polls each node's role, term, commit index and applied index. Anything may happen
-//! between samples, so they never prove an invariant. They can show two leaders of one term, and a
-//! term or index that decreases within an incarnation.
+//! between samples, so samples never prove that an invariant holds. They can show two leaders of
+//! one term, and a term or index that decreases within an incarnation.
 //!
 //! A reply may be stale, or assembled from different moments, so one sample is never a violation. A
 //! leader must report its term twice, and a regression must last for two consecutive samples.
@@ -40,10 +40,11 @@ pub struct Sample {
 pub struct Samples {
     count: u64,
     has_several_leaders: bool,
-    /// By term and leader: the number of samples, and the incarnation and number of the first.
+    /// By term and leader: the sample count, and the incarnation and sequence number of the first
+    /// sample.
     leaders: BTreeMap<u64, BTreeMap<NodeId, (u64, u32, u64)>>,
     nodes: BTreeMap<NodeId, Node>,
-    /// The regression to the lowest value.
+    /// Of all regressions, the one that reached the lowest value.
     regression: Option<(u64, Outcome)>,
 }
 

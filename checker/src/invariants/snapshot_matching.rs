@@ -5,15 +5,17 @@
 //!
 //! Checked:
 //!
-//! 1. A snapshot's last entry equals the node's own entry at that index, and every applied one.
+//! 1. A snapshot's last entry equals the node's own entry at that index, and every entry that any
+//!    node applied there.
 //! 2. A node has applied that index when it takes the snapshot.
 //! 3. All snapshots of one index have the same `sm_hash`.
 //! 4. A snapshot's configuration is the one in force at its last entry.
 //! 5. After a restart, the log continues from the end of the snapshot.
 //!
 //! Allowed: `sm_hash` and `cfg` are optional. During joint consensus, `cfg` may list the old
-//! voters, the new ones, or both. A compacted entry is compared only with applied entries. Obsolete
-//! entries may remain below a snapshot if the log does not continue from them.
+//! voters, the new ones, or both. If the node has already compacted its own entry, the snapshot is
+//! compared only with applied entries. Obsolete entries may remain below a snapshot if the log does
+//! not continue from them.
 //!
 //! Cost: O(log n) per snapshot, and memory for the n distinct snapshots of the live log.
 

@@ -40,7 +40,7 @@ struct Applied {
     term: Option<u64>,
 }
 
-/// As `Rule::EVENTS`.
+/// The trace events that this invariant reads, like `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["start", "append", "apply", "snap"];
 
 #[derive(Debug, Default)]
@@ -49,7 +49,8 @@ pub(super) struct StateMachineSafety {
     conflicts: BTreeMap<u64, Vec<Applied>>,
     /// By node, its first out-of-order apply.
     out_of_order: BTreeMap<NodeIndex, OutOfOrder>,
-    /// By index, the nodes that skipped it. It is not known to be a command.
+    /// By index, the nodes that skipped it. Only entries that are not known to be commands are
+    /// here.
     skipped: BTreeMap<u64, Vec<Skip>>,
     skipped_count: usize,
     next: Vec<NextIndex>,
@@ -128,7 +129,7 @@ impl StateMachineSafety {
                 );
             }
             TraceKind::Snap(snap) if snap.op == "install" => {
-                // A snapshot that is older than the state need not change it.
+                // Installing a snapshot below the applied index does not move that index back.
                 let next = match self.next.get(node) {
                     Some(&NextIndex::After(a, b)) => {
                         NextIndex::After(a.max(snap.idx), b.max(snap.idx))
@@ -153,7 +154,7 @@ impl StateMachineSafety {
         self.commits.judge(cluster).unwrap_or_else(|| gaps.clone().into_outcome())
     }
 
-    /// Where observers cannot see `apply`, committed entries stand in for applied ones.
+    /// Compares committed entries instead of applied ones, for observers that cannot see `apply`.
     fn commit(&mut self, node: NodeIndex, head: &Head, idx: u64, cluster: &mut Cluster) {
         let Some(log) = cluster.log(node).filter(|log| idx <= log.last()) else { return };
         // A crash can undo what a sole voter commits before its fsync.

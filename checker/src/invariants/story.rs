@@ -19,7 +19,8 @@ use protocol::trace::{Append, Entry, Fact, Start, TraceEvent, TraceKind};
 
 use super::finding::{Focus, Outcome, Witness, list};
 
-/// Events kept per node from the beginning, and again before each witness and before the end.
+/// The number of relevant events kept per node in each window: at the start of its trace, before
+/// each witness, and at the end.
 const KEPT_MAX: usize = 12;
 
 /// Events shown after the last witness.
@@ -432,7 +433,8 @@ mod tests {
                 .position(|line| line.contains(what))
                 .unwrap_or_else(|| panic!("{what}: {lines:#?}"))
         };
-        // The leader's append precedes the follower's, votes the election, and that the truncation.
+        // The leader's append precedes the follower's, the votes precede the election, and the
+        // election precedes the truncation.
         assert!(at("n1: appends index 1 of term 1") < at("n2: appends index 1 of term 1"));
         assert!(at("n2: appends index 1 of term 1") < at("n2: persists its log"));
         assert!(at("n2: grants its vote to n3") < at("n3: leads the term, granted by n2 and n3"));

@@ -24,9 +24,10 @@ pub(super) struct Accepted {
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     nodes: Vec<NodeStream>,
-    /// Traces need no `start`, and nodes and incarnations need no trace.
+    /// The traces are partial: a missing `start`, or a node or incarnation without a trace, is not
+    /// a gap.
     pub are_partial: bool,
-    /// Any trace may lack its end.
+    /// Any trace may be truncated.
     pub are_prefixes: bool,
 }
 
@@ -74,7 +75,7 @@ impl Streams {
         self.nodes.get(node).and_then(|stream| stream.incarnation).unwrap_or_default()
     }
 
-    /// An event of the node could not be read.
+    /// Records that an event of the node could not be parsed.
     pub fn note_unreadable(&mut self, node: NodeIndex) {
         self.stream(node).has_gap = true;
     }

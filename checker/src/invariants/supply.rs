@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 pub struct Supply {
     /// The events to judge; `None` for all. Without `start`, the traces are partial.
     pub events: Option<BTreeSet<String>>,
-    /// Events that may precede the fsync of their state, so that a crash can undo them.
+    /// Events that may be traced before the state that they report is fsynced, so a crash can undo
+    /// them.
     pub early: BTreeSet<String>,
     /// Events that may be out of order within their node's trace.
     pub unordered: BTreeSet<String>,
-    /// Why the traces may be prefixes, each of a different length.
+    /// Set if each trace may be truncated at a different point. Holds the reason.
     pub gap: Option<String>,
 }
 
@@ -22,8 +23,8 @@ impl Supply {
         !self.has("start")
     }
 
-    /// Whether this event is judged. A `hard` or `synced` that may precede its fsync proves
-    /// nothing.
+    /// Whether this event is judged. `hard` and `synced` are ignored if they may precede the fsync,
+    /// because they then do not prove durability.
     pub fn has(&self, event: &str) -> bool {
         self.events.as_ref().is_none_or(|events| events.contains(event))
             && !(self.is_early(event) && matches!(event, "hard" | "synced"))

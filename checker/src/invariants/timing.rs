@@ -1,7 +1,7 @@
 //! Raft's timing requirement: broadcastTime ≪ electionTimeout ≪ MTBF.
 //!
 //! Source: section 5.6 of the Raft paper. This is not a safety property, so it is only measured. A
-//! cluster that misses it makes no progress, which `liveness` detects.
+//! cluster that does not meet the requirement makes no progress, which `liveness` detects.
 //!
 //! Each duration is measured within one incarnation, so clocks of different nodes are never
 //! compared. Negative durations are discarded.
@@ -179,10 +179,10 @@ mod tests {
     fn a_batch_is_followed_from_its_append_to_its_commit() {
         let timing = measure(|at| at as i64 * 10_000_000).unwrap();
         assert_eq!((timing.broadcasts, timing.leaderships), (2, 2));
-        // 20 ms each, rounded up to a power of two.
+        // Each broadcast takes 20 ms, which is rounded up to a power of two of microseconds.
         assert_eq!(timing.broadcast_p50, Duration::from_micros(32_768));
         assert_eq!(timing.broadcast_p99, Duration::from_micros(32_768));
-        // 40 ms and 10 ms.
+        // The leaderships last 40 ms and 10 ms.
         assert_eq!(timing.leadership_mean, Duration::from_millis(25));
     }
 

@@ -59,7 +59,7 @@ impl Unreadable {
         true
     }
 
-    /// Turns valid into unknown if the invariant reads a kind of event that was unreadable.
+    /// Makes a valid outcome unknown if the invariant reads a kind of event that was unreadable.
     pub fn downgrade(&self, invariant: Invariant, outcome: Outcome) -> Outcome {
         let used = events_of(invariant);
         let faults = self.0.iter().filter(|(kind, _)| used.contains(kind)).map(|(_, fault)| fault);

@@ -9,7 +9,8 @@ use super::items;
 use crate::random::Draw;
 use crate::{Operation, Outcome};
 
-/// How far back reads and watches start. This bounds the size of a response.
+/// The maximum number of revisions in the past at which reads and watches start. This bounds the
+/// size of a response.
 const REVISIONS_BACK: u64 = 500;
 
 #[derive(Default)]
@@ -20,9 +21,9 @@ pub(super) struct StoreView {
     deleted: u64,
     /// All revisions up to this one were acknowledged, watched or compacted.
     explained: u64,
-    /// Later revisions that were acknowledged.
+    /// The acknowledged revisions that have not yet been merged into `explained`.
     acknowledged: BTreeSet<u64>,
-    /// The attributes last read of each key.
+    /// Each key's attributes, as last read.
     pub kvs: BTreeMap<String, Json>,
     /// Leases that were granted and are not known to have ended.
     pub leases: Vec<u64>,
@@ -73,13 +74,13 @@ impl StoreView {
         }
     }
 
-    /// The highest compaction that keeps the events of indeterminate writes until a watch has seen
-    /// them. Without those events, the checker's search is exponential.
+    /// The highest revision at which a compaction keeps the events of all indeterminate writes that
+    /// no watch has seen yet. Without those events, the checker's search is exponential.
     pub fn compactable(&self) -> u64 {
         self.explained.saturating_add(1)
     }
 
-    /// The revision of a compaction.
+    /// Draws the revision for a compaction request.
     pub fn compaction(&self, draw: &mut Draw) -> u64 {
         self.any_revision(draw).min(self.compactable())
     }
@@ -89,8 +90,8 @@ impl StoreView {
         self.compacted.max(self.revision.saturating_sub(REVISIONS_BACK)).max(1)
     }
 
-    /// A revision, biased to boundaries: the compaction, a tombstone, the current revision, the
-    /// future.
+    /// Draws a revision, biased towards edge cases: the compacted revision, the latest delete, the
+    /// current revision and future revisions.
     pub fn any_revision(&self, draw: &mut Draw) -> u64 {
         let oldest = self.oldest();
         let newest = self.revision.max(oldest);

@@ -1,6 +1,8 @@
-//! `revisioned-kv`: requests, watches and leases of a store such as etcd (`docs/reference/models.md#revisioned-kv`).
+//! `revisioned-kv`: requests, watches and leases of a store such as etcd. See
+//! `docs/reference/models.md#revisioned-kv`.
 //!
-//! An operation's value is its whole request, so any subset of a run's operations is a valid script.
+//! An operation's value is its whole request, so any subset of a run's operations can be replayed
+//! as a script.
 
 mod known;
 mod requests;
@@ -32,8 +34,8 @@ enum Kind {
     Watch,
 }
 
-/// Each run draws one weight for each kind. Some runs omit a kind that can mask bugs, as in swarm
-/// testing (Groce et al., 2012).
+/// Each run draws one weight for each kind. Kinds that can mask bugs may draw 0, so that some runs
+/// omit them, as in swarm testing (Groce et al., 2012).
 const WEIGHTS: [(Kind, [usize; 4]); 9] = [
     (Kind::Put, [10, 20, 20, 40]),
     (Kind::Delete, [2, 5, 10, 20]),
@@ -131,7 +133,8 @@ impl Generator for Revisioned {
             Some(key) => json!({ "key": key, "value": operation.value }),
             None => operation.value.clone(),
         };
-        // For the action `compact`. The polls of a watch must stay identical.
+        // Tell the client program how far its `compact` action may compact. Watch requests are left
+        // unchanged, because all polls of a watch must be identical.
         if let Some(fields) = fields.as_object_mut().filter(|_| operation.f != "watch") {
             fields.insert("compactable".to_owned(), self.known.compactable().into());
         }
@@ -145,7 +148,8 @@ impl Generator for Revisioned {
             Some(response.into())
         });
         match result {
-            // Retries at a node that is down would keep the client from testing the others.
+            // Do not retry an operation that is pinned to a node. If that node is down, retries
+            // would keep the client from testing the other nodes.
             ReplyOutcome::Retry(why) if self.node(operation).is_some() => {
                 ReplyOutcome::Done(Outcome::Fail(why))
             }
@@ -161,7 +165,8 @@ impl Generator for Revisioned {
         let request = &operation.value;
         match (outcome, request["node"].as_str()) {
             (Outcome::Ok(response), Some(node)) => {
-                // The cancellation has revealed the oldest revision that can be watched.
+                // If the watch was cancelled because its start revision is compacted, watch again.
+                // The response has revealed the oldest revision that is still available.
                 let is_cancelled = response["compacted"].as_u64() > request["revision"].as_u64();
                 if is_cancelled && request["stream"].is_null() {
                     finals.push(Final::Watch(NodeId::new(node)));

@@ -1,7 +1,8 @@
 //! Draws key-value and lease requests.
 //!
-//! The events of a revision identify its request, which spares the checker a search: values are
-//! unique, each branch that writes has a put, and a lone delete never names a key that can expire.
+//! Requests are chosen so that a revision's events identify the request that created it, which
+//! saves the checker a search. Values are unique, every transaction branch that writes includes a
+//! put, and a standalone delete never targets a key that a lease could expire.
 
 use serde_json::{Value as Json, json};
 
@@ -10,7 +11,7 @@ use super::{operation, with};
 use crate::Operation;
 use crate::random::Draw;
 
-/// Key prefixes. Only keys of the last one get leases.
+/// Key prefixes. Only keys with the last prefix get leases.
 const GROUPS: [&str; 3] = ["/a/", "/b/", "/leased/"];
 const LEASED: &str = GROUPS[2];
 
@@ -90,7 +91,8 @@ impl Keyspace {
         json!({ "key": key, "result": result, field: seen.unwrap_or(&json!(0)) })
     }
 
-    /// Each write has its own group, because etcd rejects a branch that writes a key twice.
+    /// Draws a transaction branch. Each write uses a different key prefix, because etcd rejects a
+    /// branch that writes a key twice.
     fn branch(self, writes: bool, value: &str, draw: &mut Draw) -> Vec<Json> {
         let mut groups = GROUPS;
         draw.shuffle(&mut groups);

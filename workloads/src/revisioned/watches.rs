@@ -1,4 +1,5 @@
-//! Watch streams. The client program keeps them open between operations, which poll them.
+//! Watch streams. The client program keeps each stream open across operations, and each `watch`
+//! operation polls one stream.
 
 use protocol::NodeId;
 use serde_json::Value as Json;
@@ -9,15 +10,18 @@ use super::{items, with};
 use crate::Outcome;
 use crate::random::Draw;
 
-/// For each stream, the probability that it is replaced after a poll. Some must outlive faults.
+/// For each stream, the probability that it is replaced after a poll. Some probabilities are low,
+/// so that those streams stay open across faults.
 const TURNOVER: [f64; 5] = [0.02, 0.15, 0.05, 0.3, 0.7];
 
-/// The first streams watch all keys and always resume. They reveal the indeterminate writes.
+/// The first `TAILS` streams watch all keys, and always resume where they stopped. They reveal
+/// which indeterminate writes took effect.
 const TAILS: usize = 2;
 
 pub(super) struct Watches {
     slots: [Slot; TURNOVER.len()],
-    /// Off in some runs: a bug in progress notifications would be the first finding of every seed.
+    /// Whether to request progress notifications. Off in some runs, because a bug in them would
+    /// otherwise be the first finding of every seed, and mask other bugs.
     wants_progress: bool,
 }
 

@@ -3,10 +3,10 @@
 //!
 //! Source: Theorem 1 of the Casper FFG paper.
 //!
-//! It holds with any number of Byzantine validators. A twin and its original count as one
+//! The property holds with any number of Byzantine validators. A twin and its original count as one
 //! validator. Too little slashable stake is a violation only if the traces are complete.
 //!
-//! Cost: that of `checkpoint-agreement`.
+//! Cost: the same as `checkpoint-agreement`.
 
 use std::fmt::Write as _;
 

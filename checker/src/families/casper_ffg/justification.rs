@@ -3,8 +3,9 @@
 //!
 //! Source: section 2 of the Casper FFG paper.
 //!
-//! A source counts as justified if the votes of all traces justify it, whether or not the node saw
-//! them. Missing votes are a violation only if the traces are complete.
+//! A source counts as justified if the votes in all nodes' traces together justify it, even if the
+//! voting node did not see those votes. Missing votes are a violation only if the traces are
+//! complete.
 //!
 //! Cost: O(n log n) for n events, plus a walk along each link.
 
@@ -28,7 +29,7 @@ pub(super) const PROPERTY: Property = Property {
 pub(super) struct Links<'a> {
     pub votes: Votes<'a>,
     pub tree: Tree<'a>,
-    /// `None` if votes may be missing.
+    /// The justified checkpoints; `None` if the traces may lack votes.
     justified: Option<BTreeSet<Checkpoint<'a>>>,
 }
 
@@ -63,7 +64,7 @@ impl<'a> Links<'a> {
         Ok(Links { votes, tree: Tree::of(traces)?, justified })
     }
 
-    /// Why the event's link does not justify its target, as a clause.
+    /// Explains why the event's link does not justify its target; `None` if it does.
     pub fn flaw(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
         let Link { source, target } = Link::of(event)?;
         Ok(if let Some(shortfall) = self.votes.shortfall(event)? {

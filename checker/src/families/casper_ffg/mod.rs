@@ -64,7 +64,7 @@ const MOMENTS: &[Moment] = &[
     Moment::new("finalised", "a node finalises a checkpoint", When::Trace("finalise", None)),
 ];
 
-/// The smallest stake of a supermajority link: at least two thirds, not more than two thirds.
+/// The smallest stake of a supermajority link. Unlike in Tendermint, exactly two thirds suffice.
 const fn two_thirds(total: u64) -> u64 {
     total - total / 3
 }

@@ -43,7 +43,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
 pub(super) fn offence<'a>(
     votes: impl Iterator<Item = &'a Event>,
 ) -> Result<Option<Offence<'a>>, Malformed> {
-    // Until the first offence, sources ascend with targets, so it suffices to compare neighbours.
+    // Among votes without an offence, a higher target never has a lower source. A new vote
+    // therefore needs comparing only with the votes for the nearest targets below and above.
     let mut by_target: BTreeMap<u64, (Link<'a>, &'a Event)> = BTreeMap::new();
     for event in votes {
         let link = Link::of(event)?;

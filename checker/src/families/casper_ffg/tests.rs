@@ -14,7 +14,8 @@ fn link(link: &str) -> String {
     format!("source={source} target={target} {epochs}")
 }
 
-/// Judges lines such as `1,2 attest g0>a1`, which n1 and n2 trace, on the branches a and b.
+/// Judges a script on a block tree with the branches a and b. The line `1,2 attest g0>a1` means
+/// that n1 and n2 each trace that event.
 fn judge_in(property: &Property, setting: Setting, stakes: &str, script: &str) -> String {
     let mut text = format!("n1 genesis checkpoint=g0 stakes={stakes}\n");
     for (branch, height) in ["a", "b"].into_iter().flat_map(|it| (1..6).map(move |h| (it, h))) {

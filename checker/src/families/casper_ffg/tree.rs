@@ -14,7 +14,7 @@ pub(super) struct Checkpoint<'a> {
     pub block: &'a str,
 }
 
-/// Ordered by source first, so a link precedes those that start at its target.
+/// Links sort by source first, so a link to a checkpoint precedes the links from that checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Link<'a> {
     pub source: Checkpoint<'a>,
@@ -54,7 +54,8 @@ impl<'a> Tree<'a> {
         self.0.get(block).map(|place| place.1)
     }
 
-    /// Whether `later` is `earlier` or a descendant. `event` is blamed for an unknown block.
+    /// Whether `later` is `earlier` or a descendant. An unknown block is reported as an error in
+    /// `event`.
     pub fn descends(
         &self,
         later: Checkpoint<'a>,

@@ -1,4 +1,5 @@
-//! The validators' stakes, and the votes that all nodes traced. A twin's votes are its original's.
+//! The validators' stakes, and the votes that all nodes traced. A twin's votes count as votes of
+//! the node whose identity it shares.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ pub(super) struct Votes<'a> {
 }
 
 impl<'a> Votes<'a> {
-    /// Correct nodes must agree on their `genesis`.
+    /// Collects the stakes and votes. Fails if correct nodes disagree on their `genesis` event.
     pub fn of(traces: &'a Traces) -> Result<Votes<'a>, Malformed> {
         let Some(first) = traces.of_correct("genesis").next() else {
             return Err(Malformed("no correct node traced `genesis`".to_owned()));
@@ -44,7 +45,7 @@ impl<'a> Votes<'a> {
         Ok(Votes { traces, root, stakes, total, links })
     }
 
-    /// The stake of distinct validators.
+    /// The total stake of these validators, which must be distinct.
     pub fn stake<'b>(&self, validators: impl IntoIterator<Item = &'b NodeId>) -> u64 {
         validators.into_iter().filter_map(|node| self.stakes.get(node)).sum()
     }
@@ -62,7 +63,8 @@ impl<'a> Votes<'a> {
         justified
     }
 
-    /// Why the link of a `justify` or `finalise` lacks a supermajority, as a clause.
+    /// Explains why the link of a `justify` or `finalise` lacks a supermajority, if it provably
+    /// does.
     pub fn shortfall(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
         let voters = self.links.get(&Link::of(event)?).into_iter().flatten();
         let voters: BTreeSet<NodeId> = voters.copied().cloned().collect();

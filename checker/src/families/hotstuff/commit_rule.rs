@@ -3,8 +3,8 @@
 //!
 //! Source: Algorithms 2 and 3 of the HotStuff paper.
 //!
-//! The proof must precede the decision in the node's own trace, in any incarnation. A premature
-//! commit is thus found even if the block is properly committed later.
+//! The QC that commits the block must precede the decision in the node's own trace, in any
+//! incarnation. A premature commit is thus found even if the block is properly committed later.
 //!
 //! Cost: O(n) for n events.
 
@@ -33,7 +33,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     for trace in traces.correct() {
         let mut committed = FxHashSet::default();
         let mut last_qc = None;
-        // A QC for an unknown block matters only if a decision lacks another proof.
+        // The first error from a QC, such as an unknown block. It is returned only if a later
+        // decision is not justified by another QC.
         let mut doubt = None;
         for event in trace {
             if event.name() == "qc" {

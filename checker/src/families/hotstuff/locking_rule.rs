@@ -1,5 +1,5 @@
-//! Locking rule (`safeNode`): a node votes for a proposal only if it extends the locked block, or
-//! its QC is newer than the lock.
+//! Locking rule (`safeNode`): a node votes for a proposal only if the proposal extends the locked
+//! block, or carries a QC that is newer than the lock.
 //!
 //! Source: Algorithm 1 of the HotStuff paper.
 //!

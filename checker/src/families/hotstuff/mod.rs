@@ -2,8 +2,8 @@
 //!
 //! Source: M. Yin, D. Malkhi, M. K. Reiter, G. Golan Gueta and I. Abraham, "HotStuff: BFT Consensus
 //! in the Lens of Blockchain" (2019). Each vote and quorum certificate (QC) names its phase, which
-//! selects the rule, so a system may mix both variants. Locks are derived from votes, not traced:
-//! a node that never locks would trace none.
+//! selects the rule, so a system may mix both variants. Locks are derived from votes instead of
+//! being traced, because a buggy node that never locks would trace no locks to check.
 
 mod commit_rule;
 mod locking_rule;

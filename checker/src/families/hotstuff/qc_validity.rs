@@ -2,8 +2,8 @@
 //!
 //! Source: section 4.2 of the HotStuff paper.
 //!
-//! A Byzantine node may have signed anything. A threshold signature lists no signers, so the
-//! correct voters and all Byzantine nodes together must then be a quorum.
+//! A Byzantine node may have signed anything. A threshold signature lists no signers. In that case,
+//! the correct nodes that cast the vote, plus all Byzantine nodes, must form a quorum.
 //!
 //! Cost: O(n) for n events, and O(nodes²) per QC.
 

@@ -2,8 +2,8 @@ use super::*;
 use crate::families::testing::{cluster, judged, traces};
 use crate::families::{Property, Setting};
 
-/// The chain a, b, c, d of views 1 to 4, and forks: x from genesis, y from x by a QC of view 5, z
-/// from a, and e from c by a QC of view 6.
+/// The main chain is a, b, c, d, in views 1 to 4. The forks are x (child of genesis), y (child of
+/// x, with a QC of view 5), z (child of a) and e (child of c, with a QC of view 6).
 const TREE: &str = "
     n2 block block=a; n2 block block=b parent=a justify_view=1
     n2 block block=c parent=b justify_view=2; n2 block block=d parent=c justify_view=3
@@ -62,7 +62,8 @@ fn a_chained_vote_locks_the_grandparent() {
          it and has a QC of view 1"
     );
     assert!(judge(locked_on_b() + &vote("n1", 7, "x")).ends_with("has the genesis QC"));
-    // It extends the lock; its QC is newer; the lock is only a; the views are not consecutive.
+    // Valid votes, in order: c extends the locked block; y has a QC newer than the lock; n1 is
+    // locked only on a, which z extends; n1 has no lock, since the views are not consecutive.
     assert_eq!(judge(locked_on_b() + &vote("n1", 7, "c")), "valid");
     assert_eq!(judge(locked_on_b() + &vote("n1", 7, "y")), "valid");
     assert_eq!(judge(vote("n1", 3, "c") + &vote("n1", 7, "z")), "valid");
@@ -106,7 +107,7 @@ fn a_decision_needs_three_consecutive_views_or_a_commit_qc() {
     assert_eq!(judge(qc(5, "d") + b), unproved);
     assert_eq!(judge(qc(7, "e") + b), unproved);
     assert_eq!(judge(format!("n1 qc term=9 phase=pre-commit block=b; {b}")), unproved);
-    // The proof comes too late, or is another node's.
+    // The QC comes after the decision, or is in another node's trace.
     assert_eq!(judge(b.to_owned() + &qc(4, "d")), unproved);
     assert_eq!(judge(qc(4, "d").replace("n1", "n3") + b), unproved);
 }

@@ -8,7 +8,8 @@ use crate::families::{Event, Malformed, Traces};
 
 pub(super) struct Tree<'a>(FxHashMap<&'a str, Option<Link<'a>>>);
 
-/// A block's parent, and the view of the block's QC for it. Children of genesis have none.
+/// A block's parent, and the view of the QC that certifies the parent. Children of genesis have no
+/// link.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Link<'a> {
     pub parent: &'a str,
@@ -33,7 +34,7 @@ impl<'a> Tree<'a> {
         Ok(Tree(links))
     }
 
-    /// A block's link to its parent. `event` is blamed for an unknown block.
+    /// A block's link to its parent. An unknown block is reported as an error in `event`.
     pub fn link(&self, block: &str, event: &Event) -> Result<Option<Link<'a>>, Malformed> {
         let missing = || format!("no correct node traced the block {}", clipped(block));
         self.0.get(block).copied().ok_or_else(|| event.malformed(&missing()))
@@ -56,8 +57,9 @@ impl<'a> Tree<'a> {
         Err(event.malformed("the block's ancestors form a cycle"))
     }
 
-    /// The block's grandparent, if it and the parent were certified in the two views before `view`.
-    /// A vote of `view` for the block then locks the grandparent, and a QC commits it.
+    /// The block's grandparent, if the parent was certified in `view - 1` and the grandparent in
+    /// `view - 2`. A vote for the block in `view` then locks the grandparent, and a QC for the
+    /// block in `view` commits the grandparent.
     pub fn head_of_chain(
         &self,
         mut block: &'a str,

@@ -3,16 +3,18 @@
 use std::ops::Range;
 use std::time::Duration;
 
-/// Block intervals after a heal in which nodes catch up, and a new block breaks any tie.
+/// The number of block intervals allowed after a heal for nodes to catch up, and for a new block to
+/// break any tie.
 const QUIET_INTERVALS: u32 = 3;
 
-/// When a block is final.
+/// The parameters that determine when a block is final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Confirmation {
-    /// The confirmations of a final block: itself, and the blocks on top of it.
+    /// The number of confirmations that make a block final. The block itself counts as the first,
+    /// and each block on top of it adds one.
     pub depth: u32,
-    /// The time between two blocks of the whole network.
+    /// The time between consecutive blocks, across all miners.
     pub block_interval: Duration,
 }
 
@@ -27,7 +29,8 @@ impl Confirmation {
         self.block_interval.saturating_mul(self.depth)
     }
 
-    /// The longest tolerated disturbance: too short for any branch to reach the depth.
+    /// The longest tolerated disturbance (period of network faults). It is one block interval too
+    /// short for a branch to reach the confirmation depth.
     pub fn disturbance_max(self) -> Duration {
         self.time().saturating_sub(self.block_interval)
     }

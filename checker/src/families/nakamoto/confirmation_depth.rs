@@ -3,9 +3,9 @@
 //! Source: the common prefix property of J. Garay, A. Kiayias and N. Leonardos, "The Bitcoin
 //! Backbone Protocol" (2015), between successive chains of one node.
 //!
-//! Unlike `finality`, it takes the depth from the system file and not from the node's `decide`.
-//! Shallower reorganisations are normal. If a node visibly changes branches but traces no `reorg`,
-//! the outcome is unknown.
+//! Unlike `finality`, this check takes the depth from the system file and not from the node's
+//! `decide`. Shallower reorganisations are normal. If a node visibly changes branches but traces no
+//! `reorg`, the outcome is unknown.
 //!
 //! Cost: O(n) for n events.
 
@@ -41,7 +41,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     silent.try_for_each(only_grows).map(|()| None)
 }
 
-/// Fails if a running node moves to another tip that is not higher.
+/// Fails if, within one incarnation, the node switches to a different tip of the same or a lower
+/// height.
 fn only_grows(trace: &[Event]) -> Result<(), Malformed> {
     let tips = || trace.iter().filter(|it| it.name() == "tip");
     for (before, tip) in tips().zip(tips().skip(1)) {

@@ -3,8 +3,9 @@
 //! Source: S. Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System" (2008), section 5.
 //!
 //! The nodes' last tips are compared after the harness has waited for the confirmation time. Blocks
-//! may still be in flight, so only a chain that ends below a confirmed block is a violation. A
-//! smaller lag, or a tie, is unknown.
+//! may still be in flight, so a node's chain is a violation only if it has less work than the best
+//! chain and ends below that chain's highest confirmed block. With a smaller lag, or a tie, the
+//! outcome is unknown.
 //!
 //! Cost: O(n) for n events.
 

@@ -1,7 +1,7 @@
 //! Nakamoto consensus: every node follows the chain with most work.
 //!
-//! A slot is a height, and so is an event's `term`. A block is decided at the declared
-//! [`Confirmation`] depth, so agreement and finality say nothing about the blocks above it.
+//! An event's `slot` and `term` are both block heights. A block is decided once it reaches the
+//! declared [`Confirmation`] depth, so agreement and finality do not cover more recent blocks.
 
 mod confirmation;
 mod confirmation_depth;

@@ -2,9 +2,9 @@
 //!
 //! Source: L. Lamport, "Paxos Made Simple" (2001), P2a.
 //!
-//! The property is stated over ballots, so it needs no order between nodes. Acceptances count
-//! towards a quorum only within one ballot, and a lower ballot may still be accepted with any
-//! value.
+//! The property is stated over ballots, so it needs no ordering of events across nodes. Acceptances
+//! count towards a quorum only within one ballot, and any value may still be accepted in a ballot
+//! below the one that chose a value.
 //!
 //! Cost: O(n log n) for n events.
 
@@ -25,7 +25,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     let (all, quorum) = (super::acceptances(traces)?, traces.quorum());
     let mut checked = None;
     for (&(slot, ballot, value), acceptors) in &all {
-        // The lowest ballot that chose a value covers the higher ones.
+        // For each slot, only the lowest ballot with a quorum needs checking, because it is
+        // compared with all higher ballots.
         if acceptors.len() < quorum || checked.replace(slot) == Some(slot) {
             continue;
         }

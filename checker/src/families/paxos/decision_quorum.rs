@@ -2,8 +2,8 @@
 //!
 //! Source: L. Lamport, "Paxos Made Simple" (2001), section 2.1.
 //!
-//! It argues from the absence of `accept` events, so it needs complete traces. The ballot of the
-//! `decide` is ignored: a node may learn a value long after it was chosen.
+//! The check relies on the absence of `accept` events, so it needs complete traces. The ballot of
+//! the `decide` is ignored: a node may learn a value long after it was chosen.
 //!
 //! Cost: O(n log n) for n events.
 

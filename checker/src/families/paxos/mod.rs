@@ -1,7 +1,7 @@
 //! Paxos: single-decree, Multi-Paxos and Sequence Paxos, with majority quorums.
 //!
 //! The checks read only promises and acceptances, slot by slot, so they do not depend on how
-//! ballots are elected or logs synchronised. An event's `term` is a ballot.
+//! leaders are elected or logs are synchronised. An event's `term` is a ballot.
 
 mod chosen_stays_chosen;
 mod decision_quorum;

@@ -24,7 +24,8 @@ pub(super) const PROPERTY: Property = Property {
 
 fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     for trace in traces.correct() {
-        // The event with the highest ballot, for each slot and for all (`None`).
+        // By slot, the event with the highest ballot. The key `None` is for promises that cover all
+        // slots.
         let mut highest: BTreeMap<Option<u64>, &Event> = BTreeMap::new();
         let mut last_accepted = BTreeMap::new();
         for event in trace {

@@ -26,7 +26,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-/// A vote: the event that traces it, its view, and its slot and value unless it is a view change.
+/// A vote, as (event name, view, slot and value). A view change has no slot and value.
 type Vote<'a> = (&'a str, u64, Option<(u64, &'a str)>);
 
 fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {

@@ -2,8 +2,8 @@
 //!
 //! Source: M. Castro and B. Liskov, "Practical Byzantine Fault Tolerance" (OSDI 1999), section 4. A
 //! slot is a sequence number. The primary's pre-prepare is traced as its `prepare`, so the paper's
-//! pre-prepare with 2f prepares is a quorum. A replica traces `prepared` for the commit that it
-//! sends.
+//! certificate (a pre-prepare and 2f prepares) appears as a quorum of `prepare` events. A replica's
+//! `prepared` event stands for its commit message.
 
 mod certificates;
 mod prepare_once;

@@ -46,7 +46,7 @@ fn a_certificate_needs_a_quorum_of_distinct_signers() {
     for event in ["decide slot=1 value=a view=0", "stable slot=4", "new_view term=1"] {
         assert!(certificates(&format!(r#"n4 {event} signers=["n1","n2"]"#)).contains("2 of the 3"));
     }
-    // 2f+1 is too few of five.
+    // With five nodes, a quorum is 4, not 2f+1 = 3.
     assert!(after_a_commit(&certificates::PROPERTY, cluster(5), "").contains("3 of the 4"));
 }
 

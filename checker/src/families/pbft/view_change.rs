@@ -3,13 +3,13 @@
 //! Source: sections 4.4 and 4.5.1 of the PBFT paper.
 //!
 //! 1. A correct replica's view-change message lists every slot above its checkpoint that it has
-//!    prepared in an earlier view, with that view or a later one.
+//!    prepared in an earlier view. The listed certificate is from that view or a later one.
 //! 2. If the correct replicas that prepared a value in one view intersect every quorum, no correct
-//!    replica votes for another value for that slot in a later view. A value that fewer have
-//!    prepared cannot have committed, and may be replaced.
+//!    replica votes for another value for that slot in a later view. A value that fewer replicas
+//!    have prepared cannot have committed, and may be replaced.
 //!
-//! Rule 2 does not rely on the traced contents of view-change or new-view messages. Both rules
-//! argue only from events that are present.
+//! Rule 2 does not rely on the traced contents of view-change or new-view messages. Neither rule
+//! relies on the absence of an event.
 //!
 //! Cost: O(n log n) for n events. Each view change is quadratic in the slots above its checkpoint.
 

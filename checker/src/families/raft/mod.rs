@@ -1,4 +1,5 @@
-//! Raft. Its own checks are [`crate::invariants`], which stream in bounded memory.
+//! Raft. Its own checks are [`crate::invariants`], which process the traces as a stream, in bounded
+//! memory.
 
 use protocol::NodeId;
 use protocol::trace::ChainHash;
@@ -83,7 +84,7 @@ const MOMENTS: &[Moment] = &[
     Moment::new("write-arrives", "a client's write arrives", When::Arrives("write")),
 ];
 
-/// One of Raft's moments, for the table of a family that has the same event.
+/// Looks up one of Raft's moments, for reuse by another family with the same event.
 pub(super) const fn moment(name: &str) -> Moment {
     let mut at = 0;
     while !MOMENTS[at].name.as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
@@ -92,19 +93,20 @@ pub(super) const fn moment(name: &str) -> Moment {
     MOMENTS[at]
 }
 
-/// The invariants from which a shared property follows. If they hold, it needs no second reading
-/// of the traces.
+/// The Raft invariants that imply a shared property. If they hold, the traces need not be read
+/// again to check the property.
 pub fn premises(shared: &Property) -> &'static [Invariant] {
     match shared.name {
         "validity" => &[Invariant::StateMachineSafety, Invariant::LogMatching],
-        // A node that truncates an applied entry need not apply another.
+        // State Machine Safety alone misses a node that truncates an applied entry and never
+        // applies a replacement.
         "finality" => &[Invariant::StateMachineSafety, Invariant::Monotonicity],
         _ => &[Invariant::StateMachineSafety],
     }
 }
 
-/// Translates a Raft event into shared events. A value is a chain hash, so it identifies the log up
-/// to its slot.
+/// Translates a Raft event into shared events. Their `value` is the entry's chain hash, which
+/// identifies the whole log up to that slot.
 pub(super) fn restate(event: &Event, identity: &NodeId) -> Vec<Event> {
     let stated = |name, slot: Option<&Json>, hash: Option<&Json>| {
         let hash: ChainHash = serde_json::from_value(hash?.clone()).ok()?;

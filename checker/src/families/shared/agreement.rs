@@ -20,7 +20,8 @@ pub(super) const PROPERTY: Property = Property {
 };
 
 fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
-    // For each slot, the first node's first decision, and one of that node with another value.
+    // By slot: the first decision seen, and a later decision of the same node with a different
+    // value, if there is one.
     let mut decided: BTreeMap<u64, (&Event, Option<&Event>)> = BTreeMap::new();
     let mut forks = BTreeMap::new();
     for event in traces.of_correct("decide") {

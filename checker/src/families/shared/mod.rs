@@ -1,7 +1,8 @@
 //! The checks of all families: the safety properties of consensus.
 //!
 //! Source: C. Cachin, R. Guerraoui and L. Rodrigues, "Introduction to Reliable and Secure
-//! Distributed Programming" (2011), chapter 5, applied to each slot. Finality is its integrity.
+//! Distributed Programming" (2011), chapter 5, applied to each slot. Finality is the property that
+//! the book calls integrity.
 
 mod agreement;
 mod finality;

@@ -1,6 +1,7 @@
 //! Validity: every decided value was proposed.
 //!
-//! Source: Cachin et al., chapter 5. A proposal of any node counts, Byzantine or not, for any slot.
+//! Source: Cachin et al., chapter 5. Any proposal of the value counts, even one from a Byzantine
+//! node or for another slot.
 //!
 //! Cost: O(n) for n events.
 

@@ -2,7 +2,8 @@
 //! of the power.
 //!
 //! Source: "Common exit conditions" in CometBFT's `spec/consensus/consensus.md`. A twin and its
-//! original count once. The `term` of `decide` is the round of the commit, not the node's own.
+//! original count once. The `term` of `decide` is the round of the commit, not the node's current
+//! round.
 //!
 //! Cost: O(n log n) for n events, and O(nodes²) per commit.
 

@@ -2,8 +2,8 @@
 //! and round.
 //!
 //! Source: CometBFT's `spec/consensus/signing.md`. Nil conflicts with every block. Signing the same
-//! again is no conflict: WAL replay does so. A signed vote counts even if it was never sent,
-//! because the signer's state is durable before the signature leaves it.
+//! message again, as WAL replay does, is not a conflict. A signed vote counts even if it was never
+//! sent, because the signer's state is durable before the signer releases the signature.
 //!
 //! Cost: O(n log n) for n events.
 

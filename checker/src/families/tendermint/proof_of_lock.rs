@@ -5,15 +5,16 @@
 //! `consensus/state.go`.
 //!
 //! - A precommit for a block needs a polka for it in the same round, and locks on it.
-//! - A locked validator prevotes its block, or nil as in the paper (Buchman, Kwon and Milosevic, 2018).
-//!   A prevote for another block needs a polka for something else from a round after the lock's, up
-//!   to the prevote's own. The specification excludes the own round, but `addVote` unlocks on it.
+//! - A locked validator prevotes its block, or nil as in the paper (Buchman, Kwon and Milosevic,
+//!   2018). A prevote for another block needs a polka for nil or for any block but the locked one,
+//!   with lock round < polka round <= prevote round. The specification excludes the prevote's own
+//!   round, but `addVote` also unlocks on a polka from that round.
 //!
 //! The lock is derived from signed precommits, not from the node's variables, so a restart cannot
-//! erase it. A polka counts from its first event on, in later incarnations too.
+//! erase it. Once a node has traced a polka, the polka also counts in its later incarnations.
 //!
-//! Cost: O(n log n) for n events, and O(nodes²) per polka. Each prevote against a lock scans the
-//! polkas of its height.
+//! Cost: O(n log n) for n events, and O(nodes²) per polka. Each prevote that conflicts with a lock
+//! scans the polkas of its height.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -48,10 +48,11 @@ impl<'a> Signed<'a> {
         Ok(Signed { traces, kind, votes: votes.collect::<Result<_, _>>()? })
     }
 
-    /// Why an event's `signers` are not a certificate of such votes, as a phrase after `with`.
+    /// Explains why an event's `signers` are not a valid certificate; `None` if no flaw is found.
+    /// The caller puts the text after the word "with".
     ///
     /// A Byzantine validator may have signed anything. A correct one traces a vote before it sends
-    /// it, so in complete traces a vote without an event does not exist.
+    /// it, so a vote that is absent from complete traces was never sent.
     pub fn flaw(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
         let Signed { traces, kind, votes } = self;
         let (vote, signers) = (Vote::of(event)?, traces.signers(event, "signers")?);

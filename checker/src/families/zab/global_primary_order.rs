@@ -1,10 +1,10 @@
-//! Global primary order: a node that delivers transactions of two epochs delivers that of the
-//! earlier epoch first.
+//! Global primary order: a node that delivers transactions of two epochs delivers the earlier
+//! epoch's first.
 //!
 //! Source: the Zab paper, and `GlobalPrimaryOrder` in ZooKeeper's Zab.tla.
 //!
-//! The order is that of slots, not of events, because a restarted node may deliver its history
-//! again.
+//! Deliveries are ordered by slot, not by their position in the trace, because a restarted node may
+//! deliver its history again.
 //!
 //! Cost: O(n log n) for n events.
 

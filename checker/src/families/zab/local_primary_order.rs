@@ -1,5 +1,5 @@
-//! Local primary order: if a leader broadcasts a before b, a node that delivers b has delivered a
-//! before it.
+//! Local primary order: if a leader broadcasts `a` before `b`, a node that delivers `b` has already
+//! delivered `a`.
 //!
 //! Source: the Zab paper, and `LocalPrimaryOrder` in ZooKeeper's Zab.tla.
 //!
@@ -35,7 +35,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 return Ok(Some(Violation::new(why, [next].into_iter().chain(previous))));
             }
             Some(before) if before.epoch == zxid.epoch => before.counter + 1,
-            // Global primary order is broken, and the earlier transactions may be further back.
+            // The epoch decreased, which `global-primary-order` reports. This epoch's earlier
+            // transactions may be in earlier slots, so they do not count as skipped.
             Some(before) if before.epoch > zxid.epoch => continue,
             _ => 0,
         };

@@ -3,9 +3,10 @@
 //!
 //! Source: the Zab paper, and `PrimaryIntegrity` in ZooKeeper's Zab.tla.
 //!
-//! Epochs order the events, not time. The leader's initial history is its latest `decide` for each
-//! slot up to `length`; if one is not traced, the result is unknown. Slots are not compared,
-//! because a follower that missed a transaction has the later ones in other slots than its leader.
+//! Events are ordered by epoch, not by time. The leader's initial history is its latest `decide`
+//! for each slot up to `length`; if a slot has no `decide`, the outcome is unknown. Transactions
+//! are matched by value, not by slot, because a follower that missed a transaction has all later
+//! ones in different slots from its leader.
 //!
 //! Cost: O(n log n) for n events, and O(n) per election.
 
@@ -26,7 +27,7 @@ pub(super) const PROPERTY: Property = Property {
 };
 
 fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
-    // Each delivered transaction once, and its position in that list.
+    // `committed` lists each delivered transaction once. `ids` maps a value to its index there.
     let mut committed: Vec<(Zxid, &Event)> = Vec::new();
     let mut ids = FxHashMap::default();
     for event in traces.of_correct("decide") {

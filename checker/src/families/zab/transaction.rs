@@ -12,7 +12,7 @@ pub(super) struct Zxid {
     pub counter: u64,
 }
 
-/// A `decide`, and the same node's `decide` for the slot before, unless its slot is the first.
+/// A `decide`, and the same node's `decide` for the previous slot (`None` for slot 1).
 pub(super) struct Succession<'a> {
     pub previous: Option<&'a Event>,
     pub next: &'a Event,
@@ -25,13 +25,14 @@ impl Zxid {
 }
 
 impl fmt::Display for Zxid {
-    /// As ZooKeeper logs it.
+    /// Formats the zxid as ZooKeeper's logs do.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:#x}{:08x}", self.epoch, self.counter)
     }
 }
 
-/// The deliveries whose predecessor is known. A gap or a snapshot without `decide` events hides it.
+/// The deliveries whose predecessor is known. The predecessor may be unknown after a gap, or after
+/// a snapshot that was installed without `decide` events.
 pub(super) fn successions(traces: &Traces) -> Result<Vec<Succession<'_>>, Malformed> {
     let mut all = Vec::new();
     for trace in traces.correct() {

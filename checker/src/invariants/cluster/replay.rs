@@ -83,7 +83,7 @@ impl Cluster {
         update: &mut Update,
     ) -> Result<(), ReplayError> {
         let (node, term) = (place.node(), event.head.term);
-        // Both depend on the state before the event.
+        // Compute `has_log` and `applied` before the event changes the node's state.
         let has_log = self.log(node).is_some();
         let applied = match &event.kind {
             TraceKind::Apply(apply) => self.applied_index(node, apply),

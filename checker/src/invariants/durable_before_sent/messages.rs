@@ -2,8 +2,9 @@
 //! ones.
 //!
 //! A message can wait in a queue while a later leader truncates the log. An `ack` is therefore
-//! compared with the highest durable index of the incarnation, unless a complete trace shows that
-//! its term is still current.
+//! compared with the highest index that was ever durable in the incarnation. If a complete trace
+//! shows that the node is still in the term of the `ack`, the current durable index is used
+//! instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +39,7 @@ impl Messages {
         durable
     }
 
-    /// Events are missing, so anything may be durable.
+    /// Handles a gap: for the rest of the incarnation, any entry or vote is assumed to be durable.
     pub fn invalidate(&mut self, node: NodeIndex, incarnation: u32) {
         let durable = self.durable(node, incarnation);
         (durable.idx, durable.term) = (u64::MAX, u64::MAX);

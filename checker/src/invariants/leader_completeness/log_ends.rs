@@ -1,8 +1,8 @@
 //! Leader Completeness in partial traces: compares the end of each new leader's log with the
 //! commits of earlier terms.
 //!
-//! A `leader` event reports that end. An entry also bounds it: the leader that created index i had
-//! fewer than i entries at its election.
+//! A `leader` event reports the end of the log directly. An entry gives an upper bound: the leader
+//! that created index i had fewer than i entries at its election.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +86,7 @@ impl LogEnds {
     }
 }
 
-/// Why a log with this end cannot hold the committed entry.
+/// Explains why a log with this end cannot hold the committed entry; `None` if it may.
 fn lacks((last, last_term): End, commit: Commit) -> Option<String> {
     if let Some(last) = last.filter(|last| *last < commit.idx) {
         return Some(format!("its log ends at index {last}"));

@@ -41,7 +41,9 @@ impl Sightings {
     }
 
     pub fn judge(&self, cluster: &Cluster, violations: &mut Violations) {
-        // A sole voter that loses its term in a crash leads it again, with other entries.
+        // A sole voter may crash before it persists its term, and then lead the same term again
+        // with different entries. Entries that such a crash may have undone are not compared across
+        // incarnations.
         let is_early = cluster.supply.is_early("append");
         let is_lasting = |it: &Sighting| {
             !is_early || it.has_spread || !cluster.facts.has_restarted_since(it.place)

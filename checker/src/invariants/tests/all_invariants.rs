@@ -24,7 +24,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec((1..=COUNT, 0..12u8, 0..4u64, 0..3u64), 0..60)
 }
 
-/// A cluster that obeys no rule but traces honestly. Terms of a node do not decrease.
+/// A cluster that ignores Raft's rules, but traces its actions accurately. A node's term never
+/// decreases.
 fn cluster(steps: &[Step]) -> Nodes {
     let mut nodes = Nodes::new(COUNT);
     nodes.start_all();

@@ -76,7 +76,7 @@ pub(in crate::invariants) struct Raft {
     orders_leaders_by_node: bool,
 }
 
-/// The range of encoded term numbers per plain term.
+/// The multiplier for encoded terms: `term * LEADERS_PER_TERM + node number`.
 pub(in crate::invariants) const LEADERS_PER_TERM: u64 = 1000;
 
 fn voters_of(count: usize) -> Voters {
@@ -190,7 +190,7 @@ fn is_quorum((new, old): &(Voters, Voters), nodes: &Voters) -> bool {
 }
 
 impl Raft {
-    /// All of `count` nodes trace, and the first `voting` of them vote.
+    /// A cluster of `count` nodes, of which the first `voting` are the initial voters.
     pub fn new(count: usize, voting: usize) -> Raft {
         let base = Base {
             idx: 0,
@@ -225,7 +225,7 @@ impl Raft {
         raft
     }
 
-    /// From here on voters do not compare logs.
+    /// Enables a seeded bug: from now on, voters do not compare logs.
     pub fn vote_for_any_log(&mut self) {
         self.votes_for_any_log = true;
     }

@@ -199,7 +199,7 @@ fn hashicorp_takes_entries_below_its_snapshot() {
 #[test]
 fn hashicorp_keeps_old_entries_beside_a_snapshot() {
     is_valid(HASHICORP_OLD_LOG);
-    // The next start finds the hole.
+    // After another restart, the log has a hole between the old entries and the snapshot.
     let restart = |tail: &str| {
         let start = r#""vote":null,"first":1,"last":9,"last_term":2,"snap_idx":8,"snap_term":2"#;
         format!(

@@ -4,8 +4,8 @@
 //! |---|---|
 //! | [`testing`] | a builder for scripted traces, and helpers |
 //! | [`generate`], [`correct_runs`] | random correct runs |
-//! | [`mutations`], [`tracing_faults`] | correct runs with one injected violation or tracing fault |
-//! | [`trace_dialects`], [`third_party`], [`libraries`] | correct traces as other systems write them |
+//! | [`mutations`], [`tracing_faults`] | runs with one injected violation or tracing fault |
+//! | [`trace_dialects`], [`third_party`], [`libraries`] | other systems' correct traces |
 //! | [`observed`] | traces that observers write, partial and complete |
 //! | [`needed_events`], [`all_invariants`] | properties of every invariant |
 

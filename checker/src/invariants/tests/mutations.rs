@@ -1,5 +1,5 @@
-//! Correct runs with one mutation each. The invariant that the mutation breaks must be the one that
-//! is reported.
+//! Correct runs with one mutation each. The checker must report a violation of the invariant that
+//! the mutation breaks.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::generate::{Raft, Step};
 use super::testing::{cases, is_violation, judge, picks};
 use super::{Invariant, Outcome, TraceItem};
 
-/// Injects one violation into the traces. Returns false if they offer no site for it.
+/// Injects one violation into the traces. Returns false if they have no suitable event.
 type Mutation = fn(&mut [Vec<TraceItem>]) -> bool;
 
 const MUTATIONS: [(&str, Invariant, Mutation); 13] = [
@@ -51,12 +51,12 @@ proptest! {
     }
 }
 
-/// Voters skip the log comparison, and one has persisted an entry that the candidate lacks.
+/// Voters skip the log comparison, and one of them has persisted an entry that the candidate lacks.
 #[test]
 fn a_vote_for_a_stale_log_is_a_violation() {
     for voter in 1..3 {
         let mut raft = Raft::new(3, 3);
-        // n1 replicates to both followers, then to only one. The other is then elected.
+        // n1 replicates to both followers, then to only one. The other follower is then elected.
         let steps: [Step; 5] =
             [(0, 0, 7, 0), (1, 0, 1, 0), (1, 0, 2, 0), (5, 0, 0, 0), (1, 0, voter, 0)];
         steps.into_iter().for_each(|step| raft.step(step));

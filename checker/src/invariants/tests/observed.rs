@@ -1,4 +1,5 @@
-//! Traces that observers write: projections of correct runs, and one planted mistake per clause.
+//! Traces that observers write: correct runs reduced to subsets of their events and fields, and one
+//! injected violation per clause of each invariant.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -170,7 +171,8 @@ proptest! {
     }
 }
 
-/// Events separated by `;`, each as `node incarnation term event field=JSON…`. Quotes are `'`.
+/// Events separated by `;`, each as `node incarnation term event field=JSON…`. In the JSON, `'`
+/// stands for `"`.
 fn script(text: &str) -> Vec<Json> {
     let text = text
         .replace("EMPTY", "first=1 last=0 last_term=0 cfg=ALL")
@@ -190,7 +192,8 @@ fn script(text: &str) -> Vec<Json> {
     text.split(';').map(event).collect()
 }
 
-/// Each row is `invariant | script | wrong | right`. The last two take the place of `?`.
+/// Each row is `invariant | script | wrong | right`. With `wrong` substituted for `?`, the script
+/// must violate only that invariant. With `right`, it must violate none.
 fn check_table(table: &str, supply: &Supply) {
     for row in table.trim().split("\n\n") {
         let [invariant, text, wrong, right] = row.split('|').map(str::trim).collect::<Vec<_>>()[..]

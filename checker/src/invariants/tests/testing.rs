@@ -158,7 +158,7 @@ impl Nodes {
         self
     }
 
-    /// One event is missing from the trace.
+    /// Skips a sequence number, so that the trace has a gap.
     pub fn skip_seq(&mut self, node: usize) -> &mut Nodes {
         self.nodes[node - 1].seq += 1;
         self
@@ -225,7 +225,7 @@ impl Nodes {
         self.event(node, term, Commit { idx, src: name(leader), matched: BTreeMap::new() })
     }
 
-    /// Appends an entry of a kind.
+    /// Appends an entry of the given kind, such as `cfg` or `noop`.
     pub fn append_kind(&mut self, node: usize, term: u64, kind: &str) -> &mut Nodes {
         self.append(node, term, &[term]);
         let state = &mut self.nodes[node - 1];

@@ -42,8 +42,8 @@ pub(in crate::invariants) fn judge(traces: &[&str], several_leaders: bool) -> Ve
     invariants.finish()
 }
 
-/// Asserts that there is no violation. Only the invariants in `open` may be unknown, except for
-/// lack of events.
+/// Asserts that there is no violation. An invariant may be unknown only if it is in `open`, or
+/// because some kind of event was never traced.
 #[track_caller]
 pub(in crate::invariants) fn assert_no_violation(traces: &[&str], open: &[Invariant]) {
     let mut wrong = Vec::new();
@@ -94,7 +94,7 @@ fn the_baseline_is_valid() {
 
 #[test]
 fn no_ops_do_not_reach_the_state_machine() {
-    // hashicorp/raft hands its FSM commands only.
+    // hashicorp/raft passes only commands to its FSM.
     let apply = r#"
         1 "ev":"apply","idx":2,"entry_term":1,"ch":"a2"
         1 "ev":"apply","idx":3,"entry_term":1,"ch":"a3"
@@ -190,7 +190,7 @@ fn a_background_thread_traces_an_earlier_term() {
 
 #[test]
 fn a_vote_becomes_durable_in_a_later_term() {
-    // etcd with asynchronous writes: n2 votes in term 2, and has heard of term 3 before that is on
+    // etcd with asynchronous writes: n2 votes in term 2, and learns of term 3 before the vote is on
     // disk.
     let late = r#"
         3 "ev":"step","role":"follower"

@@ -32,7 +32,7 @@ const TRACING_FAULTS: [(&str, TracingFault); 28] = [
     }),
     ("a term in the future", |event| change(Some(&mut event.head), |head| head.term += FAR)),
     ("a term in the past", |event| {
-        // A real bug could persist or recover an old term.
+        // Skip `start` and `hard`: an old term there could be a real bug, not a tracing fault.
         let is_durable = matches!(event.kind, TraceKind::Start(_) | TraceKind::HardState(_));
         !is_durable && event.head.term > 0 && {
             event.head.term = 0;
