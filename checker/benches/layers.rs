@@ -53,7 +53,7 @@ fn is_valid(history: &History, spec: &ModelSpec, methods: &[Method]) -> bool {
     matches!(verdict, Ok(Verdict::Valid(_)))
 }
 
-/// How long each benchmark is repeated, at least [`SAMPLES_MIN`] times.
+/// Each benchmark is repeated for this long, and at least [`SAMPLES_MIN`] times.
 const DURATION: Duration = Duration::from_secs(1);
 const SAMPLES_MIN: usize = 5;
 
@@ -199,7 +199,7 @@ fn answers() {
     );
 }
 
-/// The generator, whose cost must not dominate a comparison.
+/// Times the history generator, to show that it does not dominate other measurements.
 fn generation() {
     measure(
         "generate",

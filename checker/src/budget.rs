@@ -34,8 +34,8 @@ pub enum Exhausted {
     /// None of the methods that the caller allowed could decide.
     Methods,
     /// The verdict depends on discarded operations, which might have another linearization than the
-    /// one chosen. This is rare and specific to [`crate::stream`]; [`crate::check()`] decides such a
-    /// history.
+    /// one chosen. This is rare and specific to [`crate::stream`]; [`crate::check()`] decides such
+    /// a history.
     Forgotten,
 }
 
@@ -46,14 +46,13 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    /// Replaces one contribution, and returns the new total.
+    /// Changes one contributor's share from `before` to `now` bytes, and returns the new total.
     pub(crate) fn change(&self, before: u64, now: u64) -> u64 {
         // Wrapping arithmetic also handles a decrease.
         let difference = now.wrapping_sub(before);
         self.held.fetch_add(difference, Ordering::Relaxed).wrapping_add(difference)
     }
 
-    /// The total.
     pub(crate) fn held(&self) -> u64 {
         self.held.load(Ordering::Relaxed)
     }
@@ -89,7 +88,7 @@ impl<'a> Meter<'a> {
         Ok(())
     }
 
-    /// Whether the total is below both `bytes` and a quarter of the budget.
+    /// Whether the whole check's memory use is below both `bytes` and a quarter of the budget.
     pub(crate) fn is_below(&self, bytes: u64) -> bool {
         self.account.held() < bytes.min(self.budget.bytes_max / 4)
     }

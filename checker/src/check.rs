@@ -129,8 +129,8 @@ pub struct Job<'a> {
     prefilter: Option<&'a Prefilter<'a>>,
 }
 
-/// Reduces a key's operations, given by index, to a subset that is linearizable if and only if all
-/// are.
+/// Reduces a key's operations, given by index, to a subset that is linearizable if and only if the
+/// full set is.
 type Prefilter<'a> = dyn Fn(&[Operation], Vec<u32>) -> Vec<u32> + Sync + 'a;
 
 /// A closure that is generic over the built-in model.
@@ -328,8 +328,9 @@ pub(crate) fn judge_register(
         && key.calls.iter().any(|call| !call.required)
         && key.calls.iter().any(|call| matches!(call.op, RegisterOp::NotEqual(_)))
     {
-        // Keeping all interferers leaves many calls open to the end, and few histories need them. A
-        // linearization without them is still valid.
+        // First try with fewer `Interferers` (indeterminate calls that can only explain a failed
+        // cas). They stay open for long, which slows the search, and few histories need them. A
+        // linearization that omits them is still valid.
         for interferers in [Interferers::Omitted, Interferers::Unobserved] {
             let mut calls = key.calls.clone();
             models::Register::refine_for(&mut calls, key.model.initial_number(), interferers);
@@ -428,7 +429,8 @@ fn judge_by_search<M: Model>(
     search_key(key, methods, &Reduction::none(), meter)
 }
 
-/// The placement limit for locating a violation that was proved with lookahead.
+/// The step limit of the second search, which runs without lookahead to locate a violation that the
+/// first search proved.
 const EXPLAIN_STEPS_MAX: u64 = 5_000_000;
 
 fn search_key<M: Model>(
@@ -477,7 +479,7 @@ fn sources<Op>(calls: &[Call<Op>], order: &[u32]) -> Vec<u32> {
     order.iter().map(|&call| calls[call as usize].source).collect()
 }
 
-/// A key's verdict, and its description in case it is undecided.
+/// A key's description, for reporting it as undecided, and its verdict.
 type Judged = (Undecided, Result<KeyVerdict, ModelError>);
 
 /// Across keys, a violation outranks unknown, which outranks valid.

@@ -32,7 +32,7 @@ pub(crate) fn of_stuck<Op>(
             brief(since)
         )
     });
-    // A set's state omits the dropped elements.
+    // If minimisation dropped elements of a set, the printed states lack them, so say that.
     let apart = match *values_left_out && stuck.states.iter().any(|state| state.starts_with('{')) {
         true => ", ignoring irrelevant elements",
         false => "",
@@ -271,7 +271,8 @@ pub(crate) fn of_evidence(
                 }
                 _ => String::new(),
             };
-            // Each pair orders one block before the other. A block may have several values.
+            // Each cited pair orders one block (a chain of values linked by cas) before the other.
+            // If the pairs cite different values of one block, also name the cas that link them.
             let cited: Vec<u32> = evidence.cited.iter().map(|&it| number_left_by(it)).collect();
             let blocks = match cited[..] {
                 [first, other_last, other_first, last] => {

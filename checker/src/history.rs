@@ -111,7 +111,7 @@ pub struct Operation {
     pub outcome: Outcome,
     /// Where it was invoked.
     pub invoked: Point,
-    /// Where it completed, if it did; an `info` counts.
+    /// Where it completed, if it did. An `info` event counts as a completion.
     pub completed: Option<Point>,
 }
 
@@ -129,7 +129,7 @@ impl fmt::Display for Operation {
             write!(f, " {}", self.input)?;
         }
         match &self.outcome {
-            // A read that returns null has a result, although it equals the input.
+            // A result that echoes the input prints as `ok`, except for a read's null result.
             Outcome::Ok(value)
                 if *value == self.input && !matches!(&*self.f, "read" | "get" | "dequeue") =>
             {
@@ -148,7 +148,8 @@ impl Operation {
     /// acknowledgement.
     pub fn answers_otherwise(&self, outcome: &Outcome) -> bool {
         match outcome {
-            // Fast path: most operations are reads, and this comparison needs no string.
+            // Fast path: most operations are reads, and comparing a `Name` is cheaper than
+            // comparing text.
             Outcome::Ok(answer) if self.f != Name::READ => {
                 *answer != self.input
                     && matches!(&*self.f, "write" | "put" | "cas" | "enqueue")

@@ -1,9 +1,9 @@
 //! Checkers for linearizability, transactional isolation and the invariants of consensus protocols.
 //!
-//! A history is *linearizable* if each operation can be given one instant between its invocation and
-//! its completion such that the resulting sequence is legal for a sequential model (M. Herlihy and
-//! J. Wing, *Linearizability*, 1990). The crate is deterministic and does no I/O. Its only use of
-//! threads is a parallel loop over keys.
+//! A history is *linearizable* if each operation can be given one instant between its invocation
+//! and its completion such that the resulting sequence is legal for a sequential model (M. Herlihy
+//! and J. Wing, *Linearizability*, 1990). The crate is deterministic and does no I/O. Its only use
+//! of threads is a parallel loop over keys.
 //!
 //! # Checking your own model
 //!
@@ -99,9 +99,9 @@
 //!
 //! # Verdicts
 //!
-//! [`verdict::Verdict::Valid`] and [`verdict::Verdict::Violation`] are exact: heuristics affect only
-//! the running time. A violation holds a counterexample, its explanation, and the argument that it
-//! refutes the whole history. [`verdict::Verdict::Unknown`] gives its cause as a
+//! [`verdict::Verdict::Valid`] and [`verdict::Verdict::Violation`] are exact: heuristics affect
+//! only the running time. A violation holds a counterexample, its explanation, and the argument
+//! that it refutes the whole history. [`verdict::Verdict::Unknown`] gives its cause as a
 //! [`budget::Exhausted`], normally an exhausted [`budget::Budget`].
 //!
 //! # Algorithms
@@ -120,8 +120,9 @@
 //! | [`verdict::Method::Search`] | everything else | linear in the length; exponential in the concurrency at worst | Lowe 2017; Wing and Gong 1993 |
 //!
 //! Failed `cas` operations make registers hard even with unique values. The register algorithm then
-//! decides only if it finds an order that fits them all, or one failure that fits no order; otherwise
-//! the search takes over. The modules `unique`, `fifo` and `search` give the correctness arguments.
+//! decides only if it finds an order that explains every failed `cas`, or a failed `cas` that no
+//! order can explain; otherwise the search takes over. The modules `unique`, `fifo` and `search`
+//! give the correctness arguments.
 
 #![forbid(unsafe_code)]
 

@@ -1,12 +1,13 @@
 //! Counterexample minimisation, by delta debugging with the search as the test.
 //!
-//! Invariant: the retained calls are not linearizable, and neither is the whole history. Each
-//! reduction can only make a history easier to linearize, which preserves the implication:
+//! Invariant: the retained calls are not linearizable. Each reduction can only make a history
+//! easier to linearize, so the retained calls always refute the whole history. The reductions are:
 //!
 //! - Drop the calls invoked after a *cut*, and make those that complete after it optional.
 //! - Start from an *anchor*, a call that determines the whole state. Drop the calls that completed
-//!   before it began; calls concurrent with it, or indeterminate, may have preceded it.
-//! - Drop observers.
+//!   before the anchor was invoked. Concurrent and indeterminate calls become optional, since they
+//!   may have preceded it.
+//! - Drop observers (read-only calls).
 //! - For a register, drop the writes of values that no retained call mentions, and allow an
 //!   anonymous value to be written at any time instead.
 //! - For a set, drop all calls on some elements, and ignore those elements in reads.
@@ -23,7 +24,7 @@ use crate::search::{Configuration, Options, SearchResult, Start, Stuck, search_f
 /// The limits on placements per trial, and on calls over all trials.
 const STEPS_MAX: u64 = 1_000_000;
 const CALLS_TRIED_MAX: u64 = 4_000_000;
-/// Up to this many calls are dropped singly; more only in chunks.
+/// Up to this many calls or values are dropped one at a time; larger sets only in chunks.
 const SINGLY_MAX: usize = 400;
 /// Sizes of the suffixes before the cut that are tried first.
 const WINDOWS: [usize; 4] = [8, 32, 128, 512];
@@ -43,7 +44,7 @@ pub(crate) struct Reduction<Op> {
     /// Makes the retained calls ignore the effects of the dropped operations. Returns operations
     /// that remove those effects from a state.
     mask: fn(&mut [Call<Op>], &[&Op]) -> Vec<Op>,
-    /// Describes the dropped calls, as a predicate of "the omitted operations".
+    /// Describes the dropped calls, by completing the sentence "the omitted operations ...".
     pub(crate) description: &'static str,
 }
 
@@ -153,7 +154,8 @@ struct Minimizer<'a, M: Model> {
     model: &'a M,
     calls: &'a [Call<M::Op>],
     reduction: &'a Reduction<M::Op>,
-    /// Whether no call concurrent with these was discarded. An anchor is sound only then.
+    /// Whether no earlier call was discarded by a stream. Anchors are sound only in that case,
+    /// since a discarded call may have been concurrent with the anchor.
     has_full_history: bool,
     kept: Vec<u32>,
     stuck: Stuck,
@@ -316,8 +318,8 @@ impl<M: Model> Minimizer<'_, M> {
         meter: &mut Meter<'_>,
     ) -> Result<bool, Exhausted> {
         let left_out = self.left_out || values_left_out;
-        // The cut must not move later, since the calls invoked after it are gone. So calls that
-        // complete after it are optional.
+        // Calls that complete after the cut become optional. Otherwise the search could fail at a
+        // later completion only because the calls invoked after the cut were dropped.
         let cut = self.stuck.position;
         let since = self.since.map(|since| self.call(since).clone());
         let mut chosen: Vec<Call<M::Op>> = Vec::with_capacity(rest.len());
@@ -444,7 +446,7 @@ fn classes(calls: &[Call<RegisterOp>], kept: &[u32]) -> Vec<Vec<u32>> {
 }
 
 fn stand_ins(kept: &[Call<RegisterOp>]) -> Vec<Call<RegisterOp>> {
-    // Only a failed cas can depend on an anonymous write, and on at most one.
+    // Only a failed cas can depend on an anonymous write, and each needs at most one.
     let failed = kept.iter().filter(|call| matches!(call.op, RegisterOp::NotEqual(_))).count();
     let anonymous = Call {
         op: RegisterOp::Write(UNOBSERVED),

@@ -84,7 +84,7 @@ impl<I, O, T> Operation<I, O, T> {
 pub enum Verdict {
     /// Some order of the operations respects real time and the specification.
     Linearizable,
-    /// No order does.
+    /// No order of the operations respects both real time and the specification.
     NotLinearizable(Counterexample),
     /// The budget was exhausted before a decision.
     Unknown(Exhausted),
@@ -97,8 +97,8 @@ pub struct Counterexample {
     /// The first operation to return whose output no order can explain. The bug may lie in an
     /// earlier one.
     pub culprit: usize,
-    /// The operations of the culprit's key that were called by the time it returned, in call
-    /// order, less irrelevant [read-only](Specification::is_read_only) ones. Includes the culprit.
+    /// The operations of the culprit's key that were called by the time it returned, in call order,
+    /// except irrelevant [read-only](Specification::is_read_only) ones. Includes the culprit.
     pub operations: Vec<usize>,
 }
 
@@ -167,7 +167,8 @@ pub fn check_operations_by_key<'a, S: Specification, T: Ord, K: Eq + Hash>(
     })
 }
 
-/// A history with the same real-time order. Each operation is its own process, numbered by its index.
+/// A history with the same real-time order. Each operation is its own process, numbered by its
+/// index.
 fn to_history<'a, I, O, T: Ord, K: Eq + Hash>(
     operations: &'a [Operation<I, O, T>],
     key: impl Fn(&'a I) -> K,

@@ -1,7 +1,8 @@
 //! The unordered queue (a multiset): each enqueued value is dequeued at most once, in any order.
 //!
 //! This is the guarantee of a partitioned queue, or of one with several consumers. Values are
-//! independent, so a sweep with counts per value decides in O(n log n). The algorithm is ours:
+//! independent, so one sweep with counts per value decides a history in O(n log n). The algorithm
+//! is ours:
 //!
 //! - At each completion of a dequeue, a value's completed dequeues must not outnumber its invoked
 //!   enqueues. This is sufficient: the sets of eligible enqueues are nested, so by Hall's theorem
@@ -160,8 +161,8 @@ struct Counts {
     dequeues_completed: i64,
     /// Possible enqueues minus known dequeues, over the whole history.
     spare: i64,
-    /// The start of the current period of activity on the value, and the enqueues invoked before
-    /// it.
+    /// The start of the current *period*, and the number of enqueues invoked before it. A period
+    /// ends when the value is quiescent.
     since: Option<Point>,
     enqueues_before: i64,
 }
@@ -338,7 +339,8 @@ fn unmatched_dequeue(
 fn never_empty(operations: &[&Operation], empty_dequeue: &Operation, cut: Point) -> Violation {
     /// The maximum number of operations on remaining values that are shown.
     const SHOWN_MAX: usize = 8;
-    // Enqueues that completed before the empty dequeue did, minus dequeues invoked before it.
+    // Per value: the enqueues that completed before the empty dequeue completed, minus the dequeues
+    // invoked before it was invoked.
     let mut left: FxHashMap<&Value, i64> = FxHashMap::default();
     for operation in operations {
         match role(operation) {

@@ -48,7 +48,7 @@ const ABSENCE_WORDS: [&str; 14] = [
     "queueempty",
 ];
 
-/// The maximum length of such a word, including separators.
+/// The maximum length of a reply that is matched against [`ABSENCE_WORDS`], including separators.
 const WORD_BYTES_MAX: usize = 20;
 
 impl Value {
@@ -130,8 +130,8 @@ impl Value {
         self.as_int().or_else(|| (*self == Value::Null || self.may_be_nothing()).then_some(0))
     }
 
-    /// Whether a reply such as `:empty` or `"not-found"` may mean that there was no value. It does
-    /// unless an operation stored that very word.
+    /// Whether a reply such as `:empty` or `"not-found"` may mean that there was no value. The
+    /// caller must rule out that an operation stored the same word as a value.
     pub fn may_be_nothing(&self) -> bool {
         match self {
             Value::Bool(truth) => !truth,
@@ -184,7 +184,7 @@ impl Value {
                 Value::Null => "nil".to_owned(),
                 scalar => scalar.to_string(),
             };
-            // Exact decimals, and floats without a fraction.
+            // Strip EDN's `M` and `N` suffixes, and a trailing `.0`.
             let number = text.strip_suffix(['M', 'N']).unwrap_or(&text);
             Some(match number.parse::<f64>() {
                 Ok(_) => number.strip_suffix(".0").unwrap_or(number).to_owned(),
@@ -233,7 +233,7 @@ impl From<&str> for Value {
 }
 
 impl fmt::Display for Value {
-    /// Writes the value as JSON.
+    /// Writes the value as JSON, except that sets and other EDN values keep their EDN syntax.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Value::Null => f.write_str("null"),

@@ -15,7 +15,7 @@ use crate::value::Value;
 pub enum Verdict {
     /// The history is linearizable.
     Valid(Stats),
-    /// It is not.
+    /// The history is not linearizable.
     Violation(Box<Violation>),
     /// The check was not able to decide.
     Unknown(Unknown),
@@ -91,11 +91,11 @@ pub struct Violation {
     pub since: Option<Point>,
     /// Why the operations are not linearizable.
     pub why: String,
-    /// Why the omitted operations cannot change that.
+    /// Why the omitted operations cannot make the history linearizable.
     pub implies: String,
-    /// Whether [`crate::stream`] had already discarded operations that may belong to it. The
-    /// violation is still certain; [`crate::check()`] on the key's history up to the cut gives a
-    /// self-contained counterexample.
+    /// Whether [`crate::stream`] had already discarded operations that may belong to the
+    /// counterexample. The violation is still certain; [`crate::check()`] on the key's history up
+    /// to the cut gives a self-contained counterexample.
     pub forgotten: bool,
     /// How it was found.
     pub method: Method,

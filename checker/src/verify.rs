@@ -20,9 +20,9 @@ pub use crate::compat::verify::{Mistrust, Opinion};
 /// The result of verifying a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verification {
-    /// It is not linearizable.
+    /// The counterexample is not linearizable.
     Confirmed,
-    /// It omits nothing relevant, but has too many orders to search.
+    /// The counterexample omits nothing relevant, but has too many orders to search.
     TooWide,
 }
 
@@ -238,8 +238,8 @@ impl Search<'_> {
 
     fn apply(&self, state: &[Value], operation: &Operation) -> Option<Vec<Value>> {
         match &operation.outcome {
-            // A read with duplicates is left as it is: it is illegal even if they are ignored
-            // elements.
+            // Remove the ignored elements from a read, unless it has duplicates: such a read is
+            // illegal even if the duplicates are ignored elements.
             Outcome::Ok(answer)
                 if !self.ignored.is_empty()
                     && answer.items().is_some_and(|seen| {
@@ -315,7 +315,7 @@ fn state_after(operation: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
         (_, "read" | "get") => Some(vec![answer.clone()]),
         (_, "write" | "put") => Some(vec![operation.input.clone()]),
         (_, "cas") => operation.input.as_list()?.get(1).map(|new| vec![new.clone()]),
-        // A refusal implies the same state as a success.
+        // The lock is held after any `acquire`, refused or not, and free after any `release`.
         (_, "acquire") => Some(vec![true.into()]),
         (_, "release") => Some(vec![false.into()]),
         _ => None,

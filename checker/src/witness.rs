@@ -52,7 +52,7 @@ pub(crate) fn order_from<M: Model>(
             waiting.pop();
         }
         // `ready` is sorted by invocation, so one pass suffices. An observer that must wait blocks
-        // all observers invoked after its completion.
+        // all observers that were invoked after it completed.
         let mut blocked_after = u32::MAX;
         ready.retain(|&index| {
             let fits = call(index).invoked <= blocked_after

@@ -14,8 +14,9 @@ use crate::stopwatch::Stopwatch;
 /// How long the checker may take.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Checks one key. Each client invokes its next operation at once, and 1% are indeterminate. There
-/// are `values` distinct values (0: all unique) and `changes` random mutations.
+/// Checks one key. Each client invokes its next operation at once, and 1% of the operations are
+/// indeterminate. There are `values` distinct values (0: all unique) and `changes` random
+/// mutations.
 pub fn judge(
     kind: ModelKind,
     operations: usize,

@@ -3,10 +3,11 @@
 //!
 //! - `peers generate SHAPE OPERATIONS CLIENTS FILE [SEED]` writes a history as JSON Lines. The
 //!   module `shapes` lists the shapes.
-//! - `peers judge FILE [MODEL [INIT]]` prints the operations, the verdict, the seconds of the check
-//!   alone, the peak and the prior resident memory in KiB, and the deciding methods.
-//! - `peers stream FILE` prints the first three for the stream checker, and its peak accounted
-//!   bytes.
+//! - `peers judge FILE [MODEL [INIT]]` prints the number of operations, the verdict, the duration
+//!   of the check in seconds, the peak RSS and the RSS before the check in KiB, and the deciding
+//!   methods.
+//! - `peers stream FILE` runs the stream checker, and prints the number of operations, the verdict,
+//!   the duration, and the peak memory that the checker accounted for.
 //! - `peers agree MODEL HISTORIES SEED` writes random histories, each after a line with this
 //!   checker's verdict.
 //! - `peers busy MODEL OPERATIONS CLIENTS VALUES CHANGES SEED` checks one history of saturated
@@ -17,7 +18,8 @@ mod busy;
 mod shapes;
 mod stopwatch;
 
-// The tests' generator, so that peers get the same kinds of histories as the oracle.
+// Reuse the tests' generator, so that other checkers get the same kinds of histories as the tests'
+// brute-force oracle.
 #[path = "../../tests/suite/support/generate.rs"]
 mod generate;
 #[path = "../../tests/suite/support/random.rs"]

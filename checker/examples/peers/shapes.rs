@@ -8,10 +8,10 @@ use crate::random::Random;
 
 /// The parameters of a history.
 struct Shape {
-    /// Whether there are cas beside reads and writes.
+    /// Whether the history has cas as well as reads and writes.
     cas: bool,
     unknown: Unknown,
-    /// Values are drawn from this many; 0 means that every written value is new.
+    /// The number of distinct values; 0 means that every written value is new.
     values: usize,
     /// Whether one late read is stale.
     stale: bool,
@@ -24,8 +24,8 @@ enum Unknown {
     /// One in a hundred writes and cas; they take effect soon or never.
     OnePercent,
     /// Exactly this many writes and cas. Of those that time out before taking effect, half never
-    /// do, and the rest mostly do much later, when reads may observe them. A search that uses such
-    /// a write too early notices only thousands of operations later.
+    /// take effect. Most of the others take effect much later, when reads may observe them. A
+    /// search that uses such a write too early notices only thousands of operations later.
     PiledUp(u64),
 }
 

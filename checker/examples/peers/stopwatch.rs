@@ -15,8 +15,8 @@ impl Stopwatch {
         Stopwatch { begun: Instant::now(), cpu_time: cpu_time() }
     }
 
-    /// The lesser of wall-clock time and the CPU time of all threads, which excludes waiting for a
-    /// CPU.
+    /// The lesser of the wall-clock time and the CPU time of all threads. The latter excludes time
+    /// spent waiting for a CPU.
     pub fn elapsed(&self) -> Duration {
         self.begun.elapsed().min(cpu_time() - self.cpu_time)
     }

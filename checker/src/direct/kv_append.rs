@@ -1,13 +1,14 @@
-//! The zone algorithm for appended strings whose observed values split into writes in only one way.
+//! The zone algorithm for `kv-append`. It applies if every result of a `get` splits into written
+//! strings in only one way.
 //!
-//! Each `get` then names a put, or the initial value, and the appends that followed it. These calls
-//! form a cluster that nothing else can interrupt. An append that no `get` saw is a cluster by
-//! itself, as the next observed cluster starts with a put.
+//! Each `get` then identifies a put (or the initial value) and the appends that followed it. These
+//! calls form a *cluster*, which is contiguous in any linearization. An append that no `get` saw is
+//! a cluster by itself: the put that starts the next observed cluster overwrites it.
 //!
-//! Clusters are ordered like the zones of a register (Gibbons and Korach 1997): if A must precede B
-//! and B need not precede A, the sum of first completion and last invocation is smaller for A. So
-//! sorting by that sum gives a legal order if there is one. The cost is O(n log n), plus splitting
-//! the results.
+//! Clusters are ordered like the zones of a register (Gibbons and Korach 1997). Let f be a
+//! cluster's first completion and l its last invocation. If A must precede B but B need not precede
+//! A, then f(A) < l(B) and l(A) <= f(B), so f + l is smaller for A. Sorting by f + l therefore
+//! gives a legal order if there is one. The cost is O(n log n), plus splitting the results.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +32,7 @@ impl<'a> Writes<'a> {
         self.lengths.insert(text.len());
     }
 
-    /// The writes that a text starts with, each with its length.
+    /// The writes whose string is a prefix of `text`, as `(call, length)`.
     fn starting(&self, text: &str) -> impl Iterator<Item = (usize, usize)> {
         self.lengths.range(..=text.len()).flat_map(move |&length| {
             let calls = text.get(..length).and_then(|start| self.calls.get(start));
@@ -45,7 +46,7 @@ fn only<T>(mut candidates: impl Iterator<Item = T>) -> Result<T, Failure> {
     candidates.next().map_or(Ok(first), |_| Err(Failure::Ambiguous))
 }
 
-/// A linearization.
+/// Finds a linearization, as indexes into `calls`.
 pub(super) fn order(
     model: &KvAppend,
     initial: u32,

@@ -1,10 +1,12 @@
 //! Logs: earliest-deadline-first scheduling, in O(n log n) plus the size of the reads.
 //!
-//! The algorithm is ours. It fills the log index by index. An index goes to the append that
-//! returned it. Otherwise it goes to the open append with the earliest completion, among those
-//! whose value the longest read has at that index (among all, beyond that read's end). Invariant:
-//! if a linearization exists, one starts with the choices so far, since any other choice can be
-//! exchanged with this one.
+//! The algorithm is ours. It fills the log index by index. If an append returned the index, that
+//! append is chosen. Otherwise the candidates are the open appends of the value that the longest
+//! read has at this index, or all open appends if that read is too short. The candidate that
+//! completes first is chosen.
+//!
+//! Invariant: if a linearization exists, some linearization starts with the choices so far, because
+//! any other candidate can be swapped with the chosen one.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +27,7 @@ pub(super) fn order(log: &Log, initial: &Chain, mut calls: Vec<Call<LogOp>>) -> 
 /// The order of the appends to a log of `start` entries.
 fn appends(start: usize, calls: &[Call<LogOp>]) -> Option<Vec<u32>> {
     let mut owners = vec![None; calls.len() + 1];
-    // By when each number of appends must have taken effect.
+    // `deadlines[n]` is the position by which `n` appends must have taken effect.
     let mut deadlines = vec![u32::MAX; calls.len() + 2];
     let mut longest: &[u32] = &[];
     let mut unindexed = Vec::new();

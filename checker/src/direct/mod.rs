@@ -26,7 +26,7 @@ use crate::model::{Call, Model, ModelKind};
 use crate::models::{Counter, OwnOp, Register, Standard, StandardState, convert};
 use crate::verdict::{Method, Stats, Violation};
 
-/// A model that may have such an algorithm.
+/// A model that may have a specialised algorithm. By default it has none, and decides nothing.
 pub(crate) trait Direct: Model {
     fn decide(
         &self,
@@ -41,9 +41,9 @@ pub(crate) trait Direct: Model {
 /// The history of one key.
 pub(crate) struct Problem<'a, Op> {
     pub(crate) operations: &'a [Operation],
-    /// Not refined, in the order of their invocations.
+    /// The calls before [`Model::refine`], sorted by invocation.
     pub(crate) calls: &'a [Call<Op>],
-    /// Whether no earlier operation was forgotten.
+    /// Whether no earlier operation was discarded by a stream.
     pub(crate) has_full_history: bool,
     /// Whether a valid history may be left undecided to save time.
     pub(crate) violations_only: bool,
@@ -129,7 +129,7 @@ fn events<Op>(calls: &[Call<Op>]) -> Vec<Event> {
     events
 }
 
-/// Whether no call of an order completed before an earlier one was invoked.
+/// Whether `order` respects real time: no call is ordered after one that it precedes.
 fn respects_real_time<Op>(calls: &[Call<Op>], order: &[u32]) -> bool {
     let mut now = 0;
     order.iter().map(|&call| &calls[call as usize]).all(|call| {
@@ -140,7 +140,7 @@ fn respects_real_time<Op>(calls: &[Call<Op>], order: &[u32]) -> bool {
 
 /// A counterexample, as indexes into the calls.
 struct Finding {
-    /// Ascending.
+    /// The calls of the counterexample, ascending.
     shown: Vec<u32>,
     /// The call whose completion is the cut.
     culprit: u32,
@@ -158,7 +158,7 @@ impl<Op> Problem<'_, Op> {
         &self.operations[self.call(call).source as usize]
     }
 
-    /// A call without its values, which may be long.
+    /// Names a call in a message, without its values, which may be long.
     fn name(&self, call: u32) -> String {
         let Operation { f, invoked, completed, .. } = self.operation(call);
         match completed {
@@ -167,7 +167,8 @@ impl<Op> Problem<'_, Op> {
         }
     }
 
-    /// `omitted` says why calls before the cut may be left out, after "operations not shown".
+    /// Builds the violation. `omitted` completes the sentence "operations not shown ...", and says
+    /// why calls before the cut may be left out.
     fn violation(&self, finding: Finding, method: Method, omitted: &str) -> Decision {
         let Finding { shown, culprit, since, why } = finding;
         let culprit = self.operation(culprit);

@@ -1,8 +1,9 @@
 //! Locks: earliest-deadline-first scheduling, in O(n log n).
 //!
-//! The algorithm is ours. The lock changes state only when a completion requires it, using the open
-//! call that completes first. Invariant: every linearization has made at least as many transitions
-//! by then. So if no call is available for a transition, there is no linearization.
+//! The algorithm is ours. The lock changes state only when a call completes without having been
+//! placed. Each such transition uses the open acquire or release that completes first. Invariant:
+//! at each event, every linearization has made at least as many transitions as this greedy order.
+//! If a transition is needed and no open call can make it, there is thus no linearization.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,7 +16,7 @@ use crate::models::MutexOp;
 pub(super) fn order(mut held: bool, calls: &[Call<MutexOp>]) -> Option<Vec<u32>> {
     // Open acquires and open releases.
     let mut transitions = [BinaryHeap::new(), BinaryHeap::new()];
-    // Observers of the other state.
+    // Refused calls that observed the opposite of the current state, and wait for a transition.
     let mut waiting = Vec::new();
     let (mut order, mut is_placed) = (Vec::new(), vec![false; calls.len()]);
     for Event { call, completes, .. } in events(calls) {

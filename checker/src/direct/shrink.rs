@@ -1,8 +1,8 @@
 //! Counterexamples for the algorithms that refute a history without locating the violation.
 //!
-//! With little concurrency the general search explains the violation, and names the possible
-//! states. Otherwise the reductions of [`crate::minimize`] are applied with the algorithm as the
-//! test.
+//! If there is little concurrency, the general search explains the violation, and names the
+//! possible states. Otherwise the reductions of [`crate::minimize`] are applied, and the model's
+//! own algorithm tests whether each reduced history still fails.
 
 use super::kv_append::{self, Failure};
 use super::{Decision, Finding, Problem, is_wide, log, mutex};
@@ -14,7 +14,7 @@ use crate::models::{OwnOp, Standard, StandardOp, StandardState, convert};
 use crate::search::{Options, SearchResult, search};
 use crate::verdict::Method;
 
-/// The steps that the general search gets for each call.
+/// The general search's step limit, per call in the history.
 const EXPLAIN_STEPS_PER_CALL: u64 = 64;
 
 /// How many attempts are made to drop observers.
@@ -96,8 +96,8 @@ impl Shrink<'_> {
         self.model.effect(&self.problem.call(call).op) == Effect::Observe
     }
 
-    /// The calls of a part, indeterminate if they cross one of its ends. [`Call::source`] is the index
-    /// of the original call.
+    /// The calls of a part. A call that overlaps the anchor or the cut becomes indeterminate.
+    /// [`Call::source`] is the index of the original call.
     fn calls(&self, part: &Part) -> impl Iterator<Item = Call<StandardOp>> {
         let cut = self.problem.call(part.culprit).until;
         let since = part.since.map(|since| self.problem.call(since));
@@ -114,7 +114,8 @@ impl Shrink<'_> {
         })
     }
 
-    /// Continues with a part if it is refuted.
+    /// Replaces the current part by `part` if `part` is not linearizable, and returns whether it
+    /// did.
     fn try_part(&mut self, part: Part, meter: &mut Meter<'_>) -> Result<bool, Exhausted> {
         let calls: Vec<_> = self.calls(&part).collect();
         calls.iter().try_for_each(|_| meter.step())?;
@@ -139,7 +140,8 @@ impl Shrink<'_> {
                 low = middle + 1;
             }
         }
-        // Every call of a lock determines its state; elsewhere reads do.
+        // An anchor must determine the state. Any call on a lock does; for the other models, use
+        // reads.
         let is_lock = matches!(self.model, Standard::Mutex(_));
         let anchors: Vec<u32> =
             ends[..high].iter().copied().filter(|&call| is_lock || self.observes(call)).collect();

@@ -13,9 +13,9 @@
 //!
 //! - A value is dequeued without an enqueue, twice, or before its enqueue.
 //! - Value a is enqueued before b, and b is dequeued, but a is dequeued after b or never.
-//! - An *empty dequeue* (one that returns nothing) is covered by values. A value must be in the
-//!   queue from the first completion to the last invocation of its two calls, and an empty dequeue
-//!   needs an instant outside all those intervals.
+//! - An *empty dequeue* (one that returns nothing) has no instant at which the queue can be empty.
+//!   A value is certainly in the queue from the first completion to the last invocation of its
+//!   enqueue and dequeue; it *covers* that interval. An empty dequeue needs an uncovered instant.
 //!
 //! A `valid` verdict does not rely on the theorem: [`order`] builds a linearization, which is
 //! replayed.
@@ -23,7 +23,8 @@
 //! # Indeterminate calls
 //!
 //! An indeterminate enqueue whose value was dequeued took effect, and has its completion at
-//! infinity. Any other is omitted, since a value that is never dequeued only adds constraints.
+//! infinity. Any other indeterminate enqueue is omitted, since a value that is never dequeued only
+//! adds constraints.
 //!
 //! Indeterminate dequeues are assigned, in invocation order, to the values that must have been
 //! removed, earliest deadline first. A linearization found this way is valid. A bad pattern counts
@@ -53,7 +54,7 @@ pub(crate) enum Decision {
 }
 
 /// A bad pattern: all calls on some values, and possibly an empty dequeue. Removing other values
-/// from a linearization leaves a linearization, so it refutes the whole history.
+/// from a linearization leaves a linearization, so the pattern refutes the whole history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Evidence {
     /// The calls, in the order of their invocations.
@@ -67,9 +68,9 @@ pub(crate) struct Evidence {
 pub(crate) enum Anomaly {
     /// The value was dequeued, but never enqueued.
     NeverEnqueued,
-    /// It was dequeued twice.
+    /// The value was dequeued twice.
     DequeuedTwice,
-    /// It was dequeued before it was enqueued.
+    /// The value was dequeued before it was enqueued.
     DequeuedBefore,
     /// The first value was enqueued before the second, but not dequeued before it.
     Overtaken,
@@ -142,7 +143,7 @@ pub(crate) fn judge(calls: &[Call<QueueOp>], values: usize, initial: &[u32]) -> 
     }
 }
 
-/// Converts positions to times that follow those of the initial contents.
+/// Converts positions to times, leaving room before them for the enqueues of the initial contents.
 #[derive(Clone, Copy)]
 struct Clock {
     initial: u64,

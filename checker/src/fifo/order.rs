@@ -1,17 +1,17 @@
 //! Builds a linearization of a queue history that has no bad pattern, in O(n log n).
 //!
 //! Empty dequeues split the values into segments. Within a segment the values are sorted
-//! topologically: a value may be next if no remaining value was enqueued or dequeued before it.
-//! Each call is then placed as late as the completions allow, with enqueues and dequeues both in
-//! that order.
+//! topologically: a value may be next unless real time puts a remaining value's enqueue before its
+//! enqueue, or a remaining value's dequeue before its dequeue. Each call is then placed as late as
+//! the completions allow, with enqueues and dequeues both following the order of the values.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{Empty, Item, NEVER, NONE, Time};
 
-/// An order of the items' calls and the empty dequeues, which must be sorted by time. `None` if
-/// none is found.
+/// An order of the items' calls and the empty dequeues; `None` if none is found. `empties` must be
+/// sorted by time.
 pub(super) fn order(items: &[Item], empties: &[Empty]) -> Option<Vec<u32>> {
     let mut at: Vec<Time> = empties.iter().map(|empty| empty.at).collect();
     at.dedup();
@@ -70,7 +70,8 @@ fn row_of(segment: &[Item], row: &mut Vec<Item>) -> Option<()> {
     Some(())
 }
 
-/// A call with a deadline, by its index in the row or among the empty dequeues.
+/// A call with a deadline, identified by its index among the sorted items or among the empty
+/// dequeues.
 #[derive(Clone, Copy)]
 enum DueCall {
     Enqueue(usize),
@@ -78,7 +79,8 @@ enum DueCall {
     Empty(usize),
 }
 
-/// Places each call when its own completion, or that of a call ordered after it, requires it.
+/// Places each call as late as possible: at its own completion, or at the earlier completion of a
+/// call that is ordered after it.
 fn place_calls(row: &[Item], empties: &[(usize, &Empty)]) -> Option<Vec<u32>> {
     let mut deadline: Vec<(Time, DueCall)> = Vec::new();
     for (place, item) in row.iter().enumerate() {

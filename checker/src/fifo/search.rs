@@ -12,15 +12,16 @@
 //! - no unplaced dequeue, empty or not, completed before the dequeue was invoked.
 //!
 //! Each call can then take effect as soon as it and its predecessors have been invoked. An empty
-//! dequeue fits between two steps if no unplaced call completed before it or any placed call was
-//! invoked. Values that are never dequeued go last.
+//! dequeue fits between two steps if it and all placed calls were invoked before any unplaced call
+//! completed. Values that are never dequeued go last.
 //!
 //! A wrong choice thus fails among the calls concurrent with it. A search in time order would
 //! notice only when the values are dequeued, perhaps thousands of operations later.
 //!
 //! # Pruning
 //!
-//! Invariant: an enabled call stays enabled, since the set of unplaced calls only shrinks. Hence:
+//! A call is *enabled* if the conditions above allow it to be placed next. An enabled call stays
+//! enabled, since the set of unplaced calls only shrinks. Hence:
 //!
 //! - Of equal enabled calls, the one with the earliest completion is used. Swapping two equal calls
 //!   in a linearization gives another linearization.
@@ -198,7 +199,8 @@ impl Row {
         None
     }
 
-    /// A step that removes the blocking value with an optional dequeue.
+    /// A step that uses an optional dequeue to remove the blocking value: the one whose unplaced
+    /// enqueue completes first.
     fn remove_blocker(&self, in_time: Time) -> Option<Step> {
         let enqueue = self.enqueues.most_urgent()?;
         let Entry { value, invoked_at, .. } = *self.enqueues.entry(enqueue);
@@ -335,7 +337,7 @@ impl Row {
 /// The call chosen among equal ones.
 struct EarliestEqual {
     index: u32,
-    /// Whether it remains the first to complete when more of them are enabled.
+    /// Whether the choice is final: no equal call that becomes enabled later completes earlier.
     is_final: bool,
 }
 

@@ -4,18 +4,18 @@
 //! have no [bad pattern](super). A value that was enqueued and dequeued before the horizon is
 //! discarded if it can be part of no future pattern:
 //!
-//! - A future dequeue of it is a violation whether or not it is retained, unless it is enqueued
-//!   again, in which case it counts as new.
-//! - No future value can overtake it. It may have overtaken a value that is still queued, so it is
-//!   retained while such a value was enqueued before it.
+//! - A second dequeue of the value is a violation even after the value is discarded. If the value
+//!   is enqueued again, it counts as a new value.
+//! - No future value can overtake it. But it may itself have overtaken an older value, so it is
+//!   retained while any value enqueued before it is still queued.
 //! - It must not cover any instant of a retained or future empty dequeue.
 //!
 //! An empty dequeue that completed before the horizon is discarded, unless a value that is still
 //! queued was enqueued before it.
 //!
 //! Indeterminate dequeues are assigned to values by [`super::assign_unknown_dequeues`], and such a
-//! pair is discarded like any other. Until then its value counts as queued, since another dequeue
-//! may yet return it.
+//! pair is discarded like any other. Until the pair is discarded, its value counts as queued, since
+//! another dequeue may yet return it.
 //!
 //! The method is ours. It costs O(n log n), plus O(n) per round of a fixed-point iteration.
 
@@ -75,8 +75,9 @@ pub(crate) fn settle(
         };
         (is_settled, is_obsolete)
     };
-    // The earliest enqueue completion of a retained value without a known dequeue. The calls that
-    // prove its removal must be retained with it, which may retain further values.
+    // `queued_since` is the earliest enqueue completion among the retained values without a known
+    // dequeue. The calls that prove such a value's removal must be retained too. That may retain
+    // further values, so iterate to a fixed point.
     let mut queued_since = NEVER;
     let (is_settled, is_obsolete) = loop {
         let (is_settled, is_obsolete) = keeps(queued_since);
@@ -109,8 +110,8 @@ pub(crate) fn settle(
 
 /// Deadlines for the removal of values.
 struct Deadlines {
-    /// Sorted invocations of dequeued values' enqueues and of empty dequeues. Each has the earliest
-    /// time by which all values enqueued before it must be removed.
+    /// Sorted pairs `(invocation, deadline)`, one per empty dequeue and per enqueue of a dequeued
+    /// value. All values enqueued before `invocation` must be removed by `deadline`.
     since: Vec<(Time, Time)>,
 }
 

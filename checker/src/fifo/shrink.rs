@@ -1,9 +1,9 @@
 //! Counterexample minimisation for queues: bisection for the cut, then delta debugging on values.
 //!
-//! Each of these removals turns a linearization into a linearization, so a failing remainder
-//! refutes the whole history: everything after a *cut* (calls that complete later become optional);
-//! all calls on some values; all empty dequeues. Indeterminate dequeues are removed if none can
-//! have taken a retained value.
+//! Three things can be removed: everything after a *cut* (calls that complete later become
+//! optional), all calls on some values, and all empty dequeues. Each removal preserves
+//! linearizability, so a remainder that is not linearizable refutes the whole history.
+//! Indeterminate dequeues are removed too if none can have taken a retained value.
 
 use super::search::search;
 use crate::budget::{Exhausted, Meter};
@@ -87,8 +87,9 @@ impl Trial<'_> {
         Ok(search(&left, self.values, &initial, meter)?.is_none())
     }
 
-    /// Drops the empty dequeues if possible, then values in chunks of decreasing size. A removal
-    /// is undone unless its trial succeeds, also when the budget interrupts that trial.
+    /// Drops the empty dequeues if possible, then values in chunks of decreasing size. A removal is
+    /// kept only if the remainder is shown to fail; if the budget interrupts that check, the
+    /// removal is undone.
     fn leave_out(&mut self, cut: u32, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         self.empties = false;
         let fails = self.fails_by(cut, meter);

@@ -63,7 +63,7 @@ impl Waiting {
         }
     }
 
-    /// Undoes [`Waiting::place`]. Calls must be in LIFO order.
+    /// Undoes [`Waiting::place`]. Entries must be unplaced in LIFO order.
     pub(super) fn unplace(&mut self, index: u32) {
         self.all.relink(index);
         self.by_value.relink(index);
@@ -111,7 +111,7 @@ impl Waiting {
 /// One circular doubly linked list per class, with constant-time removal and undo (Knuth's dancing
 /// links).
 struct Links {
-    /// The lists' sentinels follow the entries.
+    /// Indexed by entry; each list's sentinel node is stored after the entries.
     next: Vec<u32>,
     before: Vec<u32>,
     entries: u32,

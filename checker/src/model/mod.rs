@@ -1,8 +1,8 @@
 //! Sequential specifications over untyped [`Operation`]s.
 //!
 //! [`ModelKind`] names the built-in models. For your own, [`crate::typed`] is the simplest
-//! interface. Implement [`Model`] instead to check a [`History`](crate::history::History), to obtain
-//! linearizations, or to give the search more hints:
+//! interface. Implement [`Model`] instead to check a [`History`](crate::history::History), to
+//! obtain linearizations, or to give the search more hints:
 //!
 //! ```
 //! use checker::history::{Operation, Outcome};
@@ -171,7 +171,7 @@ pub trait Model: Clone + Send + Sync {
         Effect::Conditional
     }
 
-    /// Whether [`Model::commutes`] is ever `true`. If not, the search does not call it.
+    /// Whether [`Model::commutes`] is ever `true`. If not, the search never calls that method.
     fn some_commute(&self) -> bool {
         false
     }
@@ -194,8 +194,8 @@ pub trait Model: Clone + Send + Sync {
         false
     }
 
-    /// Whether [`Model::needs`] can be `true` for `other`. That requires a result that constrains
-    /// the state, or a partial overwrite of another call's effect.
+    /// Whether [`Model::needs`] can ever be `true` for `other`. It can only if the result of
+    /// `other` constrains the state, or `other` overwrites part of another call's effect.
     fn can_need(&self, _other: &Self::Op) -> bool {
         true
     }
@@ -208,9 +208,9 @@ pub trait Model: Clone + Send + Sync {
         true
     }
 
-    /// Whether a required call can no longer obtain its result, starting from this state. The only
-    /// calls that can still precede it are `left`, and those invoked between `now` and its
-    /// completion, which the model learns in [`Model::refine`].
+    /// Whether a required call can no longer obtain its result, starting from this state. Only the
+    /// unplaced open calls in `left`, and the calls invoked between `now` and the completion of
+    /// `call`, can still precede it. The model can record the latter in [`Model::refine`].
     fn is_lost<'a>(
         &self,
         _call: &Call<Self::Op>,
@@ -224,8 +224,8 @@ pub trait Model: Clone + Send + Sync {
         false
     }
 
-    /// Whether a state at `position` may be consistent with the later observations, which the model
-    /// learns in [`Model::refine`].
+    /// Whether a state at `position` may be consistent with the later observations. The model can
+    /// record those in [`Model::refine`].
     fn viable(&self, _state: &Self::State, _position: u32) -> bool {
         true
     }

@@ -13,7 +13,7 @@ pub(crate) struct Chain(Option<Arc<Link>>);
 #[derive(Debug)]
 struct Link {
     item: u32,
-    /// The length, including this item.
+    /// The length of the list up to and including this item.
     len: u32,
     hash: u64,
     earlier: Chain,

@@ -207,8 +207,9 @@ impl Model for KvAppend {
         !left.any(leads_there) && !later.any(|(_, op)| leads_there(op))
     }
 
-    /// An indeterminate call expires after the last `get` that may contain its text. If it were
-    /// placed later, no `get` could follow it before the next `put`, so it can be omitted instead.
+    /// An indeterminate call expires after the last `get` that may contain its text. If the call
+    /// were placed later, no `get` could come between it and the next `put`, so omitting it is
+    /// equivalent.
     fn refine(&mut self, calls: &mut Vec<Call<KvOp>>) {
         let changes = calls.iter().filter(|call| self.effect(&call.op) != Effect::Observe);
         self.changes = changes.map(|call| (call.invoked, call.op.clone())).collect();
@@ -257,8 +258,9 @@ impl Resumable for KvAppend {
         *state != UNOBSERVED
     }
 
-    /// The unobserved state cannot be saved, since a future `get` might return one of its strings.
-    /// That is impossible before a completed `get`: a put must have come between.
+    /// The unobserved state cannot be saved, since a future `get` might return one of the strings
+    /// that it stands for. Before a completed `get` that cannot happen: a put must have replaced
+    /// the unobserved string for that `get` to return its result.
     fn known_until(&self, calls: &[Call<KvOp>], horizon: u32) -> u32 {
         let last =
             calls.iter().rev().find(|call| matches!(call.op, KvOp::Get(_)) && call.until < horizon);

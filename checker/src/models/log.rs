@@ -118,7 +118,8 @@ impl Model for Log {
         }
     }
 
-    /// Items before the last one were compared when they were added.
+    /// Compares only the last item with a read's result; earlier items were compared when they were
+    /// appended.
     fn is_lost<'a>(
         &self,
         call: &Call<LogOp>,

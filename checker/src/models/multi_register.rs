@@ -90,7 +90,7 @@ impl MultiRegister {
         state.into()
     }
 
-    /// Kind, register and value of one step.
+    /// Parses a step as `(is_write, register, value)`.
     fn step_parts(step: &Value) -> Option<(bool, &Value, &Value)> {
         let [kind, register, value] = step.as_list()? else { return None };
         match kind.as_name()? {
@@ -216,8 +216,8 @@ impl Model for MultiRegister {
         })
     }
 
-    /// `op` hides a write-only transaction if its first access to each of those registers is a
-    /// write.
+    /// `op` hides a write-only transaction if, for each register that `hidden` writes, the first
+    /// access by `op` is a write.
     fn hides(&self, op: &Arc<[Step]>, hidden: &Arc<[Step]>) -> bool {
         hidden.iter().all(|step| {
             let about = step.register();
@@ -226,8 +226,8 @@ impl Model for MultiRegister {
         })
     }
 
-    /// `other` can depend on `optional` if it reads one of its writes, or overwrites only some of
-    /// them.
+    /// `other` can depend on `optional` if it reads a value that `optional` writes, or overwrites
+    /// some but not all of the registers that `optional` writes.
     fn needs(&self, other: &Arc<[Step]>, state: &Arc<[u32]>, optional: &Arc<[Step]>) -> bool {
         let left_by = |steps: &[Step], about: u32| {
             steps.iter().rev().find_map(|step| match *step {
@@ -274,7 +274,7 @@ impl Model for MultiRegister {
     }
 
     /// An indeterminate transaction is encoded as its writes. It expires after the last read of any
-    /// of them, since no later operation can observe it.
+    /// value that it writes, since no later operation can observe it.
     fn refine(&mut self, calls: &mut Vec<Call<Arc<[Step]>>>) {
         let mut written = FutureCalls::default();
         for call in calls.iter() {

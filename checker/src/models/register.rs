@@ -96,14 +96,15 @@ impl Register {
 }
 
 /// Which *interferers* to keep: indeterminate calls whose only remaining use is to explain a failed
-/// cas. Omitting some leaves far fewer open calls, and keeps a `valid` result sound.
+/// cas. Omitting them leaves far fewer open calls. A linearization found without them is still
+/// valid, but a failed search proves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interferers {
-    /// None.
+    /// Keep none.
     Omitted,
-    /// Only those whose value is never observed; they are interchangeable.
+    /// Keep those whose value is never observed; they are interchangeable.
     Unobserved,
-    /// All, so that a violation is sound too.
+    /// Keep all, so that a failed search proves a violation.
     All,
 }
 
@@ -204,10 +205,10 @@ impl Model for Register {
 
 /// Makes each indeterminate call expire after the last observation that can depend on it.
 ///
-/// Suppose that such a call replaces u by v in a linearization. It can be omitted unless a call
-/// before the next write is legal with v but not with u. Those calls are reads of v, cas from v,
-/// and failed cas that expect u. For an indeterminate cas, u is its expected value; for a write, u
-/// is any value but v.
+/// Suppose that an indeterminate call changes the value from u to v in a linearization. The call
+/// can be omitted unless some call between it and the next write is legal with v but not with u: a
+/// read of v, a cas from v, or a failed cas that expects u. For an indeterminate cas, u is its
+/// expected value; for an indeterminate write, u is any value but v.
 fn expire_indeterminate(calls: &mut Vec<Call<RegisterOp>>, interferers: Interferers) {
     if calls.iter().all(|call| call.required) {
         return;
@@ -237,7 +238,8 @@ fn expire_indeterminate(calls: &mut Vec<Call<RegisterOp>>, interferers: Interfer
             None => failed,
         }
     };
-    // An indeterminate cas observes its expected value until it expires itself.
+    // An indeterminate cas is itself an observer of its expected value until it expires, so iterate
+    // to a fixed point.
     loop {
         let mut changed = false;
         for call in calls.iter().filter(|call| !call.required) {

@@ -17,8 +17,8 @@ pub(crate) trait Resumable: Model {
         true
     }
 
-    /// The position before which future calls cannot reveal further possible states. All future
-    /// calls are invoked at or after `horizon`.
+    /// A position before which the set of possible states is final: no future call can add to it.
+    /// All future calls are invoked at or after `horizon`.
     fn known_until(&self, _calls: &[Call<Self::Op>], _horizon: u32) -> u32 {
         u32::MAX
     }

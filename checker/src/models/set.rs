@@ -93,12 +93,12 @@ impl Set {
         Set { values, initial, changes: Arc::default() }
     }
 
-    /// How many elements are numbered.
+    /// The number of interned elements.
     pub(crate) fn elements(&self) -> usize {
         self.values.len()
     }
 
-    /// An element in messages.
+    /// Formats an element for messages.
     pub(crate) fn text(&self, element: u32) -> String {
         self.values.value(element).map_or(String::new(), |value| value.to_string())
     }
@@ -260,8 +260,8 @@ impl Model for Set {
             }
     }
 
-    /// A call is lost if an element differs from its result, and no remaining call can change that
-    /// element.
+    /// A call is lost if its result disagrees with the state about some element, and no remaining
+    /// call can change that element.
     fn is_lost<'a>(
         &self,
         call: &Call<SetOp>,

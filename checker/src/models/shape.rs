@@ -62,7 +62,7 @@ pub(crate) struct Interner {
 const NONE: u32 = u32::MAX;
 /// Integers below this always use the array.
 const SMALL_ALWAYS: usize = 1 << 12;
-/// Larger integers use it if they are below this multiple of the number of values.
+/// A larger integer uses the array if it is below this multiple of the number of interned values.
 const SMALL_PER_VALUE: usize = 4;
 
 impl Interner {
@@ -107,7 +107,7 @@ impl Interner {
         number
     }
 
-    /// A number that no value has.
+    /// Allocates a number that belongs to no value.
     pub(crate) fn reserve(&mut self) -> u32 {
         self.next()
     }

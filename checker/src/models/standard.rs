@@ -20,13 +20,13 @@ macro_rules! standard {
             $($kind($kind)),*
         }
 
-        /// An operation of such a model.
+        /// An operation of a [`Standard`] model.
         #[derive(Clone, Debug, PartialEq)]
         pub(crate) enum StandardOp {
             $($kind(<$kind as Model>::Op)),*
         }
 
-        /// A state of such a model.
+        /// A state of a [`Standard`] model.
         #[derive(Clone, Debug, PartialEq, Eq, Hash)]
         pub(crate) enum StandardState {
             $($kind(<$kind as Model>::State)),*
@@ -235,7 +235,7 @@ macro_rules! standard {
 
 standard!(KvAppend, Log, MultiRegister, Mutex, Queue, Set);
 
-/// An operation of one of the models.
+/// The operation type of one model, which [`StandardOp`] wraps.
 pub(crate) trait OwnOp {
     /// Unwraps the enum.
     fn of(op: StandardOp) -> Self;
@@ -261,7 +261,7 @@ fn with_op<From, To>(call: &Call<From>, op: To) -> Call<To> {
     Call { op, invoked, until, required, source }
 }
 
-/// A model receives only the operations and states that it produced.
+/// Unreachable, because a model receives only the operations and states that it produced.
 #[cold]
 fn mixed() -> ! {
     unreachable!("an operation or a state of another model")

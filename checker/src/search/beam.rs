@@ -1,9 +1,10 @@
 //! Beam search with backtracking, a heuristic first pass of our own.
 //!
 //! It keeps a bounded number of configurations, so its cost per event grows little with the
-//! concurrency. When it gets stuck, it restores an earlier snapshot of the window and widens the
-//! beam until it is past that event; each further failure backtracks and widens again. Any
-//! linearization that it finds is valid. A failure is conclusive only if no limit was hit.
+//! concurrency. When it gets stuck at an event, it restores an earlier snapshot of the window and
+//! uses a wider beam until it has passed that event; each further failure backtracks and widens
+//! again. Any linearization that it finds is valid. A failure is conclusive only if no limit was
+//! hit.
 
 use super::bits::Bits;
 use super::window::{EventResult, Window};
@@ -28,7 +29,8 @@ pub(super) fn run<M: Model, B: Bits>(
     meter: &mut Meter<'_>,
 ) -> Result<PassResult, Exhausted> {
     let mut snapshots: Vec<(usize, Window<'_, M, B>)> = Vec::new();
-    // The next event, the furthest dead end, and the stage that applies until it is passed.
+    // The next event, the furthest event at which the search got stuck, and the current stage. The
+    // stage is reset once the search passes `stuck_at`.
     let (mut at, mut stuck_at, mut stage) = (0, 0, 0);
     while let Some(&event) = events.get(at) {
         if at % SNAPSHOT_INTERVAL == 0 && snapshots.last().is_none_or(|(copied, _)| *copied < at) {

@@ -2,12 +2,12 @@
 //!
 //! The search runs up to the horizon, before which every invoked call has completed or is
 //! indeterminate. By the search's invariant, the frontier at any completion summarises the prefix
-//! exactly, so it can replace the settled calls. It is usually one configuration, plus one for each
-//! ambiguity that only a later result can resolve. The cost is capped at [`STEPS_PER_CALL`]
-//! placements per call.
+//! exactly, so it can replace the settled calls. The frontier usually has one configuration, plus
+//! one for each ambiguity that only a later result can resolve. The cost is capped at
+//! [`STEPS_PER_CALL`] placements per call.
 //!
-//! The future is unknown here, so indeterminate calls must not expire: the model may be refined
-//! ([`Model::refine`]), but the calls must be the unrefined ones.
+//! Future observations are unknown here, so indeterminate calls must not expire. The model may be
+//! refined, but the calls must be passed as they were before [`Model::refine`].
 
 use super::bits::Bits;
 use super::window::{EventResult, Task, Window};
@@ -54,7 +54,7 @@ impl<S> Clone for CheckpointCriteria<'_, S> {
 
 impl<S> Copy for CheckpointCriteria<'_, S> {}
 
-/// The minimum number of events between candidates, since each copies the frontier.
+/// The minimum number of events between candidate checkpoints, since each one copies the frontier.
 const CHECKPOINT_INTERVAL: usize = 16;
 
 /// Finds a late checkpoint before `horizon`. Every call invoked before the horizon must have

@@ -101,8 +101,9 @@ impl<S: Clone + Eq + Hash, B: Bits> Antichain<S, B> {
     pub(crate) fn insert(&mut self, config: PackedConfig<S, B>, observers: &B) {
         let place = self.configs.len();
         if place < SCAN_MAX {
-            // State comparisons dominate the cost, so one loop tests both directions. Covering is
-            // transitive, so removals stay valid even if `config` turns out to be covered.
+            // Comparing states is the main cost, so one loop tests covering in both directions. If
+            // `config` turns out to be covered, earlier removals stay valid, because covering is
+            // transitive.
             for hole in &mut self.configs {
                 let Some(known) = hole.as_ref().filter(|known| known.state == config.state) else {
                     continue;

@@ -9,9 +9,9 @@
 //! of configurations.
 //!
 //! Invariant: after each event, every frontier configuration results from a linearization of the
-//! prefix, and every linearizable extension of the prefix has a linearization that continues one of
-//! them. An empty frontier therefore proves a violation, and a frontier that reaches the end proves
-//! linearizability.
+//! prefix, and every linearizable extension of the prefix has a linearization that passes through
+//! some frontier configuration. An empty frontier therefore proves a violation, and a frontier that
+//! reaches the end proves linearizability.
 //!
 //! Complexity: linear in the length of the history, and exponential in the number of open calls at
 //! worst. Completed calls are dropped, so the frontier's size depends on the concurrency, not on
@@ -19,14 +19,14 @@
 //!
 //! # Reductions
 //!
-//! Each keeps at least one linearization if any exists:
+//! Each reduction keeps at least one linearization if any exists:
 //!
 //! - An observer (a read-only call) is placed as soon as the state matches. It changes nothing, so
 //!   waiting has no advantage.
 //! - Any open unconditional calls may be placed directly before an overwrite, where their effects
-//!   are *hidden*. Instead of branching on each subset, the search marks them *free*. The same
-//!   applies to calls that are no-ops in the current state ([`Model::is_idle`]) or are masked by
-//!   the placed call ([`Model::hides`]).
+//!   are *hidden*. Instead of branching on each subset, the search marks these calls *free*: they
+//!   may still be placed, but need not be. The same applies to calls that are no-ops in the current
+//!   state ([`Model::is_idle`]) or are masked by the placed call ([`Model::hides`]).
 //! - Of equal open calls, the one with the earliest completion is placed first, unless it may be
 //!   hidden. Swapping two equal calls in a linearization gives another linearization.
 //! - A configuration is dropped if another with the same state allows all of its continuations
@@ -132,8 +132,8 @@ impl Options {
     }
 }
 
-/// The initial limit on equal indeterminate calls in the window. With one, the search could not
-/// both use a call and keep one for later; more than three are rarely needed.
+/// The initial limit on equal indeterminate calls in the window. With a limit of one, the search
+/// could not place one such call and keep another for later; more than three are rarely needed.
 const EQUALS_INITIAL: usize = 3;
 
 /// Bounds that make a pass incomplete. A linearization found within them is valid, but a failure

@@ -20,8 +20,8 @@ pub(crate) enum Entry {
     /// The call was placed here. Overwrites are marked because hidden calls go directly before
     /// them.
     Placed { call: u32, overwrites: bool },
-    /// The call belongs earlier, at the latest point where its effect was hidden: before an
-    /// overwrite, or at its [`Entry::Idle`].
+    /// The call completed without being placed. It belongs at the latest earlier point where its
+    /// effect is hidden: directly before an overwrite, or at its [`Entry::Idle`].
     Hidden { call: u32 },
     /// The call could be placed here without a visible effect.
     Idle { call: u32 },

@@ -55,13 +55,14 @@ pub(super) struct Window<'a, M: Model, B: Bits> {
     /// The call in each slot (stale where the slot is vacant).
     slots: Vec<u32>,
     vacant: Vec<u32>,
-    /// Open indeterminate calls without a slot, because enough equal ones have one.
+    /// Open indeterminate calls that have no slot, because [`Limits::equals`] equal calls already
+    /// have one.
     deferred: Vec<u32>,
-    /// Slots whose call has deferred equals. `running_low` marks the ones that need another
-    /// admitted.
+    /// Slots whose call equals some deferred call. `running_low` marks those for which a deferred
+    /// call should be admitted.
     has_deferred: B,
     running_low: B,
-    /// Whether a call has closed.
+    /// Whether any call has completed or expired yet.
     has_closed: bool,
     /// Whether a limit may have cut off a linearization.
     pub(super) is_truncated: bool,
@@ -72,7 +73,7 @@ pub(super) struct Window<'a, M: Model, B: Bits> {
     overwriters: B,
     /// Indeterminate calls.
     optional: B,
-    /// Required calls that apply in any state.
+    /// Required state-changing calls that are legal in every state, so their effect can be hidden.
     hideable: B,
     /// Calls that can depend on an indeterminate call ([`Model::can_need`]).
     dependents: B,
@@ -98,7 +99,7 @@ struct Expansion<S, B> {
     relevant: B,
     /// Configurations in which the completing call is not placed.
     visited: Antichain<S, B>,
-    /// Configurations in which it is.
+    /// Configurations in which the completing call is placed.
     goals: Antichain<S, B>,
 }
 
@@ -359,7 +360,7 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         let mut visited = mem::replace(&mut self.visited, Antichain::new());
         let required = self.call(index).required;
         for config in frontier.drain() {
-            // A call that may be hidden may also be placed now, with a visible effect.
+            // A free call can be left hidden, or be placed now with a visible effect. Explore both.
             if config.free.has(slot) && required {
                 visited.insert(config.clone(), &self.observers);
             }
@@ -528,15 +529,15 @@ impl<'a, M: Model, B: Bits> Window<'a, M, B> {
         }
     }
 
-    /// Reports memory use. The states at one completion are similar in size, so `state` stands for
-    /// all of them.
+    /// Reports memory use. The states at one completion are similar in size, so the size of `state`
+    /// is used for all of them.
     fn account(
         &mut self,
         places: usize,
         state: &M::State,
         meter: &mut Meter<'_>,
     ) -> Result<(), Exhausted> {
-        // The events, and the trail prefix that all configurations share.
+        // Per call: two events, and one entry in the trail prefix that all configurations share.
         let each_call = 2 * size_of::<WindowEvent>() as u64
             + if self.task.options.with_order { Trail::ENTRY_BYTES } else { 0 };
         let heap = if self.words > 1 { self.words * 16 } else { 0 };

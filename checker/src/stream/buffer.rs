@@ -3,8 +3,8 @@
 use crate::history::{Operation, Outcome, POSITIONS_MAX, Point};
 use crate::model::{Call, Effect, Model, ModelError};
 
-/// Operations sorted by invocation. Each running one has a handle, which stays valid when others
-/// are discarded.
+/// Operations sorted by invocation. Each open operation has a handle, which stays valid when other
+/// operations are discarded.
 #[derive(Debug, Default)]
 pub(super) struct Buffer {
     operations: Vec<Operation>,
@@ -73,8 +73,8 @@ impl Buffer {
     }
 
     /// The origin of the calls' 32-bit positions: the first invocation of an operation that has not
-    /// ended as indeterminate. Earlier indeterminate operations precede all remaining events, so
-    /// they can share position 0.
+    /// ended as indeterminate. The indeterminate operations before it were invoked before every
+    /// other event that matters, so their invocations can share position 0.
     fn base(&self) -> u64 {
         let matters = |operation: &&Operation| {
             operation.completed.is_none() || operation.outcome != Outcome::Unknown

@@ -19,7 +19,8 @@
 //! - A state is as large as the object, so a growing set or log grows here too.
 //! - A queue with duplicate values is usually buffered until it is empty, since the order of equal
 //!   values is unknown until they are dequeued.
-//! - An operation that neither completes nor is recorded as indeterminate pins all later ones.
+//! - An operation that neither completes nor is recorded as indeterminate prevents later operations
+//!   on its key from being discarded.
 //! - Many indeterminate operations on a key with repeated values multiply the possible
 //!   configurations. If there are too many, the key is buffered and checked at its end, and is
 //!   unknown if that exceeds the budget.
@@ -53,11 +54,11 @@ use searched::SearchStream;
 /// Why an event was rejected. The message can follow "failed to judge the history: ".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
-    /// It is inconsistent with earlier events.
+    /// The event is inconsistent with earlier events.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// The model cannot encode an operation. Operations are encoded in batches, so it may be on an
-    /// earlier line.
+    /// The model cannot encode an operation. Operations are encoded in batches, so the offending
+    /// one may be on an earlier line.
     #[error(transparent)]
     Model(#[from] ModelError),
     /// An operation on a key that was retired.
@@ -111,7 +112,7 @@ const DONE_MAX: usize = 1 << 16;
 /// One key in use.
 struct LiveKey {
     key: Option<Value>,
-    /// Remaining keys are checked in order of first appearance.
+    /// The line of the key's first event. [`StreamChecker::finish`] checks the keys in this order.
     first_line: u64,
     operations: u64,
     /// How many of them are indeterminate.
@@ -151,8 +152,7 @@ enum KeyState {
 /// must save and restore a whole state each time.
 const BUFFER_MIN: [usize; 2] = [512, 4_096];
 
-/// A key is idle once this multiple of a register's minimum buffer size has passed in events on
-/// other keys.
+/// A key is idle after `IDLE_AFTER * buffer_min[0]` consecutive events on other keys.
 const IDLE_AFTER: u64 = 16;
 
 /// The minimum buffer size that triggers settling of an idle key.
@@ -213,7 +213,7 @@ impl<'a> StreamChecker<'a> {
         self.initial_states.insert(key, init);
     }
 
-    /// Appends an event. Checks are batched, so that each operation is examined twice on average.
+    /// Appends an event. Checks run in batches, which examine each operation twice on average.
     ///
     /// # Errors
     ///
@@ -265,7 +265,8 @@ impl<'a> StreamChecker<'a> {
     }
 
     /// The line of the first `ok` for which [`Operation::answers_otherwise`] holds. The stream
-    /// ignores such results; a caller with the whole history can substitute them for the inputs.
+    /// ignores such results. A caller that has the whole history can check it again with each such
+    /// result as the operation's input.
     pub fn other_answer(&self) -> Option<u64> {
         self.other_answer
     }

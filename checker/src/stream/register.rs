@@ -2,8 +2,9 @@
 //!
 //! When the buffer fills, [`crate::unique::settle()`] checks it and chooses a cut. The operations
 //! in flight, a few before them, and the indeterminate ones remain. If a value is written twice
-//! within the buffer, the search looks for a checkpoint instead ([`searched`]). A failed `cas` that
-//! the heuristics cannot place pins the buffer until the key's final check.
+//! within the buffer, the search looks for a checkpoint instead ([`searched`]). If the heuristics
+//! cannot place a failed `cas`, its expected value and all later values stay buffered until the
+//! key's final check.
 
 use rustc_hash::FxHashSet;
 
@@ -28,12 +29,13 @@ pub(super) struct RegisterStream {
     frontier: Option<SavedFrontier>,
     /// The last event at the time of the latest discard.
     forgot_at: Option<Point>,
-    /// The spent writes, sorted by invocation.
+    /// The [`Spent`] writes, sorted by invocation.
     spent: Vec<Spent>,
 }
 
-/// An unobserved indeterminate write that explained a discarded failed cas. Any other such write
-/// invoked by `deadline` can replace it.
+/// An unobserved indeterminate write that was used to explain a discarded failed cas, and so cannot
+/// be used again. Any other unobserved indeterminate write invoked by `deadline` can take its
+/// place.
 #[derive(Clone, Copy, Debug)]
 struct Spent {
     invoked: u64,
@@ -44,7 +46,7 @@ struct Spent {
 #[derive(Clone, Debug)]
 enum Initial {
     Value(Value),
-    /// A value that none of them mentions.
+    /// A value that no buffered operation mentions.
     Anonymous,
 }
 
@@ -180,8 +182,9 @@ impl RegisterStream {
     /// Converts a verdict on the buffer into a verdict on the key's whole history.
     fn qualify(&self, mut verdict: KeyVerdict) -> KeyVerdict {
         match &mut verdict {
-            // Spending other writes might have avoided a violation found by search. A violation
-            // found by the zone algorithm does not depend on unobserved writes.
+            // If writes were spent, a violation found by search is not certain: spending different
+            // writes might have avoided it. A violation found by the zone algorithm does not depend
+            // on unobserved writes.
             KeyVerdict::Violation(violation)
                 if violation.method == Method::Search && !self.spent.is_empty() =>
             {
@@ -189,7 +192,8 @@ impl RegisterStream {
             }
             KeyVerdict::Violation(violation) => {
                 if violation.method == Method::Search {
-                    // Events up to the last discard may have ruled out other orders of the prefix.
+                    // The saved start state may depend on any event up to the last discard, so the
+                    // cut cannot be earlier.
                     violation.cut = violation.cut.max(self.forgot_at.unwrap_or(violation.cut));
                 }
                 self.mark_forgotten(violation);
@@ -235,7 +239,8 @@ impl RegisterStream {
                 }
             }
         }
-        // Earliest deadline first; each takes the latest write invoked by its deadline.
+        // Earliest deadline first: replace each observed write by the latest unused write that was
+        // invoked by its deadline.
         observed.sort_unstable_by_key(|spent| spent.deadline);
         for old in observed {
             let fitting = free.partition_point(|&invoked| invoked <= old.deadline);
@@ -264,8 +269,9 @@ impl RegisterStream {
     }
 }
 
-/// The expected values of failed cas. A write of such a value cannot replace a spent one: its new
-/// position might contradict the failed cas, and the discarded order is no longer known.
+/// The expected values of failed cas. A write of such a value cannot replace a spent write: in that
+/// position it might contradict the failed cas, which cannot be checked once the order is
+/// discarded.
 fn failed_values(calls: &[Call<RegisterOp>]) -> FxHashSet<u32> {
     let failed_values = calls.iter().filter_map(|call| match call.op {
         RegisterOp::NotEqual(value) => Some(value),

@@ -1,11 +1,12 @@
-//! Online checking by search, for all models but registers and queues with unique values.
+//! Online checking by search. Registers and queues use it only if their values are not unique.
 //!
 //! When the buffer fills, the search looks for a late checkpoint
 //! ([`crate::search::find_checkpoint`]), whose frontier replaces the operations before it. If it
 //! finds none within its step limit, it tries again when the buffer has doubled.
 //!
-//! Under high concurrency the frontier is too large. A model with a [`crate::direct`] algorithm is
-//! then only tested for violations, and buffered while memory is plentiful.
+//! Under high concurrency the frontier is too large to save. If the model has a [`crate::direct`]
+//! algorithm, the buffer is then only tested for violations, and nothing is discarded while memory
+//! is plentiful.
 
 use super::buffer::Buffer;
 use super::frontier::{SavedFrontier, SavedStart};
@@ -117,7 +118,8 @@ pub(super) fn finish(
         None => with_model(spec, Finish { buffer, meter, has_full_history: forgot_at.is_none() })??,
     };
     if let (KeyVerdict::Violation(found), Some(forgot_at)) = (&mut verdict, forgot_at) {
-        // Events up to the last discard may have ruled out other orders of the prefix.
+        // The saved start state may depend on any event up to the last discard, so the cut cannot
+        // be earlier.
         found.cut = found.cut.max(forgot_at);
         counterexample::mark_forgotten(found);
     }
@@ -204,7 +206,8 @@ const WIDE_BYTES_MAX: u64 = 256 << 20;
 /// More indeterminate calls than this count as high concurrency.
 const PENDING_MAX: usize = 128;
 
-/// Keeps a highly concurrent history unless it is refuted; `None` for other histories.
+/// Tests a highly concurrent buffer for a violation, and otherwise keeps all of it. Yields `None`
+/// if the concurrency is low.
 struct HoldWide<'a, 'b, 'c> {
     buffer: &'a Buffer,
     meter: &'b mut Meter<'c>,
@@ -229,7 +232,8 @@ impl WithModel for HoldWide<'_, '_, '_> {
     }
 }
 
-/// Runs the model's own algorithm from each configuration: valid if any is, a violation if all are.
+/// Runs the model's own algorithm from each starting configuration. The history is valid if it is
+/// valid from any of them, and a violation if it is invalid from all.
 fn decide_from<M: Direct>(
     model: &M,
     start: &Start<M::State>,
@@ -244,8 +248,8 @@ fn decide_from<M: Direct>(
         let mut answer =
             model.decide(&configuration.state, Problem { calls: &calls, ..problem }, meter);
         if matches!(answer, Ok(Decision::Violation(_))) && !configuration.hidden.is_empty() {
-            // These may have taken effect already. Making them indeterminate allows that and more, so
-            // only a violation counts.
+            // The hidden calls may have taken effect already, so retry with them as indeterminate.
+            // That over-approximates the legal orders, so only a violation is conclusive.
             for call in calls.iter_mut().filter(|call| configuration.hidden.contains(&call.source))
             {
                 (call.required, call.until) = (false, u32::MAX);

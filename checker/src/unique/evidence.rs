@@ -1,9 +1,9 @@
 //! Counterexamples for registers with unique values.
 //!
-//! A counterexample consists of prefixes of blocks, less some reads. Removing other blocks, block
-//! suffixes, reads and failed cas from a linearization leaves a linearization, because no remaining
-//! call observes a removed write. So if the counterexample is not linearizable, neither is the
-//! history.
+//! A counterexample consists of prefixes of [blocks](super), with some reads omitted. Removing
+//! other blocks, block suffixes, reads and failed cas from a linearization leaves a linearization,
+//! because no remaining call observes a removed write. So if the counterexample is not
+//! linearizable, neither is the history.
 
 use super::{Block, Clusters, NONE, completed_at, invoked_at};
 use crate::models::RegisterOp;
@@ -21,8 +21,8 @@ pub(crate) struct Evidence {
     /// - [`Anomaly::Fork`]: the two cas.
     /// - [`Anomaly::OutOfOrder`], [`Anomaly::Interleaved`]: pairs in which the first call precedes
     ///   the second in real time. The block of the initial value needs no pair.
-    /// - [`Anomaly::SpuriousCasFailure`]: the failed cas, then the calls that show its expected
-    ///   value before (unless it is the initial value) and after it.
+    /// - [`Anomaly::SpuriousCasFailure`]: the failed cas, a call that shows its expected value
+    ///   before the cas (omitted for the initial value), and a call that shows the value after it.
     pub(crate) cited: Vec<u32>,
 }
 
@@ -60,7 +60,8 @@ impl Clusters<'_> {
         Evidence::new(calls, Anomaly::Fork, vec![value]).cited(vec![one, two])
     }
 
-    /// Some value that occurred is reachable from no head, so it is on a cycle or derived from one.
+    /// Finds a cycle of cas. Requires a value that occurred but is in no block: such a value is on
+    /// a cycle, or is derived from one.
     pub(super) fn cycle(&self, blocks: &[Block]) -> Evidence {
         let mut reached = vec![false; self.clusters.len()];
         for block in blocks {
@@ -71,7 +72,7 @@ impl Clusters<'_> {
         let mut start = (0..self.clusters.len() as u32)
             .find(|&value| self.cluster(value).occurred && !reached[value as usize])
             .expect("some value is unreachable");
-        // Following as many predecessors as there are values must end on the cycle.
+        // A walk back of one step per value is certain to end on the cycle.
         for _ in 0..self.clusters.len() {
             if let Some((_, RegisterOp::Cas(expected, _))) = self.writer_op(start) {
                 start = expected;
@@ -234,7 +235,7 @@ impl Clusters<'_> {
                 calls.push(cluster.first_read);
                 return;
             }
-            // Consumers may not have been linked yet.
+            // Scan the calls, since `Cluster::consumer` may not be set yet.
             let consumer = self.calls.iter().position(|call| match call.op {
                 RegisterOp::Cas(expected, new) => {
                     expected == value && (call.required || self.cluster(new).occurred)

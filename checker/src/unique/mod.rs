@@ -27,12 +27,12 @@
 //! # Indeterminate and failed calls
 //!
 //! An indeterminate call whose value was observed took effect, and has its completion at infinity.
-//! Any other can be omitted.
+//! Any other indeterminate call can be omitted.
 //!
 //! A failed `cas` observes that the value differed from the expected one, which makes the problem
-//! NP-complete in general. The history is valid if [`timeline`] and [`repair`] fit all failures
-//! into a linearization. It is invalid if the expected value must have been present throughout some
-//! failure. Otherwise it is left undecided.
+//! NP-complete in general. The history is valid if [`timeline`] and [`repair`] fit every failed
+//! `cas` into a linearization. It is invalid if the register must have held the expected value
+//! throughout some failed `cas`. Otherwise it is left undecided.
 
 mod evidence;
 mod prefilter;
@@ -67,7 +67,7 @@ const NEVER: Time = u32::MAX;
 /// The calls on one value.
 #[derive(Clone, Copy)]
 struct Cluster {
-    /// The write or cas that wrote it.
+    /// The write or cas that wrote the value.
     writer: u32,
     /// The successful cas that replaced it.
     consumer: u32,

@@ -20,8 +20,8 @@ struct ValueZone {
 const UNUSED: ValueZone =
     ValueZone { zone: Zone { first_completion: NEVER, last_invocation: 0 }, written: false };
 
-/// A subset of one register's operations that is linearizable if and only if all are. It is empty
-/// if the fast path finds them linearizable.
+/// A subset of one register's operations that is linearizable if and only if the full set is. The
+/// subset is empty if the fast path finds no violation.
 pub(crate) fn prefilter(
     register: &Register,
     operations: &[Operation],
@@ -45,7 +45,7 @@ pub(crate) fn prefilter(
 }
 
 /// The values involved in a violation; empty if there is none. `None` if the fast path does not
-/// apply: there is a cas or an unknown operation, or the values are not unique.
+/// apply: there is a cas or an operation that cannot be encoded, or the values are not unique.
 fn find_suspects(
     register: &mut Register,
     operations: &[Operation],
@@ -76,7 +76,8 @@ fn find_suspects(
                 return None;
             }
             entry.written = true;
-            // The zone holds only reads so far.
+            // Only reads have contributed to the zone so far, so this tests whether a read
+            // completed before the write was invoked.
             if entry.zone.first_completion < invoked_at(&call) {
                 read_too_early = Some(value);
             }

@@ -1,10 +1,10 @@
 //! Reorders blocks so that failed cas can be linearized. A heuristic of our own.
 //!
-//! A failed cas needs an instant at which its expected value is absent. If the sorted order has
-//! none, another block is moved directly after the expected value's block, where real time allows.
-//! Failing that, an unobserved indeterminate write is inserted there. Every new order is validated,
-//! so a success is sound; a failure proves nothing. The number of rounds and of blocks considered
-//! per move is bounded.
+//! A failed cas needs an instant at which its expected value is absent. If the sorted order of the
+//! blocks has no such instant, another block is moved directly after the expected value's block,
+//! where real time allows. Failing that, an unobserved indeterminate write is inserted there. Every
+//! new order is validated, so a success is sound; a failure proves nothing. The number of rounds
+//! and of blocks considered per move is bounded.
 
 use super::timeline::Timeline;
 use super::{Block, Clusters, NEVER, NONE, completed_at, invoked_at};
@@ -101,7 +101,8 @@ fn plan(
     for (place, block) in blocks.iter().enumerate() {
         place_of[block.head as usize] = place;
     }
-    // Prefix maxima of the last invocations. No later block may complete a call before them.
+    // `latest[i]` is the last invocation in blocks `0..=i`. A block ordered after block `i` must
+    // have no completion before that time.
     let mut latest = Vec::with_capacity(blocks.len());
     let mut clock = 0;
     for block in blocks {
@@ -150,7 +151,8 @@ fn plan(
                 settled[blocks[place].head as usize] = true;
                 Mover::Placed(place)
             }
-            // An indeterminate write has no deadline, so any that was invoked in time fits.
+            // An indeterminate write has no deadline, so any such write invoked before the cas
+            // completed fits.
             None => match unobserved.last().filter(|block| block.last_invocation < end) {
                 Some(&block) => {
                     unobserved.pop();

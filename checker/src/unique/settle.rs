@@ -7,30 +7,33 @@
 //! time forces it before a block C that has a completion before the horizon. Discarding A preserves
 //! the verdict:
 //!
-//! - *No future call can use A.* Such a call is invoked after C's completion, which forces C before
-//!   A: a violation. So observing a value that no retained call wrote is a violation, whether or
-//!   not A had it. A future failed `cas` on a value of A constrains nothing, and the value may be
-//!   written again as if it were new.
-//! - *A does not constrain the retained blocks.* Write f for the first completion and l for the
-//!   last invocation. If B is forced before A, then f(B) < l(A) <= f(C), so B is obsolete as well.
-//!   The obsolete blocks can thus go first. The history is linearizable if and only if the rest is,
-//!   starting from an *anonymous* value that no retained call mentions.
+//! - *No future call can observe A.* Such a call is invoked after C's completion, which would force
+//!   C before A as well: a violation. Observing a value that no retained call wrote is therefore a
+//!   violation, whether or not the value belonged to A. A future failed `cas` on a value of A
+//!   constrains nothing, and the value may be written again as if it were new.
+//! - *A does not constrain the retained blocks*, because any block B that is forced before A is
+//!   obsolete too. Write f for a block's first completion and l for its last invocation. If f(A) is
+//!   before the horizon, A itself makes B obsolete. Otherwise f(C) < f(A). C is not forced before
+//!   A, so `f(B) < l(A) <= f(C) < f(A) < l(C)`, and C makes B obsolete. The obsolete blocks can
+//!   thus go first. The history is linearizable if and only if the rest is, starting from an
+//!   *anonymous* value that no retained call mentions.
 //!
-//! Failed `cas` restrict this. A prefix of the obsolete blocks is discarded only if:
+//! Failed `cas` limit what can be discarded. A prefix of the obsolete blocks is discarded only if:
 //!
-//! - each failed `cas` on its values is linearized within it, or certainly can be when the next
-//!   block starts; and
-//! - no failed `cas` on a retained value can depend on it: the `cas` was invoked after the prefix
-//!   became obsolete, or its value is forced after the whole prefix.
+//! - each failed `cas` on a value of the prefix is linearized within the prefix, or certainly can
+//!   be linearized when the next block starts; and
+//! - no failed `cas` on a retained value can depend on the prefix: the `cas` was invoked after the
+//!   prefix became obsolete, or its value is forced after the whole prefix.
 //!
 //! Unobserved indeterminate writes and `cas` are retained, since they may yet be observed. If the
 //! discarded order used such a write to explain a failed `cas`, the write is *spent*, and the
-//! caller must not use it again. If it is observed later, any other one that was invoked early
-//! enough replaces it. Only if there is none might the discarded calls need another order.
+//! caller must not use it again. If a spent write is observed later, another unobserved write that
+//! was invoked early enough takes its place. If there is no such write, the key is undecided: the
+//! discarded calls might have another valid order.
 //!
-//! A chain of `cas` that is forced before all other blocks is cut internally: a completion before
-//! the horizon makes all earlier values of the chain unreachable. The rest starts with the value at
-//! the cut.
+//! A chain of `cas` that is forced before all other blocks can also be cut in the middle. Once a
+//! call on one of its values has completed before the horizon, no future call can observe an
+//! earlier value of the chain. The retained calls then start from the value at the cut.
 
 use super::{
     Block, Clusters, Evidence, NEVER, NONE, Time, completed_at, invoked_at, repair, timeline,
@@ -114,8 +117,8 @@ pub(crate) fn settle(
 struct FailedCas {
     /// The earliest completion of a failed cas that requires the value to be overwritten.
     overwritten_by: Vec<Time>,
-    /// The earliest invocation of a failed cas that may depend on other blocks, because the value
-    /// may have been present throughout it.
+    /// The earliest invocation of a failed cas that may depend on other blocks, because the
+    /// register may have held the value throughout that cas.
     first_invocation: Vec<Time>,
     /// Whether some failed cas on the value does not fit the current order.
     pinned: Vec<bool>,
@@ -172,7 +175,7 @@ impl Clusters<'_> {
     /// values are added to the blocks.
     fn repair(&mut self, blocks: &mut Vec<Block>) -> Result<Vec<u32>, Evidence> {
         let mut unobserved = Vec::new();
-        // Use a write of a value that some failed cas expected only as a last resort.
+        // If some failed cas expected a value, use the write of that value only as a last resort.
         let barred = self.barred.clone();
         self.bar_expected_values();
         loop {
@@ -217,7 +220,7 @@ impl Clusters<'_> {
         }
     }
 
-    /// Bars the writers of values that some failed cas expected.
+    /// Marks as `barred` the writers of values that some failed cas expected.
     fn bar_expected_values(&mut self) {
         let mut is_expected = vec![false; self.clusters.len()];
         for call in self.calls {
@@ -297,7 +300,8 @@ impl Clusters<'_> {
         let pinned =
             |block: &Block| self.chain(block.head).any(|value| failed_cas.pinned[value as usize]);
         let end = blocks[..obsolete.len()].iter().position(pinned).unwrap_or(obsolete.len());
-        // Prefix maxima of the obsolescence times and of the first completions.
+        // Prefix maxima of the times at which the blocks become obsolete, and of their first
+        // completions.
         let (mut obsolete_up_to, mut done_up_to) =
             (Vec::with_capacity(end), Vec::with_capacity(end));
         let (mut latest_obsolete, mut latest_done) = (0, 0);
@@ -309,8 +313,8 @@ impl Clusters<'_> {
             obsolete_up_to.push(latest_obsolete);
             done_up_to.push(latest_done);
         }
-        // For each block with failed cas: its index, their first invocation, and its last
-        // invocation.
+        // For each block with failed cas: its index, the first invocation of those cas, and the
+        // block's last invocation.
         let with_failed_cas: Vec<(usize, Time, Time)> = blocks
             .iter()
             .enumerate()
@@ -352,8 +356,8 @@ impl Clusters<'_> {
         past
     }
 
-    /// The unobserved writes used in the discarded prefix, each with the last invoked call up to
-    /// its position.
+    /// The unobserved writes that the discarded prefix uses. Each is paired with the call that was
+    /// invoked last among those ordered up to the write.
     fn spent(&self, blocks: &[Block], gone: &[bool], unobserved_cas: &[u32]) -> Vec<(u32, u32)> {
         let Some(last) = blocks.iter().rposition(|block| gone[block.head as usize]) else {
             return Vec::new();
@@ -379,8 +383,8 @@ impl Clusters<'_> {
         spent
     }
 
-    /// The head of the block that is forced before all others, and the latest value at which it can
-    /// be cut.
+    /// If one block is forced before all others, returns its head and the latest value at which it
+    /// can be cut.
     fn cut_inside(
         &self,
         rest: &[Block],
@@ -401,8 +405,8 @@ impl Clusters<'_> {
         }
         let mut later_completion = NEVER;
         for place in (1..values.len()).rev() {
-            // The retained calls start with this value, so a failed cas on it must be explained by
-            // a later value.
+            // The retained calls would start from this value, so a failed cas on it must be
+            // explained by a later value of the chain.
             let served = |value: u32, later_completion: Time| {
                 failed_cas.is_none_or(|failed_cas| {
                     let overwritten_by = failed_cas.overwritten_by[value as usize];
@@ -507,7 +511,8 @@ impl Clusters<'_> {
     }
 }
 
-/// For each block, the earliest completion in any other block that it is forced before.
+/// For each block A, the time at which it becomes obsolete: the earliest completion in any other
+/// block that real time forces after A.
 fn obsolete_by(blocks: &[Block]) -> Vec<Time> {
     let mut by_begun: Vec<(Time, Time, u32)> = blocks
         .iter()

@@ -1,12 +1,13 @@
 //! Assigns linearization points for a fixed order of blocks, and fits the failed cas between them.
 //!
 //! Let t(i) be the time at which value i is written; real time bounds it on both sides. A failed
-//! cas on value i with interval [b, d] fits if it can see another value: b <= t(i), or t(i + 1) <
-//! d. Start with the earliest times. Whenever the second condition fails, the first must hold, so
-//! t(i) and its successors are raised to b.
+//! cas on value i with interval [b, d] fits if it can see another value: either `b <= t(i)` or
+//! `t(i + 1) < d`. Start with the earliest times. Whenever the second condition fails, the first
+//! must hold, so t(i) and all later times are raised to at least b.
 //!
-//! Invariant: no time exceeds its value in any solution. So this least fixed point is a solution if
-//! the order has one. The method is ours; its work is capped at [`CHECKS_PER_VALUE`] per value.
+//! Invariant: each t(i) is a lower bound on t(i) in every solution. The resulting least fixed point
+//! is therefore a solution if the order has any. The method is ours; its work is capped at
+//! [`CHECKS_PER_VALUE`] per value.
 
 use super::{Block, Clusters, NEVER, NONE, Time, completed_at, invoked_at};
 use crate::models::RegisterOp;
@@ -14,8 +15,8 @@ use crate::models::RegisterOp;
 /// The mean number of visits per value after which the remaining failed cas are given up.
 const CHECKS_PER_VALUE: usize = 16;
 
-/// The interval during which the register holds each value. Calls that share a time keep their
-/// order.
+/// The interval during which the register holds each value. Calls with equal times are ordered as
+/// in the blocks.
 #[derive(Clone)]
 pub(super) struct Timeline {
     /// When each value was written; `NEVER` if it was not.
@@ -27,7 +28,8 @@ pub(super) struct Timeline {
 }
 
 impl Timeline {
-    /// A timeline that fits all failed cas if one is found, and otherwise the earliest one.
+    /// A timeline that fits all failed cas if one is found, and otherwise the timeline with the
+    /// earliest times.
     pub(super) fn new(clusters: &Clusters<'_>, blocks: &[Block]) -> Timeline {
         let earliest = Timeline::earliest(clusters, blocks);
         if !clusters.has_failed_cas || earliest.unplaced_cas(clusters).next().is_none() {
@@ -135,7 +137,8 @@ impl Timeline {
     ) -> bool {
         let (written, overwritten) =
             (self.written[value as usize], self.overwritten[value as usize]);
-        // No instant precedes the initial value. A value that is never written is always absent.
+        // A value that is never written is always absent. Otherwise the cas goes before the write
+        // (which the initial value lacks), or after the overwrite.
         written == NEVER
             || (value != clusters.initial && invoked_at <= written)
             || overwritten < completed_at

@@ -1,4 +1,4 @@
-//! Finds two blocks that real time forces each before the other.
+//! Finds two blocks such that real time forces each before the other.
 //!
 //! Zones are from Gibbons and Korach (see the [parent module](super)). The cost is a sort, which is
 //! linear on nearly sorted input, plus a linear scan.
@@ -24,10 +24,11 @@ impl Zone {
 /// The indexes of two zones that each precede the other, in order of last invocation.
 ///
 /// Write f for a zone's first completion and l for its last invocation. Zones are visited in order
-/// of l. Zone Z precedes an earlier zone E exactly if f(Z) < l(E). Those zones are a suffix of the
-/// visited ones, and Z scans it backwards for one that also precedes Z.
+/// of l. Zone Z precedes an earlier zone E exactly if f(Z) < l(E). The zones that Z precedes are
+/// thus a suffix of the visited ones, and Z scans that suffix backwards for one that also precedes
+/// Z.
 ///
-/// The scans take linear time in total, because no zone is passed twice. Proof: suppose that Y and
+/// The scans take linear time in total, because no zone is scanned twice. Proof: suppose that Y and
 /// a later Z both scan E. Then f(Y) < l(E) <= l(Z), so Y precedes Z; and f(Z) < l(E) <= l(Y), so Z
 /// precedes Y. Since Y lies between E and Z, the scan of Z returns at Y or sooner, before it
 /// reaches E.

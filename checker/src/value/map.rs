@@ -42,7 +42,8 @@ impl Reader<'_> {
         }
         loop {
             let name = self.value(depth + 1)?;
-            // A colon after a space starts an EDN keyword.
+            // Skip JSON's `:` separator. A colon with a space before it and none after it starts an
+            // EDN keyword instead.
             if self.peek() == Some(b':') || self.text[self.at..].trim_start().starts_with(": ") {
                 self.take(b':')?;
             }

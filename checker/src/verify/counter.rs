@@ -24,7 +24,8 @@ pub(super) fn is_out_of_bounds(search: &Search<'_>, start: &Value) -> bool {
     reads.iter().any(|&(read, value)| !reaches(search, None, read, value - i128::from(start)))
 }
 
-/// Whether a change is within the bounds of the adds between a read, or the start, and a later read.
+/// Whether the adds between the read `from` (`None`: the start) and the read `to` allow a
+/// difference of `change`, judging by their lower and upper bounds.
 fn reaches(search: &Search<'_>, from: Option<&Operation>, to: &Operation, change: i128) -> bool {
     let precedes = |one: &Operation, other: &Operation| {
         is_required(one) && one.completed.is_some_and(|done| done < other.invoked)

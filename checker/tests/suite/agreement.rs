@@ -20,8 +20,8 @@ use checker::value::Value;
 use checker::verdict::{Linearization, Method, Verdict};
 use checker::verify::{Verification, verify_linearization, verify_violation};
 
-/// All methods together and each alone, both with and without linearizations: a verdict alone takes
-/// different fast paths.
+/// The method sets to test: all methods, and each one alone. Each is tested with and without
+/// requesting linearizations, since a check without them takes different fast paths.
 fn choices() -> Vec<(Vec<Method>, bool)> {
     let alone = Method::ALL.iter().map(|&method| vec![method]);
     let choices = std::iter::once(Method::ALL.to_vec()).chain(alone);
@@ -84,7 +84,7 @@ fn wrong(
                 .map(|error| format!("the verifier: {error}; {orders:?}"))
                 .or_else(|| oracle::linearization_flaw(operations, spec, orders))
         }
-        // Only a choice without the search may leave a history undecided.
+        // A history may be left undecided only if `Method::Search` is disabled.
         (Verdict::Unknown(unknown), _) => (unknown.exhausted != Exhausted::Methods
             || methods.contains(&Method::Search))
         .then(|| format!("it was left open: {unknown:?}")),
@@ -177,8 +177,8 @@ fn agree_counter() {
     agree(ModelKind::Counter);
 }
 
-/// Saturated clients, with some reads off by one unit or element. With `is_complete`, each history
-/// must be decided without the general search.
+/// Compares with the oracle on histories of saturated clients, in which some reads are off by one
+/// unit or element. If `is_complete`, each history must be decided without the general search.
 fn agree_on_load(load: Load, is_complete: bool) {
     // Appends do not commute, so the oracle is slower on them.
     let operations = if matches!(load, Load::Log | Load::KvAppend) { 6 } else { 8 };

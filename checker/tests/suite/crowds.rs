@@ -43,7 +43,8 @@ fn is_valid(events: &[Event], kind: ModelKind, holding: usize) -> bool {
             true
         }
         (Verdict::Violation(found), Verdict::Violation(_)) => {
-            // Many concurrent calls of the other models have too many orders for the verifier.
+            // For models other than counters and sets, only short histories are verified: long ones
+            // have too many orders for the verifier.
             if matches!(kind, ModelKind::Counter | ModelKind::Set) || events.len() < 100 {
                 let verification = verify_violation(&history, &spec, &found).unwrap();
                 assert!(verification == Verification::Confirmed || events.len() < 100);
@@ -117,7 +118,8 @@ fn agree_with_the_search_on_crowds() {
     assert!(counts[0] * 10 > counts[1] && counts[1] * 10 > counts[0], "{counts:?}");
 }
 
-/// The finding for sequential operations, each with its result if it has one, and then a read.
+/// Runs `operations` sequentially, then a read that returns `read`, and returns the explanation of
+/// the violation. An operation without a result is indeterminate.
 fn why(kind: ModelKind, operations: &[(&str, i64, Option<Value>)], read: Value) -> String {
     let mut events = Vec::new();
     let all = operations.iter().map(|(f, input, result)| (*f, (*input).into(), result.clone()));

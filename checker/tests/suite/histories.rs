@@ -1,4 +1,5 @@
-//! Histories with known verdicts: our own small ones, and public ones where they are present.
+//! Histories with known verdicts: our own small ones, and public ones if they are available on
+//! disk.
 
 use std::path::Path;
 

@@ -61,8 +61,8 @@ fn assert_sound(events: &[Event], spec: &ModelSpec, violation: &Violation) {
 }
 
 /// Whether the key's operations invoked up to the cut are not linearizable, so that a user can
-/// obtain a full counterexample from the file. Their completions after the cut are included: a cas
-/// that fails later explains nothing.
+/// obtain a full counterexample from the file. Completions after the cut are included: otherwise a
+/// cas that later fails would count as indeterminate, and could explain the violation.
 fn prefix_is_invalid(events: &[Event], spec: &ModelSpec, violation: &Violation) -> bool {
     let mut open: BTreeSet<i64> = BTreeSet::new();
     let mut up_to: Vec<Event> = Vec::new();
@@ -159,7 +159,7 @@ fn agree_long_streams_of_registers() {
     agree(ModelKind::CasRegister, 60, [0, 10, 30]);
 }
 
-/// Exercises spent writes: unobserved indeterminate writes that explain discarded operations.
+/// Exercises spent writes: unobserved indeterminate writes that explain a discarded failed cas.
 #[test]
 fn agree_streams_of_many_unknown_outcomes() {
     agree(ModelKind::CasRegister, 120, [20, 40, 60]);
@@ -238,8 +238,8 @@ fn a_retired_key_is_freed_and_rejects_operations() {
     );
 }
 
-/// Streams a long valid history, and asserts that the buffer never exceeds `limit` of the number of
-/// indeterminate operations so far.
+/// Streams a long valid history, and asserts that the buffer never holds more than `limit(n)`
+/// operations, where `n` is the number of indeterminate operations so far.
 fn assert_buffer_bounded(shape: Shape, random: &mut Random, limit: impl Fn(usize) -> usize) {
     let spec = ModelSpec::natural(shape.kind);
     let events = linearizable(&spec, shape, random);
@@ -368,7 +368,8 @@ fn idle_keys_keep_only_their_last_value() {
         }
         stream.finish().unwrap()
     };
-    // The buffers of keys that are not yet idle, plus a few operations per key.
+    // The limit allows for the buffers of keys that are not yet idle, plus a few operations per
+    // key.
     let verdict = push_all(Budget::unlimited(), 10_000 + 5 * KEYS as usize);
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
     // Keys whose buffer never fills also count towards the budget.

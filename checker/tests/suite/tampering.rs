@@ -83,8 +83,8 @@ fn corrupted_linearizations_are_rejected() {
     assert!(accepted > 0 && refused > accepted, "{accepted} accepted, {refused} refused");
 }
 
-/// The verifier confirms a random part of a history exactly if the oracle does, and never for a
-/// valid history.
+/// Offers a random part of a history as a counterexample. The verifier must accept it exactly if
+/// the oracle does, and never for a valid history.
 #[test]
 fn forged_counterexamples_are_rejected() {
     let (mut confirmed, mut refused) = (0, 0);
@@ -146,7 +146,7 @@ fn forged_counterexamples_are_rejected() {
 /// A violation at the end of a long history with repeated values has a short counterexample.
 #[test]
 fn counterexamples_of_long_histories_are_short() {
-    // These models have no anchor: no single operation determines their state.
+    // Skip the models without an anchor, an operation that determines the whole state.
     let told = |kind: &ModelKind| !matches!(kind, ModelKind::MultiRegister | ModelKind::Queue);
     for kind in ModelKind::ALL.into_iter().filter(told) {
         for seed in 0..6 {
@@ -179,7 +179,8 @@ fn counterexamples_of_long_histories_are_short() {
             };
             let shown = violation.operations.len();
             println!("{kind} {seed}: {shown} operations: {}", violation.why);
-            // For a lock, every operation matters back to one that has no concurrent ones.
+            // The bound is loose because of locks: their counterexample reaches back to an
+            // operation that overlaps no other.
             assert!(shown <= 40, "{kind} {seed}: {violation:#?}");
         }
     }
@@ -219,7 +220,8 @@ fn most_counterexamples_are_minimal() {
 }
 
 /// The history repeats values, so that the queue's search decides it, and ends with a duplicate
-/// dequeue. The budget runs out at each poll in turn, until a check finishes within it.
+/// dequeue. The check is interrupted at the first poll of the budget, then the second, and so on,
+/// until it finishes uninterrupted.
 #[test]
 fn interrupted_minimisation_keeps_a_queue_counterexample_sound() {
     let pair =
@@ -239,7 +241,8 @@ fn interrupted_minimisation_keeps_a_queue_counterexample_sound() {
         let budget = Budget { should_stop: &stop, bytes_max: u64::MAX };
         let verdict = checker::check(&history, &spec, &budget).unwrap();
         let Verdict::Violation(violation) = verdict else { panic!("{verdict:?}") };
-        // Verifying the entire history is slow, and tests no minimisation.
+        // Skip a counterexample that is the entire history: it was not minimised, and is slow to
+        // verify.
         if violation.operations.len() < history.operations().len() {
             let verification = verify_violation(&history, &spec, &violation);
             assert_eq!(verification, Ok(Verification::Confirmed), "after {polls_max} polls");

@@ -344,8 +344,8 @@ fn a_completion_on_another_key_is_rejected() {
     }
 }
 
-/// Delaying the write lets the cas fail before a concurrent read sees the value. The zone algorithm
-/// must find this without a search.
+/// The history is valid only if the write takes effect late: after the cas fails, but before the
+/// concurrent read. The zone algorithm must find this order without a search.
 #[test]
 fn a_write_is_delayed_to_fit_a_failed_cas() {
     let lines = r#"

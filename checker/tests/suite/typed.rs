@@ -133,7 +133,7 @@ fn agree_with_brute_force_on_typed_operations() {
     assert!(valid * 10 > invalid && invalid * 10 > valid, "{valid} valid, {invalid} invalid");
 }
 
-/// A push during [10, 20], and a peek that misses it.
+/// A push during [10, 20], and a peek that finds the stack empty.
 fn push_and_empty_peek(call_time: usize, return_time: usize) -> [Op; 2] {
     [
         Operation::completed((0, Request::Push(1)), Some(1), 10, 20),

@@ -1,9 +1,10 @@
 //! Beam search for a linearization of a counter history.
 //!
-//! Each level places one add, and then every open read that returns the new sum. Among equal
-//! amounts only the add with the earliest completion is tried, and an indeterminate one only if no
-//! acknowledged one is open: exchanging them in a linearization gives another. So with a single
-//! amount there is one candidate per level, and the search is a complete greedy algorithm.
+//! Each level of the search appends one add to a prefix of the order, followed by every open read
+//! that returns the new sum. Of the open adds with the same amount, only the one that completes
+//! first is tried, and an indeterminate add only if no acknowledged one is open. This loses no
+//! solution, because swapping two equal adds in this way preserves a linearization. If all adds
+//! have the same amount, each level thus has one candidate, and the search is greedy and complete.
 //!
 //! With several amounts the problem contains subset sum. The beam keeps the cheapest prefixes; at a
 //! dead end it backtracks to a checkpoint and widens. Costs affect only whether an order is found:
@@ -24,25 +25,27 @@ use crate::models::CounterOp;
 #[derive(Clone, Copy)]
 struct Pass {
     width: usize,
-    /// The cost of an indeterminate add, which may be needed much later.
+    /// The cost of placing an indeterminate add, which is then unavailable to later reads.
     indeterminate: f64,
-    /// Its further cost, divided by the square root of the number left of its amount.
+    /// An extra cost for placing an indeterminate add. It is divided by the square root of the
+    /// number of unplaced indeterminate adds with the same amount.
     scarcity: f64,
 }
 
-/// Backtracking cannot recover an indeterminate add that was spent long ago, so later passes start
-/// again and spend fewer. Histories with little concurrency skip the first.
+/// Backtracking cannot recover an indeterminate add that was placed long ago, so each later pass
+/// restarts with higher costs for such adds. Histories with indeterminate adds and little
+/// concurrency skip the first pass.
 const PASSES: [Pass; 3] = [
     Pass { width: 4, indeterminate: 2.0, scarcity: 4.0 },
     Pass { width: 16, indeterminate: 8.0, scarcity: 20.0 },
     Pass { width: 128, indeterminate: 12.0, scarcity: 60.0 },
 ];
 
-/// The width doubles after every few attempts at one dead end, up to this.
+/// The maximum beam width. The width doubles every [`ATTEMPTS_PER_WIDTH`] attempts at one dead end.
 const WIDTH_MAX: usize = 1_024;
 const ATTEMPTS_PER_WIDTH: usize = 4;
 const ATTEMPTS_MAX: usize = 32;
-/// Levels between checkpoints, how many are kept, and the prefixes in each.
+/// The number of levels between checkpoints, of checkpoints kept, and of prefixes per checkpoint.
 const CHECKPOINT_LEVELS: usize = 16;
 const CHECKPOINTS_MAX: usize = 128;
 const CHECKPOINT_WIDTH: usize = 64;
@@ -50,21 +53,23 @@ const CHECKPOINT_WIDTH: usize = 64;
 const CANDIDATES_MIN: usize = 10_000_000;
 const CANDIDATES_PER_CALL: usize = 2_000;
 
-// Weights, tuned on simulated histories. The unit of cost is the mean duration of a call, and that of
-// distance the mean amount.
-/// The reward for placing a read if the counter moves both ways, since it may not return to that
-/// value.
+// Weights, tuned on simulated histories. Costs are in units of the mean call duration. Distances
+// between counter values are in units of the mean amount of an add.
+/// The reward for placing a read when adds have both signs: the counter may never return to the
+/// value that was read.
 const READ_REWARD: f64 = 1.0;
-/// The reward for large adds to a monotonic counter: small ones fit more gaps between reads.
+/// The reward for large adds to a monotonic counter: small adds are better saved, since they fit
+/// more gaps between reads.
 const AMOUNT_REWARD: f64 = 0.7;
-/// The cost of the distance to an open read, divided by the time left plus [`SLACK_MIN`].
+/// The cost per unit of distance between the sum and an open read's result. It is divided by the
+/// time until the read completes plus [`SLACK_MIN`].
 const DISTANCE_COST: f64 = 0.1;
 const SLACK_MIN: f64 = 0.3;
-/// The cost of the difference between the placed indeterminate adds and the [`Surplus`] within the
-/// window.
+/// The cost per unit of *drift*: the difference between the sum of the placed indeterminate adds
+/// and its estimate, the [`Surplus`] averaged over [`SURPLUS_WINDOW`].
 const DRIFT_COST: f64 = 0.5;
 const SURPLUS_WINDOW: f64 = 3.0;
-/// How much more of that distance each attempt allows.
+/// The additional drift that each new attempt tolerates.
 const DRIFT_PER_ATTEMPT: f64 = 0.5;
 /// After a dead end, the rewards for the blocking call and for the adds that lead towards its
 /// result.
@@ -158,16 +163,16 @@ struct Open {
     value: i64,
 }
 
-/// The beginning of a linearization.
+/// A prefix of a linearization.
 #[derive(Clone, Default)]
 struct Prefix {
     sum: i64,
     /// How many calls were invoked before the deadline.
     admitted: usize,
-    /// Both ordered by completion.
+    /// The open adds and reads, each sorted by completion.
     adds: Vec<Open>,
     reads: Vec<Open>,
-    /// How many adds of each pool are placed.
+    /// How many adds of each of [`Search::pools`] are placed.
     drawn: Vec<u32>,
     drawn_sum: i64,
     /// A hash of the set of placed calls. A collision only loses a candidate.
@@ -205,7 +210,8 @@ struct Search<'a> {
     pools: Vec<(i64, Vec<u32>)>,
     /// 1 if the counter only grows, -1 if it only shrinks, else 0.
     direction: i64,
-    /// The least result, times the direction, of the reads from each call on.
+    /// For each call index, the minimum of `result * direction` over the reads from that index on.
+    /// A monotonic counter must not pass this value.
     ceilings: Vec<i64>,
     /// The reduction in cost for placing each call.
     rewards: Vec<f64>,
@@ -215,7 +221,7 @@ struct Search<'a> {
     trail: Vec<(Option<u32>, u32)>,
     tried: usize,
     attempt: usize,
-    /// The deadline of the best prefix, and the surplus expected then.
+    /// The deadline of the best prefix, and the estimated [`Surplus`] at that time.
     now: f64,
     target: f64,
     surplus: Surplus,
@@ -318,7 +324,8 @@ impl<'a> Search<'a> {
         invoked as i64 - i64::from(prefix.drawn[pool])
     }
 
-    /// Adds that complete early are cheap: the others keep more choices open.
+    /// The cost of placing an add. Adds that complete early are cheaper, since postponing the
+    /// others keeps more choices open.
     fn cost(&self, prefix: &Prefix, add: u32) -> f64 {
         let call = &self.calls[add as usize];
         let (until, extra) = if call.required {
@@ -358,15 +365,16 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Indeterminate adds of opposite signs can rescue any bad prefix, until none is left for the reads
-    /// that need them. So the first attempts backtrack instead of moving away from the surplus.
+    /// Whether an indeterminate add of this amount may be placed. With adds of both signs, the
+    /// search could repair any bad prefix with indeterminate adds, and leave none for the reads
+    /// that need them. Early attempts therefore backtrack rather than increase the drift.
     fn may_draw(&self, prefix: &Prefix, amount: i64) -> bool {
         let drift = prefix.drawn_sum as f64 - self.target;
         let tolerance = DRIFT_PER_ATTEMPT * self.attempt as f64 * self.mean_amount;
         self.direction != 0 || (drift + amount as f64).abs() <= drift.abs().max(tolerance)
     }
 
-    /// One add of each amount that can follow a prefix, with that amount.
+    /// Fills `moves` with the adds that can follow a prefix, one per amount, as `(call, amount)`.
     fn moves(&self, prefix: &Prefix, moves: &mut Vec<(u32, i64)>) {
         moves.clear();
         if self.is_dead(prefix) {
@@ -417,7 +425,7 @@ impl<'a> Search<'a> {
         cost - reward + estimate
     }
 
-    /// The next level: the best distinct extensions, the best first.
+    /// The beam of the next level: up to `width` distinct extensions, best first.
     fn expand(
         &mut self,
         beam: &[Prefix],

@@ -1,13 +1,13 @@
 //! Bounds on the reads of a counter, in one sweep.
 //!
-//! Between two reads the counter changes by at least the increments that must lie between them plus
-//! the decrements that may, and at most by the converse. The initial value counts as a read before
-//! all others, which gives the bounds of Jepsen's counter checker. Every pair of reads is covered, in
-//! O(n log n) plus one comparison per concurrent pair. The change is also a multiple of the greatest
-//! common divisor of the amounts.
+//! The change between two reads is at least the sum of the increments that must lie between them
+//! and the decrements that may. The upper bound is symmetric. The initial value counts as a read
+//! before all others, which gives the bounds of Jepsen's counter checker. Every pair of reads is
+//! checked, in O(n log n) plus one comparison per concurrent pair. The change must also be a
+//! multiple of the greatest common divisor of the amounts.
 //!
-//! With equal amounts these are Hall's conditions for matching adds to the steps of the counter, so
-//! they are sufficient too.
+//! If all amounts are equal, these bounds are Hall's conditions for matching adds to the steps of
+//! the counter, so a history that meets them is linearizable.
 
 use std::collections::BTreeMap;
 
@@ -30,17 +30,21 @@ struct Read {
     call: u32,
     until: u32,
     value: i128,
-    /// The magnitudes of the adds acknowledged before its invocation.
+    /// The total increments and decrements acknowledged before the read was invoked, as magnitudes.
     acknowledged: [i128; 2],
-    /// The magnitudes of the adds invoked before its completion.
+    /// The total increments and decrements invoked before the read completed, as magnitudes.
     invoked: [i128; 2],
 }
 
-/// The greatest lower bound that a completed read implies. An add raises the bounds of all reads that
-/// completed before it was invoked, so a read with a lower bound than an earlier one never matters.
+/// The greatest of the lower bounds that the completed reads imply.
+///
+/// An acknowledged add raises the bound of every read that completed before the add was invoked. An
+/// earlier read thus gains at least as much as a later one, so a later read with a lower bound can
+/// be dropped.
 struct Floor {
     top: i128,
-    /// By completion: the read, and by how much its bound exceeds the previous one.
+    /// Maps a read's completion to its call, and to the amount by which its bound exceeds that of
+    /// the previous entry.
     steps: BTreeMap<u32, (u32, i128)>,
 }
 
@@ -64,7 +68,7 @@ impl Floor {
         self.top += amount;
     }
 
-    /// The bound, and the read that implies it unless the initial value does.
+    /// The bound, and the read that implies it (`None` for the initial value).
     fn best(&self) -> (i128, Option<u32>) {
         (self.top, self.steps.last_key_value().map(|(_, step)| step.0))
     }
@@ -133,7 +137,7 @@ fn reach(one: &Read, other: &Read) -> i128 {
     (high.invoked[0] - low.acknowledged[0]).max(low.invoked[1] - high.acknowledged[1])
 }
 
-/// The adds that may take effect between an earlier read, or the start, and a read.
+/// The adds that may take effect between the read `since` (`None`: the start) and `read`.
 fn adds_between(
     problem: &Problem<'_, CounterOp>,
     since: Option<u32>,

@@ -1,14 +1,16 @@
-//! Estimates the sum of the indeterminate adds that have taken effect: how far reads exceed the
-//! acknowledged adds if every call takes effect at the middle of its interval.
+//! Estimates the sum of the indeterminate adds that have taken effect.
+//!
+//! Assume that every acknowledged call takes effect at the midpoint of its interval. The *surplus*
+//! at a read is its result minus the initial value and the acknowledged adds before it.
 
 use super::{is_read, value};
 use crate::model::Call;
 use crate::models::CounterOp;
 
 pub(super) struct Surplus {
-    /// The middle of each read, ascending.
+    /// The midpoint of each read's interval, ascending.
     times: Vec<f64>,
-    /// Prefix sums of the weighted excess and of the weights. Short reads weigh more.
+    /// Prefix sums of the weighted surplus and of the weights. Short reads weigh more.
     sums: Vec<(f64, f64)>,
 }
 
@@ -32,7 +34,8 @@ impl Surplus {
         surplus
     }
 
-    /// The mean over the reads within `radius` of a time, and the next one.
+    /// The weighted mean surplus of the reads within `radius` of `time`, and of the first read
+    /// after them.
     pub(super) fn around(&self, time: f64, radius: f64) -> f64 {
         let before = |time: f64| self.times.partition_point(|&other| other < time);
         let from = self.sums[before(time - radius)];

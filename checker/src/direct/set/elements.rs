@@ -1,9 +1,11 @@
 //! Sets with removals: one search per element.
 //!
-//! Each element is an object of its own, and linearizability is local (Herlihy and Wing 1990), so this
-//! decides histories without whole reads. A whole read is projected to a membership test of each
-//! element. A violation of one element is then still one of the set. The set is valid if the orders of
-//! the elements can be merged, and undecided otherwise, since other orders might.
+//! Each element is an independent object, and linearizability is local (Herlihy and Wing 1990), so
+//! checking each element decides any history that never reads the whole set.
+//!
+//! A read of the whole set is projected to one membership test per element. A violation on one
+//! element is still a violation of the set. If all elements are valid, their linearizations are
+//! merged. A failed merge leaves the history undecided, since other linearizations might merge.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -18,7 +20,8 @@ use crate::models::{Set, SetOp, Standard, StandardOp, has};
 use crate::search::{Options, SearchResult, Stuck, search};
 use crate::verdict::Method;
 
-/// Beyond this product of elements and whole reads, projecting costs more than it is likely to save.
+/// Beyond this product of elements and whole reads, projecting costs more than it is likely to
+/// save.
 const PROJECTIONS_MAX: usize = 100_000_000;
 
 pub(super) fn decide(
@@ -36,7 +39,7 @@ pub(super) fn decide(
     }
     let elements = Elements { initial, problem, own, reads, states: [[0].into(), [1].into()] };
     let mut merge = Merge::new(problem.calls);
-    // The earliest completion at which an element is stuck, and all that are stuck there.
+    // The earliest completion at which an element is stuck, and all elements that are stuck there.
     let mut first: Option<(Stuck, Vec<u32>)> = None;
     for element in 0..set.elements() as u32 {
         let (mut model, mut calls) = elements.project(element);
@@ -89,14 +92,15 @@ fn finds(op: &SetOp, element: u32) -> bool {
 }
 
 impl Elements<'_> {
-    /// The history of one element, as element 0. [`Call::source`] is the index of the original call.
+    /// The history of one element, as element 0. [`Call::source`] is the index of the original
+    /// call.
     fn project(&self, element: u32) -> (Standard, Vec<Call<StandardOp>>) {
         let own = &self.own[element as usize];
         let calls = own.iter().map(|&call| self.problem.call(call));
         let mut changes = calls.filter(|call| call.op.change().is_some()).peekable();
         let (mut kept, mut busy_until, mut known) = (own.clone(), 0, None);
-        // Reads between the same changes, and concurrent with none, see the same state: of equal
-        // results only the first to complete matters.
+        // Reads that lie between the same two changes, and overlap no change, all see the same
+        // state. If their results are equal, only the first to complete matters.
         for &index in &self.reads {
             let read = self.problem.call(index);
             while let Some(change) = changes.next_if(|change| change.invoked < read.invoked) {

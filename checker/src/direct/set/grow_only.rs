@@ -1,10 +1,13 @@
 //! Grow-only sets, in O(n log n) plus the size of the reads.
 //!
-//! Only the first add of an element changes the state. It takes effect after some add of the element
-//! was invoked and after every observation of its absence, and before any add or observation of its
-//! presence completes. A sweep checks that this window is not empty. The reads must form a chain under
-//! inclusion, which orders the first adds up to those between the same two reads. Scheduling each
-//! link of the chain as early as possible then succeeds if any schedule does.
+//! Only the first add of an element changes the state, and it must take effect within a *window*.
+//! The window opens once some add of the element, and every call that found it absent, has been
+//! invoked. It closes when an add of the element, or a call that found it present, completes. A
+//! sweep checks that no window is empty.
+//!
+//! The results of the reads must form a chain under inclusion. The chain orders the first adds,
+//! except for those between the same two reads. Scheduling each read and each first add as early as
+//! possible then succeeds if any schedule does.
 
 use rustc_hash::FxHashMap;
 
@@ -35,12 +38,13 @@ pub(super) fn decide(
     })
 }
 
-/// When an element can enter the set.
+/// The interval in which an element can enter the set.
 #[derive(Clone, Copy, Default)]
 struct Window {
-    /// After this call's invocation: its first add, or a later single-element miss.
+    /// The call whose invocation opens the window: the element's first add, or a later `contains`
+    /// or `remove` that found it absent.
     after: Option<u32>,
-    /// Before this call's completion: the first that proves its presence.
+    /// The call whose completion closes the window: the first to prove that the element is present.
     before: Option<u32>,
 }
 
@@ -55,7 +59,7 @@ fn insert(bits: &mut [u64], element: u32) {
     bits[element as usize / 64] |= 1 << (element % 64);
 }
 
-/// The elements that a call shows to be present and a bit set lacks.
+/// The elements that `op` shows to be present, but that are not in `bits`.
 fn present_beyond(op: &SetOp, bits: &[u64]) -> Vec<u32> {
     match *op {
         SetOp::Read(Some(ref seen)) => difference(seen, bits),
@@ -128,8 +132,8 @@ impl GrowOnly<'_> {
         let mut slots = vec![(0, 0); calls.len()];
         let mut entered = vec![(0, 0); self.windows.len()];
         let (mut now, mut state) = (0, self.initial);
-        // Of the elements read so far, the one that can enter last: its time, the element, and its
-        // read.
+        // Of the elements read so far, the one whose window opens last, as (opening time, element,
+        // first read that contains it).
         let mut latest: Option<(u32, u32, u32)> = None;
         let links = reads.iter().map(|&(read, seen)| (Some(read), seen));
         for (rank, (read, seen)) in (1_u64..).step_by(3).zip(links.chain([(None, &all[..])])) {
@@ -166,7 +170,8 @@ impl GrowOnly<'_> {
         Ok(order)
     }
 
-    /// Acknowledged calls, and the adds of some elements up to the last of their completions.
+    /// A finding that shows `calls`, which must be acknowledged, and the adds of `elements` that
+    /// were invoked before the last of `calls` completed.
     fn finding(&self, calls: &[u32], elements: &[u32], why: String) -> Finding {
         let last = calls.iter().copied().max_by_key(|&call| self.problem.call(call).until);
         let culprit = last.expect("a finding has a call");
@@ -205,7 +210,8 @@ impl GrowOnly<'_> {
         self.finding(&[call], &[], why)
     }
 
-    /// Two reads, the smaller first, of which neither includes the other.
+    /// A finding if neither read's result includes the other's. `small` has no more elements than
+    /// `large`.
     fn fork(&self, small: (u32, &[u64]), large: (u32, &[u64])) -> Option<Finding> {
         let only_small = difference(small.1, large.1);
         let first = *only_small.first()?;
@@ -220,7 +226,8 @@ impl GrowOnly<'_> {
         Some(self.finding(&[small.0, large.0], &[first, only_large[0]], why))
     }
 
-    /// A read has `found` but not `missing`, whose presence `proof` showed before `found` could enter.
+    /// The finding for a read that contains `found` but not `missing`, although the call `proof`
+    /// showed `missing` to be present before `found` could have been added.
     fn overtaken(&self, read: u32, found: u32, missing: u32, proof: u32) -> Finding {
         let after = self.windows[found as usize].after.expect("an element that was read was added");
         let (lost, later) = (self.set.text(missing), self.set.text(found));

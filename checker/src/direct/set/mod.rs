@@ -49,7 +49,7 @@ fn duplicate(problem: &Problem<'_, SetOp>) -> Option<Finding> {
     Some(Finding { shown, culprit: read, since: None, why })
 }
 
-/// The elements of one bit set that another lacks.
+/// The elements that are in the bit set `one` but not in `other`.
 fn difference(one: &[u64], other: &[u64]) -> Vec<u32> {
     let mut elements = Vec::new();
     for (index, word) in one.iter().enumerate() {
@@ -62,7 +62,7 @@ fn difference(one: &[u64], other: &[u64]) -> Vec<u32> {
     elements
 }
 
-/// `element 1`, or `2 elements (1, 5)`.
+/// Formats elements as `element 1` or `2 elements (1, 5)`.
 fn named(set: &Set, elements: &[u32]) -> String {
     let names: Vec<String> = elements.iter().take(NAMED_MAX).map(|&one| set.text(one)).collect();
     let names = names.join(", ");

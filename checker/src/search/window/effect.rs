@@ -81,7 +81,8 @@ impl<M: Model, B: Bits> Window<'_, M, B> {
             self.task.model.is_lost(call, &config.state, now, others)
         };
         let is_lost = |call: &Call<M::Op>| {
-            // The calls in the window nearly always settle it, so deferred ones are tried second.
+            // A call in the window nearly always makes the result reachable, so try without the
+            // deferred calls first.
             is_lost(call, &[]) && (self.deferred.is_empty() || is_lost(call, &self.deferred))
         };
         let constrains_state = |word: usize| left(word) & self.constraining.words()[word];

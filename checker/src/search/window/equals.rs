@@ -2,8 +2,8 @@
 //!
 //! Equal calls are placed in order of completion. Indeterminate calls stay open and slow down every
 //! step, so only a few equal ones get a slot. The rest are deferred, and are admitted when some
-//! configuration runs low. If a configuration runs out within one completion, the pass is marked as
-//! incomplete ([`Window::is_truncated`]).
+//! configuration has placed nearly all of the admitted ones. If a configuration places all of them
+//! at a single completion, the pass is marked as incomplete ([`Window::is_truncated`]).
 
 use std::mem;
 

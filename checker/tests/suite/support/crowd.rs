@@ -11,7 +11,7 @@ use super::random::Random;
 /// The clients' operations, besides reads of the whole object.
 #[derive(Clone, Copy, Debug)]
 pub enum Load {
-    /// Amounts in this inclusive range.
+    /// Adds of amounts in this inclusive range.
     Counter(i64, i64),
     /// Adds of distinct elements.
     GrowOnly,
@@ -30,7 +30,7 @@ pub struct Crowd {
     pub clients: usize,
     /// One operation in this many is a read. The last is always a read, and runs alone.
     pub read_every: usize,
-    /// The percentage of other operations that time out. Half of those take effect.
+    /// The percentage of non-read operations that time out. Half of those take effect.
     pub timeouts: usize,
 }
 
@@ -54,7 +54,8 @@ impl Crowd {
 
     pub fn events(self, random: &mut Random) -> Vec<Event> {
         let (mut object, mut events) = (Object::default(), Vec::new());
-        // Each operation's invocation, which becomes its completion when it takes effect.
+        // One event per open operation: its invocation, which is changed into its completion when
+        // the operation takes effect.
         let mut running: Vec<Event> = Vec::new();
         let mut invoked = 0;
         while invoked < self.operations || !running.is_empty() {

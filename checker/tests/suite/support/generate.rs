@@ -17,7 +17,7 @@ pub struct Shape {
     pub kind: ModelKind,
     pub operations: usize,
     pub processes: usize,
-    /// Values are drawn from this many; 0 means that every written value is new.
+    /// The number of distinct values; 0 means that every written value is new.
     pub values: usize,
     pub keys: usize,
     /// Indeterminate operations, in percent.

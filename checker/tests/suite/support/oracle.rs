@@ -122,7 +122,7 @@ pub fn counterexample_flaw(
         return explore(&shown, &mut vec![true; shown.len()], &state, rules)
             .then(|| "some order explains it".to_owned());
     };
-    // Try every subset of the operations concurrent with the anchor as the ones that follow it.
+    // Each operation concurrent with the anchor may precede or follow it. Try every split.
     let done = anchor.completed.unwrap();
     let later = shown.iter().filter(|op| op.invoked > done);
     let beside: Vec<&Operation> = shown
@@ -154,7 +154,7 @@ fn anchor_state(op: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
         ("get", _) => Some(vec![if *seen == Value::Null { "".into() } else { seen.clone() }]),
         ("write" | "put", _) => Some(vec![op.input.clone()]),
         ("cas", _) => Some(vec![op.input.as_list().unwrap()[1].clone()]),
-        // A refusal implies the same state as a success.
+        // The lock is held after any `acquire`, refused or not, and free after any `release`.
         ("acquire" | "release", _) => Some(vec![(&*op.f == "acquire").into()]),
         _ => None,
     }
@@ -298,7 +298,8 @@ fn explore(operations: &[&Operation], left: &mut [bool], state: &[Value], rules:
         if !left[next] {
             continue;
         }
-        // Everything that completed before this was invoked comes first.
+        // Real-time order: every operation that completed before `next` was invoked must come
+        // first.
         let too_early = operations.iter().zip(&*left).any(|(other, left)| {
             *left
                 && must(other)

@@ -20,7 +20,7 @@ impl Random {
         (self.bits() % end as u64) as usize
     }
 
-    /// True in `percent` of all cases.
+    /// Returns `true` with a probability of `percent`%.
     pub fn chance(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
