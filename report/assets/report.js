@@ -53,14 +53,17 @@ function decode(base64) {
   return bytes;
 }
 
-/** Adds one byte plane to a column. @param {Float64Array} into @param {Uint8Array} bytes @param {number} scale */
+/**
+ * Adds one byte plane to a column.
+ * @param {Float64Array} into @param {Uint8Array} bytes @param {number} scale
+ */
 function addBytes(into, bytes, scale) {
   for (let at = 0; at < into.length; at += 1) into[at] += bytes[at] * scale;
 }
 
 /**
- * Decompresses the columns that `packed.rs` wrote. `column` decodes the next one, given its length, and `rest`
- * returns the remaining bytes.
+ * Decompresses the columns that `packed.rs` wrote. `column` decodes the next column, given its
+ * length, and `rest` returns the remaining bytes.
  * @param {string} id
  */
 async function unpack(id) {

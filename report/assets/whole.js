@@ -1,21 +1,21 @@
 // @ts-check
-// The timeline of the whole run. It draws the summary cells (see `cells.rs`) while a long history is being decoded,
-// and whenever too many operations are in view.
+// The timeline of the whole run. It draws the summary cells (see `cells.rs`) while a long history
+// is being decoded, and whenever too many operations are in view.
 "use strict";
 /* exported showWhole */
 /* global element, lowerBound */
 
 /** @typedef {{y: number, height: number, draw: (y: number, height: number) => void, hit?: (time: number, y: number) => void, label: string}} Part */
 
-/** With more operations in view, the cells are drawn instead. */
+/** If more than this many operations are in view, the summary cells are drawn instead. */
 const IN_VIEW_MAX = 65536;
 /** The latency histogram of `cells.rs`. */
 const [BINS, BINS_PER_OCTAVE] = [64, 2.5];
 /** @param {number} micros */
 const binOf = (micros) => Math.min(BINS - 1, Math.log2(micros + 1) * BINS_PER_OCTAVE);
-/** The outcomes by rank. Operations that share a pixel show the highest. */
+/** The outcomes by rank. Operations that share a pixel show the outcome of highest rank. */
 const RANKED = ["", "failed", "ok", "unknown"];
-/** The rank of each outcome. */
+/** The ranks of the outcomes ok, failed and unknown. */
 const RANKS = [2, 1, 3];
 
 /**
@@ -387,7 +387,10 @@ function showWhole(place, data, cells, operations) {
     height = y + 6;
   };
 
-  /** Marks the time of the finding. In a standalone history, that is the last completion of a cited operation. */
+  /**
+   * Marks the time of the finding. In a standalone history, that is the last completion of a cited
+   * operation.
+   */
   const drawFinding = () => {
     const endOf = (/** @type {number} */ at) => (all.ended[at] === Infinity ? all.began[at] : all.ended[at]);
     const time = data.found ?? data.finding.reduce((latest, at) => Math.max(latest, endOf(at)), -Infinity);

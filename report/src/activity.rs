@@ -13,7 +13,8 @@ use results::{FaultEvent, FaultOp, RunDir, compressed};
 use serde::Serialize;
 use serde_json::Value as Json;
 
-/// Above this total size of traces, leaderships are taken from `status` samples instead.
+/// If the traces total more than this many bytes, leaderships are taken from `status` samples
+/// instead.
 const TRACES_BYTES_MAX: u64 = 64 << 20;
 /// The most faults that the page shows.
 const FAULTS_MAX: usize = 5_000;
@@ -26,7 +27,7 @@ pub struct Fault {
     pub targets: Vec<String>,
     #[serde(skip)]
     pub description: String,
-    /// Injection and heal, in microseconds.
+    /// The times of injection and heal, in microseconds.
     pub from: u64,
     pub to: u64,
     /// Whether there is evidence that it took effect.
@@ -154,8 +155,8 @@ fn leaderships(
             false => traced_leaderships(lines, spans),
         }
     }
-    // Log lines show when a leadership began, and `status` how long it lasted. Samples do not
-    // distinguish Raft groups, so they are used only in runs without groups.
+    // Traces derived from logs show when a leadership began, and `status` samples show how long it
+    // lasted. Samples do not distinguish Raft groups, so they are used only in runs without groups.
     if manifest.observed && manifest.nodes.iter().all(|id| run.trace_dir(id) == run.node_dir(id)) {
         for (node, sampled) in sampled_leaderships(run, end) {
             let spans = leads.entry(node).or_default();
@@ -170,7 +171,8 @@ fn leaderships(
     leads
 }
 
-/// An observer may miss the end of a leadership, so a span ends at the last event of its term.
+/// The leaderships in a trace that an observer derived. The observer may miss the end of a
+/// leadership, so a span ends at the last event of its term.
 fn observed_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Iterator<Item = Span> {
     let mut terms: BTreeMap<u64, (Span, bool)> = BTreeMap::new();
     for (time, line) in lines {

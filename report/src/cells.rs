@@ -106,7 +106,7 @@ mod tests {
         let operations = [
             operation(0, 0, Some(900_000), Outcome::Ok),
             operation(1, 500_000, Some(2_500_000), Outcome::Failed),
-            // It never completes, so it lasts until its client's next invocation.
+            // This operation never completes, so it lasts until its client's next invocation.
             operation(0, 1_000_000, None, Outcome::Unknown),
             operation(0, 2_000_000, Some(2_500_000), Outcome::Ok),
             operation(1, 2_600_000, Some(2_700_000), Outcome::Ok),

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use crate::shown::{Shown, truncate};
 
-/// Longer cycles are only listed.
+/// The longest cycle that is drawn. Longer cycles are only listed as text.
 const NODES_MAX: usize = 24;
 const RADIUS_NODE: f64 = 22.0;
 /// The longest edge label in characters, and the margin for labels on each side.

@@ -8,7 +8,7 @@ use crate::shown::truncate;
 
 /// The narrowest terminal that is supported.
 const COLUMNS: usize = 80;
-/// The sizes of counterexamples that get a diagram.
+/// A counterexample gets a diagram only if its number of operations is in this range.
 const OPERATIONS: std::ops::RangeInclusive<usize> = 2..=8;
 /// Label lengths in characters, tried in this order until the diagram fits.
 const CHARS: [usize; 4] = [24, 16, 12, 9];

@@ -34,8 +34,9 @@ pub fn sentence(check: &Check, cited: &[&CitedOp], marked: Option<&CitedOp>) -> 
 
 /// The value that overwrote the read's result before the read was invoked.
 ///
-/// `None` unless the operations prove it: each must read or write a single value, and every write
-/// of the result must have completed before the overwriting one began.
+/// `None` unless the cited operations prove the overwrite. Each of them must read or write a single
+/// value, and every write of the read's result must have completed before the overwriting write
+/// began.
 fn overwritten_by(read: &CitedOp, cited: &[&CitedOp]) -> Option<String> {
     let writes: Vec<(&CitedOp, &str)> = cited
         .iter()
@@ -112,7 +113,7 @@ mod tests {
     fn no_value_is_expected_without_proof() {
         let read = operation("read", "5", [9, 10]);
         let newest = operation("write", "7", [3, 4]);
-        // It is concurrent with `newest`, so either may be the last write.
+        // This write is concurrent with `newest`, so either may be the last write.
         let concurrent = operation("write", "5", [1, 5]);
         let unknown =
             CitedOp { positions: [Some(1), None], outcome: Outcome::Unknown, ..concurrent.clone() };

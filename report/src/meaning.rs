@@ -1,7 +1,7 @@
 //! User-facing explanations of the checks.
 //!
-//! `docs/reference/checks.md` defines each check. This module has the text that is printed after a run: the
-//! meaning of a violation, and advice for an undecided check.
+//! `docs/reference/checks.md` defines each check. This module has the text that is printed after a
+//! run: the meaning of a violation, and advice for an undecided check.
 
 use std::sync::LazyLock;
 
@@ -281,7 +281,7 @@ pub fn meaning(name: &str) -> Option<&'static Meaning> {
     MEANINGS.iter().chain(&*OF_FAMILIES).find(|meaning| meaning.name == name)
 }
 
-/// The headline of a violation: its own, or else the general one of its check.
+/// The headline of a violation: the one in the verdict, or else the general headline for the check.
 pub fn headline(check: &results::Check) -> Option<&str> {
     check.headline().or_else(|| Some(meaning(&check.name)?.violated)).filter(|it| !it.is_empty())
 }
@@ -313,7 +313,7 @@ impl Remedy {
     }
 }
 
-/// Explains the disk model that the losses in a verdict's `stats.power_loss` need.
+/// Explains which disk model permits the lost writes in a verdict's `stats.power_loss`.
 pub fn disk_model(summary: &serde_json::Value) -> &'static str {
     match summary["model"] == "posix" {
         true => {

@@ -1,4 +1,4 @@
-//! The view of `whitewater logs` around the finding.
+//! The section that shows the merged output of `whitewater logs` around the finding.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +11,8 @@ use crate::shown::{seconds, truncate};
 
 const BEFORE_NS: u64 = 2_000_000_000;
 const AFTER_NS: u64 = 100_000_000;
-/// Lines of each kind before the finding, so that operations do not displace logs and faults.
+/// The maximum number of lines before the finding. The limit applies to each kind of line
+/// separately, so that operations do not displace logs and faults.
 const BEFORE_MAX: usize = 60;
 const AFTER_MAX: usize = 4;
 const LINE_CHARS: usize = 400;

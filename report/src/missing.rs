@@ -6,7 +6,7 @@ use results::{RunDir, RunVerdict, compressed};
 
 use crate::shown::Shown;
 
-/// Further files are only counted.
+/// The maximum number of files listed by name. Further files are only counted.
 const NAMED_MAX: usize = 12;
 
 /// A missing or damaged file.
@@ -23,8 +23,8 @@ struct Damage {
 pub struct Missing(Vec<Damage>);
 
 impl Missing {
-    /// Checks the files of a run. The sequence diagram also reports a truncated message log,
-    /// because it reads that log anyway.
+    /// Checks the files of a run. Truncation of the message log is also detected by the sequence
+    /// diagram, which reads that log anyway.
     pub fn of_run(run: &RunDir, is_running: bool) -> Missing {
         let mut missing = Missing::default();
         let lengths = Lengths::read(run);

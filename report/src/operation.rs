@@ -10,7 +10,7 @@ pub enum Outcome {
     Unknown,
 }
 
-/// Times are in nanoseconds.
+/// An operation of the timeline. Times are in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Operation {
     pub began: u64,

@@ -2,7 +2,8 @@
 //!
 //! The history is read a second time, in parallel. The page stores each operation's times, client,
 //! type, key, value, outcome and lines, in about twelve bytes before compression. Long values are
-//! truncated. Of a history longer than [`OPERATIONS_MAX`], the part around the finding is kept.
+//! truncated. If a history has more than [`OPERATIONS_MAX`] operations, only the part around the
+//! finding is kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ const VALUE_CHARS: usize = 60;
 const VALUE_BYTES_MAX: usize = 14 << 20;
 /// The most values that are interned.
 const INTERNED_MAX: usize = 1 << 16;
-/// Shorter histories keep nanosecond precision.
+/// A history that lasts less than this keeps nanosecond precision.
 const SHORT_NS: u64 = 1_000_000_000;
 /// Beyond this many rows, new clients reuse the rows of idle ones.
 const OWN_ROWS_MAX: usize = 1_024;
@@ -57,11 +58,11 @@ pub struct CitedOp {
 pub struct Overview {
     /// The number of operations in the page.
     pub count: u64,
-    /// The numbers of operations omitted before and after them.
+    /// The numbers of operations omitted before and after those in the page.
     pub omitted: [u64; 2],
     /// Whether reading was stopped before the end of the history.
     pub is_partial: bool,
-    /// Whether the history has times. Otherwise an event counts as a microsecond.
+    /// Whether the history has times. Otherwise events are placed one microsecond apart.
     pub has_times: bool,
     /// The time unit of the columns, in nanoseconds.
     pub unit_ns: u64,
@@ -85,12 +86,12 @@ pub struct Overview {
 /// The input of [`read`].
 #[derive(Clone, Debug)]
 pub struct Selection<'a> {
-    /// The number of clients, if the history is a run's. Process `p` then belongs to client `p %
-    /// clients`.
+    /// The number of clients, if the history comes from a whitewater run. Process `p` then belongs
+    /// to client `p % clients`.
     pub clients: Option<u64>,
     /// The number of operations in the history.
     pub operations: u64,
-    /// The events of each cited operation.
+    /// The lines of each cited operation's events, or their positions if `by_position`.
     pub events: &'a [Vec<u64>],
     /// Whether `events` has positions instead of lines.
     pub by_position: bool,
@@ -144,7 +145,7 @@ pub fn read(
 struct Builder {
     cited_ids: FxHashSet<u64>,
     by_position: bool,
-    /// Cited lines that have several operations. None of these operations is shown.
+    /// Cited lines that hold more than one operation. None of these operations is shown.
     ambiguous: FxHashSet<u64>,
     /// The index of the first operation to keep.
     first: u64,
@@ -170,7 +171,7 @@ struct Builder {
 
 impl Builder {
     fn new(selection: &Selection<'_>) -> Builder {
-        // An operation has two lines.
+        // Estimate the index of the finding's operation: each operation takes two lines.
         let finding = selection.events.iter().flatten().max().map_or(0, |line| line / 2);
         let latest = selection.operations.saturating_sub(OPERATIONS_MAX);
         Builder {
@@ -211,7 +212,7 @@ impl Builder {
             None if self.has_times => self.last,
             None => position * 1_000,
         };
-        // The order of events takes precedence over their timestamps.
+        // Keep times monotonic: if timestamps disagree with the order of events, the order wins.
         let time = time.max(self.last);
         self.last = time;
         match event.kind {

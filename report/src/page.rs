@@ -24,7 +24,7 @@ const SCRIPTS: [&str; 2] =
 
 /// The name of the placeholder check of a run in progress.
 pub const IN_PROGRESS: &str = "in-progress";
-/// Further violated checks show only their reason.
+/// The maximum number of findings shown in full. Further violated checks show only their reason.
 const FINDINGS_MAX: usize = 5;
 /// The longest headline that is taken from a check's reason, in characters.
 const HEADLINE_CHARS: usize = 200;
@@ -191,7 +191,8 @@ impl Page<'_> {
         let data = script_json(&self.data());
         let packed = self.overview.as_ref().map_or("", |overview| &overview.packed);
         let cells = self.overview.as_ref().map_or("", |overview| &overview.cells.packed);
-        // The nonce is a hash of the page's data, so injected text cannot know it and run a script.
+        // The CSP nonce is a hash of the page's data. Text injected into that data cannot predict
+        // the nonce, so it cannot run a script.
         let nonce = blake3::hash(format!("{}{packed}", data.0).as_bytes()).to_hex();
         let policy = format!(
             "default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'nonce-{nonce}'; base-uri 'none'; form-action 'none'"
@@ -322,7 +323,7 @@ impl Page<'_> {
         }
     }
 
-    /// Clients and nodes that the findings name.
+    /// Clients and nodes that the first finding names.
     fn affected(&self) -> Option<String> {
         let first = self.findings.first()?;
         let cited = self.cited(first);
@@ -337,7 +338,7 @@ impl Page<'_> {
             count if count > 8 => Some(format!("{count} {what}s")),
             _ => Some(format!("{what}s {}", names.join(", "))),
         };
-        // Without a run, clients are labelled `process 3`, and need no noun.
+        // In a standalone history, labels such as `process 3` need no "client" prefix.
         let clients = match self.run.is_none() {
             true => {
                 (!clients.is_empty()).then(|| clients.into_iter().collect::<Vec<_>>().join(", "))

@@ -11,7 +11,7 @@ use crate::shown::plain;
 /// The lines of context around a cited line, and the limit on the bytes of all quoted lines.
 const RECORDS_AROUND: u64 = 12;
 const RECORDS_BYTES_MAX: usize = 512 << 10;
-/// The lines of a log's tail, and the bytes that are read to find them.
+/// The number of lines shown from the end of a log, and the number of bytes read to find them.
 pub const LOG_LINES: usize = 40;
 const LOG_BYTES: u64 = 32 << 10;
 

@@ -15,7 +15,7 @@ use serde_json::Value as Json;
 
 use crate::shown::{Shown, json, seconds};
 
-/// Limits on the messages, and on all lines.
+/// The maximum number of messages in the diagram, and of lines of any kind.
 const MESSAGES_MAX: usize = 700;
 const LINES_MAX: usize = 1_800;
 /// The diagram's length in nanoseconds if no messages were recorded.
@@ -59,7 +59,7 @@ pub fn diagram(
     let clock = RunTimes::read(run);
     let line = |message: &MessageRecord| {
         let mut line = of_message(message, &column, clients);
-        // Messages are recorded when they are forwarded.
+        // A message is recorded when it is forwarded, which may be after its sender has exited.
         if clock.is_down(&message.src.as_str().into(), message.time) {
             line.text += " (in flight when its sender exited)";
         }
@@ -231,7 +231,8 @@ fn states(
             states.push((from, at, "down".to_owned()));
         }
         for (_, start, exit) in clock.lifetimes(&node) {
-            // Before any state that the new incarnation reports at the same time.
+            // Subtract 1 ns, so that "started" sorts before any state that the new incarnation
+            // reports at its start time.
             let start = start.checked_sub(1);
             for (time, state) in [(start, "started"), (exit, "down")] {
                 let time = time.filter(|time| (from..=until).contains(time));

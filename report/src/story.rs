@@ -28,7 +28,7 @@ struct Step {
     is_event: bool,
 }
 
-/// The list; `None` if the evidence has no times.
+/// Renders the sequence of events as a list; `None` if the evidence has no times.
 pub fn list(
     run: &RunDir,
     evidence: &Evidence,
@@ -42,7 +42,8 @@ pub fn list(
     let times = begin.saturating_sub(BEFORE_NS)..=last;
     let carried = EntryOps::of_run(run, &times);
     for step in &mut steps {
-        // An operation's sentence already names it, so only a duplicate log entry gets a note.
+        // Annotate log entries with the client operations that they carry. The step of an operation
+        // already names that operation, so it gets a note only if its log entry is duplicated.
         step.text = match step.is_event {
             true => carried.named(&step.text),
             false => carried.named_again(&step.text),

@@ -86,7 +86,7 @@ fn a_long_history_looks_the_same_before_and_after_decoding() {
     std::fs::write(&history, long_history(80_000)).unwrap();
     let verdict = RunVerdict::new("history", Vec::new(), Vec::new());
     let page = report::of_history(&HistorySource::path(&history), &verdict).unwrap();
-    // The timeline is drawn from the cells alone.
+    // Cut off the packed operations, so that the timeline is drawn from the summary cells alone.
     let (before, _) = page.split_once("id=\"packed\">").unwrap();
     browser.open(&page_of(dir.path(), &format!("{before}</script></body></html>")));
     browser.wait_for(DRAWN);
@@ -134,7 +134,7 @@ fn a_long_history_looks_the_same_before_and_after_decoding() {
 
 #[test]
 fn more_clients_than_rows_are_drawn_and_named() {
-    // All clients are concurrent, and a second round has as many new ones.
+    // There are two rounds, each with 1,500 new clients that are all concurrent.
     let clients = 1_500_u64;
     let event = |process: u64, kind: &str, time: u64| {
         format!(
@@ -172,7 +172,7 @@ fn keyboard_and_mouse_pan_zoom_and_select() {
     browser.eval("document.querySelector('#whole').scrollIntoView()");
     let picture = "document.querySelector('#whole canvas').toDataURL()";
     let whole = browser.eval(picture);
-    // Acts, and returns the canvas once the next frame is drawn.
+    // Evaluates `act`, and returns the canvas once the next frame is drawn.
     let after = |browser: &mut Browser, act: &str| {
         browser.eval(act);
         browser.eval(&format!(
@@ -204,7 +204,7 @@ fn keyboard_and_mouse_pan_zoom_and_select() {
     mouse(&mut browser, "mouseReleased", 500.0, 30.0);
     assert_ne!(after(&mut browser, "0"), zoomed, "the view follows the pointer");
     assert_eq!(after(&mut browser, &key("0")), whole);
-    // The fault is in the first row, from 2% of the run to a third of it.
+    // Click the fault. Its bar is in the first row, and spans from 2% to a third of the run.
     mouse(&mut browser, "mousePressed", 250.0, 28.0);
     mouse(&mut browser, "mouseReleased", 250.0, 28.0);
     let details = browser.eval("document.querySelector('#whole output').textContent");

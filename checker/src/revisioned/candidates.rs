@@ -1,7 +1,8 @@
 //! The requests that may fill gaps, grouped into classes of interchangeable requests.
 //!
-//! Requests that differ only in unobserved values are interchangeable. An indeterminate
-//! request stays eligible forever, so a class is consumed in invocation order.
+//! A gap is a revision that no acknowledged write claims. Requests that differ only in unobserved
+//! values are interchangeable. An indeterminate request may take effect at any time after its
+//! invocation, so the members of a class can be used in invocation order.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -12,7 +13,8 @@ pub(super) struct Candidates<'a> {
     /// The members of each class, in invocation order.
     pub classes: Vec<Vec<&'a Call>>,
     by_put: FxHashMap<(&'a Key, &'a Data), Vec<usize>>,
-    /// Acknowledged revocations, which can only have created the revision that they returned.
+    /// The classes of acknowledged lease revocations, by the revision in their response. Such a
+    /// revocation cannot have created any other revision.
     by_revision: FxHashMap<i64, Vec<usize>>,
     /// The classes that are not tied to one revision.
     free: Vec<usize>,

@@ -14,7 +14,7 @@ use crate::budget::{Exhausted, Meter};
 use crate::history::{Event, Operation, Outcome};
 use crate::value::Value;
 
-/// Whether an event has an operation name and a field that only this model uses together.
+/// Whether an event's combination of operation name and field names is unique to this model.
 pub fn is_characteristic(event: &Event) -> bool {
     let is_own = |name: &str| matches!(name, "revision" | "success" | "responses");
     OPERATIONS.contains(&&*event.f)
@@ -187,7 +187,7 @@ impl Decoder<'_> {
             events: Vec::new(),
             deliveries: Vec::new(),
         };
-        // These only steer the client.
+        // These fields only configure the client, so they are accepted and ignored.
         input.flag("prev_kv")?;
         input.int("stream")?;
         input.flag("progress")?;
@@ -209,7 +209,8 @@ impl Decoder<'_> {
         let watch = self.add_poll(watch, output.int("connection")?, output.positive("poll")?);
         let next = watch.events.last().map(|event| event.revision.saturating_add(1)).or(watch.from);
         if is_compacted && next.is_some() {
-            // The cancellation claims the same as the refusal of a local read of that revision.
+            // The watch was cancelled because revision `next` was compacted. Check that claim as if
+            // a serializable read of `next` had been refused.
             self.requests.calls.push(Call {
                 operation: index,
                 invoked: operation.invoked.position,
@@ -227,8 +228,9 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// Joins a poll to the previous poll of its connection. If that reply was lost, a new watch
-    /// begins, which is checked from its first delivery on. `poll` is `None` for the first poll.
+    /// Appends a poll to the watch of its connection. If the reply to the previous poll was lost,
+    /// starts a new watch instead, which is checked from its first delivery on. `poll` is the
+    /// poll's number, or `None` for the connection's first poll.
     fn add_poll(&mut self, part: Watch, connection: Option<i64>, poll: Option<i64>) -> &Watch {
         let watches = &mut self.requests.watches;
         let (operation, count) = (part.operation, part.events.len());
@@ -269,7 +271,8 @@ impl Decoder<'_> {
     }
 }
 
-/// The request including its key, which readers move out of a value such as `{"key":…,"value":…}`.
+/// The request with its `key` field restored. History parsers split a value such as
+/// `{"key":…,"value":…}` into the operation's key and input.
 fn with_key(operation: &Operation) -> Value {
     let Some(key) = &operation.key else { return operation.input.clone() };
     Value::Other(format!(r#"{{"key":{key},"value":{}}}"#, operation.input).into())

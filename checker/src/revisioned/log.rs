@@ -22,18 +22,19 @@ pub(super) struct Log<'a> {
 #[derive(Default)]
 pub(super) struct Slot<'a> {
     pub revision: i64,
-    /// `None` for a gap.
+    /// The acknowledged write that created the revision. If there is none, the slot is a *gap*.
     pub writer: Option<&'a Call>,
     /// Calls that observed the state at this revision.
     pub readers: Vec<&'a Call>,
-    /// The watches that must report this revision. In a gap, those with events come first.
+    /// The watches that must report this revision. In a gap, the watches that delivered an event
+    /// for it come first.
     pub watches: Vec<&'a Watch>,
     /// For a gap, the puts that it is known to contain, with an operation that observed each.
     pub puts: BTreeMap<(&'a Key, Option<&'a Data>), usize>,
 }
 
-/// The revision at which the history starts: 1, the empty store, unless the history has too few
-/// requests to account for its lowest revision.
+/// The revision at which the history starts. Normally this is 1, the empty store. If the history
+/// has too few writes to reach its lowest observed revision, it starts at that revision instead.
 pub(super) fn start(calls: &[Call], deadlines: &Deadlines) -> i64 {
     let before = |call: &Call| Some(call.revision()? - i64::from(call.wrote()));
     let lowest = calls.iter().filter_map(before).min().unwrap_or(1);

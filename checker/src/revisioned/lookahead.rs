@@ -1,7 +1,8 @@
 //! Later observations of each key, used to prune and rank the candidates for a gap.
 //!
-//! An observed version number implies how many writes to the key must precede it. The writes that
-//! no acknowledged request supplies are the key's [`Deficit`], which the remaining gaps must cover.
+//! A gap is a revision that no acknowledged write claims. An observed version number implies how
+//! many writes to the key must precede the observation. The writes that no acknowledged request
+//! supplies are the key's [`Deficit`], which the remaining gaps must cover.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -18,7 +19,8 @@ pub(super) struct Lookahead<'a> {
     /// The facts about each key, in ascending order of revision.
     facts: FxHashMap<Key, Vec<(i64, Fact)>>,
     gaps: Vec<i64>,
-    /// The revisions of acknowledged range deletes. No deficit extends beyond one.
+    /// The revisions of acknowledged range deletes. A deficit is never computed across a range
+    /// delete, which may have reset the key's version.
     range_deletes: Vec<i64>,
     /// The revisions that an observation or a comparison names for a key.
     named: FxHashSet<(&'a Key, i64)>,
@@ -39,7 +41,7 @@ enum Fact {
     Exists,
 }
 
-/// A lower bound on the writes to a key that gaps must still supply, up to a revision.
+/// At least `writes` more gaps must write the key, up to and including revision `due`.
 #[derive(Clone, Copy)]
 pub(super) struct Deficit {
     pub writes: i64,
@@ -153,7 +155,7 @@ impl<'a> Lookahead<'a> {
         }
     }
 
-    /// The number of gaps after one revision, up to and including another.
+    /// The number of gaps in the revisions `after + 1..=up_to`.
     pub fn gaps_in(&self, after: i64, up_to: i64) -> i64 {
         let count = |revision| self.gaps.partition_point(|gap| *gap <= revision) as i64;
         count(up_to) - count(after)
@@ -164,8 +166,8 @@ impl<'a> Lookahead<'a> {
         &facts[facts.partition_point(|(at, _)| *at <= revision)..]
     }
 
-    /// An operation that proves that a revision did not change the key, and the `mod_revision` it
-    /// observed.
+    /// Evidence that `revision` did not change the key: an operation that later observed an older
+    /// `mod_revision`, and that `mod_revision`.
     pub fn unchanged(&self, key: &Key, revision: i64) -> Option<(usize, i64)> {
         match self.after(key, revision - 1).first()?.1 {
             Fact::UnchangedSince { modified, operation } if modified < revision => {
@@ -175,7 +177,7 @@ impl<'a> Lookahead<'a> {
         }
     }
 
-    /// The deficit of a key that is in this state at `revision`.
+    /// The deficit of a key whose state is `cell` at `revision`.
     pub fn deficit(&self, key: &Key, cell: Option<&Cell>, revision: i64) -> Option<Deficit> {
         let version = cell.map_or(Some(0), |cell| cell.kv.version.filter(|_| cell.is_certain))?;
         let horizon = self.range_deletes.partition_point(|at| *at <= revision);
@@ -191,7 +193,7 @@ impl<'a> Lookahead<'a> {
                     continue;
                 }
                 Fact::Version(seen) if seen >= expected => seen.saturating_sub(expected),
-                // A delete, and the puts after it.
+                // The version fell, so gaps must supply a delete and the missing puts after it.
                 Fact::Version(seen) => seen.saturating_sub(puts).max(0) + 1,
                 Fact::Exists | Fact::UnchangedSince { .. } if expected == 0 => 1,
                 Fact::Exists | Fact::UnchangedSince { .. } => continue,

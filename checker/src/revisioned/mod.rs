@@ -5,9 +5,9 @@
 //!
 //! Every write creates the next revision and every response carries one, so the responses fix the
 //! linearization order. Only *gaps* remain open: revisions that no acknowledged write claims. Each
-//! must have been created by a different indeterminate request. The method is our own. It needs no
-//! search unless several requests fit a gap, and is then exponential in the number of such gaps at
-//! worst.
+//! gap must have been created by a different indeterminate request. The method is our own. It
+//! searches only if several requests fit a gap. In the worst case, the search is exponential in the
+//! number of such gaps.
 //!
 //! | module | job |
 //! |---|---|
@@ -80,7 +80,7 @@ pub struct Judgement {
     pub keys: usize,
     /// The number of watches.
     pub watches: usize,
-    /// The number of events that they delivered.
+    /// The number of events that the watches delivered.
     pub watch_events: usize,
 }
 
@@ -90,7 +90,7 @@ pub struct Judgement {
 pub struct Violation {
     /// The guarantee.
     pub guarantee: Guarantee,
-    /// The revision at which it is broken.
+    /// The revision at which the guarantee is broken.
     pub revision: i64,
     /// The key, if the violation concerns one.
     pub key: Option<String>,
@@ -174,7 +174,7 @@ impl Violation {
         Violation { key: Some(key.to_string()), ..self }
     }
 
-    /// Cites operations. The first call names the observers.
+    /// Adds operations to the evidence. The first operations that are added become the `observers`.
     fn by(mut self, operations: impl IntoIterator<Item = usize>) -> Violation {
         self.operations.extend(operations);
         if self.observers.is_empty() {
@@ -202,8 +202,8 @@ impl From<Exhausted> for Stop {
     }
 }
 
-/// Judges a history. An operation that cannot be decoded may have had any effect: it raises a
-/// doubt, and only violations that it cannot explain are reported.
+/// Judges a history. An operation that cannot be decoded may have had any effect. It sets
+/// [`Judgement::doubt`], and a violation is then reported only if that operation cannot explain it.
 pub fn judge(history: &History, budget: &Budget<'_>) -> Judgement {
     let account = Account::default();
     let mut judgement = Judgement::default();
@@ -274,7 +274,8 @@ fn check_requests(
     let log = Log::new(&calls, watches, &deadlines, start, is_complete, meter)?;
     let result = Replay::new(&log, meter)?.decide(meter);
     if matches!(result, Err(Stop::Violation(_))) && !watches.is_empty() {
-        // A lost write also contradicts the watches. Prefer to report the write.
+        // A lost write also contradicts the watches. Replay without the watches, so that the lost
+        // write is reported rather than its symptom.
         let log = Log::new(&calls, &[], &deadlines, start, is_complete, meter);
         let cause = log.and_then(|log| Replay::new(&log, meter)?.approximate(meter));
         if let Err(cause @ Stop::Violation(_)) = cause {

@@ -38,7 +38,8 @@ impl Deadlines {
         Deadlines(HighWater::of_responses(calls))
     }
 
-    /// The position of that completion, and its operation.
+    /// The history position and the operation of the first completion that proves that `revision`
+    /// exists.
     pub fn of(&self, revision: i64) -> (u64, Option<usize>) {
         let marks = &self.0.0;
         let first = marks.get(marks.partition_point(|mark| mark.1 < revision));
@@ -46,8 +47,8 @@ impl Deadlines {
     }
 }
 
-/// Infers the missing revision of each read that no write overlaps. Returns a read for which that
-/// is impossible.
+/// Infers the missing revision of each read that no write overlaps. Returns the first read whose
+/// revision cannot be inferred.
 pub(super) fn place_reads(calls: &mut [Call], is_complete: bool) -> Option<usize> {
     let lower = HighWater::of_responses(calls);
     let upper = HighWater::new(calls, |call| {
@@ -73,8 +74,9 @@ pub(super) fn place_reads(calls: &mut [Call], is_complete: bool) -> Option<usize
     unplaced
 }
 
-/// No call returns an older revision than a call or watch that completed before it was invoked.
-/// `watched` has the completion, last revision and operation of each watch.
+/// Checks that no call returns an older revision than a call or watch that completed before the
+/// call was invoked. `watched` has the completion position, last revision and operation of each
+/// poll of a watch.
 pub(super) fn revisions(calls: &[Call], watched: Vec<(u64, i64, usize)>) -> Result<(), Violation> {
     let reached = HighWater::of_marks([HighWater::of_responses(calls).0, watched].concat());
     for call in calls {
@@ -102,11 +104,12 @@ pub(super) fn revisions(calls: &[Call], watched: Vec<(u64, i64, usize)>) -> Resu
     Ok(())
 }
 
-/// A compaction at `c` refuses later reads below `c` and later compactions up to `c`. If
-/// `are_all_recorded`, nothing else causes such a refusal.
+/// Checks that after a compaction at revision `c`, the store refuses reads below `c` and
+/// compactions up to `c`. If `are_all_recorded`, also checks that a recorded compaction explains
+/// each such refusal.
 pub(super) fn compactions(calls: &[Call], are_all_recorded: bool) -> Result<(), Violation> {
     let is_compaction = |call: &Call| matches!(call.request, Request::Compact(_));
-    // The lowest compaction that refuses the call.
+    // The lowest compaction revision after which the store must refuse the call.
     let threshold =
         |call: &Call| Some(call.request.at()?.saturating_add(i64::from(!is_compaction(call))));
     let certain = HighWater::new(calls, |call| {

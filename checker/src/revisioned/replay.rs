@@ -1,4 +1,5 @@
-//! Replays the log revision by revision, and assigns indeterminate requests to the gaps.
+//! Replays the log revision by revision, and assigns indeterminate requests to the gaps: the
+//! revisions that no acknowledged write claims.
 //!
 //! The first pass is an abstract interpretation that never backtracks: where several requests fit a
 //! gap, it keeps only the state common to all of them. Its violations therefore hold for every
@@ -102,7 +103,8 @@ impl<'a> Replay<'a> {
                 continue;
             }
             let fits = self.fits(slot, meter)?;
-            // The n-th gap needs n requests, whichever of them fills which gap.
+            // Under any assignment, n candidate requests must have been invoked by the deadline of
+            // the n-th gap.
             if pending.next().is_none_or(|call| call.invoked > log.deadlines.of(slot.revision).0) {
                 return Err(self.unexplained(slot).into());
             }
@@ -191,9 +193,12 @@ impl<'a> Replay<'a> {
         (first, hasher.finish())
     }
 
-    /// Drops the choices that leave a deficit which the remaining gaps cannot cover. It prefers
-    /// choices that add no deficit, then those that reduce the most urgent one, then recent
-    /// requests.
+    /// Sorts the choices for a gap, the most promising last.
+    ///
+    /// A key's deficit is the number of writes that gaps must still supply to explain its observed
+    /// version. A choice is dropped if it leaves a deficit that the remaining gaps cannot cover.
+    /// The order prefers choices that add no deficit, then choices that reduce the most urgent
+    /// deficit, then recent requests.
     fn rank(&self, gap: &Slot<'a>, fits: &[Fit]) -> Result<Vec<Choice>, Violation> {
         let (revision, (deadline, _)) = (gap.revision, self.log.deadlines.of(gap.revision));
         let mut ranked = Vec::new();
@@ -220,7 +225,8 @@ impl<'a> Replay<'a> {
             let latest = members[members.partition_point(|call| call.invoked < deadline) - 1];
             // Prefer a request that fits nowhere else to one that a later gap may need.
             let is_specific = latest.response.is_some() || !latest.request.compares().is_empty();
-            // Clients compare with revisions that they have seen.
+            // Prefer a write to a key for which some client mentioned this revision: a client
+            // compares only with revisions that it has seen.
             let is_named = cells
                 .iter()
                 .any(|(key, cell)| cell.is_some() && self.lookahead.is_named(key, revision));
@@ -239,7 +245,7 @@ impl<'a> Replay<'a> {
         Ok(ranked.into_iter().map(|(_, choice)| choice).collect())
     }
 
-    /// The choices that fit a gap: at least one.
+    /// The choices that fit a gap. Fails with a violation if there are none.
     fn fits(&mut self, gap: &Slot<'a>, meter: &mut Meter<'_>) -> Result<Vec<Fit>, Stop> {
         let (deadline, _) = self.log.deadlines.of(gap.revision);
         let savepoint = self.savepoint();
@@ -256,8 +262,9 @@ impl<'a> Replay<'a> {
                     Ok(false) => {}
                     Err(violation) => {
                         conflicts += 1;
-                        // Report the candidate that most watches confirm. It is the likeliest
-                        // writer, and correct watches contradict the others.
+                        // Report the candidate that the most watches confirm, because it is the
+                        // likeliest writer. Reporting another candidate would blame a correct
+                        // watch.
                         let contradicts = |it: &&Watch| violation.observers.contains(&it.operation);
                         let confirmed =
                             gap.watches.iter().take_while(|it| !contradicts(it)).count();
@@ -299,8 +306,8 @@ impl<'a> Replay<'a> {
             .by(self.log.writer_of(revision - 1))
     }
 
-    /// Applies a choice to a gap. Returns `false` if it would not create that revision, and an
-    /// error if it would but an observation contradicts the result.
+    /// Applies a choice to a gap. Returns `false` if the request cannot have created the gap's
+    /// revision. Fails if it can, but an observation contradicts the resulting state.
     fn fill(&mut self, gap: &Slot<'a>, choice: Choice) -> Result<bool, Violation> {
         let call = self.candidates.classes[choice.class][self.used[choice.class]];
         self.used[choice.class] += 1;
@@ -372,7 +379,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Executes an acknowledged call. A violation cites it and the last put of the key.
+    /// Executes an acknowledged call. A violation cites the call and the last put of the key.
     fn execute_acknowledged(
         &mut self,
         call: &Call,

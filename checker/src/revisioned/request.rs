@@ -42,9 +42,9 @@ pub(super) struct Txn {
     pub compare: Vec<Compare>,
     pub success: Vec<Step>,
     pub failure: Vec<Step>,
-    /// The explicit revision of a single range.
+    /// For a single range request: the past revision to read at.
     pub at: Option<i64>,
-    /// A single range that may be stale.
+    /// For a single range request: whether it is a serializable read, which may be stale.
     pub is_serializable: bool,
 }
 
@@ -96,7 +96,7 @@ pub(super) struct Response {
     pub results: Vec<StepResult>,
 }
 
-/// An error that observes the state.
+/// An error response that reveals something about the store's state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Refusal {
     Compacted,
@@ -151,7 +151,8 @@ impl Step {
 }
 
 impl StepResult {
-    /// Whether a range would have returned this key of its span, had it existed.
+    /// Whether the result would contain `key` if that key existed. `key` must be in the requested
+    /// span.
     pub fn covers(&self, key: &Key, limit: Option<usize>) -> bool {
         !self.may_be_truncated(limit) || self.kvs.last().is_some_and(|(last, _)| key <= last)
     }
@@ -241,8 +242,9 @@ impl Call {
         self.results().any(|(step, result)| matches!(step, Step::Put { .. }) || result.deleted > 0)
     }
 
-    /// Whether the call may have created a revision without proof. The response to a revocation
-    /// does not say whether keys were deleted.
+    /// Whether the call may have created a revision although no response proves it. This holds for
+    /// indeterminate writes, and for revocations, whose response does not say whether keys were
+    /// deleted.
     pub fn may_fill_gap(&self) -> bool {
         matches!(self.request, Request::Revoke(_))
             || self.response.is_none() && self.request.may_write()
@@ -258,7 +260,7 @@ pub(super) struct Watch {
     pub span: Span,
     /// The requested start revision.
     pub from: Option<i64>,
-    /// Its completion time is not a bound on the arrival of its events.
+    /// Whether events may have arrived after the recorded completion of their operation.
     pub is_untimed: bool,
     pub no_put: bool,
     pub no_delete: bool,
@@ -317,7 +319,8 @@ impl Watch {
         &later[..later.partition_point(|it| it.revision == revision)]
     }
 
-    /// The operation that first reached a revision, and the last that delivered an event of it.
+    /// The first poll that reached `revision`, and the last poll that delivered an event with that
+    /// revision, as operation indices.
     pub fn polls_showing(&self, revision: i64) -> impl Iterator<Item = usize> {
         let reached = self.polls.iter().find(|poll| poll.reached >= revision);
         let delivered = self.polls.iter().rfind(|poll| {

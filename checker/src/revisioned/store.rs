@@ -8,7 +8,7 @@ use std::fmt::Display;
 use super::request::{Compare, End, Key, Kv, Span, Step, StepResult, Target, Txn};
 use super::{Guarantee, Violation};
 
-/// A key that may exist. A key without a cell certainly does not.
+/// A key that may exist. A key without a cell certainly does not exist.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Cell {
     /// Whether the key certainly exists.
@@ -31,7 +31,7 @@ pub(super) struct Change {
 #[derive(Default)]
 pub(super) struct Store {
     pub cells: BTreeMap<Key, Cell>,
-    /// Whether keys may exist that the history never names.
+    /// Whether the store may hold keys that the history never names.
     pub has_unnamed_keys: bool,
     undo: Vec<(Key, Option<Cell>)>,
 }

@@ -51,7 +51,8 @@ pub(crate) struct AccessIndex<'a> {
     pub record: &'a Record,
     /// By transaction: whether it committed, or one of its writes was read.
     pub took_effect: Vec<bool>,
-    /// The first read of each key that returned an initial version or another transaction's.
+    /// Each transaction's first external read of each key: a read of an initial version, or of
+    /// another transaction's write.
     pub reads: AccessTable,
     /// The final write of each key.
     pub writes: AccessTable,
@@ -84,7 +85,7 @@ impl AccessIndex<'_> {
         self.record.writer(version)
     }
 
-    /// The key, the value read and the value of `other`, for a finding.
+    /// The values that a finding prints: the key, the version read, and the version `other`.
     pub fn names(&self, read: Access, other: Version) -> [Value; 3] {
         let codes = &self.record.codes;
         let value = |version| self.record.value(read.key, version);

@@ -10,7 +10,7 @@ use super::graph::{Edge, EdgeFilter, Graph, Kind, Node, State};
 
 /// The budget of edge traversals for shortening the first cycle found.
 const STEPS_MAX: u64 = 200_000_000;
-/// The length limits of the search for a shorter cycle stay below this.
+/// The exclusive upper bound on the length limits that the search for a shorter cycle tries.
 const SHORT: u32 = 6;
 
 /// A dependency cycle: each edge ends where the next one starts.
@@ -28,7 +28,7 @@ pub(crate) struct GaveUp;
 pub(crate) enum Closing<'a> {
     /// An edge of the graph. The flags mark the states that are on a cycle or reachable from one.
     Edge(&'a [bool]),
-    /// A real-time edge. The node is known to start such a cycle.
+    /// A real-time edge. A cycle that ends with such an edge is known to start at this node.
     RealTime(Node),
 }
 
@@ -112,7 +112,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The shortest cycle through `start`, as far as a search of depth `length_max` finds one.
+    /// The shortest cycle through `start` that a search of depth `length_max` finds.
     fn from(&mut self, start: Node, length_max: u32) -> Option<Path> {
         let began = self.graph.span(start).began;
         let begin = self.filter.start(start);
@@ -182,7 +182,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Marks the states in an SCC of more than one state. Only `unsorted` states can be in one.
+/// Marks the states in an SCC of more than one state. Only `unsorted` states can be in such an SCC.
 fn on_cycles(graph: &Graph, filter: EdgeFilter, unsorted: &[bool]) -> Vec<bool> {
     let components = components(graph, filter, &|state| unsorted[state as usize]);
     let mut sizes = vec![0_u8; unsorted.len()];

@@ -210,8 +210,9 @@ fn of_inferred(versions: &dyn Versions, cycle: &Cycle, order: Order) -> Finding 
 /// Explains an edge: its reason, and a third transaction as witness if one is needed.
 type Why<'a> = &'a dyn Fn(Edge) -> Option<(Reason, Option<u32>)>;
 
-/// The finding for a stale read. `path` makes a writer visible to the reader, which nevertheless
-/// read an older version of the key. The edges `older` prove that this version is older.
+/// The finding for a stale read. `path` shows that a writer was visible to the reader, which
+/// nevertheless read an older version of the key. The edges in `older` prove that the version read
+/// is the older one.
 pub(crate) fn of_stale_read(
     versions: &dyn Versions,
     index: &AccessIndex<'_>,
@@ -284,7 +285,8 @@ fn label_index(named: &mut Vec<u32>, number: u32) -> usize {
     })
 }
 
-/// The sentences label each transaction by its index in `named`, which is extended as needed.
+/// The finding for one cycle. Its sentences label each transaction by its index in `named`, which
+/// is extended as needed.
 fn of_cycle(versions: &dyn Versions, cycle: &Cycle, why: Why<'_>, named: &mut Vec<u32>) -> Finding {
     let mut numbers: Vec<u32> = cycle.edges.iter().map(|edge| edge.from).collect();
     let length = numbers.len();

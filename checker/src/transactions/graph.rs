@@ -14,7 +14,8 @@
 
 use super::levels::level::{CycleClass, Dependencies, Order};
 
-/// A transaction, or a virtual node that fans out to several, which avoids quadratic edge counts.
+/// A transaction, or a virtual node that stands for a set of transactions. Virtual nodes avoid a
+/// quadratic number of edges.
 pub(crate) type Node = u32;
 
 /// The kind of an edge.
@@ -28,7 +29,7 @@ pub(crate) enum Kind {
     Rw = 2,
     /// The source precedes the target in the same process.
     Process = 3,
-    /// Leaves a virtual node, and continues the dependency that entered it.
+    /// An edge out of a virtual node. It continues the dependency that entered that node.
     Virtual = 4,
     /// The source completed before the target was invoked. Never stored in the graph.
     RealTime = 5,
@@ -108,7 +109,7 @@ impl EdgeFilter {
     }
 }
 
-/// Replaces the in-degree of a state that has been sorted.
+/// A sentinel in-degree that marks a state as already sorted.
 const TAKEN: u32 = u32::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -197,7 +197,8 @@ impl Judge<'_> {
             {
                 Anomaly::LostUpdate.name().clone_into(&mut finding.name);
             }
-            // Without a serial order there is some cycle, which may be a waived one.
+            // If no serial order exists, there is a cycle of unknown kind, which may be a waived
+            // one.
             let is_unnamed = matches!(violation, Violation::NoOrder(..));
             let is_waived = waivers.contains(&finding.name) || is_unnamed && waivers.has_cycles();
             found.add(finding, is_waived);
@@ -256,7 +257,7 @@ const PARTLY_PROSCRIBED: &str = "the history has a G0-process or G1c-process cyc
 /// The doubt when neither a cycle nor a valid order was found.
 const UNDECIDED: &str = "neither an anomaly nor a valid order of the transactions was found";
 
-/// A reason why no level can be proved, even without findings.
+/// A reason why no level can be proved to hold, even if there are no findings.
 fn doubt(record: &Record) -> Option<String> {
     if let Some(key) = record.unjudged() {
         return Some(format!(

@@ -99,7 +99,8 @@ impl Transactions {
         self.record.push_plain(events)
     }
 
-    /// Checks the history against one level. The result is undecided if `should_stop` ends the check.
+    /// Checks the history against one level. The result is undecided if `should_stop` ends the
+    /// check.
     ///
     /// # Errors
     /// The invocation of a transaction that never completed is malformed.
@@ -158,7 +159,9 @@ impl Transactions {
         if collisions.is_empty() || guessed.iter().all(holds) {
             return Ok(guessed);
         }
-        // A guessed attribution of reads can prove a level, but not refute it.
+        // A write equals its register's initial value, so `apply` had to guess which of the two
+        // each read observed. A guess can prove a level but not refute it, so judge again without
+        // the guess.
         initial::make_ambiguous(&mut self.record, &collisions);
         let both = guessed.into_iter().zip(judge(&self.record));
         Ok(both.map(|(guessed, sure)| if holds(&guessed) { guessed } else { sure }).collect())

@@ -63,7 +63,8 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The dependency type and its key, as Elle names edges: `ww`, `wr`, `rw`, `process`, `realtime`.
+    /// The dependency type and its key, as Elle names edges: `ww`, `wr`, `rw`, `process`,
+    /// `realtime`.
     pub fn label(&self) -> String {
         match self {
             Reason::Wrote { key, .. } | Reason::IsOlder { key, .. } => format!("ww {key}"),

@@ -70,7 +70,7 @@ fn check_reasons(finding: &Finding) -> Result<Vec<Pair>, String> {
 }
 
 fn follows(finding: &Finding, from: &Shown, to: &Shown, reason: &Reason) -> bool {
-    // An indeterminate transaction committed if another one read its write.
+    // An indeterminate transaction committed if another transaction read its write.
     let took_effect = |one: &Shown| {
         let wrote = |key: &Value, read: &Value| match read.as_list() {
             Some(list) => list.iter().any(|item| writes(one, key, item)),

@@ -40,10 +40,11 @@ pub(crate) trait Versions {
     /// [`Versions::graph`] with additional edges.
     fn graph_with(&self, class: CycleClass, more: &[Edge]) -> Graph;
 
-    /// The dependencies that presume no more than read committed, and `more`.
+    /// The dependencies that can be inferred from read committed alone, plus the edges in `more`.
     fn certain_graph(&self, more: &[Edge]) -> Graph;
 
-    /// The edges that complete [`Versions::certain_graph`] if writers are ordered by `ranks`.
+    /// The edges to add to [`Versions::certain_graph`] if each key's writers are totally ordered by
+    /// `ranks`.
     fn total_order(&self, ranks: &[u32]) -> Vec<Edge>;
 
     /// By edge: the inference about the version order that it depends on, if any.
@@ -51,10 +52,11 @@ pub(crate) trait Versions {
         vec![None; edges.len()]
     }
 
-    /// The version that a step read, if it is initial or another transaction's.
+    /// The version that a step read, if the read is external: of an initial version, or of another
+    /// transaction's write.
     fn read(&self, reader: u32, step: Step) -> Option<Access>;
 
-    /// All such reads of a transaction, in program order.
+    /// All external reads of a transaction, in program order.
     fn all_reads(&self, reader: u32) -> Vec<Access> {
         self.record().steps_of(reader).iter().filter_map(|step| self.read(reader, *step)).collect()
     }
@@ -71,7 +73,7 @@ pub(crate) trait Versions {
     fn step(&self, step: Step) -> Value;
 }
 
-/// One version of a register precedes another.
+/// An inference that one version of a register precedes another.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Inference {
     pub older: Access,
@@ -84,9 +86,11 @@ pub(crate) struct Inference {
 pub(crate) enum Basis {
     /// The older version is initial, or the newer one's writer read it.
     Certain,
-    /// `earlier` wrote or read the older version. `later` follows it by an edge of `kind`, and wrote
-    /// or read the newer one. For a read this presumes that it is not stale.
+    /// `earlier` wrote or read the older version. `later` follows it by an edge of `kind`, and
+    /// wrote or read the newer one. If `later` read it, the inference assumes that the read is not
+    /// stale.
     Follows { earlier: u32, kind: Kind, later: u32 },
-    /// The writers follow each other in real time. Inferred for one reader of the older version.
+    /// The older version's writer completed before the newer version's writer was invoked. The
+    /// inference yields only the rw edge from `reader`, which read the older version.
     Overwritten { reader: u32 },
 }

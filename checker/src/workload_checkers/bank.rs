@@ -27,7 +27,8 @@ impl Opening {
     /// Unknown balances: the first read defines the total.
     pub const UNKNOWN: Opening = Opening(Start::Unknown);
 
-    /// From the balance of every account, or from balances by account; `None` for any other value.
+    /// Parses one balance that applies to every account, or a collection of balances by account.
+    /// `None` for any other value.
     pub fn of(value: &Value) -> Option<Opening> {
         let amount = |(account, balance)| match balance {
             Balance::Amount(amount) => Some((account, amount)),
@@ -40,18 +41,18 @@ impl Opening {
     }
 }
 
-/// An account that a read omits has the balance 0.
+/// The checker's state. An account that a read omits counts as having a balance of 0.
 #[derive(Default)]
 pub(super) struct Bank {
     allows_overdrafts: bool,
     start: Start,
-    /// The first read, and the first with another total.
+    /// The first read, and the first read with a different total, each with its total.
     totals: Vec<(i128, Operation)>,
     /// Every account that was read or used, with the first read of a balance other than 0.
     read: BTreeMap<String, Option<Operation>>,
     /// Accounts that existed at the start, or that a transfer names.
     expected: BTreeSet<String>,
-    /// A transfer does not name its accounts `from` and `to`.
+    /// Whether some transfer lacks a `from` or `to` field, so that its accounts are unknown.
     has_opaque_transfer: bool,
     reads: u64,
     /// Empty reads before the first non-empty one.
@@ -93,7 +94,7 @@ impl Balance {
             };
             let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
             let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-            // The limit leaves room for the total in 128 bits.
+            // The limit on digits leaves room for the total in 128 bits.
             if !is_plain(whole)
                 || !is_plain(part)
                 || part.len() > DIGITS

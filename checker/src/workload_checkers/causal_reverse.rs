@@ -1,8 +1,9 @@
 //! Jepsen's causal-reverse checker: a read that observes a write must observe every write that
 //! completed before that write was invoked.
 //!
-//! Values must be unique. It suffices to test the latest write that a read observed, by counting
-//! its predecessors. O(n log n) in the number of writes and observed elements.
+//! Values must be unique. It suffices to test the last-invoked write that a read observed: the read
+//! must contain all writes that completed before that invocation, which is checked by counting
+//! them. O(n log n) in the number of writes and observed elements.
 
 use rustc_hash::FxHashMap;
 

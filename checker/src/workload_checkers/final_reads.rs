@@ -1,8 +1,8 @@
 //! Selects the final reads, which convergence checks examine.
 //!
-//! A final read is the last read of its process, invoked after all updates have ended. Earlier
-//! reads of a process are discarded if a later read fails, because the replica may have caught up
-//! by then. They are also discarded after an indeterminate operation, because the client continues
+//! A final read is the last read of its process, invoked after all updates have ended. A process
+//! has no final read if its last read failed, because the replica may have caught up since the read
+//! before. Nor does it have one after an indeterminate operation, because the client continues
 //! under a new process number.
 
 use std::collections::BTreeMap;

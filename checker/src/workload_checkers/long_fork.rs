@@ -27,7 +27,7 @@ pub(super) struct LongFork {
     /// The value of each key, with the first operation that wrote or read it.
     values: FxHashMap<Value, (Value, Operation)>,
     two_values: Option<CheckOutcome>,
-    /// A transaction both reads and writes.
+    /// Whether some transaction both reads and writes.
     has_mixed: bool,
     malformed: Option<String>,
 }

@@ -227,7 +227,7 @@ pub struct Conclusion {
 /// Maximum length of the lists in a finding or a conclusion.
 const LISTED_MAX: usize = 10;
 
-/// Whether the system had had enough time to converge before this final read.
+/// Whether the system had enough time to converge before this final read.
 type HasSettled<'a> = &'a dyn Fn(&Operation) -> bool;
 
 /// The suffix of a reason when a final read came too early to prove a loss.

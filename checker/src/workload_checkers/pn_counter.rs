@@ -64,8 +64,8 @@ pub(super) struct PnCounter {
 }
 
 impl PnCounter {
-    /// Even a stale read lies between the sums of the negative and of the positive deltas invoked
-    /// so far.
+    /// Finds a read outside the possible range. Even a stale read must lie between the sum of the
+    /// negative deltas and the sum of the positive deltas that were invoked before it completed.
     fn out_of_bounds(&mut self) -> Option<CheckOutcome> {
         self.attempts.sort_unstable();
         let mut attempts = self.attempts.iter().peekable();

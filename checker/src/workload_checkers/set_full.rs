@@ -1,8 +1,8 @@
-//! Jepsen's set-full checker: a set loses, duplicates and invents no element.
+//! Jepsen's set-full checker: no element of a set is lost, duplicated or invented.
 //!
-//! An element is known once its `add` or a read that returns it has completed. It is lost if the
-//! last read was invoked after that point and lacks it. Stale reads are counted, but allowed.
-//! Expected time is linear in the total size of the reads, apart from sorting.
+//! An element is known once its `add` or a read that returns it has completed. The element is lost
+//! if the last read was invoked after that point and lacks it. Stale reads are counted, but
+//! allowed. Expected time is linear in the total size of the reads, apart from sorting.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 

@@ -332,7 +332,7 @@ fn ledger_requires_a_total_of_zero() {
     let valid =
         [read("{\"a\":null}"), read("{\"a\":-4,\"b\":4}"), read("{\"a\":0,\"b\":1,\"c\":-1}")];
     assert!(matches!(check(&valid), CheckOutcome::Holds(_)));
-    // A constant total is wrong too if it is not 0.
+    // The total must be 0, not merely constant.
     assert!(why(check(&[read("{\"a\":-4}"), read("{\"a\":-4}")])).0.ends_with("and later to -4"));
 }
 

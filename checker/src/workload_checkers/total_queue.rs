@@ -1,8 +1,8 @@
 //! Jepsen's total-queue checker: every enqueued element is dequeued, in any order.
 //!
 //! An element is lost only if the queue was found empty after its enqueue, and indeterminate
-//! dequeues cannot account for all missing elements. Duplicates are counted, but allowed. O(n log
-//! n).
+//! dequeues cannot account for all missing elements. Duplicates are counted, but allowed.
+//! O(n log n).
 
 use rustc_hash::FxHashMap;
 
@@ -30,7 +30,7 @@ struct Element {
 pub(super) struct TotalQueue {
     elements: FxHashMap<Value, Element>,
     attempts: Attempts,
-    /// A drain recorded something other than enqueued elements.
+    /// Whether a drain recorded something other than enqueued elements.
     has_opaque_drain: bool,
     /// The invocation position of the last operation that found the queue empty.
     emptied: Option<u64>,

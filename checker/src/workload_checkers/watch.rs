@@ -2,8 +2,8 @@
 //!
 //! `append` makes a change. `watch n` returns the changes after the first n, as pairs of a sequence
 //! number (from 1) and a value. The sequence must agree with the real-time order of the appends. A
-//! watcher may lag, so a missing change is a violation only if a later one was seen, or the system
-//! had time to converge. O(n log n), plus a scan of the appends per final watch.
+//! watcher may lag, so a missing change is a violation only if a later change was seen, or the
+//! system had time to converge. O(n log n), plus a scan of the appends per final watch.
 
 use std::collections::BTreeMap;
 

@@ -105,14 +105,16 @@ fn small_histories_agree_with_brute_force() {
         }
         let (judgement, is_legal) = (judged(&ops), oracle::is_legal(&ops));
         illegal += u64::from(!is_legal);
-        // Calls that create no revision are checked by necessary conditions only.
+        // For calls that create no revision, the checker tests only necessary conditions, so it may
+        // accept an illegal history.
         let is_inexact = |op: &Op| {
             op.output.as_ref().is_some_and(|output| {
                 matches!(op.f, "compact" | "lease-revoke") || output.get("error").is_some()
             })
         };
         if is_legal || !ops.iter().any(is_inexact) {
-            // A corrupted response may be undecodable, which is not valid either.
+            // A corrupted response may be undecodable. The verdict is then unknown, which counts as
+            // not valid.
             let is_valid = verdict(&judgement) == "valid";
             assert_eq!(is_valid, is_legal, "seed {seed}\n{}\n{judgement:?}", shown(&ops));
         }

@@ -1,8 +1,9 @@
 //! Finds the minimal cycle classes that a history violates.
 //!
-//! Classes are tested from weakest to strongest, each with a topological sort in O(V + E) and, if
-//! that finds no cycle, a search for a valid order. A cycle of one class is also a cycle of every
-//! stronger class, so those are skipped.
+//! A cycle class is the set of edge kinds that a cycle may use. Classes are tested from weakest to
+//! strongest. Each test is a topological sort in O(V + E) and, if the sort finds no cycle, a search
+//! for a valid order. A cycle of one class also belongs to every stronger class, so the stronger
+//! classes are then skipped.
 
 use crate::transactions::cycles::{Closing, Cycle, ShouldStop, shortest};
 use crate::transactions::findings::{Finding, of_cycles, without_order};
@@ -24,7 +25,7 @@ pub(crate) struct Cycles<'a> {
     should_stop: ShouldStop<'a>,
     /// The minimal violated classes, with their proofs.
     pub known: Vec<(CycleClass, Violation)>,
-    /// Classes with neither a cycle nor a valid order.
+    /// Classes for which neither a cycle nor a valid order was found.
     pub undecided: Vec<CycleClass>,
 }
 
@@ -97,7 +98,8 @@ impl<'a> Cycles<'a> {
                     self.cycle(&self.versions.graph_with(class, &more), class)
                 };
                 let mut cycles: Vec<Cycle> = orders.into_iter().filter_map(cycle).collect();
-                // The first cycle names the finding, and only the weaker anomaly is certain.
+                // Only the milder of the two anomalies is certain, and the first cycle names the
+                // finding. So put the cycle with more rw edges first.
                 cycles.sort_by_key(|cycle| {
                     std::cmp::Reverse(cycle.edges.iter().filter(|it| it.kind == Kind::Rw).count())
                 });

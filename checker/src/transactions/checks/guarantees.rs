@@ -1,9 +1,10 @@
 //! Monotonic atomic view and the session guarantees: each read must reflect the writes that became
 //! visible before it.
 //!
-//! Like [`super::visible`], this yields constraints on the version order. A read takes time
-//! proportional to the number of writers (monotonic atomic view) or processes (monotonic writes,
-//! writes follow reads) that were observed before it.
+//! Like [`super::visible`], this module yields constraints on the version order. For monotonic
+//! atomic view, the cost of a read is proportional to the number of writers observed before it. For
+//! monotonic writes and writes follow reads, it is proportional to the number of processes observed
+//! before it.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -55,8 +56,8 @@ impl Accesses {
     }
 }
 
-/// Emits a constraint for each read and each visible version not known to be older than the version
-/// read.
+/// Emits a constraint for each pair of a read and a version that is visible to it, unless that
+/// version is known to be no newer than the version read.
 pub(crate) fn each_constraint(
     versions: &dyn Versions,
     index: &AccessIndex<'_>,
@@ -67,7 +68,8 @@ pub(crate) fn each_constraint(
     use Kind::{Process, Wr};
     let process = |one: u32| index.record.transactions[one as usize].process;
     let accesses = Accesses::new(versions, index, guarantee);
-    // By reading and writing process: the latest writer observed, and its observer.
+    // By reading process, then by writing process: the latest transaction of the writer that the
+    // reader has observed, and the transaction that observed it.
     let mut frontiers: FxHashMap<i64, BTreeMap<i64, (u32, u32)>> = FxHashMap::default();
     for reader in 0..index.took_effect.len() as u32 {
         let mut observed: Vec<u32> = Vec::new();
@@ -115,7 +117,7 @@ pub(crate) fn each_constraint(
     ControlFlow::Continue(())
 }
 
-/// The path that makes the other version of a constraint visible to its reader.
+/// The path by which `wanted.other` is visible to `wanted.reader`.
 pub(crate) fn path(
     versions: &dyn Versions,
     index: &AccessIndex<'_>,

@@ -1,8 +1,9 @@
 //! Levels that proscribe only some cycles with anti-dependencies (rw).
 //!
 //! A pattern is an automaton over the edges of a cycle that starts with an anti-dependency. It is
-//! matched by a breadth-first search from each such edge, within its strongly connected component:
-//! quadratic in the size of a component at worst, and bounded by the caller's budget.
+//! matched by a breadth-first search from each anti-dependency, within that edge's strongly
+//! connected component. The worst case is quadratic in the size of a component, and the caller's
+//! budget bounds it.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
@@ -39,7 +40,8 @@ pub(crate) fn judge(
     let find =
         |graph: &Graph, matches| Search { versions, graph, pattern, matches, should_stop }.find();
     let found = match pattern {
-        // The inferred version order presumes atomic reads.
+        // The inferred version order presumes atomic reads, which this level does not promise. Use
+        // only the certain edges.
         Pattern::Monotonic => find(&versions.certain_graph(&[]), Matches::Certain),
         _ => find(&versions.graph(CLASS), Matches::Certain),
     };
@@ -68,7 +70,8 @@ impl Search<'_> {
         if !is_acyclic && self.matches == Matches::Possible {
             return Err(GaveUp);
         }
-        // Without a second anti-dependency, a path only ascends in the topological order.
+        // These patterns allow only one anti-dependency, so the rest of the cycle follows the
+        // topological order of the ww and wr edges. Nodes ranked after the reader can be skipped.
         let ascends = is_acyclic && !matches!(self.pattern, Pattern::Update | Pattern::Prefix);
         for reader in 0..count {
             let is_inside = |node: Node| {
@@ -119,8 +122,9 @@ impl Search<'_> {
         Ok(None)
     }
 
-    /// The state is whether a read-only transaction was visited (`Update`), or whether the last edge
-    /// was a read dependency (`Prefix`).
+    /// The automaton's next state, or `None` if the pattern rejects the edge. For `Update`, the
+    /// state is whether a read-only transaction was visited. For `Prefix`, it is whether the last
+    /// edge was a read dependency.
     fn transition(&self, state: bool, edge: Edge) -> Option<bool> {
         match self.pattern {
             Pattern::Single | Pattern::Monotonic => (edge.kind != Kind::Rw).then_some(false),

@@ -1,8 +1,8 @@
-//! Finds cycles that a waived cycle would mask.
+//! Finds cycles that would be masked by a waived cycle, meaning an anomaly that the user tolerates.
 //!
 //! The acyclicity check stops at one cycle. If that cycle is waived, iterative deepening enumerates
-//! simple cycles until it finds one that is not. There can be exponentially many, so the search is
-//! bounded, and an unfinished search leaves the level undecided. As in
+//! simple cycles until it finds one that is not waived. There can be exponentially many, so the
+//! search is bounded, and an unfinished search leaves the level undecided. As in
 //! [`crate::transactions::graph`], a cycle has at most one real-time edge.
 
 use super::acyclicity::Cycles;
@@ -50,7 +50,7 @@ pub(crate) fn judge(
             Err(GaveUp) => is_finished = false,
         }
     }
-    // One version order must serve for all kinds of cycles.
+    // To prove the level, a single version order must be free of the cycles of all classes.
     let is_clean = |graph: &Graph| all().all(|class| find(graph, class) == Ok(None));
     if is_finished && witness::exists(versions, union, &is_clean) {
         CheckResult::Holds
@@ -79,7 +79,7 @@ struct Search<'a> {
     graph: &'a Graph,
     class: CycleClass,
     waivers: Waivers,
-    /// By state.
+    /// By graph state: its strongly connected component.
     components: Vec<u32>,
     /// By component: the earliest completion that is reachable from it.
     earliest: Vec<u32>,
@@ -169,7 +169,7 @@ impl<'a> Search<'a> {
 
     fn is_waived(&self, edges: &[Edge]) -> bool {
         let name = name(edges, order(edges));
-        // The known ww edges of registers are wr edges, too.
+        // Every known ww edge between register writes is also a wr edge, so waiving G1c waives G0.
         self.waivers.contains(&name)
             || self.record.has_registers && self.waivers.contains(&name.replace("G0", "G1c"))
             || self.waivers.contains("lost-update") && is_lost_update(self.record, edges)

@@ -1,8 +1,8 @@
 //! Decides the levels that are defined by visibility.
 //!
 //! [`super::visible`] and [`super::guarantees`] emit constraints on the version order. A constraint
-//! that contradicts a known order is a stale read. The others become ww edges, and the level holds
-//! if the graph stays acyclic: O(V + E) after the constraints are collected.
+//! that contradicts a known order proves a stale read. The other constraints become ww edges, and
+//! the level holds if the graph stays acyclic. That test takes O(V + E).
 
 use std::cell::{OnceCell, RefCell};
 use std::ops::ControlFlow;
@@ -63,8 +63,8 @@ impl<'a> VisibilityChecks<'a> {
         let mut take = |constraint: Constraint| {
             let writers = index.writer(constraint.other).zip(index.writer(constraint.read.version));
             match writers.filter(|_| index.list_order.is_none()) {
-                // The visible version is certainly newer: lists fix their order, and an initial
-                // version is the oldest.
+                // The read is stale, because the visible version is certainly newer than the
+                // version read: the order of a list is known, and an initial version is the oldest.
                 None => {
                     stale_read = Some(constraint);
                     ControlFlow::Break(())

@@ -25,7 +25,7 @@ use crate::transactions::graph::{Edge, Kind};
 use crate::transactions::history::record::{Access, Status, Version};
 use crate::transactions::levels::definition::Scope;
 
-/// Chains processed per pass, which bounds the size of a clock.
+/// The number of chains in a group. Each pass handles one group, which bounds the size of a clock.
 const GROUP: usize = 16;
 /// Transactions between two polls of `should_stop`.
 const POLL_INTERVAL: usize = 4_096;
@@ -265,7 +265,8 @@ impl<'a> Causal<'a> {
                 continue;
             };
             let Written { position, version: other, .. } = here[last];
-            // If it was visible to the writer of the version read, the order is already implied.
+            // If the writer of `other` was visible to the writer of the version read, the order of
+            // the two versions is already implied.
             let is_implied = writer
                 .is_some_and(|writer| clocks[writer as usize][(chain - first) as usize] > position);
             let is_no_newer = match self.index.list_order {

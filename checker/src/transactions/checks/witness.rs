@@ -1,8 +1,9 @@
 //! Proves the absence of a class of cycles when reads leave the version order partial.
 //!
-//! A cycle among the known dependencies is a violation. Its absence proves nothing, because every
-//! total version order might add one. Three candidate orders, each from a topological sort in O(E +
-//! V log V), are therefore tested. An order without such a cycle is the proof.
+//! A cycle among the known dependencies is a violation. The absence of such a cycle proves nothing,
+//! because every total version order might still add one. So three candidate total orders are
+//! tested, each from a topological sort in O(E + V log V). If one of them yields no cycle of the
+//! class, it is the proof.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -34,8 +35,9 @@ pub(crate) fn exists(
     })
 }
 
-/// Each node's position in the topological order closest to the order of completion, and whether the
-/// graph is acyclic. Cycles are broken at the earliest transaction. `spec` must not split nodes.
+/// Each node's position in a topological order, and whether the graph is acyclic. Ties are broken
+/// by completion order, and a cycle is broken at the earliest unranked transaction. `filter` must
+/// not split nodes into two states, as the filter for snapshot isolation does.
 pub(crate) fn ranks(graph: &Graph, filter: EdgeFilter, transactions: Node) -> (Vec<u32>, bool) {
     const UNRANKED: u32 = u32::MAX;
     let mut in_degree = vec![0_u32; graph.nodes().len()];

@@ -1,12 +1,13 @@
 //! Compares the `ok` of a transaction with its invocation.
 //!
 //! A completion repeats the invoked micro-operations in order, with the results of the reads filled
-//! in. If it does not, the history does not say which of the two was executed.
+//! in. If the two differ, the history does not say which micro-operations were executed.
 
 use crate::value::Value;
 
-/// How the completion differs from the invocation, if it does. A null invocation, or a null value of
-/// an invoked write, leaves the choice to the server. Malformed values are for the model to reject.
+/// How the completion differs from the invocation, if it does. A null invocation matches any
+/// completion, and a write invoked with a null value matches any value: the server chooses.
+/// Malformed values are left for the model to reject.
 pub(crate) fn mismatch(invoked: &Value, completed: &Value) -> Option<String> {
     let (invoked, completed) = (invoked.as_list()?, completed.as_list()?);
     let differs = |at: &usize| match (invoked.get(*at), completed.get(*at)) {

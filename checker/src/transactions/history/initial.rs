@@ -1,6 +1,6 @@
 //! The initial state of registers and lists.
 //!
-//! Reads of initial values get codes of their own, so that they are never attributed to a
+//! Reads of initial values get interned codes of their own, so that they are never attributed to a
 //! transaction that writes an equal value.
 
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -24,13 +24,15 @@ pub enum InitialState {
     Unknown,
 }
 
-/// A write of a register's initial value, which was also read: the source of the reads is ambiguous.
+/// A write whose value equals the register's initial value. A read of that value may have observed
+/// either version.
 pub(crate) struct Collision {
     key: u32,
     element: u32,
 }
 
-/// Sets the initial value of each key. For each collision one plausible attribution is chosen.
+/// Sets the initial value of each key. Returns the collisions, for which it has guessed the version
+/// that each read observed.
 pub(crate) fn apply(record: &mut Record, state: &InitialState) -> Vec<Collision> {
     let own: FxHashMap<Code, &Value> = match state {
         InitialState::PerKey(all) => all.iter().map(|it| (record.codes.of(&it.0), &it.1)).collect(),
@@ -62,7 +64,7 @@ pub(crate) fn apply(record: &mut Record, state: &InitialState) -> Vec<Collision>
     Vec::new()
 }
 
-/// Withdraws the attributions that [`apply`] chose.
+/// Undoes the guesses of [`apply`], and marks the colliding writes as ambiguous.
 pub(crate) fn make_ambiguous(record: &mut Record, collisions: &[Collision]) {
     let mut codes = FxHashMap::default();
     for Collision { key, element } in collisions {
@@ -119,8 +121,8 @@ fn is_written_later(record: &Record, key: u32, code: Code, reader: u32) -> Optio
     Some(record.transactions[reader as usize].ended < record.transactions[writer as usize].began)
 }
 
-/// By key: the first value read that was never written, or else one that was written only later or
-/// by an aborted transaction.
+/// Infers each register's initial value: the first value that was read but never written. Failing
+/// that, it is the first value read whose write came after the read or aborted.
 fn infer_registers(record: &mut Record) -> Vec<Code> {
     let null = record.codes.of(&Value::Null);
     let unread = record.codes.alias(null);
@@ -149,7 +151,8 @@ fn infer_registers(record: &mut Record) -> Vec<Code> {
     values.into_iter().map(|(never, later)| never.or(later).unwrap_or(unread)).collect()
 }
 
-/// By key: the shortest list read, up to its last element that no append explains.
+/// Infers each list's initial value: its shortest read, cut after the last element that no append
+/// explains.
 fn infer_lists(record: &Record) -> Vec<Vec<Code>> {
     let mut shortest = vec![(u32::MAX, 0, 0); record.keys.len()];
     for (step, reader) in record.all_steps() {

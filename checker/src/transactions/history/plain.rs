@@ -14,7 +14,7 @@ pub(crate) struct PlainEvent {
     pub line: u64,
     pub process: i64,
     pub kind: EventKind,
-    /// The end of its range in `PlainEvents::steps`, and the start of the next event's.
+    /// The end of this event's range in `PlainEvents::steps`, where the next event's range starts.
     pub end: u32,
 }
 

@@ -79,7 +79,7 @@ pub(crate) struct Key {
     pub code: Code,
     /// More than one only if reads have incompatible orders.
     pub branches: Vec<Branch>,
-    /// The longest read that exceeded `BRANCHES_MAX`.
+    /// The longest read that fit no branch after the key had reached `BRANCHES_MAX` branches.
     pub longest: Option<Branch>,
     /// The initial elements of a list, or the one initial value of a register.
     pub initial: Vec<Code>,
@@ -102,10 +102,10 @@ impl Key {
     }
 }
 
-/// The maximum number of branches per key. Reads of further branches are not checked, which leaves
-/// a level that allows incompatible orders undecided ([`Record::unjudged`]).
+/// The maximum number of branches per key. Reads that would need another branch are not checked. A
+/// level that allows incompatible orders is then undecided ([`Record::unjudged`]).
 const BRANCHES_MAX: usize = 32;
-/// The branch of a read that exceeded `BRANCHES_MAX`.
+/// The branch index of a read that would need more than `BRANCHES_MAX` branches.
 pub(crate) const NO_BRANCH: u32 = u32::MAX;
 
 /// A malformed history. The text follows "failed to judge the history: ".
@@ -150,7 +150,7 @@ pub enum TransactionError {
         line: u64,
         /// The process.
         process: i64,
-        /// The mismatch, as a predicate of the process.
+        /// The mismatch, worded to follow "process N".
         what: String,
     },
     /// The dependency graph would have too many nodes.

@@ -6,9 +6,9 @@ use super::level::{CycleClass, Dependencies, Level, Order, is_within};
 /// The writes that a read must reflect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Visibility {
-    /// The same for all reads of a transaction.
+    /// All reads of a transaction must reflect the same writes.
     Atomic(Scope),
-    /// Growing from read to read.
+    /// The set of visible writes grows from one read to the next.
     Incremental(Guarantee),
 }
 
@@ -29,7 +29,8 @@ pub(crate) struct Definition {
     pub acyclic: CycleClass,
     /// A second class that must be acyclic.
     pub also_acyclic: Option<CycleClass>,
-    /// Only some cycles of these are proscribed, so a cycle leaves the level undecided.
+    /// A class in which only some cycles are proscribed, so that a cycle leaves the level
+    /// undecided.
     pub undecided_if_cyclic: Option<CycleClass>,
     pub visibility: &'static [Visibility],
     /// Proscribed cycles with anti-dependencies.
@@ -72,7 +73,7 @@ const SESSION_READS: CycleClass = (Dependencies::Reads, Order::Session);
 const SESSION_WRITES: CycleClass = (Dependencies::Writes, Order::Session);
 
 impl Definition {
-    /// Whether cycles of these dependencies are proscribed.
+    /// Whether cycles of this class are proscribed.
     pub fn forbids(&self, class: CycleClass) -> bool {
         let mut all = [self.acyclic].into_iter().chain(self.also_acyclic);
         all.any(|acyclic| is_within(class, acyclic))
@@ -160,19 +161,20 @@ impl Definition {
 /// The versions that are visible to a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Guarantee {
-    /// All writes of the transactions that the same transaction read from earlier.
+    /// All writes of each transaction that the reading transaction has already read from.
     MonotonicAtomicView,
     /// The writes of the process's earlier transactions.
     ReadYourWrites,
-    /// The reads of the process's earlier transactions.
+    /// The versions read by the process's earlier transactions.
     MonotonicReads,
-    /// The writes that precede, in their process, a write that the reading process observed.
+    /// If the reading process observed a write: the earlier writes of the writing process.
     MonotonicWrites,
-    /// The reads that precede, in their process, a write that the reading process observed.
+    /// If the reading process observed a write: the versions that the writing process had read
+    /// before it.
     WritesFollowReads,
 }
 
-/// A class of cycles.
+/// A shape of cycle that contains an anti-dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pattern {
     /// G-single: exactly one anti-dependency.
@@ -181,7 +183,8 @@ pub(crate) enum Pattern {
     Monotonic,
     /// G-update: at most one read-only transaction.
     Update,
-    /// A transaction misses a write of one that it overwrites.
+    /// A transaction overwrites another transaction's write, but misses one of that transaction's
+    /// writes.
     Conflict,
     /// Every anti-dependency follows a read dependency, as in a long fork.
     Prefix,
@@ -197,7 +200,7 @@ pub(crate) struct Scope {
 }
 
 impl Isolation {
-    /// The next stronger levels. Empty for a [`Level`], which has its own order.
+    /// The next stronger levels. Empty for a [`Level`], which [`Level::implies`] orders.
     fn implied_by(self) -> &'static [Isolation] {
         match self {
             Self::Level(_) => &[],

@@ -57,7 +57,8 @@ pub enum Isolation {
 }
 
 impl Isolation {
-    /// The levels among which a judgement names the strongest that hold. [`Isolation::all`] has more.
+    /// The levels from which a judgement picks the strongest that hold. This is a subset of
+    /// [`Isolation::all`].
     pub const ALL: [Isolation; 16] = {
         let mut all = [Causal; 16];
         let mut at = 0;
@@ -152,7 +153,7 @@ impl FromStr for Isolation {
     type Err = UnknownLevel;
 
     fn from_str(name: &str) -> Result<Isolation, UnknownLevel> {
-        // Elle's names are keywords.
+        // Elle writes level names as EDN keywords, with a leading colon.
         let name = name.trim().trim_start_matches(':');
         let mut names = Isolation::all().map(|level| (level.name(), level)).chain(ADYA_NAMES);
         match names.find(|(known, _)| known.eq_ignore_ascii_case(name)) {

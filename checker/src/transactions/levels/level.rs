@@ -59,7 +59,7 @@ pub enum Level {
     ReadCommitted,
     /// PL-2.99.
     RepeatableRead,
-    /// PL-SI, without an order between sessions.
+    /// PL-SI, without process or real-time order.
     SnapshotIsolation,
     /// PL-3.
     Serializable,
@@ -99,7 +99,7 @@ pub(crate) const ALIASES: [(&str, Level); 17] = [
     ("view-serializable", Serializable),
     ("1SR", Serializable),
     ("session-serializable", StrongSessionSerializable),
-    // The database is the object, and a transaction an operation.
+    // These treat the whole database as one object, and each transaction as an operation on it.
     ("sequential", StrongSessionSerializable),
     ("linearizable", StrictSerializable),
 ];
@@ -199,7 +199,7 @@ pub(crate) fn all_classes() -> impl Iterator<Item = CycleClass> {
     Dependencies::ALL.into_iter().flat_map(|of| Order::ALL.map(|order| (of, order)))
 }
 
-/// Whether every cycle of `class` belongs to `others`.
+/// Whether every cycle of `class` also belongs to the class `others`.
 pub(crate) fn is_within(class: CycleClass, others: CycleClass) -> bool {
     class.0 <= others.0 && class.1 <= others.1
 }

@@ -45,7 +45,7 @@ impl fmt::Display for Requirement {
     }
 }
 
-/// A set of anomaly names. One is parsed from a name, and several are collected into their union.
+/// A set of anomaly names. Parse each name into a `Waivers`, then collect them to get their union.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Waivers {
@@ -87,7 +87,8 @@ impl Waivers {
 
     /// Whether findings of this name are waived.
     pub fn contains(self, name: &str) -> bool {
-        // Either order of the versions makes some read stale.
+        // With cyclic versions, some read is stale under either order. So waiving G-single waives
+        // them too.
         let cause = name.replace("cyclic-versions", "G-single-item");
         self.names().any(|waived| waived == name || waived == cause)
     }
@@ -102,7 +103,7 @@ impl Waivers {
         cycle_names(class).all(|name| self.contains(&name))
     }
 
-    /// Whether G-single is waived with every order up to this one.
+    /// Whether G-single is waived for `order` and for every weaker order.
     pub(crate) fn cover_single(self, order: Order) -> bool {
         let mut orders = Order::ALL.into_iter().filter(|it| *it <= order);
         orders.all(|order| self.contains(&format!("G-single-item{}", suffix(order))))
@@ -119,7 +120,7 @@ impl FromStr for Waivers {
     type Err = UnknownAnomaly;
 
     fn from_str(name: &str) -> Result<Waivers, UnknownAnomaly> {
-        // Without predicates, G2 is G2-item.
+        // Histories have no predicate reads, so the `-item` suffix is optional: G2 means G2-item.
         let plain = |name: &str| name.to_ascii_lowercase().replace("-item", "");
         let given = plain(name.trim().trim_start_matches(':'));
         let meant: &[&str] = match given.as_str() {

@@ -27,7 +27,7 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
                         && position(*earlier) != UNREAD
                         && position(*earlier) < position(later)
                 };
-                // The source's last such append is the closest to `later`.
+                // Cite the source's last append before `later`.
                 let (_, earlier) =
                     appends(from).filter(is_before).max_by_key(|it| position(it.1))?;
                 let order = &lists.orders[key as usize];

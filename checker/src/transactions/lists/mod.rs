@@ -1,10 +1,10 @@
 //! Infers the version order and the dependencies of list-append histories.
 //!
 //! A read returns all earlier appends to its key, in order. The longest read of a key is therefore
-//! a prefix of its version order, and unread elements follow that prefix. The ww, wr and rw edges
-//! connect neighbours in this order, so the graph is linear in the size of the history. K.
-//! Kingsbury and P. Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations"
-//! (VLDB 2020), section 4.
+//! a prefix of its version order. Unread elements, which no read returned, follow that prefix. The
+//! ww, wr and rw edges connect neighbours in this order, so the graph is linear in the size of the
+//! history. K. Kingsbury and P. Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
+//! Observations" (VLDB 2020), section 4.
 
 pub(super) mod explain;
 pub(super) mod order;

@@ -14,7 +14,7 @@ pub(crate) struct Lists<'a> {
     pub record: &'a Record,
     /// By element: its position in its list, or `UNREAD`.
     pub positions: Vec<u32>,
-    /// By key.
+    /// By key: its version order.
     pub orders: Vec<Order>,
     /// By transaction: whether it committed, or one of its appends was read.
     pub took_effect: Vec<bool>,
@@ -28,7 +28,7 @@ pub(crate) struct Lists<'a> {
 /// The version order of one key.
 #[derive(Debug, Default)]
 pub(crate) struct Order {
-    /// The longest branch, which defines the order.
+    /// The index of the key's longest [`Branch`] of reads, which defines the order.
     pub branch: u32,
     /// The usable elements of that branch (see [`is_usable`]).
     pub elements: Vec<u32>,
@@ -149,7 +149,8 @@ impl<'a> Lists<'a> {
         lists
     }
 
-    /// A read proves that its writers took effect, even if its order is incompatible.
+    /// Marks the writers of the elements in the other branches as having taken effect. A read
+    /// proves this even if its order is incompatible.
     fn scan_other_branches(&mut self) {
         for (key, order) in self.record.keys.iter().zip(&self.orders) {
             for (branch, _) in key.branches().filter(|(_, at)| *at != order.branch) {
@@ -248,8 +249,8 @@ impl<'a> Lists<'a> {
             if order.unread.len() < 2 {
                 continue;
             }
-            // Virtual nodes for each suffix and each prefix of `unread`. Two edges then reach all
-            // of these writers but one.
+            // There is a virtual node for each suffix and each prefix of `unread`. A writer in
+            // `unread` can then reach all the others with two edges.
             let count = order.unread.len() as Node;
             for (at, transaction) in (0..).zip(&order.unread) {
                 let (onward, back) = (order.groups + at, order.groups + count + at);

@@ -1,10 +1,11 @@
 //! Orders unread appends for snapshot isolation.
 //!
-//! The order of unread elements is unknown. Most levels accept any order that agrees with the other
-//! edges, but under snapshot isolation the missing ww edges can close a proscribed cycle. This
-//! heuristic of our own first tries completion order, and then an order that respects reachability
-//! between each pair of writers. An acyclic result proves the level. A pair that reaches each other
-//! refutes it. Otherwise the level is undecided.
+//! The order of elements that no read returned is unknown. Most levels accept any order that agrees
+//! with the other edges, but under snapshot isolation the missing ww edges can close a proscribed
+//! cycle. This heuristic of our own first tries completion order, and then an order that respects
+//! reachability between each pair of writers. If either order gives an acyclic graph, the level
+//! holds. If two writers of a key can reach each other, the level is violated. Otherwise it is
+//! undecided.
 //!
 //! Each pair costs O(V + E), within fixed budgets.
 

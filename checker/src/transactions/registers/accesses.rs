@@ -19,7 +19,7 @@ pub(crate) struct Registers<'a> {
     all_writes: Vec<Access>,
     /// By transaction: further versions that it read from keys that it had already accessed.
     pub rereads: FxHashMap<u32, Vec<Access>>,
-    /// By version: the transactions whose first access to the key read it.
+    /// By version: the transactions whose first access to the key was a read of that version.
     pub readers: Vec<Vec<u32>>,
     /// By key: the final write of each writer, in invocation order.
     pub writers: Vec<Vec<Access>>,

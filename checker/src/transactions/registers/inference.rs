@@ -19,8 +19,8 @@ const COMPARED_MAX: usize = 64;
 type Emit<'a> = &'a mut dyn FnMut(Access, Version, Basis);
 
 impl Registers<'_> {
-    /// Emits the inferences that hold under snapshot isolation with `order`. Without an order,
-    /// emits only the certain ones.
+    /// Emits the inferences that hold under snapshot isolation with `order`. If `order` is `None`,
+    /// emits only the [`Basis::Certain`] inferences.
     pub fn infer(&self, order: Option<Order>, emit: Emit<'_>) {
         for (key, writers) in (0..).zip(&self.writers) {
             let first = Access { key, version: self.first(key) };
@@ -40,7 +40,8 @@ impl Registers<'_> {
         }
     }
 
-    /// By edge: an inference that yields it, preferably one that presumes nothing of a read.
+    /// For each edge, an inference that yields it. Prefers inferences that do not assume that a
+    /// read is fresh.
     pub fn explain(&self, edges: &[Edge], order: Order) -> Vec<Option<Inference>> {
         let mut by_target: FxHashMap<u32, Vec<usize>> = FxHashMap::default();
         edges.iter().enumerate().for_each(|(at, it)| by_target.entry(it.to).or_default().push(at));
@@ -91,8 +92,8 @@ impl Registers<'_> {
         }
     }
 
-    /// Real time: a write is newer than every write that completed before its invocation, and a read
-    /// returns no version older than such a write.
+    /// Real time: a write is newer than every write that completed before its invocation, and a
+    /// read returns no version older than such a write.
     fn by_time(&self, one: u32, emit: Emit<'_>) {
         let span = self.span(one);
         for read in self.reads(one) {
@@ -114,8 +115,8 @@ impl Registers<'_> {
                     break;
                 }
             }
-            // Writers that overlap the writer of the version read, and completed before the reader
-            // began.
+            // A write that overlaps the write that was read, and completed before the reader began,
+            // must be the older of the two.
             let Some(wrote) = wrote else { continue };
             for write in writers[..first].iter().rev().take(COMPARED_MAX) {
                 let Some(earlier) = self.writer(write.version) else { continue };
@@ -137,7 +138,8 @@ impl Registers<'_> {
                     let basis = Basis::Follows { earlier, kind: Kind::Process, later };
                     emit(Access { version, ..*access }, access.version, basis);
                 }
-                // An indeterminate transaction may commit after its successors.
+                // An indeterminate transaction may commit after the later transactions of its
+                // process.
                 if one.status == Status::Committed {
                     last.insert((one.process, access.key), (later, access.version));
                 }

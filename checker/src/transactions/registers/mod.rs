@@ -2,9 +2,10 @@
 //!
 //! A read reveals only the latest version, so the version order is partial, as in Elle's
 //! rw-register analysis. Reads give the wr edges. A version precedes another if a transaction read
-//! the first and wrote the second. From snapshot isolation upwards, [`inference`] adds the orders
-//! whose opposite would close a proscribed cycle. Every cycle among these edges is a violation.
-//! Acyclicity alone proves nothing, so [`schedule`] and [`real_time`] search for a valid order.
+//! the first and wrote the second. From snapshot isolation upwards, [`inference`] also orders two
+//! versions if the opposite order would close a proscribed cycle. Every cycle among these edges is
+//! a violation. Acyclicity alone proves nothing, so [`schedule`] and [`real_time`] search for a
+//! valid order.
 //!
 //! Read committed accepts any version order that agrees with the wr edges, and read uncommitted
 //! accepts any at all, so neither needs a search.
@@ -36,7 +37,7 @@ use accesses::Registers;
 
 /// The memory limit of the fallback to the linearizability checker.
 const SEARCH_BYTES_MAX: u64 = 1 << 30;
-/// Its time limit, in polls of `should_stop`.
+/// The time limit of that fallback, in polls of `should_stop`.
 const SEARCH_POLLS_MAX: u32 = 2_000;
 /// The maximum number of transactions for that fallback, which takes quadratic time.
 const SEARCHED_MAX: usize = 1_000;
@@ -55,8 +56,9 @@ impl Registers<'_> {
         if self.readers[older.version as usize].is_empty() {
             return;
         }
-        // The virtual node stands for the readers of `older` that do not write the key. Up to two others
-        // get direct edges, because `to` may be one of them.
+        // The virtual node stands for the readers of `older` that do not write the key. Readers
+        // that do write it need direct edges, because `to` may be one of them and must not get an
+        // edge to itself. At most two of them get an edge.
         let from = self.took_effect.len() as Node + older.version;
         emit(Edge { from, to, kind: Kind::Virtual });
         let readers = &self.readers[older.version as usize];
@@ -192,7 +194,8 @@ impl Versions for Registers<'_> {
         let mut report = |occurrence: Occurrence| {
             first[occurrence.anomaly as usize].get_or_insert(occurrence);
         };
-        // By key: the value that the transaction last wrote or read, and whether it read it.
+        // By key: the value that the transaction last wrote or read, and whether that access was a
+        // read.
         let mut expected: FxHashMap<u32, (u64, bool)> = FxHashMap::default();
         for transaction in 0..record.transactions.len() as u32 {
             if record.transactions[transaction as usize].status != Status::Committed {
@@ -347,7 +350,8 @@ impl Versions for Registers<'_> {
         };
         match class {
             _ if holds => Resolution::Holds,
-            // The search would report an anomalous read a second time, even a waived one.
+            // Search only if there is no non-cycle anomaly. Otherwise the search would report the
+            // same read again, even if its anomaly is waived.
             (Dependencies::All, Order::RealTime)
                 if self.took_effect.len() <= SEARCHED_MAX && self.anomalies().is_empty() =>
             {

@@ -3,15 +3,15 @@
 //! This is the backtracking search of J. Wing and C. Gong, "Testing and Verifying Concurrent
 //! Objects" (Journal of Parallel and Distributed Computing 17, 1993), with the memoization of G.
 //! Lowe, "Testing for Linearizability" (Concurrency and Computation 29(4), 2017). Unique values
-//! prune it: a version is never overwritten while it has outstanding readers, and a read-only
-//! transaction is scheduled as early as possible.
+//! prune the search: a version is never overwritten while it has outstanding readers, and a
+//! read-only transaction is scheduled as early as possible.
 //!
 //! For snapshot isolation, a transaction is split into a read action and a later write action, with
 //! its write set locked in between (A. Cerone and A. Gotsman, "Analysing Snapshot Isolation", PODC
 //! 2016).
 //!
-//! An order found is a proof, and a failed search proves nothing. The budget is linear in the
-//! length of the history.
+//! Finding an order proves that the level holds. A failed search proves nothing. The budget is
+//! linear in the length of the history.
 
 use rustc_hash::FxHashSet;
 
@@ -58,7 +58,7 @@ struct Search<'a> {
     next: Vec<u32>,
     previous: Vec<u32>,
     priorities: Vec<u64>,
-    /// By key.
+    /// By key: its current version.
     current: Vec<Version>,
     /// By version: the number of outstanding readers.
     unread: Vec<u32>,
@@ -151,8 +151,8 @@ impl<'a> Search<'a> {
         (self.priorities[one as usize], (one, part))
     }
 
-    /// The next action to try: an enabled read-only one, or else the enabled one that follows
-    /// `after` in priority order.
+    /// The next action to try. An enabled read-only action comes first. Otherwise it is the first
+    /// enabled action after `after` in priority order.
     fn choose(&mut self, after: Option<(u64, Action)>) -> Option<Action> {
         let mut best = None;
         let mut event = self.next[0];

@@ -19,7 +19,8 @@ use crate::transactions::levels::level::{CycleClass, Dependencies, Order};
 /// A min-heap of transactions by completion, the order in which most stores commit.
 type ByEnd = BinaryHeap<Reverse<(u32, u32)>>;
 
-/// A transaction with its priority, and the key that woke it if it was blocked.
+/// A transaction with its priority. If the transaction was blocked on a key and has been woken,
+/// also that key.
 type Candidate = (Reverse<(u64, u32)>, Option<u32>);
 
 /// An incremental topological sort (Kahn's algorithm), optionally constrained by real time.
@@ -31,7 +32,7 @@ struct Frontier<'a> {
     /// one.
     by_end: Option<(Vec<(u32, u32)>, usize)>,
     taken: Vec<bool>,
-    /// Transactions that only real-time order still blocks, by invocation.
+    /// Transactions that are blocked only by real-time order, by invocation.
     waiting: BinaryHeap<Reverse<(u32, u32)>>,
     count: u32,
 }
@@ -223,7 +224,8 @@ pub(crate) fn snapshots(registers: &Registers<'_>, graph: &Graph, class: CycleCl
     if commits.len() != registers.transactions().count() {
         return false;
     }
-    // By version: the commits that created it, overwrote it, and created its predecessor.
+    // By version: the positions of the commits that wrote it, that overwrote it, and that wrote its
+    // predecessor.
     let mut written = vec![0_u32; registers.versions()];
     let mut replaced = vec![u32::MAX; registers.versions()];
     let mut replaces = vec![0_u32; registers.versions()];
@@ -258,7 +260,8 @@ fn by_end(registers: &Registers<'_>, one: u32) -> Reverse<(u32, u32)> {
 struct SnapshotFloors<'a> {
     registers: &'a Registers<'a>,
     order: Order,
-    /// For real-time order: each completion, and the last commit among those completed by then.
+    /// For real-time order: the time of each completion, and the highest commit position among the
+    /// transactions that had completed by then.
     by_end: Vec<(u32, u32)>,
     /// For process order: the commit of the previous transaction of the same process.
     sessions: Vec<u32>,

@@ -41,8 +41,8 @@ fn assess(keys: Keys, history: &[Transaction], initial: &InitialState) -> Vec<As
     recorded(keys, history).assess(all, initial, &|| false).unwrap()
 }
 
-/// Whether `done`, a prefix of an arbitration order with visibility sets, extends to one that
-/// satisfies the axioms.
+/// Whether `done` can be extended to an arbitration order that satisfies the level's axioms. Each
+/// entry of `done` is a transaction and the bit set of the entries visible to it.
 fn explains(history: &[Transaction], level: Isolation, done: &[(usize, u32)]) -> bool {
     let writes = |one: usize| {
         history[one].steps.iter().filter_map(|step| match step {

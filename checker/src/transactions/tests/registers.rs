@@ -35,7 +35,8 @@ enum Phase {
 enum Store {
     /// Transactions execute atomically.
     Serial,
-    /// Reads and writes happen at two points, and a conflicting writer in between aborts.
+    /// A transaction reads at one instant and writes at a later one. Another writer of the same key
+    /// in between aborts.
     Snapshots,
     /// Like `Serial`, but reads return the initial state while exactly this many transactions have
     /// begun.
@@ -150,8 +151,8 @@ fn snapshot_isolation_is_not_accepted_as_serializable() {
 /// A micro-operation: function, key and value.
 type MicroOp = (&'static str, i64, Option<i64>);
 
-/// Whether the search, without a dependency graph, finds an order for serializability and for
-/// snapshot isolation. A process's first event is its invocation, and its second the completion.
+/// Whether the real-time search alone finds an order: first for serializability, then for snapshot
+/// isolation. A process's first event is its invocation, and its second is the completion.
 fn orders(events: [(i64, &[MicroOp]); 4]) -> (bool, bool) {
     let mut transactions = Transactions::of_registers();
     for (at, (process, steps)) in events.iter().enumerate() {

@@ -27,14 +27,15 @@ impl<'a> Client<'a> {
             if self.is_subscribed() {
                 self.polled.clear();
             }
-            // As in Jepsen, neither order is tracked across an assignment without the key.
+            // As in Jepsen, forget the send and poll positions of the keys that the new assignment
+            // lacks.
             self.sent.retain(|key, _| keys.contains(key));
             self.polled.retain(|key, _| keys.contains(key));
             self.assignment = Some((request, keys));
         }
         self.check_sends(request, logs)?;
         if request.has_unrecorded_poll && !request.is_ok() {
-            // It may have advanced the consumer before it failed.
+            // The poll may have advanced the consumer before it failed.
             self.polled.clear();
         }
         let mut own = Positions::default();
@@ -48,7 +49,8 @@ impl<'a> Client<'a> {
         if request.is_ok() {
             self.polled.extend(own);
         } else if &*request.operation.f != "txn" {
-            // Only an aborted transaction is known to rewind the consumer.
+            // The consumer's position is now unknown: only an aborted transaction is known to
+            // rewind it.
             self.polled.retain(|key, _| !own.contains_key(key));
         }
         Ok(())
@@ -87,7 +89,7 @@ impl<'a> Client<'a> {
             }
         }
         if !request.is_ok() && !request.has_failed() {
-            // It may take effect after the client's later sends.
+            // An indeterminate send may take effect after the client's later sends.
             self.sent.clear();
         }
         Ok(())

@@ -26,8 +26,8 @@ impl Commits {
         Some(())
     }
 
-    /// A reported offset beyond all commits invoked by then. Some systems store the next offset to
-    /// read, so one more is allowed.
+    /// Finds an offset that was reported as committed, but exceeds every commit invoked before the
+    /// report. Some systems store the next offset to read, so an excess of 1 is allowed.
     pub fn beyond_commits(&self) -> Option<Anomaly> {
         let mut commits = self.commits.clone();
         commits.sort_unstable();

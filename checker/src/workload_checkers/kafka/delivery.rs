@@ -52,7 +52,8 @@ pub(super) fn unseen<'a>(
     for (send, sender) in logs.unseen() {
         unseen.entry(&*send.key).or_insert((&send.message, sender));
     }
-    // A poll that returns records of one key may be too full for those of another.
+    // Only an empty poll proves a loss: a non-empty poll may have hit its size limit before it
+    // reached the key.
     let is_empty = |poll: &&&Request| poll.has_recorded_poll && poll.polled().next().is_none();
     let found = worst(final_polls.iter().filter(is_empty).filter_map(|&poll| {
         let anomaly = match poll.batches.first().and_then(|batch| batch.from) {

@@ -50,8 +50,8 @@ impl<'a> Logs<'a> {
         })
     }
 
-    /// The sends of a request, if it certainly committed: it succeeded, or its outcome is unknown and
-    /// one of its messages was polled.
+    /// The sends of a request, if it certainly committed: it succeeded, or its outcome is unknown
+    /// and one of its messages was polled.
     pub fn committed(&self, request: &'a Request) -> &'a [Send] {
         let is_polled = || request.sends.iter().any(|send| self.is_polled(send));
         if request.is_ok() || !request.has_failed() && is_polled() { &request.sends } else { &[] }
@@ -77,8 +77,8 @@ impl<'a> Logs<'a> {
         self.offsets.get(&(&*send.key, &send.message)).copied()
     }
 
-    /// Places every message at its offset. Polls count even in aborted transactions: a consumer
-    /// never sees a wrong record.
+    /// Places every message at its offset. Polls in aborted transactions count too, because a
+    /// consumer must never see a wrong record.
     pub fn place(&mut self) -> Result<(), Anomaly> {
         for request in self.requests {
             let sent = self.committed(request).iter();

@@ -28,7 +28,7 @@ pub(super) struct Kafka {
     requests: Vec<Request>,
     last_polls: FinalReads,
     commits: Commits,
-    /// The line of the first operation in neither notation.
+    /// The line of the first operation that is in neither whitewater's nor Jepsen's notation.
     malformed: Option<u64>,
 }
 

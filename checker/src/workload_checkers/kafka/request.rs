@@ -1,8 +1,9 @@
-//! The two notations for operations on logs, parsed into one.
+//! Parses both notations for operations on logs into one representation.
 //!
-//! whitewater's workload has one `send` or `poll` per operation, with the log as the event's key and an
-//! explicit start offset. Jepsen and Maelstrom list micro-operations, `[:send key [offset message]]` and
-//! `[:poll {key [[offset message] …]}]`, and the consumer keeps its position.
+//! whitewater's workload has one `send` or `poll` per operation, with the log as the event's key
+//! and an explicit start offset. Jepsen and Maelstrom list micro-operations,
+//! `[:send key [offset message]]` and `[:poll {key [[offset message] …]}]`, and the consumer keeps
+//! its position.
 
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
@@ -16,12 +17,12 @@ pub(super) struct Request {
     /// The keys of an `assign` or `subscribe` that did not fail.
     pub assigns: Option<Vec<String>>,
     pub has_recorded_poll: bool,
-    /// It has a poll whose result is not in the history.
+    /// Whether it has a poll whose result is not in the history.
     pub has_unrecorded_poll: bool,
 }
 
 pub(super) struct Send {
-    /// Empty where the event's key names the log.
+    /// The log's key. Empty in whitewater's notation, where the event's key names the log.
     pub key: String,
     pub offset: Option<i64>,
     pub message: Value,
@@ -29,7 +30,8 @@ pub(super) struct Send {
 
 pub(super) struct Batch {
     pub key: String,
-    /// The offset that the client asked for; `None`: the consumer's position.
+    /// The start offset that the client asked for; `None` if it polled from the consumer's
+    /// position.
     pub from: Option<i64>,
     pub records: Vec<(i64, Value)>,
 }
@@ -115,7 +117,8 @@ impl Request {
     fn add(&mut self, step: &[Value], invoked: Option<&[Value]>) -> Option<()> {
         match (step[0].as_name()?, &step[1..]) {
             ("send", [key, sent]) => {
-                // The message itself may be a pair.
+                // A message may itself be a pair. If an unsuccessful step only repeats its
+                // invocation, do not parse it as `[offset message]`.
                 let is_bare = invoked == Some(step) && !self.is_ok();
                 let (offset, message) = match sent.as_list().filter(|_| !is_bare) {
                     Some([offset @ (Value::Int(_) | Value::Null), message]) => {

@@ -1,11 +1,13 @@
 //! The ddmin algorithm of Zeller and Hildebrandt.
 //!
 //! It splits a failing list into n parts, and tests each part and then each complement. It
-//! continues with the first that fails, and doubles n if none does. Invariant: the current list
-//! fails. Cost: O(len²) tests in the worst case. Unlike the paper's version, it tests the empty list
-//! first, and passes all candidates of a round together so that they can run in parallel.
+//! continues with the first candidate that fails, and doubles n if none does. Invariant: the
+//! current list fails. Cost: O(len²) tests in the worst case. Unlike the paper's version, it tests
+//! the empty list first, and passes all candidates of a round together so that they can run in
+//! parallel.
 
-/// A 1-minimal failing sublist of `items`, which must fail: no single element can be removed.
+/// Reduces `items`, which must fail, to a 1-minimal failing sublist: removing any single element
+/// makes it pass.
 ///
 /// `first_failing` returns the index of the first candidate that fails. It can end the search by
 /// always returning `None`; the result then fails, but need not be minimal.
@@ -24,7 +26,8 @@ pub fn ddmin<T: Clone>(
         let subsets: Vec<Vec<T>> = if parts == 2 || parts < items.len() {
             subsets.collect()
         } else {
-            // A single element rarely fails alone, and testing each would double the round.
+            // Skip the one-element subsets: they rarely fail, and would double the number of tests
+            // in this round.
             Vec::new()
         };
         let complements = bounds

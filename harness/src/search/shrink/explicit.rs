@@ -21,8 +21,9 @@ pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     Ok(update!(Settings { op, ..scenario }))
 }
 
-/// Like [`of_run`], with two subsets of the operations: the counterexample in `evidence`, and all
-/// operations on its keys. Empty if the evidence names no operation before the final heal.
+/// Like [`of_run`], but returns two scenarios with fewer operations. The first has only the
+/// counterexample in the evidence of `check`, and the second has all operations on the
+/// counterexample's keys. Empty if the evidence names no operation before the final heal.
 ///
 /// # Errors
 /// A file of the run cannot be read.

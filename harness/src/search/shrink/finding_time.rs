@@ -22,7 +22,8 @@ pub fn truncate_after(scenario: &Settings, found_at: Duration) -> Option<Setting
 }
 
 /// The time, since the start of the workload, of the last event in the check's evidence before the
-/// final heal. `None` if there is none: a later finding may depend on the whole run.
+/// final heal. `None` if all evidence follows the heal, in which case the finding may depend on the
+/// whole run.
 pub fn finding_time(run: &RunDir, manifest: &Manifest, check: &Check) -> Option<Duration> {
     let ready_ns = manifest.times.ready?;
     let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);

@@ -16,7 +16,7 @@ use crate::search::executor;
 use crate::search::frontend::Frontend;
 use crate::search::launcher::{Launcher, recurrences};
 
-/// The default budget in protocol lockstep.
+/// The default time budget for nodes that implement the lockstep protocol.
 pub const BUDGET: Duration = Duration::from_mins(1);
 /// The default budget in real time and under the tracer, where a run takes seconds.
 const SLOW_BUDGET: Duration = Duration::from_mins(10);
@@ -78,7 +78,7 @@ impl Job<'_> {
         (self.is_interrupted)() || self.began.elapsed() + reserve >= self.budget()
     }
 
-    /// The scenario with the mark that the output file gets.
+    /// The scenario with the mark for the output file: its expected result as a regression test.
     pub fn marked(&self, scenario: &Settings) -> Settings {
         // A seeded bug gets no default mark: `run --regressions` tests it with and without the bug.
         let default = self.target.scenario.bug.is_empty().then_some(Mark::MustFail);
@@ -93,7 +93,8 @@ impl Job<'_> {
         self.check.cloned().or_else(|| self.choose(&self.target.violated))
     }
 
-    /// Selects the failure to preserve: that of the seeded bug, or else the first.
+    /// Selects the failure to preserve: one that the seeded bug is expected to cause, or else the
+    /// first.
     pub fn choose(&self, violated: &[Signature]) -> Option<Signature> {
         let properties = self.prepared.properties(&self.target.scenario.bug);
         let is_seeded = |found: &&Signature| properties.iter().any(|check| found.is_of(check));

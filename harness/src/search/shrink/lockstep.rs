@@ -24,25 +24,30 @@ use crate::search::executor;
 use crate::search::launcher::Launcher;
 use crate::search::statistics::Rate;
 
-/// Seeds per subset of faults under the tracer, where any change alters the thread schedule.
+/// The number of seeds to try for each subset of faults under the tracer, where any change alters
+/// the thread schedule.
 const TRACED_SEEDS: u64 = 3;
-/// The longest run in the search for a failing seed. Many short runs find more than a few long ones.
+/// The maximum length of a run in the search for a failing seed. Many short runs find more failures
+/// than a few long ones.
 const SEARCH_LENGTH: Duration = Duration::from_secs(8);
 /// Operations per second in that search, if the scenario sets no rate.
 const SEARCH_RATE: f64 = 200.0;
-/// Time limit of the search for a real-time failure, which leaves time to shrink it in real time.
+/// The time limit for reproducing a real-time failure in lockstep. If that search fails, the rest
+/// of the budget is needed to shrink in real time.
 const SEARCH_MAX: Duration = Duration::from_mins(1);
-/// Seeds that are tested with the recorded faults of a real-time run, before random faults are.
+/// The number of seeds to try with the recorded faults of a real-time run, before falling back to
+/// random faults.
 const RECORDED_FAULT_SEEDS: u64 = 24;
 /// Runs that check that the result fails every time.
 const CONFIRMATIONS: u32 = 3;
 /// Runs that measure whether the result depends on its seed.
 const OTHER_SEEDS: u64 = 8;
 
-/// A scenario within both limits is small enough to read, and ends the restarts.
+/// Restarts end once the best scenario is within both limits, because it is then small enough to
+/// read.
 const SMALL_FAULTS: usize = 3;
 const SMALL_OPERATIONS: usize = 10;
-/// Divisors of the budget: for the first reduction, for each seed search, and for each restart.
+/// The first reduction, each seed search and each restart get the budget divided by these numbers.
 const FIRST_REDUCTION_DIVISOR: u32 = 6;
 const SEARCH_DIVISOR: u32 = 4;
 const RESTART_DIVISOR: u32 = 3;
@@ -83,7 +88,8 @@ impl Best {
     }
 }
 
-/// The order of scenarios by size: explicit ones first, then by events, nodes, text and duration.
+/// The order of scenarios by size: those with scripted operations first, then by number of events,
+/// number of nodes, serialized length and duration.
 fn size_key(scenario: &Settings) -> (bool, usize, u32, usize, Duration) {
     let events = scenario.fault.len() + scenario.op.len();
     let bytes = serde_json::to_string(&(&scenario.fault, &scenario.op, &scenario.options));
@@ -98,7 +104,8 @@ fn size_key(scenario: &Settings) -> (bool, usize, u32, usize, Duration) {
 pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let Some(Start { scenario, check, mut small_runs }) = start(job)? else { return Ok(None) };
     let recovery_limit = job.target.scenario.recovery_limit;
-    // A real-time failure that moved to protocol lockstep does not need the slow budget.
+    // A real-time failure that was reproduced in protocol lockstep does not need the longer default
+    // budget of real time.
     let limit = match job.budget {
         Some(budget) => budget,
         None if job.prepared.backend().is_traced() => job.budget(),

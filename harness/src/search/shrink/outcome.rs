@@ -114,7 +114,7 @@ pub fn confirm_once(
             confirmation.steps = timeline::of_run(&shown, detail).into_iter().map(line).collect();
             confirmation.steps.push(format!("{}: {}", violation.name, violation.reason));
             if detail == Detail::Outline {
-                // The outline omits the counterexample.
+                // An outline timeline omits the counterexample, so append it.
                 let Evidence { operations, events, .. } = Evidence::of(violation);
                 confirmation
                     .steps
@@ -122,7 +122,7 @@ pub fn confirm_once(
             }
         }
     }
-    // The scratch directory may be on a tmpfs.
+    // Delete the run now: the scratch directory may be on a tmpfs, where it uses memory.
     let _ = std::fs::remove_dir_all(finished.run_dir.path());
     confirmation
 }

@@ -1,8 +1,9 @@
-//! Shrinking in real time, where failures are intermittent and the budget covers only dozens of runs.
+//! Shrinking in real time, where failures are intermittent and the budget covers only dozens of
+//! runs.
 //!
-//! It first reproduces the failure in the cheapest of the [`starting_points`]. Truncation makes all
-//! later runs shorter, and a low request rate lets several of them share the machine. The measured
-//! failure rate then calibrates the statistical oracle.
+//! The search first reproduces the failure in the cheapest of the [`starting_points`]. Truncation
+//! makes all later runs shorter, and a low request rate lets several of them share the machine. The
+//! measured failure rate then calibrates the statistical oracle.
 
 use std::time::{Duration, Instant};
 
@@ -48,7 +49,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
     let launcher = Launcher { should_stop: &should_give_up, ..job.launcher };
     let jobs = match job.jobs {
         Some(jobs) => jobs as usize,
-        // CPU contention between parallel runs could itself violate such a check.
+        // CPU contention between parallel runs could itself violate a check that depends on timing.
         None if depends_on_timing => 1,
         None => usize::MAX,
     };
@@ -162,8 +163,9 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Erro
     Ok(starts)
 }
 
-/// Scenarios in which to reproduce a failure, cheapest first: truncated after the finding and then
-/// in full, each at a low request rate and then at its own.
+/// Scenarios in which to reproduce a failure, cheapest first: the scenario truncated after the
+/// finding, then the full scenario. Each is tried at a low request rate, and then at its original
+/// rate.
 pub fn starting_points(full: Settings, found_at: Option<Duration>) -> Vec<Settings> {
     let throttled = |one: &Settings| {
         let rate = Some(one.rate.map_or(LOW_RATE, |rate| rate.min(LOW_RATE)));
@@ -195,7 +197,8 @@ pub fn reproduce(scenarios: &[Settings], shrinker: &Shrinker<'_>) -> Result<Repr
     loop {
         for (scenario, rate) in &mut candidates {
             shrinker.report("reproducing the failure", scenario);
-            // Before measuring, assume half a CPU with a rate limit, and all CPUs without one.
+            // CPU use has not been measured yet. Assume that a run needs half a CPU if its request
+            // rate is limited, and all CPUs otherwise.
             let processors = if scenario.rate.is_some() { 0.5 } else { f64::INFINITY };
             let parallel = Machine::here().fits(Need { processors, ..Need::default() });
             let parallel = parallel.min(shrinker.workers);
@@ -226,7 +229,8 @@ fn not_reproduced(check: &Signature, rate: Rate, is_interrupted: bool) -> String
 }
 
 /// Measures the failure rate of the last accepted scenario with fresh runs, because the runs that
-/// selected it are biased. If none of them fails, falls back to the scenario before it.
+/// selected it overestimate the rate. If no fresh run fails, falls back to the previously accepted
+/// scenario.
 fn confirm(
     job: &Job<'_>,
     check: &Signature,
@@ -253,7 +257,7 @@ fn confirm(
             return (smallest, confirmation);
         }
         if accepted.is_empty() || (job.is_interrupted)() {
-            // No fallback is possible, so report the earlier failures too.
+            // No fallback is possible, so also count the runs that selected this scenario.
             let confirmation =
                 Confirmation { rate: at_selection.and(confirmation.rate), ..confirmation };
             return (smallest, confirmation);

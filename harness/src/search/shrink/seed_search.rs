@@ -1,4 +1,5 @@
-//! Searches seeds for a run that fails: a first one, or a smaller one than the passes can reach.
+//! Searches for a seed that fails: either to get a first failing run, or to get a smaller one than
+//! the shrinking passes can reach.
 //!
 //! A rare failure needs a particular order of events. Removing an operation changes later latencies
 //! and elections, so the failure disappears and the passes get stuck. It is then faster to find the
@@ -26,7 +27,8 @@ use crate::search::executor;
 use crate::search::launcher::{Launcher, recurrences};
 use crate::system::options::{Options, Values};
 
-/// The shortest run, in maximum election timeouts. The first one passes without a leader.
+/// The minimum length of a run, in maximum election timeouts. The cluster has no leader during the
+/// first timeout.
 const TIMEOUTS_MIN: u32 = 4;
 /// Seeds that [`pin`] tests per call.
 const PIN_SEEDS: u64 = 40;
@@ -42,8 +44,8 @@ pub struct FailingRun {
     pub violated: Vec<Signature>,
 }
 
-/// Runs `seeds` in parallel until one violates `check`, or any check if that is `None`. Of
-/// concurrent failures it returns the lowest seed. Runs without the failure are deleted.
+/// Runs `seeds` in parallel until one violates `check`, or any check if that is `None`. If several
+/// parallel runs fail, returns the one with the lowest seed. Runs without the failure are deleted.
 pub fn first_failing_seed(
     job: &Job<'_>,
     scenario: &Settings,
@@ -169,7 +171,7 @@ impl SmallRunSearch {
             let explicit = make_explicit(&failing.run, template);
             let _ = std::fs::remove_dir_all(failing.run.path());
             if explicit.is_some() {
-                // A template that has failed once is the most likely to fail again.
+                // A template that has reproduced the failure is the most likely to do so again.
                 self.next = at;
                 return explicit;
             }
@@ -178,8 +180,8 @@ impl SmallRunSearch {
     }
 }
 
-/// Pinned scenarios without a seed, from the smallest to one of the size of `failed`. They draw
-/// their faults from `kinds`.
+/// The templates of the search: pinned scenarios without a seed, in increasing size up to the size
+/// of `failed`. They draw their faults from `kinds`.
 fn templates(
     failed: &Settings,
     check: &Signature,
@@ -225,9 +227,9 @@ fn templates(
 pub fn recovery_limit(scenario: &Settings, check: &Signature) -> Span {
     let timeout = Duration::from_millis(scenario.timing.election_timeout_ms_max);
     let least = match check.check() {
-        // The limit is also the catch-up time of a node without `status`.
+        // Keep the limit: it is also the time that a node without `status` is given to catch up.
         AVAILABILITY => scenario.recovery_limit.0,
-        // With less, a lagging replica would pass for a lost write.
+        // With a shorter limit, a lagging replica would be mistaken for a lost write.
         crate::judge::DURABILITY => scenario.recovery_limit.0,
         LIVENESS => {
             (timeout * ELECTIONS_MIN).max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS_MIN))
@@ -237,8 +239,8 @@ pub fn recovery_limit(scenario: &Settings, check: &Signature) -> Span {
     Span(least.min(scenario.recovery_limit.0))
 }
 
-/// Lowers each numeric option to the smallest value that seeds draw. Options that assume bounded
-/// clock drift are unchanged, because they determine the fault model.
+/// Lowers each numeric option to the smallest value that a seed can draw for it. Options that
+/// assume bounded clock drift are unchanged, because they determine the fault model.
 fn lowered(options: &Options, values: &Values) -> Values {
     let lower = |(name, value): (&String, &Json)| {
         let option = options.iter().find(|(known, _)| *known == name).map(|(_, option)| option);
@@ -254,7 +256,8 @@ fn lowered(options: &Options, values: &Values) -> Values {
     values.iter().map(lower).collect()
 }
 
-/// The numeric options that seeds draw, except those that assume bounded clock drift.
+/// The numeric options whose values are drawn from the seed, except those that assume bounded clock
+/// drift.
 pub fn numeric_options(options: &Options) -> Vec<String> {
     let is_number = |option: &NodeOption| {
         option.default.is_u64() && !option.trusts_clocks && !option.draw.is_empty()
@@ -263,7 +266,7 @@ pub fn numeric_options(options: &Options) -> Vec<String> {
 }
 
 /// Pins the random draws of `best`, and returns it with the first seed that still fails. Each
-/// `round` tests other seeds.
+/// `round` tests different seeds.
 pub fn pin(
     shrinker: &Shrinker<'_>,
     best: &Settings,
@@ -295,8 +298,8 @@ fn with_steady_timeouts(values: &Values, options: &Options) -> Values {
     values
 }
 
-/// Restores the default draws, possibly with another seed, and the original recovery limit, as far
-/// as the scenario still fails with them.
+/// Restores the default draws and the original recovery limit, trying several seeds. If no seed
+/// fails, tries restoring only the limit. If that passes too, returns `best` unchanged.
 pub fn unpin(shrinker: &Shrinker<'_>, best: Settings, recovery_limit: Span) -> Settings {
     shrinker.report("unpinning random choices", &best);
     let defaults = Settings::of_mode(best.mode);

@@ -15,7 +15,8 @@ use crate::search::statistics::Rate;
 pub const FAILURES_MIN: u32 = 2;
 /// Upper limit on the statistical oracle's runs per candidate.
 const ATTEMPTS_MAX: u32 = 10;
-/// Accepted probability of rejecting a candidate that still fails. That only enlarges the result.
+/// The tolerated probability of rejecting a candidate that still fails. Such an error only makes
+/// the result larger.
 const FALSE_NEGATIVE_MAX: f64 = 0.1;
 /// A candidate is rejected after this many inconclusive runs.
 const INCONCLUSIVE_MAX: u32 = 2;
@@ -183,7 +184,7 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Accepts the first candidate that fails and returns its index. Candidates run in batches of
-    /// `workers`, and later batches are skipped.
+    /// `workers`, and no further batch starts after a failure.
     pub fn first_failing(&self, candidates: &[Settings]) -> Option<usize> {
         for (number, batch) in candidates.chunks(self.workers).enumerate() {
             if self.should_stop() {

@@ -16,8 +16,8 @@ pub const NODES_MIN: u32 = 3;
 /// Seeds with which the deterministic oracle tests a smaller cluster.
 const SEEDS_PER_SIZE: u64 = 24;
 
-/// Tests smaller clusters. The size changes every random draw, so the deterministic oracle needs
-/// several seeds.
+/// Tests smaller clusters. Changing the cluster size changes every random draw, so the
+/// deterministic oracle needs several seeds.
 pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing nodes", &best);
     if best.nodes <= NODES_MIN || has_fixed_size(&best) {

@@ -14,12 +14,13 @@ use crate::nemesis;
 use crate::search::shrink::ddmin::ddmin;
 use crate::search::shrink::shrinker::{Oracle, Shrinker};
 
-/// The longest of the [`short_windows`].
+/// The maximum number of faults in one of the [`short_windows`].
 const WINDOW_MAX: usize = 3;
 /// Lengths of the message prefixes that [`drop_single_messages`] tests.
 const MESSAGE_PREFIXES: [u64; 4] = [8, 16, 32, 64];
 
-/// Runs ddmin on the faults. With several seeds per subset, it continues with the seed that failed.
+/// Runs ddmin on the faults. If each subset is tested with several seeds, the search continues with
+/// the seed that failed.
 pub fn remove_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing fault events", &best);
     let seed_count = match shrinker.oracle {
@@ -29,7 +30,8 @@ pub fn remove_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     let mut seed = best.seed;
     let mut first_failing = |lists: &[Vec<FaultScript>]| {
         let seeds = (0..seed_count).map(|offset| seed.map(|seed| seed.wrapping_add(offset)));
-        // All subsets run with one seed before the next, which finds a frequent failure early.
+        // Try every subset with one seed before moving to the next seed. A subset that fails often
+        // is then found early.
         let candidates: Vec<Settings> = seeds
             .flat_map(|seed| lists.iter().map(move |fault| (fault.clone(), seed)))
             .map(|(fault, seed)| update!(Settings { fault, ..reseeded(&best, seed) }))
@@ -47,13 +49,14 @@ pub fn remove_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     update!(Settings { fault, ..reseeded(&best, seed) })
 }
 
-/// Windows of consecutive faults: the shortest first, and of each length the closest to the finding.
+/// All short windows of consecutive faults, shortest first. Among windows of equal length, the
+/// latest comes first, because it is closest to the finding.
 fn short_windows(faults: &[FaultScript]) -> Vec<Vec<FaultScript>> {
     let sizes = 1..=WINDOW_MAX.min(faults.len().saturating_sub(1));
     sizes.flat_map(|size| faults.windows(size).rev().map(<[FaultScript]>::to_vec)).collect()
 }
 
-/// Applies the first of its [`simplifications`] that still fails to each fault.
+/// Replaces each fault by the first of its [`simplifications`] with which the scenario still fails.
 pub fn simplify_faults(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     for at in 0..best.fault.len() {
         shrinker.report("simplifying faults", &best);
@@ -142,7 +145,7 @@ pub fn remove_links(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     best
 }
 
-/// The node that sends on each link, or that receives if a client sends.
+/// The sending node of each link. For a link from a client, the receiving node.
 fn senders(links: &[Json]) -> Vec<NodeId> {
     let links = links.iter().filter_map(Json::as_str).filter_map(Link::parse);
     let nodes: BTreeSet<NodeId> = links
@@ -153,7 +156,7 @@ fn senders(links: &[Json]) -> Vec<NodeId> {
 }
 
 /// Replaces message loss on a single link by a list of dropped messages. It finds a prefix of the
-/// link's messages whose loss suffices, and runs ddmin on that.
+/// link's messages whose loss suffices, and runs ddmin on that prefix.
 pub fn drop_single_messages(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     for at in 0..best.fault.len() {
         let fault = &best.fault[at];

@@ -66,7 +66,8 @@ pub fn reduce(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     if is_deterministic { time::trim_end(shrinker, best) } else { best }
 }
 
-/// The scenario with this seed. A new seed removes the branches, which would override it.
+/// The scenario with this seed. Changing the seed also removes the scenario's branches, because
+/// their seeds would override it.
 pub fn reseeded(scenario: &Settings, seed: Option<u64>) -> Settings {
     match seed == scenario.seed {
         true => scenario.clone(),

@@ -6,7 +6,7 @@ use results::{Settings, Span};
 
 use super::Shrinker;
 
-/// The unit of the time that [`trim_end`] leaves after the last event.
+/// [`trim_end`] ends the run a multiple of this margin after its last event.
 const MARGIN: Duration = Duration::from_millis(500);
 /// Time left before the first fault, in which clients can write.
 const WARM_UP: Duration = Duration::from_millis(300);
@@ -38,7 +38,8 @@ fn truncate(shrinker: &Shrinker<'_>, best: Settings, sixteenths: &[u32]) -> Sett
     shrinker.improve(best, candidates)
 }
 
-/// Ends the run soon after its last event, and drops the clients above the highest scripted one.
+/// Ends the run soon after its last event, and drops the clients numbered above the highest one
+/// with a scripted operation.
 pub fn trim_end(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     let ops = best.op.iter().map(|op| op.at.0);
     let faults =
