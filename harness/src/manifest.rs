@@ -1,7 +1,7 @@
 //! `run.json`, including the fields that only the harness interprets.
 //!
-//! Those fields are stored, so they stay readable, but they are not part of the `results` API. Their
-//! types have their methods in the modules that use them.
+//! These fields are part of the stored format, so old values must stay readable, but they are not
+//! part of the `results` API. The methods of their types are in the modules that use them.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -34,10 +34,11 @@ pub struct Internal {
     /// The results of users' checkers, by workload.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub answers: BTreeMap<String, Answer>,
-    /// The terms of the availability check.
+    /// The parameters of the availability check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub availability: Option<Terms>,
-    /// The intervals before the last heal in which host probes were late or missing, in nanoseconds.
+    /// The intervals before the last heal in which the probes of the host's scheduling and disk
+    /// latency were late or missing, in nanoseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_overloaded: Option<Vec<(u64, u64)>>,
     /// The first accesses to files outside a node's directory, per node and kind.
@@ -46,7 +47,8 @@ pub struct Internal {
     /// Absent if the harness never stalled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stood_still: Option<Stalls>,
-    /// The turns at which a lockstep run was told to stop.
+    /// For each early stop of a lockstep run, the number of steps and events before it. A replay
+    /// stops at the same points.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped_after_turns: Vec<u64>,
     /// The version of the digest; absent for version 1 in old runs.
@@ -109,14 +111,15 @@ pub struct Stalls {
     pub healed_ns: u64,
 }
 
-/// The limit on faults, and the progress demanded under them.
+/// The parameters of the availability check: a limit on faults, and the progress that is required
+/// within that limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// `model.tolerates` for this cluster.
     pub tolerates: usize,
     /// Whether the system promises progress under partial partitions.
     pub partial_partitions: bool,
-    /// How long the majority may serve nothing.
+    /// The longest time for which the majority may complete no operation.
     pub stall_limit: Span,
     /// The Byzantine nodes as a bit set. They count as down.
     #[serde(default)]
@@ -155,7 +158,7 @@ pub struct Answer {
     /// Why, in a sentence.
     #[serde(default)]
     pub reason: String,
-    /// The lines of the history that show it, by operation.
+    /// For each operation of the counterexample, its lines in the history.
     #[serde(default)]
     pub lines: Vec<Vec<u64>>,
 }
@@ -196,7 +199,7 @@ pub struct Inputs {
 pub struct Bundle {
     /// The first file, as the scenario names it.
     pub name: String,
-    /// The common ancestor of the originals.
+    /// The common ancestor directory of the original files.
     pub root: String,
     pub files: Vec<Input>,
 }
@@ -207,7 +210,7 @@ pub struct Input {
     pub path: String,
     pub digest: Option<String>,
     pub executable: bool,
-    /// Why there is no copy.
+    /// Why the file was not copied into the run directory.
     pub omitted: Option<String>,
 }
 

@@ -10,15 +10,15 @@ use serde_json::Value as Json;
 #[expect(deprecated, reason = "a released path")]
 pub use crate::manifest::compat::ANTITHESIS;
 
-/// The directory of these files, within a node's directory.
+/// The directory of the [`sdk_files`], within a node's directory.
 pub const SDK_DIR: &str = "antithesis";
 /// The maximum number of failed assertions kept as evidence.
 const FAILURES_MAX: usize = 20;
 /// Longer names are truncated.
 const NAME_BYTES_MAX: usize = 1_000;
 
-/// An incarnation's `$ANTITHESIS_SDK_LOCAL_OUTPUT` and `$ANTITHESIS_OUTPUT_DIR/sdk.jsonl`. They
-/// differ because an SDK may truncate its file, and write without `O_APPEND`.
+/// An incarnation's `$ANTITHESIS_SDK_LOCAL_OUTPUT` and `$ANTITHESIS_OUTPUT_DIR/sdk.jsonl`. These
+/// are separate files because an SDK may truncate its file, or write without `O_APPEND`.
 pub fn sdk_files(node_dir: &Path, incarnation: u32) -> [PathBuf; 2] {
     ["local", "sdk"].map(|name| node_dir.join(format!("{SDK_DIR}/{incarnation}/{name}.jsonl")))
 }
@@ -36,7 +36,7 @@ pub enum Kind {
     Unreachable,
 }
 
-/// An evaluation or a declaration.
+/// An evaluation of an assertion, or a declaration that the assertion exists.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Assertion {
@@ -44,7 +44,7 @@ pub struct Assertion {
     pub kind: Kind,
     /// Its message, which identifies it.
     pub message: String,
-    /// `None` for a declaration.
+    /// Whether the condition held; `None` for a declaration.
     #[serde(skip)]
     pub holds: Option<bool>,
     /// Its source location.

@@ -123,7 +123,7 @@ fn line(files: BTreeMap<String, u64>, last: bool, nearly_full: bool) -> Vec<u8> 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lengths {
     files: BTreeMap<String, u64>,
-    /// Whether that was the end of the run.
+    /// Whether the checkpoint was written at the end of the run.
     pub is_last: bool,
     /// Whether the disk ever had almost no space left.
     pub was_nearly_full: bool,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::RunVerdict;
 pub use scan::{Scanned, scan};
 
-/// The count that only families other than Raft have.
+/// The count of decided slots. Only families other than Raft have it.
 const DECISIONS: &str = "decisions";
 const ELECTIONS: &str = "elections";
 const TRUNCATIONS: &str = "truncations";
@@ -43,7 +43,7 @@ pub struct Coverage {
     pub patterns: BTreeMap<String, bool>,
 }
 
-/// A [`Coverage`] with lists of its omissions.
+/// A [`Coverage`] with lists of everything that was not covered.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Report {
@@ -86,7 +86,8 @@ impl Coverage {
         }
     }
 
-    /// The assertions and patterns that would change `known`, one per item.
+    /// The assertions and patterns that `known` lacks or has not seen happen, each as a separate
+    /// `Coverage`.
     pub fn news(self, known: &Coverage) -> Vec<Coverage> {
         let sometimes =
             self.sometimes.into_iter().filter(|(name, it)| known.sometimes.get(name) < Some(it));
@@ -106,7 +107,7 @@ impl Coverage {
         }
     }
 
-    /// Lists the omissions.
+    /// Lists everything that was not covered.
     pub fn report(&self) -> Report {
         let kinds = |count: Option<&u64>| {
             let names = self.kinds().into_iter().map(str::to_owned);

@@ -63,7 +63,7 @@ pub fn template(text: &str) -> String {
             || changes_case.count() * 4 > word.len()
     };
     let mut out = String::new();
-    // The length of `out` through the last `#`, if only punctuation has followed it.
+    // The offset in `out` just after the last `#`, if only punctuation has followed it.
     let mut variable_end = None;
     for piece in text.trim().split_inclusive(|it: char| !it.is_alphanumeric()) {
         let word = piece.trim_end_matches(|it: char| !it.is_alphanumeric());

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Error;
 
-/// Nanosecond clocks overflow an `i64` soon after, in 2262.
+/// The last supported year. Nanoseconds since the Unix epoch overflow an `i64` in 2262.
 const YEAR_MAX: i16 = 2_199;
 
 /// The Unix epoch, in UTC.

@@ -11,8 +11,8 @@ use serde_json::Value as Json;
 use crate::message_log::{self, Fate};
 use crate::{RunDir, window};
 
-/// Only this much of the end of an interval is read. A long run would otherwise dominate the time
-/// to render its report.
+/// At most this much of an interval is read, counted from its end. Otherwise reading a long run
+/// would dominate the time to render its report.
 const LOOK_BACK_NS: u64 = 10_000_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,7 +145,8 @@ impl EntryOps {
     }
 }
 
-/// The index at the end of a text such as `applies index 3`, `entry 3` or `applies index 3: the entry`.
+/// The index at the end of a text such as `applies index 3`, `entry 3` or
+/// `applies index 3: the entry`.
 fn index_in(text: &str) -> Option<u64> {
     let text = text.strip_suffix(": the entry").unwrap_or(text);
     let (before, index) = text.rsplit_once(' ')?;

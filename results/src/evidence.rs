@@ -1,7 +1,7 @@
 //! The evidence of a check, as types.
 //!
-//! [`Check::evidence`] may be any JSON. [`Evidence::of`] reads the fields that built-in checks write,
-//! and [`Check::add_evidence`] sets some without touching the others.
+//! [`Check::evidence`] may be any JSON. [`Evidence::of`] reads the fields that built-in checks
+//! write, and [`Check::add_evidence`] updates individual fields.
 
 pub(crate) mod fields;
 mod times;
@@ -15,8 +15,8 @@ pub use fields::{Basis, Budget, Call, EventPlace, Evidence, Record};
 pub use times::event_times;
 
 impl Evidence {
-    /// The evidence of a check. Fields that a verdict of an earlier version lacks are recovered from
-    /// its sentences.
+    /// The evidence of a check. Fields that a verdict of an earlier version lacks are recovered
+    /// from its sentences.
     pub fn of(check: &Check) -> Evidence {
         compat::evidence::read(&check.evidence)
     }

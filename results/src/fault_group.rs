@@ -46,7 +46,7 @@ pub enum Group {
     Upgrade,
     /// One process of a node is killed or stopped.
     Process,
-    /// Deciding messages are held until a global stabilisation time.
+    /// The messages that nodes need to decide are held until the global stabilisation time (GST).
     Adversary,
     /// Partitions separate each Byzantine node from its twin.
     Twins,

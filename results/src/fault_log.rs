@@ -54,7 +54,8 @@ pub struct FaultEvent {
     /// For an `inject`: the planned duration in nanoseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lasts_ns: Option<u64>,
-    /// For an `inject` in real time: the last known leader. Another node may lead in a replay.
+    /// For an `inject` in real time: the last known leader. It is recorded because a replay may
+    /// elect a different node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<NodeId>,
     /// The observed effect, such as an exit status, a process state, or counts of cut connections

@@ -37,7 +37,8 @@ impl Compression {
         }
     }
 
-    /// Detects compression by magic number. If `start` is only a prefix of one, `named` decides.
+    /// Detects compression by magic number. If the file ends within a magic number, the compression
+    /// that its extension implies (`named`) is used.
     fn of(start: &[u8], named: Option<Compression>) -> Option<Compression> {
         // A zstd stream may start with a skippable frame.
         if let [0x50..=0x5f, 0x2a, 0x4d, 0x18] = start {
@@ -114,7 +115,8 @@ pub(crate) fn open_raw(path: &Path) -> Result<File, Error> {
     Ok(file)
 }
 
-/// Decompresses `source` if necessary. `named` applies if it ends within its magic number.
+/// Decompresses `source` if necessary. `named` is the compression that the file extension implies.
+/// It is used only if `source` ends within the magic number.
 pub(crate) fn decompressed(
     mut source: impl Read + Send + 'static,
     named: Option<Compression>,

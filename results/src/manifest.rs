@@ -151,7 +151,8 @@ pub enum PeerDelivery {
 pub struct WorkloadModel {
     /// A model's name, such as `cas-register`.
     pub name: String,
-    /// Its initial state; absent: the model's natural one (`Some(null)` is a value).
+    /// Its initial state; `None` for the model's default. `Some(null)` is an explicit initial value
+    /// of null.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "present")]
     pub init: Option<Json>,
 }
@@ -261,7 +262,7 @@ pub struct Recovery {
     pub limit_ns: u64,
     /// The conditions that never held.
     pub unmet: Vec<String>,
-    /// The number of host probes during the wait.
+    /// The number of probes of the host's scheduling and disk latency during the wait.
     pub probes: u64,
     /// The probes that were late because of scheduling or disk latency.
     pub late_probes: u64,
@@ -330,7 +331,7 @@ pub struct RunManifest {
     /// mean identical runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub digest: BTreeMap<String, String>,
-    /// The parts of the fault model that explicitly selected faults exceeded.
+    /// The limits of the fault model that were exceeded by explicitly selected faults.
     #[serde(default)]
     pub outside_model: Vec<String>,
     /// Substrings that must not appear in a node's log.
@@ -351,7 +352,8 @@ pub struct RunManifest {
     /// The format version of `checkpoints.jsonl`, if the run has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoints: Option<u32>,
-    /// Whether `status` replies are not atomic. They then select fault targets, but are not checked.
+    /// Whether `status` replies may be inconsistent snapshots. If so, they are used to select fault
+    /// targets, but are not checked.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub status_is_a_hint: bool,
     /// Whether observers wrote the traces; `observers.json` describes them.
@@ -366,7 +368,8 @@ pub struct RunManifest {
     /// The nodes that are exempt from all checks: twins, their originals, and lying nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub byzantine: Vec<NodeId>,
-    /// The Byzantine leader to which correct nodes referred clients at the end of the recovery phase.
+    /// The Byzantine leader to which correct nodes referred clients at the end of the recovery
+    /// phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub byzantine_leader: Option<NodeId>,
     /// The system file's `promises.confirmations`.
@@ -426,7 +429,7 @@ impl RunManifest {
         }
     }
 
-    /// The nodes without twins.
+    /// The cluster's members: all nodes except the twins.
     pub fn members(&self) -> Vec<NodeId> {
         self.nodes.iter().filter(|node| !self.twins.contains_key(node)).cloned().collect()
     }
@@ -436,7 +439,7 @@ impl RunManifest {
         self.nodes.iter().filter(|node| !self.byzantine.contains(node)).cloned().collect()
     }
 
-    /// A node's id, with a note such as `n5 (twin of n2)` if it is not correct.
+    /// A node's id, with a note such as `n5 (twin of n2)` if the node is Byzantine.
     pub fn label(&self, node: &NodeId) -> String {
         match self.twins.get(node) {
             Some(original) => format!("{node} (twin of {original})"),

@@ -1,7 +1,9 @@
-//! `marks.jsonl`: the run time of node output, and of the start and exit of each incarnation.
+//! `marks.jsonl`: when nodes wrote their output, and when each incarnation started and exited.
+//! Times are in *run time*: nanoseconds since the run began, by the harness's clock.
 //!
-//! Timestamps in logs and traces come from the node's clock, which faults skew. The harness therefore
-//! records when these files grew. [`RunTimes`] maps their lines to run time, for display only.
+//! Timestamps in logs and traces come from the node's clock, which faults skew. The harness
+//! therefore records when these files grew. [`RunTimes`] maps their lines to run time, for display
+//! only.
 
 mod estimate;
 
@@ -70,10 +72,12 @@ pub struct RunTimes {
 }
 
 impl RunTimes {
-    /// Reads the marks, skipping malformed ones. Without any, estimates them from the other records.
+    /// Reads the marks, skipping malformed ones. Without any, estimates them from the other
+    /// records.
     pub fn read(run: &RunDir) -> RunTimes {
         let manifest = RunManifest::read(&run.manifest()).ok();
-        // The harness stamps observed events itself, and writes them later.
+        // Trace marks are ignored in an observed run: the harness timestamps observed events
+        // itself, and writes them with a delay.
         let is_observed = manifest.as_ref().is_some_and(|it| it.observed);
         let mut this = RunTimes::default();
         time_scan::scan(&run.marks(), ALWAYS, |_, _| Some(0))
@@ -91,7 +95,8 @@ impl RunTimes {
         let node = self.nodes.entry(node).or_default();
         match (mark, node.incarnations.values_mut().next_back()) {
             (Mark::Start(number), previous) => {
-                // An exit sorts last among simultaneous events, but must precede the restart.
+                // Exits sort last among simultaneous events. To keep the previous exit before this
+                // restart, move it to at least 1 ns earlier.
                 if let Some(exit) = previous.and_then(|it| it.exit.as_mut()) {
                     *exit = time.saturating_sub(1).min(*exit);
                     let late = node.log.iter_mut().rev().take_while(|(_, at)| *at > *exit);

@@ -33,7 +33,7 @@ pub enum Fate {
     Delayed,
     /// Delivered more than once.
     Duplicated,
-    /// Delivered after a block was lifted.
+    /// Held while its link was blocked, and delivered afterwards.
     Held,
     /// Delivered after later messages.
     Reordered,

@@ -46,11 +46,13 @@ pub struct Observed {
     pub format: u32,
     /// The observers saw the run to its end.
     pub complete: bool,
-    /// Each node's events are in the order of its syscalls. Otherwise sources may interleave in any order.
+    /// Whether each node's events are in the order of its syscalls. If not, events from different
+    /// sources may interleave in any order.
     pub ordered: bool,
-    /// The events to judge. With `start`, the traces are complete; without it, partial.
+    /// The events to judge. The traces are complete if these include `start`, and partial
+    /// otherwise.
     pub supplies: BTreeMap<String, Durability>,
-    /// The decoder's blind spots, by check.
+    /// The cases that the decoder cannot observe, by check.
     pub not_covered: BTreeMap<String, String>,
     /// The names of Raft groups. The index is the argument of [`RunDir::of_group`].
     pub groups: Vec<String>,

@@ -16,7 +16,7 @@ pub const KEY: &str = "power_loss";
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum DiskModel {
-    /// Those of ext4 or XFS with default mount options.
+    /// The crash states of ext4 or XFS with default mount options.
     #[default]
     Ext4Xfs,
     /// Also reordered metadata, and garbage in unsynced appends.
@@ -28,7 +28,7 @@ pub enum DiskModel {
 #[serde(default)]
 #[non_exhaustive]
 pub struct PowerLoss {
-    /// The model that this outcome needs.
+    /// `Posix` if this outcome is impossible on ext4 and XFS; otherwise `Ext4Xfs`.
     pub model: DiskModel,
     /// Lost writes by file, then lost directory operations.
     pub lost: Vec<String>,

@@ -172,8 +172,8 @@ impl RunDir {
         self.path.join("verdict.json")
     }
 
-    /// `.failed`: the reason why recording failed. It exists only as long as the manifest lacks
-    /// that reason.
+    /// `.failed`: the reason why recording failed. The file exists only until that reason has been
+    /// written to the manifest.
     pub fn record_failure(&self) -> PathBuf {
         self.path.join(".failed")
     }
@@ -183,7 +183,7 @@ impl RunDir {
         self.path.join("harness.log")
     }
 
-    /// `hosts`: the host names of nodes in their own network namespaces.
+    /// `hosts`: the hosts(5) file for nodes that run in their own network namespaces.
     pub fn hosts(&self) -> PathBuf {
         self.path.join("hosts")
     }

@@ -1,8 +1,9 @@
 //! Scenarios: the settings of a run.
 //!
 //! [`PartialSettings`] holds the keys that a scenario file, a system's defaults or flags set.
-//! [`Settings`] has every default filled in, and is stored in `run.json`. One table below defines both,
-//! with the defaults. Unknown keys are rejected: a misspelt key would silently test something else.
+//! [`Settings`] has every default filled in, and is stored in `run.json`. The `scenario_keys!`
+//! table below defines both structs and the defaults. Unknown keys are rejected: a misspelt key
+//! would silently test something else.
 
 mod branch;
 mod byzantine;
@@ -40,7 +41,7 @@ pub const CLIENTS_MAX: u32 = 10_000;
 /// 2023-11-14.
 const DATE_DEFAULT: Date = Date::from_days(19_675);
 
-/// The tables of a scenario file that have no flag of their name.
+/// The tables of a scenario file for which there is no flag of the same name.
 pub const TABLES: &[&str] = &["options", "fault", "op", "expect"];
 
 macro_rules! scenario_keys {
@@ -65,7 +66,8 @@ macro_rules! scenario_keys {
 
         /// The settings of a run, with every default filled in.
         ///
-        /// The module `compat` defines the stored form. A key that an old file lacks gets its default.
+        /// The module `compat` defines the stored form. A key that an old file lacks gets its
+        /// default.
         #[derive(Clone, Debug, PartialEq)]
         #[non_exhaustive]
         pub struct Settings {
@@ -146,12 +148,13 @@ scenario_keys! {
         recovery_limit: Span = Span(Duration::from_secs(30)),
         /// The transport and clock of the run. Default: `tcp`.
         mode: Mode = Mode::Tcp,
-        /// The disk model in protocol lockstep, if the node supports it. With `late-sync`, fsync has
-        /// latency and a kill loses unsynced writes; `forget-unsynced` has only the loss; `real` has
-        /// neither. Default: `late-sync`.
+        /// The disk model in protocol lockstep, if the node supports it. With `late-sync`, fsync
+        /// has latency and a kill loses unsynced writes; `forget-unsynced` has only the loss;
+        /// `real` has neither. Default: `late-sync`.
         disk: Disk = Disk::LateSync,
-        /// The key, besides the seed, of random latency, loss and fsync time in lockstep: the
-        /// sequence number, or the virtual time (`by-time`). Default: `by-number`.
+        /// In lockstep, the input from which random latency, loss and fsync time are derived,
+        /// together with the seed: the event's sequence number (`by-number`) or its virtual time
+        /// (`by-time`). Default: `by-number`.
         draws: Draws = Draws::ByNumber,
         /// The start date of the virtual clock in traced lockstep. Default: 2023-11-14.
         date: Date = DATE_DEFAULT,
@@ -176,7 +179,8 @@ scenario_keys! {
         fault: Vec<FaultScript>,
         /// Scripted operations. If there are any, clients issue no others.
         op: Vec<OpScript>,
-        /// The failure that the scenario is known to reproduce. Its signature is not stored in runs.
+        /// The failure that the scenario is known to reproduce. Its signature is not stored in
+        /// runs.
         expect: Option<Expectation>,
         /// The outcome that the scenario must have as a regression test.
         mark: Option<Mark>,
@@ -191,17 +195,17 @@ scenario_keys! {
         init: Option<String>,
         /// The nodes that need not follow the protocol.
         byzantine: Option<ByzantineNodes>,
-        /// Whether they have twins even if no fault `twins` is selected.
+        /// Whether the Byzantine nodes have twins even if the `twins` fault is not selected.
         twins: bool,
         /// The path of the user's own build of the system.
         binary: Option<String>,
         /// The version or path to which the nodes switch during the run.
         upgrade_to: Option<String>,
-        /// Whether they then switch back.
+        /// Whether the nodes switch back after the upgrade.
         rollback: bool,
         /// Changes of seed during a lockstep run, in order of time.
         branch: Vec<Branch>,
-        /// The number of variations that the scenario runs as a regression test.
+        /// The number of variants to run when the scenario is used as a regression test.
         variants: Option<u32>,
         /// Changes to the default heuristics, in order: `NAME` or `no-NAME`.
         heuristics: Option<Vec<String>>,
@@ -226,9 +230,10 @@ impl Default for Settings {
 }
 
 impl PartialSettings {
-    /// Lockstep runs are short and dense by default, since many seeds find more than one long run.
-    /// Short election timeouts give many elections. The request timeout is shorter than the time
-    /// until a partitioned leader steps down, so some clients write elsewhere while it still serves.
+    /// Lockstep runs are short and dense by default, since many short runs find more bugs than one
+    /// long run. Short election timeouts give many elections. The request timeout is shorter than
+    /// the time until a partitioned leader steps down, so some clients write to the new leader
+    /// while the old one still serves requests.
     fn with_mode_defaults(self) -> PartialSettings {
         if self.mode != Some(Mode::Lockstep) {
             return self;
@@ -282,7 +287,7 @@ impl Settings {
         keys.with_mode_defaults().fill_in()
     }
 
-    /// The key `heuristics`, or none.
+    /// The value of `heuristics`; empty if it is not set.
     pub fn heuristics(&self) -> &[String] {
         self.heuristics.as_deref().unwrap_or_default()
     }

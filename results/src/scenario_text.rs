@@ -10,14 +10,14 @@ use crate::scenario::{KEYS, PartialSettings, Settings, parse_toml};
 use crate::{Error, is_control};
 
 impl Settings {
-    /// TOML that [`PartialSettings::read`] and `resolve` turn back into these settings. `comments` come
-    /// first, with control characters escaped.
+    /// TOML that [`PartialSettings::read`] and `resolve` turn back into these settings. `comments`
+    /// come first, with control characters escaped.
     pub fn to_toml(&self, comments: &[String]) -> String {
         with_keys(self, comments, &[])
     }
 
-    /// [`Settings::to_toml`] for a reader with other defaults, such as those of a system file. It also
-    /// writes the keys that `resolve` would otherwise fill in differently.
+    /// [`Settings::to_toml`] for a reader with other defaults, such as those of a system file. It
+    /// also writes the keys that `resolve` would otherwise fill in differently.
     pub fn to_toml_for(
         &self,
         comments: &[String],
@@ -50,7 +50,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
     // The mode is compared with the global default, since the other defaults depend on it.
     defaults["mode"] = object(&Settings::default())["mode"].clone();
     for key in KEYS.iter().filter(|key| **key != "timing") {
-        // `availability` raises these defaults.
+        // `availability` raises the defaults of these keys, so they are always written.
         let is_raised =
             matches!(*key, "op_timeout" | "time_limit") && scenario.availability == Some(true);
         if all.get(*key) == defaults.get(*key) && !is_raised && !keys.contains(key) {

@@ -27,7 +27,7 @@ pub const SCRIPT_IDS: u32 = 1_000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FaultScript {
-    /// Its id, which also keys its random decisions about individual messages. Default: 1000 plus
+    /// Its id, which also seeds its random decisions about individual messages. Default: 1000 plus
     /// its position in the file, which avoids the ids of random faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
@@ -137,8 +137,8 @@ pub enum Point {
 pub struct OpScript {
     /// The client, from 0. Each client's operations must be in time order.
     pub client: u32,
-    /// The time since the start of the workload. It is delayed until the client's previous
-    /// operation has completed.
+    /// The invocation time, since the start of the workload. The invocation also waits for the
+    /// client's previous operation to complete.
     pub at: Span,
     /// The function: `read`, `write`, `cas`, …
     pub f: String,
@@ -292,8 +292,9 @@ pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
             if let (Some(when), Some(armed)) = (&mut when, &mut armed_ns)
                 && *armed > injected_ns
             {
-                // The fault was chained to its predecessor and armed ahead of its schedule, at an
-                // unrecorded time. Only the last event that it awaited is known.
+                // The fault was injected before `armed_ns`: it was chained to the previous fault
+                // and armed early, at an unrecorded time. Only the event that fired the trigger is
+                // known, so arm the trigger just before that event.
                 let after = when.after.map_or(0, |after| after.0.as_nanos() as u64);
                 *armed = injected_ns.saturating_sub(after + ARMED_BEFORE_NS);
                 when.count = None;
@@ -301,7 +302,8 @@ pub fn fault_scripts(events: &[FaultEvent], ready_ns: u64) -> Vec<FaultScript> {
             let waited = armed_ns.map(|armed| event.time.saturating_sub(ready_ns + armed));
             // The planned duration takes precedence, because an aborted run heals early.
             let lasted = healed.get(&event.id).map(|end| end.saturating_sub(event.time));
-            // Data loss must stay on the same minority, whichever node triggers it.
+            // These faults must keep their recorded targets, whichever node fires the trigger in a
+            // replay, so that only the same minority loses data.
             let loses_data = matches!(event.fault.as_str(), "restart-empty" | "restart-stale");
             let node = actor(&event.trigger).filter(|_| !loses_data);
             FaultScript {

@@ -61,19 +61,21 @@ pub fn read_samples(path: &Path) -> Result<Samples, Error> {
     read_samples_under(path, &[])
 }
 
-/// Like [`read_samples`], but compares no samples across a `process-kill` in this fault log.
+/// Like [`read_samples`], but a node's indexes may regress across a `process-kill` in `faults`.
 ///
 /// # Errors
 /// As for [`read_samples`].
 pub fn read_samples_under(path: &Path, faults: &[FaultEvent]) -> Result<Samples, Error> {
-    // The process restarts after both the heal and the evidence of its death.
+    // The process restarts only once the fault has healed and its exit has been seen. Either may
+    // come last, so every event of the fault resets the comparison.
     let mut kills =
         faults.iter().filter(|it| it.fault == "process-kill" && it.op != FaultOp::Skip).peekable();
     let (mut samples, mut resets) = (Samples::default(), BTreeMap::new());
     for record in read_status_log(path)? {
         while let Some(kill) = kills.next_if(|it| it.time <= record.time) {
             let killed = kill.evidence["node"].as_str().map(NodeId::new);
-            // The next sample may be a late reply from the old process.
+            // Resets before each of the next two samples, because the first may be a late reply
+            // from the old process.
             resets.extend(kill.targets.iter().cloned().chain(killed).map(|node| (node, 2)));
         }
         if let Some(left @ 1..) = resets.get_mut(&record.node) {

@@ -16,7 +16,8 @@ pub struct SuppressedOutput {
     pub log_from: u64,
     /// The offset at which the next incarnation begins, if there is one.
     pub log_to: Option<u64>,
-    /// The number of earlier records in each of [`crate::assertions::sdk_files`].
+    /// For each of [`crate::assertions::sdk_files`], the number of records before the suppressed
+    /// output.
     pub sdk_from: [usize; 2],
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Operations come from the history, faults from the fault log, protocol events from the traces,
 //! and message faults from the message log. A log entry is labelled with its client operation if an
-//! `apply` event identifies that. A long timeline keeps its start and a longer tail, where the
+//! `apply` event names its request. A long timeline keeps its start and a longer tail, where the
 //! finding usually is.
 
 mod family;
@@ -123,7 +123,8 @@ pub fn faults_before(run: &RunDir, time: u64, nodes: &[protocol::NodeId]) -> Vec
     merge_faults(Vec::new(), faults)
 }
 
-/// The faults and Raft events of an interval, in run time. Another family's events become steps.
+/// Returns the faults and Raft events of an interval, in run time. For another protocol family,
+/// appends the events to `steps` instead.
 fn records(
     run: &RunDir,
     times: &RangeInclusive<u64>,
@@ -140,8 +141,8 @@ fn records(
     (faults, traces)
 }
 
-/// Adds the faults and sorts by time. At equal times, heals sort first, since they enable steps,
-/// and injections last, since steps trigger them.
+/// Adds the faults and sorts by time. At equal times, causes come first: a heal precedes the steps
+/// that it enables, and an injection follows the steps that triggered it.
 fn merge_faults(steps: Vec<Step>, faults: Vec<FaultEvent>) -> Vec<Step> {
     let (heals, faults): (Vec<_>, Vec<_>) =
         faults.into_iter().partition(|event| event.op == FaultOp::Heal);
@@ -158,7 +159,8 @@ fn is_outline(event: &Json) -> bool {
     matches!(text(event, "ev"), "start" | "leader")
 }
 
-/// Adds the messages that faults affected. Those that a node sent at once share a step.
+/// Adds the messages that faults affected. Messages of one type and fate that a node sent at the
+/// same time share a step.
 fn push_messages(messages: &[MessageRecord], steps: &mut Vec<Step>) {
     let hit: Vec<&MessageRecord> = messages.iter().filter(|m| m.fault.is_some()).collect();
     let is_one = |a: &&MessageRecord, b: &&MessageRecord| {
@@ -181,7 +183,7 @@ fn push_messages(messages: &[MessageRecord], steps: &mut Vec<Step>) {
 }
 
 /// Collapses consecutive equal steps into one with a count. Within a sequence of reads, also
-/// collapses those with the same result and node.
+/// collapses non-adjacent reads with the same key, result and node.
 fn collapsed(steps: Vec<Step>) -> Vec<Step> {
     let mut collapsed: Vec<(Step, usize)> = Vec::new();
     // The start of the current sequence of reads.
@@ -385,7 +387,8 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
                 format!("{node}, leader of term {term}, commits up to index {idx}")
             }
             "apply" => {
-                // Only the first node that applies an entry, and any that applies a different one.
+                // Shows only the first node that applies an entry, and any node that applies a
+                // different entry at the same index.
                 let ch = event.get("ch").map(Json::to_string).unwrap_or_default();
                 if !applied.insert((number(event, "idx"), ch)) {
                     continue;

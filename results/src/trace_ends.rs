@@ -4,9 +4,9 @@
 //! violation. There are three cases:
 //!
 //! - The trace is complete. A node that writes its own trace records an event before it sends any
-//!   message that depends on it, so this holds however the node was killed.
-//! - In lockstep, the harness writes the traces one after another. Those of an aborted run are read
-//!   up to the last checkpoint, which is a consistent cut.
+//!   message that depends on it, so its trace is complete no matter how the node was killed.
+//! - In lockstep, the harness writes the traces one after another. The traces of an aborted run are
+//!   read up to the last checkpoint, which is a consistent cut.
 //! - The end is or may be missing, which is reported as a gap.
 //!
 //! If the run is still in progress, a consistent cut is found by a double collect: files only grow,
@@ -43,7 +43,7 @@ pub(crate) struct TraceEnds {
 pub(crate) struct TraceEnd {
     /// The number of bytes to read; `None` for all.
     pub bytes: Option<u64>,
-    /// Why events after them may be missing.
+    /// Why events after the last byte read may be missing.
     pub gap: Option<String>,
 }
 
@@ -60,7 +60,8 @@ impl TraceEnds {
 
     pub fn of(run: &RunDir, manifest: &RunManifest) -> TraceEnds {
         let mut ends = TraceEnds::recorded(run, manifest);
-        // Observers may lag behind a checkpoint, so their traces are read as prefixes instead.
+        // Observers may lag behind, so a checkpoint is not a consistent cut of their traces. These
+        // traces are read in full, and their ends are reported as gaps.
         if manifest.observed && std::mem::take(&mut ends.ends_at_checkpoint) {
             ends.gap_reason = Some("its end may be missing: the harness was stopped".to_owned());
         }
@@ -99,7 +100,8 @@ impl TraceEnds {
         if !was_stopped && !lengths.is_last {
             return gap_reason("its end may be missing: checkpoints.jsonl is truncated");
         }
-        // A node may keep running after a full disk has stopped its trace.
+        // In real time a node may keep running after a full disk has made its trace writes fail, so
+        // the end of its trace may be missing.
         let why = match &manifest.outcome {
             _ if is_lockstep => None,
             RunOutcome::Failed { .. } => Some("the run failed while the node wrote it"),
@@ -133,7 +135,7 @@ impl TraceEnds {
         let bytes = compressed::length(path).unwrap_or(0);
         let lost = expected.filter(|expected| bytes < *expected);
         let lost = lost.map(|expected| format!("it is truncated ({bytes} of {expected} bytes)"));
-        // A trace that was created after the snapshot has no events in it.
+        // A trace that was created after the snapshot is read as empty.
         let then = self.snapshot.as_ref().map(|lengths| lengths.get(path).copied().unwrap_or(0));
         TraceEnd {
             bytes: expected.filter(|_| self.ends_at_checkpoint).or(then),

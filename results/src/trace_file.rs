@@ -6,7 +6,8 @@
 //! - The torn last line of a killed incarnation is an event that did not happen.
 //! - An incarnation that is known to have sent nothing needs no trace.
 //! - Nothing is assumed missing after the last complete line, because an event is written before
-//!   any message that depends on it. [`assess`] uses the run's checkpoints to detect exceptions.
+//!   any message that depends on it. [`assess`] uses the run's checkpoints to detect traces that
+//!   have nevertheless lost their end.
 //!
 //! The invariants themselves check sequence numbers and missing incarnations.
 //!
@@ -94,8 +95,8 @@ fn read_to_ends(
 /// Streams the traces of `nodes` to `push`, ignoring the run's checkpoints, and returns the number
 /// of events.
 ///
-/// `incarnations` holds the harness's knowledge of each incarnation. Without it, an empty trace is
-/// a gap.
+/// `incarnations` holds the harness's knowledge of each incarnation. An empty trace is a gap unless
+/// its incarnation is known to have sent nothing.
 ///
 /// # Errors
 /// [`Error::Io`] if an existing file cannot be read.

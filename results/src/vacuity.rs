@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::fault_group::Group;
 use crate::{Check, CheckVerdict, FaultCount, FaultEvent, FaultOp};
 
-/// The default for the fewest `ok` operations of a run that is not vacuous.
+/// The default minimum number of `ok` operations. A run with fewer is vacuous.
 pub const MIN_OK_DEFAULT: u64 = 100;
 
 /// The input of the check.
@@ -76,8 +76,8 @@ const TO_DO_WITHOUT_WRITES: &str = "The node made no write or sync below {data_d
 const TO_DO_WITHOUT_PEERS: &str = "If your nodes do not talk to each other (yet), run one (--nodes 1), or \
                                    leave out the faults between them (--faults kill,pause).";
 
-/// The name of a fault's group. A fault that this version does not know is grouped by its name up to the
-/// first hyphen.
+/// The name of a fault's group. A fault that this version does not know is grouped by its name up
+/// to the first hyphen.
 pub fn kind_of(fault: &str) -> &str {
     match Group::of_fault(fault) {
         Some(group) => group.name(),

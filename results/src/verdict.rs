@@ -1,7 +1,7 @@
 //! `verdict.json`: the checks of a run, and its overall verdict.
 //!
-//! The overall verdict is the first that applies of violation, harness failure, unknown and valid.
-//! A harness failure never replaces a check, so it cannot mask a proven violation.
+//! In order of precedence, the overall verdict is violation, harness failure, unknown or valid. A
+//! harness failure is recorded separately from the checks, so it cannot mask a proven violation.
 
 use std::path::Path;
 
@@ -190,7 +190,7 @@ impl Check {
         self
     }
 
-    /// Marks a violation as a consequence of another check's, not a distinct failure.
+    /// Marks a violation as a consequence of another check's violation, not a distinct failure.
     #[must_use]
     pub fn implied(mut self) -> Self {
         if self.verdict == CheckVerdict::Violation {
@@ -231,8 +231,8 @@ impl Check {
         self
     }
 
-    /// Sets the fields that `fill` sets in empty evidence, and keeps all others. Evidence that is
-    /// neither null nor an object has no fields, and stays as it is.
+    /// Calls `fill` on an empty [`Evidence`], and merges the fields that it sets into the check's
+    /// evidence. Does nothing if that evidence is neither null nor an object.
     pub fn add_evidence(&mut self, fill: impl FnOnce(&mut Evidence)) {
         let mut added = Evidence::default();
         fill(&mut added);

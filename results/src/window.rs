@@ -1,7 +1,7 @@
 //! The records of a run in a time interval, for display.
 //!
-//! Large files are searched by bisection, which may miss lines if times are not monotonic. No verdict
-//! may depend on this module.
+//! Large files are searched by bisection, which may miss lines if times are not monotonic. No
+//! verdict may depend on this module.
 
 use std::ops::RangeInclusive;
 

@@ -237,7 +237,8 @@ fn names_are_bounded() {
 
 #[test]
 fn a_zip_needs_no_modification_times() {
-    // The central directory has only the flags of an extended timestamp without that time.
+    // These flags declare no modification time, so the extended timestamp field in the central
+    // directory consists of the flags alone.
     for flags in [2, 4, 6] {
         let mut options = zip::write::FullFileOptions::default();
         options.add_extra_data(0xbeef, [flags], true).unwrap();

@@ -76,7 +76,7 @@ fn history_file(bytes: Vec<u8>) {
     judge(&events, &ModelSpec::natural(ModelKind::MultiRegister));
 }
 
-/// The reader of whole records, which `replay` uses for nemesis events.
+/// Exercises `for_each_record`, which `replay` uses to read nemesis events.
 fn records(bytes: &[u8]) {
     let name = format!("whitewater-fuzz-{}-{:?}", std::process::id(), std::thread::current().id());
     let path = std::env::temp_dir().join(name);
@@ -88,7 +88,8 @@ fn records(bytes: &[u8]) {
     assert!(lines.is_sorted(), "lines never decrease");
 }
 
-/// The workload checkers parse any values, and a violation cites an operation.
+/// Asserts that the workload checkers do not panic on any value, and that a violation cites an
+/// operation.
 fn workload_checkers(events: &[Event]) {
     for question in CheckerKind::ALL {
         let mut asking = WorkloadChecker::new(question);
@@ -100,7 +101,8 @@ fn workload_checkers(events: &[Event]) {
     }
 }
 
-/// The revisioned store decodes any values, and cites only operations that exist.
+/// Asserts that the revisioned checker does not panic on any value, and cites only operations that
+/// exist.
 fn revisioned(events: &[Event]) {
     let mut builder = HistoryBuilder::new();
     events.iter().for_each(|event| _ = builder.push(event.clone()));
@@ -146,7 +148,7 @@ pub fn trace(bytes: &[u8]) {
         };
         let again = TraceEvent::parse(event.to_line().as_bytes());
         let again = again.expect("what was written can be read");
-        // Of an unknown event type, only the name is kept.
+        // This also holds for an unknown event type, of which the parser keeps only the name.
         assert_eq!(event, again, "what was written is read as it was");
         invariants.push(TraceItem::Event(event));
     }

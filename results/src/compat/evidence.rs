@@ -1,7 +1,7 @@
 //! Evidence of earlier versions, and the functions that [`Evidence`] supersedes.
 //!
-//! Earlier verdicts have only sentences where current ones also have typed fields. No other module
-//! parses these sentences.
+//! Current verdicts cite operations and events both as sentences and as typed fields. Earlier
+//! verdicts have only the sentences. No other module parses these sentences.
 
 use serde_json::{Value as Json, json};
 

@@ -1,5 +1,5 @@
-//! Superseded items of released versions. Each is re-exported at its old path. Those of `manifest`,
-//! `scenario`, `script` and some other modules are in a `compat` module within them.
+//! Deprecated items of released versions. Each is re-exported at its old path. `manifest`,
+//! `scenario`, `script` and some other modules have their own `compat` submodule.
 
 pub(crate) mod evidence;
 pub(crate) mod names;

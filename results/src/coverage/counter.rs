@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::{ELECTIONS, KINDS, MEMBERSHIP_CHANGES};
 
-/// The fields that differ between the events for one configuration.
+/// The fields that may differ between two events that report the same configuration.
 const HEAD: [&str; 7] = ["line", "v", "node", "inc", "seq", "t_ns", "term"];
 
 /// Voters and learners.
@@ -16,8 +16,9 @@ type Members = [BTreeSet<String>; 2];
 pub(super) struct Counter {
     counts: BTreeMap<String, u64>,
     terms: BTreeSet<u64>,
-    /// When each configuration was first seen, and its members. All nodes report a configuration,
-    /// also after restarts, so it is identified by its index, or else by its fields.
+    /// When each configuration was first seen, and its members. Every node reports each
+    /// configuration, and again after a restart. To count it once, the key is its log index, or
+    /// else its fields.
     configurations: BTreeMap<Result<u64, String>, (u64, Option<Members>)>,
 }
 
@@ -53,8 +54,9 @@ impl Counter {
         *first = time.min(*first);
     }
 
-    /// The non-zero counts. Configurations seen by `ready_ns` are the bootstrap. `voters` is the
-    /// size of the initial configuration; if it is unknown, the first one seen is the initial one.
+    /// The non-zero counts. Configurations seen up to `ready_ns` belong to the bootstrap, and do
+    /// not count as changes. `voters` is the size of the initial configuration. If it is `None`,
+    /// the first configuration is taken to be the initial one.
     pub fn finish(mut self, ready_ns: u64, voters: Option<usize>) -> BTreeMap<String, u64> {
         let (mut changes, mut previous) = (0, None);
         for (time, members) in self.configurations.into_values() {

@@ -51,7 +51,7 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
             for (at, name) in observed.groups.iter().enumerate() {
                 scanned.read_group(&run.of_group(at), manifest, Some(name));
             }
-            // Observers write all traces of such a run.
+            // In an observed run, every `assert` event comes from a log pattern or the decoder.
             for failure in &mut scanned.assertions.failures {
                 let is_source = |it: &&PatternMatches| {
                     let name = it.fields.get("name");
@@ -113,8 +113,8 @@ impl Scanned {
     }
 
     /// Replaces Raft's counts by those of decided slots and of the family's rare events. Events
-    /// with the same term and slot count once. A family with Raft's `trunc` or `snap` keeps their
-    /// counts.
+    /// with the same term and slot count once. The counts of `trunc` and `snap` are kept if the
+    /// family has these events too.
     fn count_family(&mut self, run: &RunDir, manifest: &RunManifest, family: &Family) {
         let kinds = family.event_kinds().filter_map(|kind| Some((kind.name, kind.counted_as?)));
         let kinds: BTreeMap<&str, &str> = kinds.chain([("decide", DECISIONS)]).collect();
@@ -131,11 +131,12 @@ impl Scanned {
                 self.read(run, &run.node_trace(node, incarnation), |_| true, count);
             }
         }
-        // Traces with leaders and no decisions may be Raft's.
+        // Keep Raft's counts if the traces have leaders but no decisions, because they may consist
+        // of Raft's events.
         let has_leaders = self.coverage.counts.get(ELECTIONS) > Some(&0);
         if !has_leaders || seen.iter().any(|it| it.0 == DECISIONS) {
-            // A revert results only from a chain's confirmation depth or a bug, so it is no
-            // coverage goal.
+            // Reverts are not a coverage goal: they occur only if a chain's confirmation depth is
+            // too small, or because of a bug.
             let kinds = kinds.iter().filter(|kind| *kind.0 != "revert").map(|kind| *kind.1);
             let count = |kind| seen.iter().filter(|it| it.0 == kind).count() as u64;
             let own = kinds.map(|it| (it.replace(' ', "_"), count(it))).collect();

@@ -9,14 +9,15 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
-/// The longest value that a [`Call`] repeats, in characters. The operation's sentence has all of it.
+/// The maximum length of a value in a [`Call`], in characters. The operation's sentence has the
+/// full value.
 const VALUE_CHARS: usize = 400;
 
-/// A witness with a shorter description is summarised together with the action of its event.
+/// If a witness's description is shorter than this, its summary also describes the event itself.
 const TERSE_BYTES: usize = 40;
 
-/// Defines a struct that can be read from any JSON: a field that is absent or has another type takes
-/// its default. A field at its default is written only if `is_required` says so.
+/// Defines a struct that can be read from any JSON: a field that is absent or has another type
+/// takes its default. A field at its default is written only if `is_required` says so.
 macro_rules! lenient {
     (
         $(#[$meta:meta])*
@@ -68,20 +69,20 @@ lenient! {
     pub struct Evidence {
         /// One sentence that names the anomaly.
         pub headline: Option<String>,
-        /// Whether the violation is a consequence of another check's.
+        /// Whether the violation is a consequence of another check's violation.
         pub implied: bool,
         /// Advice for an undecided check.
         pub to_do: Option<String>,
         /// The budget that ran out before the check was decided.
         pub exhausted: Option<Budget>,
-        /// The nodes at fault, where `places` does not name them.
+        /// The offending nodes, if `places` does not name them.
         pub nodes: Vec<NodeId>,
 
         /// The operations of the counterexample, as sentences.
         pub operations: Vec<String>,
         /// For each operation, the history lines of its invocation and of its completion, if any.
         pub lines: Vec<Vec<u64>>,
-        /// For each operation, the positions of these events in real-time order.
+        /// For each operation, the positions of its invocation and completion in real-time order.
         pub order: Option<Vec<Vec<u64>>>,
         /// For each operation, the parts of its sentence.
         pub calls: Vec<Call>,
@@ -91,7 +92,7 @@ lenient! {
         pub key: Option<String>,
         /// The checker's explanation.
         pub why: Option<String>,
-        /// Why a violation among these operations is one of the whole history.
+        /// Why a violation among these operations implies a violation of the whole history.
         pub implies: Option<String>,
         /// The algorithm that decided linearizability.
         pub method: Option<String>,
@@ -146,7 +147,7 @@ lenient! {
         pub failures: Vec<Record>,
     }
     private {
-        /// The items of evidence that is a list.
+        /// The items, if the evidence is a JSON array.
         records: Vec<Record>,
         /// The lists that are written even if they are empty.
         required: &'static [&'static str],
@@ -238,7 +239,8 @@ impl Call {
     fn of(operation: &Operation) -> Call {
         let Operation { process, f, key, input, outcome, .. } = operation;
         let outcome = match outcome {
-            // A read of `null` has a result, although it equals the input.
+            // A result that equals the input is shown as `ok`, except for a read that returns
+            // `null`.
             Outcome::Ok(value) if value == input && !matches!(&**f, "read" | "get" | "dequeue") => {
                 "ok".to_owned()
             }
@@ -325,7 +327,7 @@ impl Evidence {
         }
     }
 
-    /// The items of evidence that is a list, as that of `unexpected-exit` and `log-alarms` is.
+    /// The items, if the evidence is a JSON array, as for `unexpected-exit` and `log-alarms`.
     pub fn records(&self) -> &[Record] {
         &self.records
     }
@@ -345,13 +347,14 @@ impl Evidence {
     }
 }
 
-/// The summary of a witness. `claim` is its part in the violation, and `action` describes the event.
+/// The summary of a witness. `claim` states the event's role in the violation, and `action` states
+/// what the node did.
 pub(crate) fn summary(node: &NodeId, claim: &str, action: Option<&str>) -> String {
     match action {
         Some(action) if claim.len() < TERSE_BYTES && claim != action => {
             format!("{node} {action} ({claim})")
         }
-        // A clause with a subject of its own.
+        // The claim has its own subject, such as "its log".
         _ if claim.starts_with("its ") => format!("{node}: {claim}"),
         _ => format!("{node} {claim}"),
     }

@@ -12,7 +12,8 @@ use crate::marks::RunTimes;
 use crate::time_scan::{ALWAYS, time_of};
 
 impl Evidence {
-    /// The view of `run` whose traces have the cited events: that of their Raft group, if any.
+    /// `run`, restricted to the traces of the Raft group that has the cited events, if there is
+    /// such a group.
     pub fn traces_in(&self, run: &RunDir) -> RunDir {
         self.group_index.map_or_else(|| run.clone(), |group| run.of_group(group))
     }

@@ -51,7 +51,7 @@ const TAR_SUFFIXES: [&str; 5] = [".tar", ".tar.gz", ".tgz", ".tar.zst", ".tzst"]
 
 const COPY_BUFFER_BYTES: usize = 256 << 10;
 
-/// A tar archive ends with two blocks of zeros.
+/// The tar block size. An archive ends with two blocks of zeros.
 const TAR_BLOCK_BYTES: u64 = 512;
 
 /// Whether a file is an archive, by its first bytes or else by its name.
@@ -223,11 +223,13 @@ impl Unpacker<'_> {
             }
             self.check_count(self.files.len())?;
         }
-        // The padding of an entry is shorter than a block, so it cannot pass for the end marker.
+        // Requires a full block of zeros as the end marker. The padding of an entry is shorter than
+        // a block, so it cannot be mistaken for the marker.
         if zeros.get() < TAR_BLOCK_BYTES {
             return Err(truncated());
         }
-        // The compressor's checksum is verified only at the end of the stream.
+        // Reads to the end of the stream, because the decompressor verifies its checksum only
+        // there.
         left.set(ARCHIVE_BYTES_MAX);
         zeros.set(0);
         let rest = io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(damaged)?;

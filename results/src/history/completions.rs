@@ -102,7 +102,7 @@ fn infer(mut completions: Vec<Timed>) -> Result<Vec<Batch>, End> {
 }
 
 /// The argument of a completion's invocation; `None` if a result or an error may have replaced it.
-/// `has_words` means that successful operations have strings or keywords as values.
+/// `has_words` means that some successful operation has a string or keyword as its value.
 fn argument(event: &Event, has_words: bool) -> Option<Value> {
     let Event { kind, value, .. } = event;
     if is_transaction(value) {
@@ -114,7 +114,8 @@ fn argument(event: &Event, has_words: bool) -> Option<Value> {
         };
         return Some(Value::list(value.as_list()?.iter().map(unread)));
     }
-    // Only an invocation distinguishes a key in the value from a document.
+    // The `key` field may be the operation's key, or part of a stored document. Only an invocation
+    // could tell which.
     if event.key.is_none() && value.field("key").or_else(|| value.field("k")).is_some() {
         return None;
     }
@@ -134,7 +135,8 @@ fn argument(event: &Event, has_words: bool) -> Option<Value> {
     is_kept.then(|| value.clone())
 }
 
-/// Splits `[key value]` tuples if all successful operations, not only reads, have them.
+/// Splits `[key value]` tuples if every successful operation has one, and at least one tuple
+/// belongs to an operation other than a read.
 fn split_keys(completions: &mut [Timed]) {
     let tuple = |event: &Event| match (&*event.f, event.value.as_list()?) {
         _ if event.key.is_some() || is_transaction(&event.value) => None,

@@ -59,8 +59,8 @@ impl Read for CrToLf {
     }
 }
 
-/// For UTF-16, whether it is big-endian. Without a byte-order mark, the zero bytes decide, because
-/// every history starts with ASCII.
+/// For UTF-16, whether it is big-endian. Without a byte-order mark, the positions of the zero bytes
+/// show the byte order, because every history starts with ASCII.
 fn byte_order(start: &[u8]) -> Option<bool> {
     match start {
         [0xff, 0xfe, ..] => Some(false),

@@ -4,7 +4,7 @@ use super::format::{Content, Format};
 use super::pipeline::{self, JsonLines};
 use super::{edn_event, json_records, operations, printed};
 
-/// Returns its format if the first bytes of a file match it.
+/// The detector of one format. Returns the format if the first bytes of a file match.
 type Recognise = fn(&[u8]) -> Option<Box<dyn Format>>;
 
 /// All formats. The first that recognises a file reads it.

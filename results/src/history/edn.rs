@@ -1,9 +1,10 @@
 //! A streaming parser for the EDN that Jepsen writes.
 //!
 //! Events are top-level maps, or the elements of one top-level vector or list. Clojure also prints
-//! syntax that EDN lacks (`#object[…]`, regexes, `#<…>`). That is parsed as the nearest form or as
-//! [`Form::Unreadable`], so it is an error only in a field that is checked. Metadata is dropped. The depth
-//! and size of a form are bounded, so no input can exhaust the stack or memory.
+//! syntax that EDN lacks (`#object[…]`, regexes, `#<…>`). Such syntax is parsed as the closest EDN
+//! form or as [`Form::Unreadable`], so it causes an error only in a field that a checker reads.
+//! Metadata is dropped. The depth and size of a form are bounded, so no input can exhaust the stack
+//! or memory.
 //!
 //! See <https://github.com/edn-format/edn> and <https://clojure.org/reference/reader>.
 
@@ -355,7 +356,7 @@ impl<R: BufRead> EdnReader<R> {
     /// Parses a character literal into a canonical spelling.
     fn character(&mut self) -> Result<Form, EdnError> {
         self.bump()?;
-        // The first character belongs to it even when it is a delimiter.
+        // The character after the backslash belongs to the literal, even if it is a delimiter.
         let mut bytes = vec![self.take()?];
         while let Some(byte) = self.peek()?.filter(|byte| !is_delimiter(*byte)) {
             bytes.push(byte);
@@ -373,7 +374,8 @@ impl<R: BufRead> EdnReader<R> {
             ("return", _) => "\r".to_owned(),
             ("backspace", _) => "\u{8}".to_owned(),
             ("formfeed", _) => "\u{c}".to_owned(),
-            // Clojure allows a lone surrogate as a character. It has no other spelling.
+            // Clojure allows a lone surrogate, which is not a Rust `char`. It keeps its `\u`
+            // spelling.
             (_, Some(("u", digits))) if digits.len() == 4 => {
                 by_number(digits, 16).unwrap_or_else(|| name.to_lowercase())
             }

@@ -178,7 +178,7 @@ impl EventForm {
             EventKind::Invoke | EventKind::Ok => {
                 value.map_err(|problem| format!("`value` is {problem}"))?
             }
-            // This field often holds an error instead, and no checker reads it.
+            // The value of a `fail` or `info` often holds an error, and no checker reads it.
             EventKind::Fail | EventKind::Info => value.unwrap_or(Value::Null),
         };
         let time_ns = match self.time {

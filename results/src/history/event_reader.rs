@@ -1,5 +1,5 @@
-//! The interface of the sequential parsers, which serve every format but JSON Lines, and their
-//! adapter to batches.
+//! The interface of the sequential parsers, and an adapter that groups their events into batches.
+//! Every format except JSON Lines is parsed sequentially.
 
 use std::io;
 

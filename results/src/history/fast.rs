@@ -53,8 +53,8 @@ fn plain_length(bytes: &[u8]) -> usize {
     let mut length = 0;
     while let Some(eight) = bytes[length..].first_chunk::<8>() {
         let word = u64::from_le_bytes(*eight);
-        // The lowest flagged byte is always below the bound. Higher flags may be caused by a
-        // borrow, and are ignored.
+        // Sets the high bit of each byte that is less than `bound`. A borrow can cause false flags
+        // in later bytes, but the first flag is exact, and only that one is used.
         let below = |word: u64, bound: u64| word.wrapping_sub(ONES * bound) & !word & HIGH;
         let quote = below(word ^ (ONES * u64::from(b'"')), 1);
         let backslash = below(word ^ (ONES * u64::from(b'\\')), 1);
@@ -136,7 +136,7 @@ impl<'a> Parser<'a, '_> {
             match field {
                 Field::Process if self.peek()? == b'"' => {
                     let name = self.string()?;
-                    // The string may hold a number.
+                    // A quoted number, such as "3", is a process id and takes the fallback.
                     if !name.first()?.is_ascii_alphabetic() {
                         return None;
                     }
@@ -304,7 +304,7 @@ impl<'a> Parser<'a, '_> {
             b"key" => Some(Field::Key),
             b"value" => Some(Field::Value),
             b"error" => Some(Field::Error),
-            // A known name could be disguised only by an escape, and escapes take the fallback.
+            // This cannot be a known name spelt with escapes, because `string` rejects escapes.
             _ => None,
         })
     }
@@ -356,7 +356,7 @@ impl<'a> Parser<'a, '_> {
         }
         let (text, rest) = (&self.rest[..at], &self.rest[at + 1..]);
         self.rest = rest;
-        // serde_json may accept invalid UTF-8 in an ignored field, so it must decide.
+        // Invalid UTF-8 takes the fallback, because serde_json may accept it in an ignored field.
         (is_ascii || std::str::from_utf8(text).is_ok()).then_some(text)
     }
 

@@ -60,7 +60,7 @@ impl<'a> ParsedEvent<'a> {
     }
 }
 
-/// An event and its time. The time serves display and statistics, and does not order events.
+/// An event and its time. The time is used for display and statistics, not to order events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timed {
     /// The event.
@@ -117,7 +117,7 @@ pub fn is_transaction(value: &Value) -> bool {
     value.as_list().is_some_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
 }
 
-/// The rest of a [`KeyedValue`], besides its key.
+/// The fields of a [`KeyedValue`] other than its key.
 #[derive(Debug, PartialEq)]
 pub(super) enum Argument<T> {
     Absent,
@@ -137,8 +137,9 @@ impl<T> Argument<T> {
     }
 }
 
-/// An object value that may contain its key. It could also be a document that happens to have these
-/// fields; `KeyEvidence` decides for the whole history.
+/// An object value that appears to contain the operation's key, such as `{"key": "x", "value": 1}`.
+/// It could also be a stored document that happens to have these fields; `KeyEvidence` decides for
+/// the whole history.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct KeyedValue {
     pub key: Value,

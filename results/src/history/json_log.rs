@@ -1,4 +1,5 @@
-//! The `jepsen.log` of `--logging-json`: one Logstash JSON object per line, with the text in `message`.
+//! The `jepsen.log` of `--logging-json`: one Logstash JSON object per line, with the text in
+//! `message`.
 
 use serde::Deserialize;
 

@@ -55,7 +55,8 @@ pub(super) fn is_json(start: &[u8]) -> bool {
     is_possible && !has_edn_names(start)
 }
 
-/// Whether no colon follows the first string, which rules out a JSON object.
+/// Whether the first string is followed by something other than a colon, as in an EDN map with
+/// string keys.
 fn has_edn_names(text: &[u8]) -> bool {
     let Some(quote) = memchr::memchr(b'"', text) else { return false };
     let name = &text[quote + 1..];
@@ -75,7 +76,7 @@ pub(super) struct JsonRecords<R> {
     /// All objects share one line, so their ordinals serve as line numbers.
     numbers_records: bool,
     count: u64,
-    /// The longest object that is read.
+    /// The maximum size of an object.
     pub bytes_max: usize,
 }
 

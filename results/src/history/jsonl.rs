@@ -1,7 +1,7 @@
 //! Parses one JSON object into an event.
 //!
-//! The fast parser handles the common case. serde_json handles the rest, reports all errors, and is
-//! the reference for both.
+//! The fast parser handles the common case. serde_json handles the rest and reports all errors. It
+//! is also the reference with which the fast parser must agree.
 
 use std::borrow::Cow;
 

@@ -56,7 +56,7 @@ impl Fields<'_> {
             // A read of a missing key is a successful read of null.
             (self.kind, self.value) = (EventKind::Ok, Value::Null);
         }
-        // For other operations, the cause of a failure is irrelevant.
+        // The cause of a failure matters only for the operations listed here.
         let failure = match (self.failure.filter(|_| self.kind == EventKind::Fail), &*self.f) {
             (Some(observed), "cas" | "acquire" | "release") => observed.failure(),
             (Some(Observed::Empty), "dequeue" | "drain") => Some(Failure::KeyDoesNotExist),
@@ -133,7 +133,7 @@ const PLAIN_MAX: u32 = 1_024;
 pub(super) struct KeyEvidence {
     /// The number of invocations of [`Shape::Plain`].
     plain: u32,
-    /// A value either contains its key, or is a document with a field of that name.
+    /// A value has a `key` field, which may be the operation's key or part of a stored document.
     has_ambiguous: bool,
     /// A value is certainly `[key, value]`, such as `[key, null]` in a read.
     has_tuple: bool,

@@ -10,7 +10,7 @@ pub(super) const FORMAT_BYTES: u64 = 64 << 10;
 /// and its events stay in a core's cache.
 pub(super) const CHUNK_BYTES: usize = 256 << 10;
 
-/// The bound on queued chunks. A single longer line is queued alone.
+/// The maximum total size of queued chunks. A line that exceeds it is queued alone.
 pub(super) const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 
 /// Queued chunks per parser thread.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::Error;
 use crate::lines::{self, Lines};
 
-/// The messages that an event of a run's history names.
+/// The fields of a history event that identify its messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct Messages {
     /// On an invocation: the client's id in messages.
@@ -27,7 +27,7 @@ pub struct Messages {
 }
 
 /// Calls `take` with the line number and messages of each event in a run's `history.jsonl`, until
-/// it breaks. Lines without messages, and malformed lines, are skipped.
+/// `take` returns `Break`. Lines without messages, and malformed lines, are skipped.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Line`] for a line that is too long.

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-/// The prefix. JSON can contain its NUL only as an escape.
+/// The marker prefix. In JSON text its NUL must be escaped, as in `MARK_ESCAPED`.
 const MARK: &str = "\u{0}number ";
 const MARK_ESCAPED: &str = "\\u0000number ";
 

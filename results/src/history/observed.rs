@@ -22,7 +22,7 @@ impl Observed {
         self.failure().map_or("empty", Failure::name)
     }
 
-    /// The observation of a register or a lock.
+    /// The corresponding failure of a register or lock operation; `None` for an empty queue.
     pub fn failure(self) -> Option<Failure> {
         match self {
             Observed::KeyDoesNotExist => Some(Failure::KeyDoesNotExist),

@@ -117,8 +117,8 @@ fn request(input: &Json) -> Result<(String, Option<Value>, Value), String> {
     Ok((name, key, argument.map_or(Value::Null, json_to_value)))
 }
 
-/// The key and value of a request with positional arguments, such as `["x", 1]`. All arguments form
-/// the value if the key has its own field, or if their count leaves none for a key.
+/// The key and value of a request with positional arguments, such as `["x", 1]`. The first argument
+/// is the key, unless the key has its own field or the operation needs all arguments for its value.
 fn arguments(input: &Json, name: &str) -> Option<(Option<Value>, Value)> {
     let arguments = field(input, Role::Arguments)?.as_array()?;
     let key = field(input, Role::Key).map(json_to_value);
@@ -147,8 +147,8 @@ fn is_read(f: &str) -> bool {
     matches!(f, "get" | "read")
 }
 
-/// Tracks which essential fields occur in a file. If no operation has one, the file uses an unknown
-/// name for it, and checking the history would report false violations.
+/// Tracks which essential fields occur in a file. If such a field occurs in no operation, the file
+/// must use an unknown name for it, and checking the history would report false violations.
 #[derive(Debug, Default)]
 struct FieldCensus {
     /// The line of the first operation.

@@ -2,8 +2,8 @@
 //!
 //! A record without a status field is a success, because most tools record only operations that
 //! returned. A status field must signal success, as a word, a number or a boolean. Any other
-//! content, including null, makes the outcome indeterminate. Even `fail` does not guarantee here
-//! that the operation had no effect.
+//! content, including null, makes the outcome indeterminate. Unlike in Jepsen, even `fail` does not
+//! guarantee that the operation had no effect.
 
 use checker::history::Failure;
 use checker::value::Value;
@@ -235,7 +235,7 @@ fn failure_sign(name: &str, value: &Json, returns_value: bool) -> Option<Failure
     if FAILURE_FLAGS.contains(&name) {
         return if *value == Json::Bool(true) { error() } else { None };
     }
-    // These fields may hold a timestamp instead of a boolean.
+    // These fields may hold a timestamp instead of a boolean, so only `false` signals a failure.
     if matches!(name, "completed" | "finished" | "returned") && *value == Json::Bool(false) {
         return error();
     }

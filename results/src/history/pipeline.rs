@@ -1,9 +1,9 @@
 //! Parses JSON Lines chunks in parallel, and yields the batches in file order.
 //!
-//! The consumer reads the file and submits chunks to rayon's pool. If no worker has started a chunk
-//! when it is needed, the consumer parses it itself. It therefore waits only for a chunk that is
-//! being parsed, and cannot deadlock, even if the pool is busy, has one thread, or runs the
-//! consumer. Read-ahead is bounded in bytes.
+//! The consumer reads the file and submits chunks to rayon's pool. If the consumer needs a chunk
+//! that no worker has started, it parses that chunk itself. It therefore waits only for chunks that
+//! are being parsed, and cannot deadlock, even if the pool is busy or has one thread, or if the
+//! consumer itself runs on the pool. Read-ahead is bounded in bytes.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};

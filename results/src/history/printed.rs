@@ -2,9 +2,9 @@
 //!
 //! A line has a process, type, operation and value, separated by tabs, and optionally an error
 //! (`jepsen.util/prn-op` and `op->str`,
-//! <https://github.com/jepsen-io/jepsen/blob/main/jepsen/src/jepsen/util.clj>). The first four are
-//! EDN. The error is free text and may span lines. In a log, each operation has a prefix, and
-//! unrelated lines are interleaved.
+//! <https://github.com/jepsen-io/jepsen/blob/main/jepsen/src/jepsen/util.clj>). The first four
+//! fields are EDN. The error is free text and may span lines. In a log, each operation has a
+//! prefix, and unrelated lines are interleaved.
 
 use std::io::{self, BufRead};
 

@@ -75,7 +75,8 @@ impl HistoryReader {
     /// Opens a file or a pipe.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::Line`] when the content is neither JSON Lines nor EDN.
+    /// [`Error::Io`]; [`Error::Line`] if the content is binary, or if the key layout of a long pipe
+    /// cannot be detected.
     pub fn open(path: &Path) -> Result<HistoryReader, Error> {
         HistoryReader::open_until(path, &(Arc::new(|| false) as ShouldStop))
     }
@@ -208,14 +209,15 @@ impl HistoryReader {
         })
     }
 
-    /// Whether events are yielded in line order. They are not if they are sorted by time, or if
+    /// Whether events are yielded in line order. False if they are sorted by time, or if
     /// invocations are inferred.
     pub fn is_in_line_order(&self) -> bool {
         !self.is_sorted_by_time && !self.lacks_invocations
     }
 
-    /// Whether the file has only completions. Each operation is then invoked right after the previous
-    /// completion of its process, and both its events have the same line.
+    /// Whether the file has only completions. Each operation is then assumed to start right after
+    /// the previous completion of its process, and its inferred invocation has the line number of
+    /// its completion.
     pub fn lacks_invocations(&self) -> bool {
         self.lacks_invocations
     }

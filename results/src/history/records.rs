@@ -89,7 +89,8 @@ fn to_json(form: Form) -> Json {
         Form::Map(entries) => {
             let entry = |(key, value)| match to_json(key) {
                 Json::String(name) => Some((name, to_json(value))),
-                // Quoting nested keys would double their length at each level.
+                // As a JSON key, a collection would have to be escaped, which doubles its length at
+                // each level of nesting.
                 Json::Array(_) | Json::Object(_) => None,
                 other => Some((other.to_string(), to_json(value))),
             };

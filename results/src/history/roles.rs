@@ -136,7 +136,7 @@ fn fields(record: &Json, role: Role) -> impl Iterator<Item = &Json> {
     })
 }
 
-/// The first field with a role that is not null.
+/// The first non-null field with this role.
 pub(super) fn field(record: &Json, role: Role) -> Option<&Json> {
     fields(record, role).find(|value| !value.is_null())
 }

@@ -66,7 +66,7 @@ impl HistorySource {
         HistorySource { name: name.to_path_buf(), backing, unread: Vec::new(), log: None }
     }
 
-    /// Adds descriptions of evidence that accompanies the history but is not read.
+    /// Attaches descriptions of accompanying data that the reader ignores.
     pub fn with_unread(self, unread: Vec<String>) -> HistorySource {
         HistorySource { unread, ..self }
     }
@@ -81,8 +81,8 @@ impl HistorySource {
         HistorySource { log: log.map(Arc::new), ..self }
     }
 
-    /// The first bytes of the attached `jepsen.log`, or else of the one beside the history. Of a
-    /// log in JSON, only the messages.
+    /// The first bytes of the attached `jepsen.log`, or else of the one beside the history. For a
+    /// JSON log, only the message texts are returned.
     pub fn jepsen_log(&self, bytes_max: u64) -> Option<Vec<u8>> {
         let beside = HistorySource::path(&self.name.with_file_name("jepsen.log"));
         let log = Some(self.log.as_deref().unwrap_or(&beside)).filter(|log| log.is_lasting())?;
@@ -91,7 +91,8 @@ impl HistorySource {
         Some(super::json_log::as_text(start))
     }
 
-    /// For a line of joined files: the file, relative to the history's name, and the line in it.
+    /// Maps a line number of concatenated files to the file, relative to the history's name, and
+    /// the line number within that file.
     pub fn locate(&self, mut line: u64) -> Option<(&Path, u64)> {
         let Backing::Concatenation(parts) = &self.backing else { return None };
         for part in parts.iter() {
@@ -121,7 +122,7 @@ impl HistorySource {
             Ok(length) if (length as u64) < PEEKED_BYTES => {
                 Ok(HistorySource { backing: Backing::Memory(start.into()), ..self.clone() })
             }
-            // A stop is reported by the next read.
+            // If the read was cancelled, the next read reports the cancellation.
             _ => Ok(HistorySource {
                 backing: Backing::Peeked { start: start.into(), rest },
                 ..self.clone()
@@ -255,7 +256,7 @@ fn has_same_bytes(mut one: impl BufRead, mut other: impl BufRead) -> io::Result<
     }
 }
 
-/// Concatenates sources. Each is opened lazily, because there may be more than `RLIMIT_NOFILE`.
+/// Concatenates sources. Each is opened lazily, because their number may exceed `RLIMIT_NOFILE`.
 struct Concatenated {
     rest: VecDeque<HistorySource>,
     current: Option<Opened>,

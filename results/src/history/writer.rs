@@ -67,7 +67,7 @@ struct Line<'a> {
     node: Option<&'a NodeId>,
 }
 
-/// Writes `history.jsonl`, with events in call order.
+/// Writes `history.jsonl`. Events appear in the order in which they are written.
 #[derive(Debug)]
 pub struct HistoryWriter {
     out: BufWriter<File>,

@@ -1,8 +1,9 @@
 //! Hides the timestamp fields of a zip archive's central directory from the `zip` crate.
 //!
-//! In the central directory, Info-ZIP's extended timestamp has the flags of the local header but at
-//! most the modification time (<https://libzip.org/specifications/extrafld.txt>). The crate rejects
-//! the whole archive if that time is absent. No timestamp is needed here.
+//! In the central directory, Info-ZIP's extended timestamp field repeats the flags of the local
+//! header, but stores only the modification time, or no time at all
+//! (<https://libzip.org/specifications/extrafld.txt>). The crate rejects the whole archive if that
+//! time is absent. No timestamp is needed here.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -17,7 +18,8 @@ const EXTRA_LENGTH_AT: usize = 30;
 const NAME_AT: usize = 46;
 const EXTENDED_TIMESTAMP: usize = 0x5455;
 
-/// A zip archive, in which some extra fields may have an unassigned id.
+/// A reader of a zip archive that can replace the ids of timestamp fields by the unassigned id
+/// 0xffff, so that the `zip` crate skips these fields.
 pub(super) struct Archive {
     file: File,
     /// The offsets of the bytes that read as 0xff.

@@ -103,7 +103,8 @@ pub struct Manifest {
     pub more: Map<String, Json>,
 }
 
-/// The name and type of an optional field of `run.json`, for [`Manifest::get`] and [`Manifest::set`].
+/// The name and type of an optional field of `run.json`, for [`Manifest::get`] and
+/// [`Manifest::set`].
 #[deprecated(note = "use the fields of `RunManifest`")]
 #[derive(Debug)]
 pub struct Field<T>(&'static str, PhantomData<T>);

@@ -19,7 +19,8 @@ pub(super) fn marks(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     marks
 }
 
-/// Pairs the kills in the fault log with the killed incarnations, where their numbers agree.
+/// Pairs the kills in the fault log with the killed incarnations, for each node on which the two
+/// counts agree.
 fn lifetimes(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     let faults = read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let heals = faults
@@ -36,7 +37,8 @@ fn lifetimes(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
         });
         let kills: BTreeMap<u64, u64> = caused.map(|event| (event.time, event.id)).collect();
         let killed = (0..).zip(incarnations).filter(|(_, it)| it.killed == Some(true));
-        // The last incarnation is usually killed by the end of the run.
+        // Allows one extra killed incarnation, because the harness usually kills the last one when
+        // the run ends.
         if !(kills.len()..=kills.len() + 1).contains(&killed.clone().count()) {
             continue;
         }
@@ -49,7 +51,8 @@ fn lifetimes(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     marks
 }
 
-/// Dates each checkpoint's log lengths by the next record of the history or the status log.
+/// Estimates when the logs reached the lengths in each checkpoint: at the time of the first history
+/// or status record after that checkpoint.
 fn log_lengths(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
     let Ok(log) = read_json_log::<Checkpoint>(&run.checkpoints(), "a checkpoint") else {
         return Vec::new();

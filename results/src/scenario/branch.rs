@@ -10,7 +10,8 @@ use crate::{Error, Span};
 /// The maximum number of branches in a scenario.
 const BRANCHES_MAX: usize = 1_000;
 
-/// A change of seed during a lockstep run. Times count from the start of the run, as in its records.
+/// A change of seed during a lockstep run. Times count from the start of the run, as in its
+/// records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -28,14 +29,15 @@ pub struct Branch {
     /// The node, numbered from 1, on which a random fault is injected at the branch time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strike: Option<u32>,
-    /// Makes that fault a kill after this many effects or file operations. To reach that point, the
-    /// nodes and the network keep their seed.
+    /// Turns the `strike` fault into a kill after this many step effects (protocol lockstep) or
+    /// file operations (traced lockstep). The nodes and the network keep their previous seed, so
+    /// that the run still reaches that crash point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halt_after: Option<u32>,
 }
 
 impl Branch {
-    /// A branch that redraws everything.
+    /// A branch that reseeds all random choices, including the fault schedule.
     pub fn new(at: Span, seed: u64) -> Branch {
         Branch { at, seed, keep_faults: false, heal_at: None, strike: None, halt_after: None }
     }
@@ -52,7 +54,8 @@ impl FromStr for Branch {
 }
 
 impl Settings {
-    /// These settings with another branch. It replaces later ones, unless it keeps the faults.
+    /// These settings with `branch` added. Branches at or after its time are removed, unless it has
+    /// `keep_faults`.
     #[must_use]
     pub fn branched(&self, branch: Branch) -> Settings {
         let mut this = self.clone();

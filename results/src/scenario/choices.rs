@@ -16,7 +16,7 @@ pub enum Mode {
     Tcp,
     /// Messages over standard input and output, real time.
     Stdio,
-    /// Messages over standard input and output, virtual time.
+    /// Deterministic simulation in virtual time.
     Lockstep,
 }
 
@@ -42,14 +42,16 @@ impl fmt::Display for Mode {
     }
 }
 
-/// The key, besides the seed, of a message's latency and loss, and of an fsync's duration.
+/// The input from which a message's latency and loss and an fsync's duration are derived, together
+/// with the seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Draws {
-    /// Its sequence number.
+    /// The sequence number of the message or fsync.
     ByNumber,
-    /// Its virtual time, so removing one event does not change the draws of the others.
+    /// The virtual time of the message or fsync. Removing one event then does not change the draws
+    /// of the others.
     ByTime,
 }
 

@@ -1,9 +1,10 @@
 //! [`Scenario`] and [`Resolved`], and the stored form of [`Settings`].
 //!
-//! The two structs are exhaustive, so they keep 13 later keys in `options`, under reserved names such
-//! as `@binary` and `@env.NAME`. Format 1 of `run.json` and of a soak's files has the same layout, so
-//! [`Settings`] is stored as a [`Resolved`]. The lists below are frozen: store a new key as a field
-//! of its own, next to a flattened [`Resolved`].
+//! The two structs were released without `#[non_exhaustive]`, so they cannot gain fields. They
+//! store 13 newer keys in `options` instead, under reserved names such as `@binary` and
+//! `@env.NAME`. Format 1 of `run.json` and of a soak's files has the same layout, so [`Settings`]
+//! is stored as a [`Resolved`]. The lists below are frozen: store a new key as a field of its own,
+//! next to a flattened [`Resolved`].
 
 #![expect(deprecated, reason = "defines the deprecated items")]
 #![expect(missing_docs, reason = "the successors document the fields and methods")]
@@ -29,8 +30,8 @@ type Options = BTreeMap<String, Json>;
 
 const ENV: &str = "@env.";
 
-/// Defines both structs and their conversions. A conversion to the successor leaves a reserved
-/// option of the wrong type in `options`.
+/// Defines both structs and their conversions. When converting to the new type, a reserved option
+/// stays in `options` if its value has the wrong type.
 macro_rules! released_keys {
     (fields $fields:tt reserved [$($reserved:ident),*]) => {
         const RESERVED: &[&str] = &[$(concat!("@", stringify!($reserved))),*];
@@ -136,7 +137,7 @@ fn take_env(options: &mut Options) -> BTreeMap<String, String> {
     variables.map(|(name, value)| (name[ENV.len()..].to_owned(), text(value))).collect()
 }
 
-/// Rejects a reserved option that a conversion has left behind.
+/// Rejects a reserved option that the conversion left in `options` because of its type.
 fn check_reserved(options: &Options) -> Result<(), Error> {
     match options.iter().find(|(name, _)| Overrides::is_reserved(name)) {
         Some((name, value)) => {
@@ -162,7 +163,8 @@ impl<'de> Deserialize<'de> for Settings {
 }
 
 impl PartialSettings {
-    /// Moves keys that a user wrote as reserved options, such as `--option @binary=PATH`, to their fields.
+    /// Moves keys that a user wrote as reserved options, such as `--option @binary=PATH`, to their
+    /// fields.
     ///
     /// # Errors
     /// [`Error::Setting`] if such a value has the wrong type.

@@ -18,13 +18,13 @@ pub struct Overrides {
     pub disk_model: Option<DiskModel>,
     /// The version or path to which the nodes switch during the run.
     pub upgrade_to: Option<String>,
-    /// Whether they then switch back.
+    /// Whether the nodes switch back after the upgrade.
     pub rollback: bool,
     /// Whether faults stay within `model.tolerates`, and the majority must make progress.
     pub availability: Option<bool>,
-    /// The nodes that are not held to the protocol.
+    /// The nodes that need not follow the protocol.
     pub byzantine: Option<ByzantineNodes>,
-    /// Whether they have twins even if no fault `twins` is selected.
+    /// Whether the Byzantine nodes have twins even if the `twins` fault is not selected.
     pub twins: bool,
     /// The initial state of the workload's objects, as `check --init` takes it.
     pub init: Option<String>,

@@ -17,7 +17,8 @@ pub(super) fn of(run: &RunDir) -> Option<&'static Family> {
     trace_file::family_of(&manifest).filter(|family| **family != raft::FAMILY)
 }
 
-/// Appends a step per event; for an outline only restarts and rare events. Deduplicates decisions.
+/// Appends a step per event. An outline has only restarts and rare events. Each decision is shown
+/// once.
 pub(super) fn push_events(
     family: &Family,
     events: Vec<Json>,

@@ -1,6 +1,7 @@
-//! Moves kills from their injection to the exit of the process.
+//! Changes the time of each kill from its injection to the actual exit of the process.
 //!
-//! A node runs on until it reaches its crash point or, in real time, until the signal is delivered.
+//! After the injection, a node keeps running until it reaches its crash point or, in real time,
+//! until the signal is delivered.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -56,7 +57,8 @@ pub(super) fn is_kill(event: &FaultEvent) -> bool {
             || matches!(&*event.fault, "restart-crash" | "restart-empty" | "restart-stale"))
 }
 
-/// The exit that evidence reports, which may be recorded at the time of the restart.
+/// The actual time of the exit that an `evidence` event reports. The event itself may be recorded
+/// as late as the restart.
 fn reported_exit(event: &FaultEvent, clock: &RunTimes) -> Option<u64> {
     event.evidence.get("exit").filter(|_| !clock.is_estimated())?;
     let keys = ["node", "terminated", "refused_by"];
@@ -64,7 +66,8 @@ fn reported_exit(event: &FaultEvent, clock: &RunTimes) -> Option<u64> {
     clock.lifetimes(&node).take_while(|(_, start, _)| *start < event.time).last()?.2
 }
 
-/// The exit that the evidence of a crash during recovery refers to.
+/// For the evidence of a second kill during recovery, the time at which the killed incarnation
+/// exited.
 fn second_kill(event: &FaultEvent, clock: &RunTimes) -> Option<u64> {
     let node = NodeId::new(event.evidence["crashed"].as_str()?);
     let mut lifetimes = clock.lifetimes(&node);

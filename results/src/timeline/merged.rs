@@ -1,4 +1,5 @@
-//! Node logs, traces, faults and operations as one stream in run time: a k-way merge of their files.
+//! Node logs, traces, faults and operations as one stream in run time: a k-way merge of their
+//! files.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -15,7 +16,8 @@ use crate::run_dir::traced_incarnations;
 use crate::time_scan::{self, time_of};
 use crate::{FaultEvent, FaultOp, RunDir};
 
-/// How far before the interval invocations are read, for the client and keys of their completions.
+/// The history is read from this long before the interval, because a completion takes its client
+/// and keys from its invocation.
 const LOOK_BACK_NS: u64 = 30_000_000_000;
 
 /// The source of an entry.

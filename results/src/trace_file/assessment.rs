@@ -21,7 +21,7 @@ pub struct Assessment {
     pub findings: Vec<GroupFinding>,
     /// Protocol timings; `None` if no complete trace shows a leader.
     pub timing: Option<Timing>,
-    /// The observers' blind spots, by invariant.
+    /// The cases that the observers cannot detect, by invariant.
     pub not_covered: Vec<String>,
 }
 
@@ -136,7 +136,7 @@ pub fn assess(
         return skipped("the nodes left no traces");
     }
     let groups = observed.as_ref().map_or(&[][..], |it| &it.groups);
-    // The judge reports an unreadable fault log.
+    // An unreadable fault log is ignored here, because the harness reports it.
     let faults =
         crate::fault_log::read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
     let (mut assessment, mut coverage) = (Assessment::default(), Coverage::default());
@@ -178,7 +178,8 @@ pub fn assess(
     Ok(assessment)
 }
 
-/// A single group may have no election, but an observer that sees none in any group may be broken.
+/// Makes election safety unknown if no election was observed. An individual group need not have
+/// one, but an observer that sees no election in any group may be broken.
 fn require_election(assessment: &mut Assessment) {
     for GroupFinding { finding, .. } in &mut assessment.findings {
         if let (Invariant::ElectionSafety, Outcome::Skipped { .. }) =
@@ -190,7 +191,8 @@ fn require_election(assessment: &mut Assessment) {
     }
 }
 
-/// The decoder's own limits, and the clauses missing from each valid invariant.
+/// The limitations that the decoder declares, and the clauses of each valid invariant that could
+/// not be checked.
 fn not_covered(assessment: &Assessment, coverage: &Coverage, observed: &Observed) -> Vec<String> {
     let mut limits = observed.not_covered.clone();
     for GroupFinding { finding, .. } in &assessment.findings {
@@ -209,7 +211,8 @@ pub(super) fn supply(observed: Option<&Observed>, manifest: &RunManifest) -> Sup
     let Some(observed) = observed else { return supply };
     let events = supply.events.insert(BTreeSet::new());
     for (event, durability) in &observed.supplies {
-        // Log lines arrive late and lack fields, which a complete trace does not allow.
+        // Events from log patterns arrive late and lack fields, so they are excluded if the traces
+        // are complete.
         let is_logged = observed.patterns.iter().any(|it| it.event == *event);
         if is_logged && observed.supplies.contains_key("start") {
             continue;

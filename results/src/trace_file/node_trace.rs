@@ -32,12 +32,12 @@ pub(super) struct NodeTrace<'a> {
     parser: TraceParser,
     is_partial: bool,
     mode: ParseMode,
-    /// The fact of the event that was returned last.
+    /// The event that was returned last, as a [`Fact`].
     pub(super) fact: Option<Box<Fact>>,
-    /// Its whole line, if the trace is read [`untyped`](Self::untyped).
+    /// That event's JSON object, if the trace is read [`untyped`](Self::untyped).
     pub(super) object: Option<Map<String, Json>>,
     file: Option<TraceFile>,
-    /// The time of its last event, by its own clock.
+    /// The time of the last event, by the node's own clock.
     pub(super) t_ns: i64,
 }
 

@@ -6,8 +6,9 @@ use crate::observers::Observed;
 use crate::window::traced;
 use crate::{Check, RunDir, compressed};
 
-/// Restricts the run to one group, and returns its name: the first group with a finding in
-/// `checks`, or else the one with the largest traces. A run without groups is returned unchanged.
+/// Restricts the run to one group, and also returns the group's name. Selects the first group with
+/// a finding in `checks`, or else the one with the largest traces. A run without groups is returned
+/// unchanged.
 pub fn shown_group<'a>(
     run: &RunDir,
     checks: impl IntoIterator<Item = &'a Check>,

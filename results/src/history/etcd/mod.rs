@@ -22,7 +22,8 @@ use super::timestamp;
 use super::value::json_to_value;
 use record::Record;
 
-/// Whether a file starts with a record of the suite, which may be longer than `start`.
+/// Whether a file starts with a record of etcd's robustness suite. The record may be longer than
+/// `start`.
 pub(super) fn is_report(start: &[u8]) -> bool {
     if let Some(first) = super::json_records::layout(start).1 {
         return is_request(&first) || is_watch(&first);
@@ -33,7 +34,7 @@ pub(super) fn is_report(start: &[u8]) -> bool {
         || head.starts_with(r#"{"ClientId":"#) && head.contains(r#","LeaseGrant":"#)
 }
 
-/// Enough of a record, without white space, to hold its first field names.
+/// The length of a prefix that contains a record's first field names, not counting white space.
 const HEAD_BYTES: usize = 100;
 
 fn is_request(record: &Json) -> bool {
@@ -67,7 +68,8 @@ struct Translated {
 }
 
 impl Report {
-    /// Whether a record belongs to a report. Once one does, all later ones do.
+    /// Whether a record belongs to a report. After the first translated record, all records are
+    /// accepted.
     pub fn accepts(&self, record: &Json) -> bool {
         self.last.is_some() || is_request(record) || is_watch(record)
     }
@@ -105,7 +107,8 @@ impl Report {
         Ok(self.last.replace((operation, input)).map(with_input))
     }
 
-    /// The last operation, which names the observations omitted from the whole report.
+    /// Returns the last operation. Its input lists the observations that were omitted from the
+    /// whole report.
     pub fn finish(self) -> Option<Operation> {
         let (operation, mut input) = self.last?;
         if !self.omitted.is_empty() {

@@ -59,14 +59,15 @@ impl Record {
         }
     }
 
-    /// Moves the fields of a nested struct up, where older versions have them.
+    /// Moves the fields of a nested struct into this record, which is where older versions of the
+    /// suite store them.
     pub fn flatten(&mut self, name: &str) {
         let nested = Record::from(self.take(name));
         self.0.extend(nested.0);
     }
 
     /// Takes a `ValueOrHash`. The suite hashes long values in responses but not in transaction
-    /// requests, so those are hashed here.
+    /// requests, so long values of requests are hashed here.
     pub fn value(&mut self) -> Json {
         let value = self.take("Value");
         if !value.is_object() && !value.is_null() {

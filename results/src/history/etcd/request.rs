@@ -70,7 +70,8 @@ fn outcome(
         return Some(json!({ "error": "future-revision" }));
     }
     if says(&error, COMPACTED) {
-        // Older versions of the suite compact without recording it.
+        // Older versions of the suite do not record their compactions, so this error cannot be
+        // checked.
         omit("reads that failed as compacted");
     } else if !definite.is_null() {
         omit("unknown `ClientError`s (taken as indeterminate)");
