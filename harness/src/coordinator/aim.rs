@@ -1,8 +1,8 @@
 //! Aims clients at the nodes that a change of leader or a fault has just affected.
 //!
 //! A stale read needs a write through the new leader, and then a read through the old one. A new
-//! leader may not know the commit index yet. A write to a leader that was just cut off makes its log
-//! diverge. Clients at a limited rate rarely hit these windows by chance.
+//! leader may not know the commit index yet. A write to a leader that was just cut off makes its
+//! log diverge. Clients at a limited rate rarely hit these windows by chance.
 
 use protocol::NodeId;
 use results::FaultOp;
@@ -15,7 +15,8 @@ use super::event::{Action, Complete};
 use crate::host::guardian::NodeSignal;
 use crate::nemesis::moments::{Condition, Moment, Seen, trigger_of};
 
-/// The number of successes at a new leader that are each followed by a read at the old one.
+/// Each of a new leader's first successful operations, up to this many, is followed by a read at
+/// the old leader.
 const STALE_PROBES: u32 = 3;
 /// A fault on the leader triggers a burst of operations with one of these sizes, which varies the
 /// length of the leader's uncommitted log.
@@ -23,7 +24,8 @@ const BURSTS: [usize; 4] = [1, 2, 5, 9];
 
 pub(super) struct Aim {
     draws: Stream,
-    /// Reports an election sooner than a health check does, if nodes trace.
+    /// Matches the trace event of an election, which arrives before a health check shows the new
+    /// leader.
     election: Option<Condition>,
     leader: Option<NodeId>,
     /// The leader according to the latest health checks.
@@ -50,7 +52,7 @@ impl Aim {
         }
     }
 
-    /// Takes the leader that the health checks report.
+    /// Handles the leader that the health checks report.
     pub fn polled(&mut self, leader: &NodeId, clients: &mut Clients) {
         if self.polled.replace(leader.clone()).as_ref() != Some(leader)
             && self.leader.as_ref() != Some(leader)
@@ -68,7 +70,8 @@ impl Aim {
         }
     }
 
-    /// Reacts to the coordinator's decisions.
+    /// Aims clients in response to completed operations and injected faults, and tells them which
+    /// nodes are paused.
     pub fn follow(&mut self, actions: &[Action], clients: &mut Clients) {
         for action in actions {
             match action {

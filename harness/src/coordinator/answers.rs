@@ -27,7 +27,7 @@ pub struct AnswerTally {
 /// A node's definite rejection of an attempt.
 #[derive(Debug)]
 pub struct Refusal {
-    /// Its leader hint.
+    /// The leader that the node named, if any.
     pub leader: Option<NodeId>,
 }
 

@@ -6,14 +6,14 @@ use workloads::{Operation, Outcome};
 use super::event::{Nanos, nanos};
 use super::limits;
 
-/// The draw counters reserved for one operation, so that operations with different due times do not
-/// share draws.
+/// The number of random stream positions reserved for each operation, so that operations with
+/// different due times do not share draws.
 const DRAWS_PER_OPERATION: u64 = 64;
 
 pub struct Client {
-    /// Its current process id in the history.
+    /// The client's current process id in the history.
     pub process: i64,
-    /// The last node that served it, and its default target.
+    /// The client's default target: the last node that served it.
     pub home: usize,
     /// The previous `home`.
     pub former_home: usize,
@@ -22,13 +22,13 @@ pub struct Client {
     pub next_msg_id: u64,
     /// When the next operation is due.
     pub due: Nanos,
-    /// Its next operation is due at once, regardless of the rate.
+    /// Whether the next operation is rushed: due at once, regardless of the rate.
     pub rushes: bool,
-    /// The node for that operation, and its kind.
+    /// The node and kind of the rushed operation, if it is aimed at a node.
     pub target: Option<(usize, TargetedOp)>,
     /// A stack of final operations for this client.
     pub queued: Vec<Operation>,
-    /// Whether the workload has no final operations left for it.
+    /// Whether the workload has no final operations left for this client.
     pub is_done: bool,
     pub current: Option<PendingOp>,
 }
@@ -37,7 +37,7 @@ pub struct Client {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetedOp {
     Read,
-    /// The workload's next one, which may be a write.
+    /// The workload's next operation, which may be a write.
     Any,
 }
 
@@ -60,8 +60,8 @@ pub struct PendingOp {
 }
 
 impl PendingOp {
-    /// The outcome when the last attempt definitely had no effect: `fail`, since all earlier
-    /// attempts were refused or never sent. After an unanswered attempt it is `info`.
+    /// The outcome if the last attempt definitely had no effect. It is `info` if an earlier attempt
+    /// went unanswered. Otherwise all attempts were refused or never sent, and it is `fail`.
     pub fn refused(&self, why: String) -> Outcome {
         match self.is_resend {
             true => Outcome::Info(format!("unanswered, then {why}")),
@@ -123,8 +123,8 @@ impl Client {
         self.routing.at(self.routings)
     }
 
-    /// Sets the due time of the next operation, when one is invoked. At a limited rate, missed
-    /// slots are skipped, and a rushed operation uses up the next slot.
+    /// Called at each invocation to set the due time of the next operation. At a limited rate,
+    /// missed slots are skipped, and a rushed operation uses up the next slot.
     pub fn schedule_next(&mut self, now: Nanos, interval: Option<Nanos>) {
         self.rushes = false;
         self.due = match interval.map(|interval| interval.max(1)) {

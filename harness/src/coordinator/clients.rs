@@ -43,17 +43,18 @@ const STAY_SHARE: f64 = 0.5;
 /// The probability that an unanswered request is resent, if the system is `retry_safe`.
 const RESEND_SHARE: f64 = 0.5;
 
-/// One in this many clients keeps its request pending across a pause. The others keep up the load.
+/// One in this many clients does not time out while its node is paused. The others keep up the
+/// load.
 const HOLD_ONE_IN: usize = 3;
 
 pub struct Clients {
     clients: Vec<Client>,
     nodes: Vec<NodeId>,
-    /// Nodes whose pinned operations may go to any node.
+    /// Operations that are pinned to one of these nodes may go to any node instead.
     excluded: Vec<usize>,
     /// Paused nodes at which some requests do not time out.
     held_at: Vec<usize>,
-    /// Cleared at the last heal.
+    /// Periods of reduced load. `None` after the last heal.
     lulls: Option<Lulls>,
     timeout: Nanos,
     /// Whether an unanswered request may be resent.
@@ -220,7 +221,7 @@ impl Clients {
         }
     }
 
-    /// Sets whether some requests to this node wait beyond their timeout.
+    /// Sets whether some clients wait for this node beyond their timeout (see `HOLD_ONE_IN`).
     pub fn hold_requests(&mut self, node: &NodeId, are_held: bool) {
         self.held_at.retain(|&at| self.nodes[at] != *node);
         self.held_at.extend(self.nodes.iter().position(|it| it == node && are_held));
@@ -240,14 +241,15 @@ impl Clients {
             self.interval = Some(most);
             self.stagger(now, self.interval);
         } else {
-            // Each rush used up a later slot, so the next one may lie beyond the recovery limit.
+            // Each rushed operation used up a future slot, so a client's next slot may lie beyond
+            // the recovery limit.
             let latest = now.saturating_add(most).saturating_add(nanos(limits::RUSH_DELAY_MAX));
             self.clients.iter_mut().for_each(|client| client.due = client.due.min(latest));
         }
     }
 
-    /// Restricts clients to reads, from the first few answers until [`Clients::end_read_only`].
-    /// Returns `false` for a script, which is never restricted.
+    /// Restricts clients to reads, from when a few operations have been answered until
+    /// [`Clients::end_read_only`]. Returns `false` for a script, which is never restricted.
     pub fn begin_read_only(&mut self) -> bool {
         self.source.set_reads_only(true)
     }
@@ -271,9 +273,9 @@ impl Clients {
         }
     }
 
-    /// Starts the final operations, which run until they are exhausted or
-    /// [`Clients::cancel_queued`]. Unanswered ones are repeated. A read that misses an acknowledged
-    /// write is repeated until one is invoked at or after `confirm_until`.
+    /// Starts the final operations, which run until none is left or [`Clients::cancel_queued`] is
+    /// called. Unanswered ones are repeated. A read that misses an acknowledged write is repeated
+    /// until one is invoked at or after `confirm_until`.
     pub fn finish(&mut self, now: Nanos, workload: &Generators, confirm_until: Option<Nanos>) {
         self.confirm_until = confirm_until;
         self.mode = Mode::Finishing;
@@ -473,8 +475,8 @@ impl Clients {
         });
     }
 
-    /// Handles the reply to an attempt. Returns the operation if it succeeded, and the contract
-    /// breach if the reply is one.
+    /// Handles the reply to an attempt. Returns the operation if it succeeded, and a breach if the
+    /// reply violates the node contract.
     pub fn answered(
         &mut self,
         at: ClientIndex,
@@ -538,8 +540,8 @@ impl Clients {
             return;
         }
         if sent {
-            // The outcome is indeterminate. Another node may serve the next operation, but some
-            // clients stay: an isolated node then keeps accepting writes that its peers lack.
+            // The outcome is indeterminate. Some clients move to a random node. The others stay, so
+            // that an isolated node keeps accepting writes that its peers lack.
             let tried = self.clients[at].current.as_ref().map(|current| current.node);
             let mut draw = self.clients[at].next_draw();
             let (stays, any) =
@@ -594,7 +596,7 @@ impl Clients {
         true
     }
 
-    /// The pending operation, if this is its attempt in flight.
+    /// The client's pending operation, if `msg_id` identifies its attempt in flight.
     fn current_attempt(&self, at: ClientIndex, msg_id: u64) -> Option<&PendingOp> {
         self.clients.get(at)?.current.as_ref().filter(|current| {
             matches!(current.stage, Stage::InFlight { .. })

@@ -45,7 +45,7 @@ impl Armed {
     }
 }
 
-/// The first operation of an incarnation that a disk fault affected.
+/// The first file operation of an incarnation that a disk fault affected.
 #[derive(Clone, Debug)]
 pub struct DiskHit {
     pub node: NodeId,
@@ -75,10 +75,10 @@ pub enum Event {
     Started {
         node: NodeId,
         incarnation: u32,
-        /// Its pid, for the user.
+        /// Its pid, for display only.
         pid: Option<i32>,
     },
-    /// A node that was started runs its `init`, or has completed it.
+    /// A node has begun or completed its `init` command.
     Init { node: NodeId, incarnation: u32, is_done: bool },
     /// A request to a node's supervisor took effect.
     Supervised { node: NodeId, request: Request },
@@ -129,12 +129,13 @@ pub enum Event {
         incarnation: u32,
         report: Report,
     },
-    /// A node answered the workload's readiness probe, a request of this type, with `not-supported`.
+    /// A node answered the workload's readiness probe, a request of this type, with
+    /// `not-supported`.
     ProbeRejected { node: NodeId, request: String },
-    /// A health check found a different reason why a node does not serve.
+    /// The reason why a node does not serve has changed since the previous health check.
     Problem {
         node: NodeId,
-        /// A predicate without its subject, such as `does not answer`.
+        /// A phrase to follow the node's name, such as `does not answer`.
         problem: String,
     },
     /// The reply to [`Action::Count`]: a fault's effects on messages and connections so far.
@@ -191,7 +192,7 @@ pub enum Report {
         /// Whether it has served a read.
         serves: bool,
     },
-    /// The node implements this other version of the node contract.
+    /// The node implements a different version of the node contract, with this number.
     OtherVersion(u32),
     /// The node's reply to `status`.
     Status(Status),
@@ -214,7 +215,7 @@ pub enum Action {
     /// Set a node's clock; answered by `ClockSet`.
     SetClock {
         node: NodeId,
-        /// Its deviation from the run's time.
+        /// The clock's deviation from the run's time.
         clock: ClockSetting,
     },
     /// Corrupt a file of a node that is down; answered by `Damaged`.
@@ -229,18 +230,18 @@ pub enum Action {
     Excuse { node: NodeId, incarnation: u32 },
     /// Send a client's request to a node. Exactly one of `Answered` and `AttemptEnded` follows.
     Attempt {
-        /// It has no other attempt in flight.
+        /// The client, which has no other attempt in flight.
         client: ClientIndex,
         node: NodeId,
         /// Unique for this client.
         msg_id: u64,
         request: AnyRequest,
     },
-    /// Abandon an attempt. `AttemptEnded` follows, unless `Answered` was first.
+    /// Abandon an attempt. `AttemptEnded` follows, unless `Answered` was already reported.
     Abandon { client: ClientIndex, msg_id: u64 },
     /// Replace the link rules.
     PublishLinks(LinkTable),
-    /// Request `Counted` for a fault. It is reported after the other actions of this batch.
+    /// Request a fault's counters. `Counted` is reported after the other actions of this batch.
     Count(FaultId),
     /// Write to the history.
     Invoke(Invoke),
@@ -261,7 +262,7 @@ pub enum Action {
 pub enum Change {
     /// A `[restart.NAME]` of the system file.
     Named(String),
-    /// The version of `upgrade_to`, or the initial one.
+    /// A switch to the version of `upgrade_to`, or back to the initial version.
     Version {
         upgraded: bool,
     },
@@ -271,15 +272,15 @@ pub enum Change {
 /// An operation on a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataChange {
-    /// Copy it to a backup.
+    /// Copy the directory to a backup.
     Backup,
-    /// Move it aside, and start from an empty one.
+    /// Move the directory aside, and start from an empty one.
     Empty,
-    /// Move it aside, and start from the backup.
+    /// Move the directory aside, and start from the backup.
     Stale,
-    /// Put the original back.
+    /// Put back the directory that was moved aside.
     Restore,
-    /// Delete the original. The node may be running.
+    /// Delete the directory that was moved aside. The node may be running.
     Commit,
 }
 
@@ -335,7 +336,7 @@ pub enum Note {
     Breach { node: NodeId, what: String },
     /// All faults are healed, and the wait for progress begins.
     Healed,
-    /// The intervals under faults in which probes of the host were late or missing.
+    /// The intervals of the fault phase in which probes of the host were late or missing.
     Overloaded(Vec<(Nanos, Nanos)>),
     /// The wait for progress is over.
     Recovery(Recovery),
@@ -359,7 +360,7 @@ pub struct Recovery {
     pub unmet: Vec<String>,
     /// Probes of the host during the wait.
     pub probes: u64,
-    /// Probes that were later than a quarter of the shortest election timeout.
+    /// Probes that were late by more than a quarter of the shortest election timeout.
     pub late_probes: u64,
     /// The Byzantine leader to which clients were referred at the end of the wait, if conditions
     /// are unmet.

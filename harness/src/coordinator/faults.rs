@@ -38,8 +38,8 @@ use crate::nemesis::{self, FaultAction, FaultKind, NodeView, Plan, Restart, Skip
 use crate::net::{Effect, FaultId, Link, LinkTable};
 use source::Source;
 
-/// The share of faults at whose injection all idle clients invoke an operation. A write that a node
-/// accepts just as it is cut off stays in its log alone.
+/// The share of faults that trigger a rush: all idle clients invoke an operation at the injection.
+/// A write that a node accepts just as it is cut off ends up in no other node's log.
 const RUSH_SHARE: f64 = 0.4;
 
 /// Names of random streams.
@@ -73,7 +73,8 @@ pub struct Setup {
     pub clients: usize,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
-    /// Whether the seed determines the whole run. If so, records need not name the leader.
+    /// Whether the seed determines the whole run. If so, a replay has the same leaders, and fault
+    /// records need not name them.
     pub is_deterministic: bool,
     pub operator: Operator,
 }
@@ -85,7 +86,7 @@ pub struct Faults {
     choices: Stream,
     /// Selects the faults that trigger a rush of the clients.
     rushes: Stream,
-    /// Set when such a fault is injected, and cleared by [`Faults::take_rush`].
+    /// Set when an injected fault triggers a rush, and cleared by [`Faults::take_rush`].
     triggers_rush: bool,
     queue: FaultQueue,
     source: Source,
@@ -100,7 +101,7 @@ pub struct Faults {
     is_closed: bool,
     /// Recently healed faults, whose evidence may still arrive.
     healed: VecDeque<(FaultId, &'static FaultKind)>,
-    /// The groups of which a fault has taken effect.
+    /// The fault groups in which at least one fault has taken effect.
     effective: BTreeSet<&'static str>,
     pub starvation: starvation::Starvation,
 }
@@ -123,7 +124,7 @@ struct ActiveFault {
     damage: Option<nemesis::Damage>,
     /// The event that heals it early.
     ends_with: Option<Condition>,
-    /// The scheduled end of a stage.
+    /// Its scheduled end, if it is a stage of a script (see `stages`).
     stage_end: Option<Nanos>,
     /// Its position in a rolling crash.
     turn: Option<Turn>,
@@ -193,7 +194,7 @@ impl Faults {
         self.queue.follow_up(now, self.source.follow_ups(seed));
     }
 
-    /// Schedules the faults of a branch's `strike` on this node.
+    /// Schedules random faults on the node that a branch's `strike` selects.
     pub fn strike(&mut self, now: Nanos, branch: Branch, node: &NodeId) {
         for (after, fault) in self.source.strikes(branch, node) {
             self.queue.add(now.saturating_add(after), fault);
@@ -299,7 +300,8 @@ impl Faults {
             return true;
         }
         self.operator.lie_requests.request_counts(id);
-        // A group without any effect makes the run vacuous, so the cluster gets time to recover.
+        // The run is vacuous if no fault of a group takes effect. Until one has, the extension is
+        // long enough for the cluster to recover.
         let extension = match self.effective.contains(fault.kind.group_name()) {
             true => 0,
             false => self.operator.timeout.saturating_mul(limits::FIRST_EFFECT_FACTOR),
@@ -308,7 +310,8 @@ impl Faults {
         let last = match fault.effect_state {
             EffectState::Observed => return false,
             _ if fault.stage_end.is_some() => return false,
-            // An ungranted request does not disturb other faults, so it needs no limit.
+            // A pending operator request does not disturb other faults, so it may be extended
+            // without limit until the fault phase ends.
             EffectState::Unobserved if fault.links.is_empty() && !self.is_closed => {
                 fault.until = now.saturating_add(nanos(limits::EFFECT_POLL));
                 return true;
@@ -543,7 +546,8 @@ impl Faults {
         }
     }
 
-    /// Limits drawn data loss to a minority, and `restart` faults to one per node at a time.
+    /// Lets drawn restarts erase the data of only a minority of nodes, and allows one `restart`
+    /// fault per node at a time.
     fn admit_restart(
         &self,
         mut plan: Plan,
@@ -586,7 +590,7 @@ impl Faults {
             out.push(Action::HealDisks(id));
         }
         if let Some(damage) = fault.damage {
-            // A process that has not ended yet still writes its files.
+            // Skip nodes that have not exited yet: they may still write to their files.
             let has_ended = |node: &&Node| node.process == Process::None;
             for node in nodes.iter().filter(has_ended).filter(|it| fault.targets.contains(&it.id)) {
                 out.push(Action::Damage { node: node.id.clone(), fault: id, damage });

@@ -1,4 +1,5 @@
-//! The intervals in which the host did not schedule or sync normally, from the driver's probes.
+//! Finds the intervals in which the host was overloaded: the driver's probes saw late timers or
+//! slow fsyncs.
 
 use protocol::launch::Timing;
 
@@ -17,7 +18,7 @@ impl HostLoad {
         HostLoad { late_after: late_after(timing), last_probe: 0, overloaded: Vec::new() }
     }
 
-    /// Accounts for the time since the previous probe.
+    /// Marks the time since the previous probe as overloaded, if this probe is late or overdue.
     pub fn probed(&mut self, now: Nanos, late: Nanos) {
         let since = std::mem::replace(&mut self.last_probe, now);
         if late <= self.late_after && now.saturating_sub(since) <= nanos(limits::PROBE_GAP) {

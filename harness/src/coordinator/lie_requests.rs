@@ -50,7 +50,8 @@ impl LieRequests {
         }
     }
 
-    /// A fault is healed. An unanswered `lie` may have arrived, so all its nodes are asked to stop.
+    /// Asks all nodes of a healed fault to stop lying. Even a node that has not answered `lie` may
+    /// have received it.
     pub fn end(&mut self, fault: FaultId) {
         for liar in self.0.iter_mut().filter(|liar| liar.fault == fault) {
             (liar.state, liar.is_over) = (State::Stopping, true);
@@ -74,7 +75,7 @@ impl LieRequests {
         Some((&liar.node, request))
     }
 
-    /// Takes a node's reply. A count above zero is the fault's evidence.
+    /// Handles a node's reply. A nonzero number of lies is the fault's evidence.
     pub fn answered(&mut self, node: &NodeId, body: &Map<String, Json>) -> Option<Evidence> {
         let at = self.0.iter().position(|liar| liar.node == *node)?;
         let liar = &mut self.0[at];

@@ -5,7 +5,8 @@ use std::time::Duration;
 /// The range of a client's back-off after a refusal.
 pub const RETRY_PAUSE_MS: std::ops::Range<u64> = 5..25;
 
-/// Leader hints that one operation follows without a back-off. Nodes may point at each other.
+/// The number of leader hints that one operation follows without a back-off. It is bounded because
+/// hints may form a cycle.
 pub const HINTS_FOLLOWED_AT_ONCE: u32 = 2;
 
 /// The grace period between SIGTERM and SIGKILL at shutdown.
@@ -21,11 +22,12 @@ pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The harness fails if the driver takes longer to report the end of an abandoned attempt.
 pub const ABANDON_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The operator's minimum request timeout. Two election timeouts apply if they are longer.
+/// The operator's minimum request timeout. It is raised to two election timeouts if that is longer.
 pub const OPERATOR_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two requests of the operator.
 pub const OPERATOR_PAUSE: Duration = Duration::from_millis(50);
-/// How often the operator repeats a membership that an indeterminate request may still change.
+/// How often the operator requests the desired membership again, while an earlier, indeterminate
+/// request may still change it.
 pub const MEMBERSHIP_REFRESH: Duration = Duration::from_secs(1);
 
 /// Delay before the restart of a node that exited during a membership change.
@@ -37,7 +39,8 @@ pub const CATCH_UP_FACTOR: u64 = 4;
 /// The maximum time between invocations during recovery, over all clients.
 pub const RECOVERY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// After the last heal, rushed operations delay a client's next one by at most this long.
+/// After the last heal, a client's next operation is delayed by at most this long to make up for
+/// earlier rushed ones.
 pub const RUSH_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The maximum extension of an expired fault that has had no effect yet.
@@ -69,20 +72,22 @@ pub const FINAL_OP_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of contract breaches in the manifest.
 pub const BREACHES_NOTED: usize = 20;
 
-/// After a contract breach, a run ends at this many indeterminate operations if none was definite.
+/// After a contract breach, a run ends once this many operations were indeterminate and none had a
+/// definite outcome.
 pub const INDETERMINATE_AFTER_BREACH_MAX: u64 = 5;
 
 /// The minimum operation timeout after the last heal.
 pub const HEALED_OP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An operation type that never succeeded is unsupported after this many rejections by all nodes.
+/// An operation type that never succeeded is unsupported after this many rejections, if every node
+/// has rejected it.
 pub const REJECTIONS_BY_ALL: u64 = 10;
 /// The same threshold if only some nodes have rejected it.
 pub const REJECTIONS_BY_SOME: u64 = 200;
 
 /// A longer time without a probe counts as overload of the host.
 pub const PROBE_GAP: Duration = Duration::from_millis(500);
-/// Intervals of overload that are recorded. Further ones extend the last.
+/// The maximum number of recorded overload intervals. Further overloads extend the last interval.
 pub const OVERLOADS_KEPT: usize = 10_000;
 /// Consecutive refusals after which the operator ignores a node that names itself as the leader.
 pub const SELF_HINTS: u32 = 20;

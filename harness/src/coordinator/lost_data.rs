@@ -1,4 +1,5 @@
-//! Nodes with a replaced data directory. Until one has caught up, it may refuse to run.
+//! Nodes whose data directory was replaced with an empty or stale one. Until such a node has caught
+//! up, it may refuse to run, and its exit is not a finding.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use super::event::{Action, Change, DataChange, Nanos, nanos};
 use super::nodes::{Node, Nodes, highest_commit};
 use crate::net::FaultId;
 
-/// Commit indexes are polled, so they may predate a replacement for this long.
+/// Commit indexes are polled, so for this long after a replacement they may still be from before
+/// it.
 const STATUS_AGE: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
@@ -21,7 +23,7 @@ pub struct LostData {
 
 struct Replacement {
     evidence: FaultEvent,
-    /// The node has caught up once it applies an entry after this one.
+    /// The node has caught up once it applies an entry beyond this index.
     commit: Option<u64>,
 }
 
@@ -58,7 +60,8 @@ impl LostData {
         }
     }
 
-    /// Whether a node's own exit is a refusal. If so, it gets its original directory back.
+    /// Whether a node that exited by itself was refusing a replaced directory. If so, the original
+    /// directory is restored.
     pub fn refuses(
         &mut self,
         node: &NodeId,
@@ -83,7 +86,8 @@ impl LostData {
     }
 }
 
-/// The invariants rely on the evidence, so it is written first.
+/// Changes a node's data directory. The invariant checks rely on the evidence of the change, so the
+/// evidence is flushed first.
 fn apply(node: &NodeId, change: DataChange, evidence: FaultEvent, out: &mut Vec<Action>) {
     let change = Action::PrepareRestart { node: node.clone(), change: Change::Data(change) };
     out.extend([Action::Fault(evidence), Action::Flush, change]);

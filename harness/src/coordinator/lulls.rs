@@ -1,15 +1,16 @@
 //! Lulls: periods in which clients skip most of their operations.
 //!
-//! A steady load hides bugs. New entries and snapshots repair a stuck follower, and logs of different
-//! lengths leave few nodes that can win an election.
+//! A steady load hides bugs. New entries and snapshots repair a stuck follower before it is
+//! noticed. Logs also differ in length under load, so only a few nodes can win an election.
 
 use workloads::random::Stream;
 
 use super::event::Nanos;
 
-/// The probability that a period is a lull. The seed picks one.
+/// The probability that a period is a lull. Each seed picks one of these values.
 const LULL_SHARES: [f64; 3] = [0.3, 0.7, 1.0];
-/// The probability that a due operation is invoked during a lull. Each lull picks one.
+/// The probability that a due operation is invoked during a lull. Each lull picks one of these
+/// values.
 const TURN_SHARES: [f64; 4] = [0.0, 0.15, 0.3, 0.4];
 
 #[derive(Clone, Debug)]
@@ -31,7 +32,7 @@ impl Lulls {
 
     /// Whether an operation that is due now is skipped, after `ok` successes.
     pub fn skips(&self, now: Nanos, ok: u64) -> bool {
-        // Odd counters key periods, and even ones key operations.
+        // Odd positions of the random stream are for periods, and even ones for operations.
         let mut period = self.draws.at((now / self.period) << 1 | 1);
         let lull_share = self.draws.at(0).pick(&LULL_SHARES).copied().unwrap_or(0.0);
         let turn_share = period.pick(&TURN_SHARES).copied().unwrap_or(1.0);

@@ -75,7 +75,7 @@ pub struct Plan {
     /// The members, then the twins.
     pub nodes: Vec<NodeId>,
     pub byzantine: Byzantine,
-    /// The process names of the nodes that have several.
+    /// The process names of each node that consists of several processes.
     pub processes: BTreeMap<NodeId, Vec<String>>,
     /// The nodes that serve client requests.
     pub client_nodes: Vec<NodeId>,
@@ -187,7 +187,8 @@ pub struct Coordinator {
     ending: Ending,
     /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
-    /// `None` after an unexpected exit: a configuration error must not mask that finding.
+    /// Detects an unsupported workload. `None` after an unexpected exit, so that a configuration
+    /// error cannot mask that finding.
     support: Option<Support>,
     breaches: usize,
     /// The first contract breach.
@@ -358,7 +359,7 @@ impl Coordinator {
         &self.probes_from
     }
 
-    /// Whether the nodes are being stopped. Their further behaviour is not judged.
+    /// Whether the nodes are being stopped. From then on they are not judged.
     pub fn is_stopping(&self) -> bool {
         matches!(self.phase, Phase::Stopping { .. } | Phase::Finished)
     }
@@ -668,7 +669,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether nodes breach the contract and several operations have ended without one definite
+    /// Whether nodes breach the contract and several operations have ended, none with a definite
     /// outcome. Such a run is not worth continuing.
     fn is_contract_unusable(&self) -> bool {
         let Totals { ok, fail, info } = self.clients.totals();

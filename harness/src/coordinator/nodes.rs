@@ -21,7 +21,7 @@ use crate::system::Byzantine;
 pub struct Nodes {
     nodes: Vec<Node>,
     pub byzantine: Byzantine,
-    /// The size of a quorum, if it is a Byzantine one.
+    /// The quorum size, if the protocol uses Byzantine quorums.
     pub quorum: Option<usize>,
     /// The current or last leader, and its predecessor.
     leaders: (Option<usize>, Option<usize>),
@@ -46,12 +46,12 @@ pub struct Node {
     pub paused_by: BTreeSet<FaultId>,
     /// The latest health check of this incarnation.
     pub report: Report,
-    /// Some incarnation has served a read. The replicas of some systems never do.
+    /// Whether any incarnation has served a read. In some systems, replicas never serve reads.
     has_served: bool,
     /// Why it does not serve according to health checks, such as `does not answer`; empty if
     /// unknown.
     pub problem: String,
-    /// Whether the process was sent SIGTERM or SIGKILL, or is to halt.
+    /// Whether the process was sent SIGTERM or SIGKILL, or is to be killed at a crash point.
     is_terminating: bool,
     /// It is to be killed at a crash point of its next step, which may never come.
     halting: bool,
@@ -192,8 +192,8 @@ impl Nodes {
         self.leaders.1
     }
 
-    /// Whether every correct node that no fault holds answers, and there is a leader if nodes
-    /// support `status`.
+    /// Whether all correct nodes answer, except those under a fault. If nodes support `status`,
+    /// there must also be a leader.
     pub fn are_serving(&self) -> bool {
         let is_free = |node: &&Node| {
             node.held_down_by.is_empty()
@@ -299,8 +299,8 @@ impl Nodes {
         std::mem::take(&mut node.unconfirmed_stops)
     }
 
-    /// Confirms that a process runs again. An earlier SIGSTOP that is still unconfirmed never will
-    /// be.
+    /// Confirms that a process runs again. Stops waiting for earlier SIGSTOPs, which can no longer
+    /// be confirmed.
     pub fn continued(&mut self, id: &NodeId, incarnation: u32, out: &mut Vec<Action>) {
         if let Some(node) = self.current(id, incarnation) {
             node.paused = false;
@@ -348,7 +348,7 @@ impl Nodes {
         is_current
     }
 
-    /// A node's files were damaged while it was down.
+    /// Records that a node's files were damaged while it was down.
     pub fn damaged(&mut self, id: &NodeId, fault: FaultId) {
         if let Some(node) = self.get_mut(id) {
             node.damaged_by = Some(fault);
@@ -378,7 +378,7 @@ impl Nodes {
         }
     }
 
-    /// Holds a node down for a fault once it has exited.
+    /// Keeps a node from restarting until the fault is released, without killing it.
     pub fn hold(&mut self, id: &NodeId, fault: FaultId) {
         if let Some(node) = self.get_mut(id) {
             node.held_down_by.insert(fault);

@@ -98,7 +98,8 @@ impl Script {
         own.get(at % own.len().max(1)).map(|(_, operation)| operation.clone())
     }
 
-    /// Reads of everything that the script accesses, each with a client of the right workload.
+    /// Reads of everything that the script accesses. Each is assigned to a client of the workload
+    /// that made the access.
     pub fn final_reads(&self, workload: &Generators) -> Vec<(ClientIndex, Operation)> {
         let (parts, clients) = (workload.count(), self.queues.len());
         let final_reads = self.first_accesses.iter().filter_map(|(client, accessed)| {

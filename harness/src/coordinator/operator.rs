@@ -4,10 +4,11 @@
 //! It is a separate client that link faults do not affect, with at most one request in flight. A
 //! transfer is retried until a node confirms it.
 //!
-//! Membership is reconciled towards a desired state: that of the latest active fault, or else all
-//! nodes as voters. The request is idempotent, so an indeterminate outcome is resolved by retrying.
-//! An indeterminate request may also take effect at any later time. After the first one,
-//! confirmations therefore expire, and the desired membership is requested again periodically.
+//! Membership is reconciled towards a desired state: the membership that the latest active fault
+//! requests, or else all nodes as voters. The request is idempotent, so an indeterminate outcome is
+//! resolved by retrying. An indeterminate request may also take effect at any later time. So once a
+//! request has been indeterminate, the desired membership is requested again periodically, even
+//! after a node has confirmed it.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,8 @@ pub struct Operator {
     /// Set if membership changes affect processes.
     pub rejoin: Option<Rejoin>,
     pub lie_requests: LieRequests,
-    /// The last fault that requested each node's removal; a replacement is its evidence.
+    /// The last fault that requested each node's removal. The node's replacement is recorded as
+    /// evidence for that fault.
     removed_by: BTreeMap<NodeId, FaultId>,
 }
 
@@ -98,7 +100,7 @@ enum Purpose {
     Transfer(FaultId),
     Act(FaultId),
     Lie,
-    /// A membership that a fault requests, or without a fault the full one.
+    /// A membership change for a fault; with `None`, the restoration of the full membership.
     Members(Option<FaultId>, Members),
 }
 
@@ -186,7 +188,8 @@ impl Operator {
         (!admin.is_effective).then(why)
     }
 
-    /// The request to send now, if any. A lying node that is down gets only every third request.
+    /// The request to send now, if any. `lie` and `stop_lying` have priority only on every third
+    /// turn, so that a lying node that is down cannot starve other requests.
     fn choose_request(&self, now: Nanos) -> Option<(Purpose, Outgoing)> {
         let lie = self.lie_requests.pending_request(self.sent / 3).map(|(node, request)| {
             (Purpose::Lie, Outgoing { request, node: self.nodes.iter().position(|id| id == node) })
@@ -197,9 +200,11 @@ impl Operator {
         }
     }
 
-    /// Actions have priority. Transfers and membership changes alternate.
+    /// The next request other than `lie` and `stop_lying`. Actions have priority. Transfers and
+    /// membership changes alternate.
     fn admin_request(&self, now: Nanos) -> Option<(Purpose, Outgoing)> {
-        // An action on a removed node fails until the node is added again.
+        // An action on a removed node fails until the node is added again, so membership changes go
+        // first on every other turn.
         let members_first = self.rejoin.is_some()
             && !self.sent.is_multiple_of(2)
             && self.membership_request(now).is_some();
@@ -446,7 +451,8 @@ impl Operator {
     fn mark_indeterminate(&mut self, purpose: &Purpose) {
         if let Purpose::Members(..) = purpose {
             self.members = None;
-            // A program that replaces members settles its earlier requests before it confirms one.
+            // A client program that replaces members resolves all earlier requests before it
+            // confirms a new one, so none of them can take effect afterwards.
             self.has_indeterminate = !self.rejoin.as_ref().is_some_and(Rejoin::replaces);
         }
     }

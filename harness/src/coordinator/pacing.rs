@@ -1,8 +1,9 @@
 //! Paces the final operations.
 //!
 //! A client that makes progress, such as one that drains a queue or reads key after key, continues
-//! at once. One that waits for a replica to catch up, or gets no answer, pauses. Progress is
-//! bounded by the size of the workload, so replies that keep changing cannot make a client spin.
+//! at once. One that waits for a replica to catch up, or gets no answer, pauses. The number of
+//! operations that count as progress is bounded by the size of the workload, so replies that keep
+//! changing cannot make a client spin.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -21,7 +22,7 @@ pub struct Pacing {
     workload_size: u64,
     /// For each client, the digests of its successful operations and of their results.
     seen: HashMap<ClientIndex, HashMap<u64, HashSet<u64>>>,
-    /// Repeated operations with a new result, of all clients.
+    /// How often any client has repeated an operation and got a new result.
     repeats: u64,
 }
 
@@ -58,7 +59,7 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Ignores the order of array elements.
+/// A hash that ignores the order of array elements.
 fn unordered_digest(value: &Json) -> u64 {
     match value {
         Json::Array(items) => hash(items.iter().map(unordered_digest).fold(0, u64::wrapping_add)),

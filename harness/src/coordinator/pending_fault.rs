@@ -16,7 +16,8 @@ use crate::nemesis::schedule::{Due, Turn};
 use crate::nemesis::{FaultKind, NodeView, stage};
 use crate::net::FaultId;
 
-/// The first id of follow-ups and strikes, above those of any schedule or script.
+/// The first id for faults outside the schedule: follow-ups (`nemesis::follow_up`) and the faults
+/// of a branch's `strike`. All drawn and scripted ids are lower.
 const FOLLOW_UP_IDS: u32 = 1_000_000_000;
 
 /// A fault that has not been injected yet.
@@ -28,32 +29,33 @@ pub struct PendingFault {
     pub lasts: Option<Nanos>,
     /// The nodes that a script names as its targets.
     pub targets: Vec<NodeId>,
-    /// The roles that some of them had when the fault was recorded.
+    /// The nodes that had a role, such as leader, when the fault was recorded.
     roles: Roles,
     /// The parameters that a script fixes.
     pub params: Map<String, Json>,
     /// The `trigger` field of its record.
     pub cause: Json,
-    /// The node that caused the triggering event, and the fault's preferred target.
+    /// The fault's preferred target: the node that caused the triggering event.
     pub actor: Option<NodeId>,
-    /// The fault targets the message's other end instead of the actor.
+    /// If a message triggers the fault, target the node at the message's other end instead.
     spares_actor: bool,
     /// Its position in a rolling crash, which selects its targets at injection.
     pub turn: Option<Turn>,
-    /// How long it has waited for the earlier victims of that crash.
+    /// How long it has waited for the earlier victims of the rolling crash to recover.
     pub postponed: Nanos,
     /// The event that heals it early.
     pub ends_with: Option<Condition>,
-    /// The scheduled end of a stage.
+    /// Its scheduled end, if it is a stage of a script.
     pub stage_end: Option<Nanos>,
     /// It is due this long after the previous fault, or at its own time if that is earlier.
     joins_after: Option<Nanos>,
     pub is_scripted: bool,
-    /// Whether it is outside the schedule, and lapses without its event.
+    /// Whether it is a follow-up: a fault outside the schedule, which is dropped if its trigger
+    /// does not fire.
     is_follow_up: bool,
     /// Its scheduled time, relative to the start of the workload.
     at: Nanos,
-    /// The trigger that is armed at that time, and its timeout. At the timeout the fault is
+    /// The trigger that is armed at time `at`, and its timeout. At the timeout the fault is
     /// injected without its event, unless it is a follow-up.
     awaited: Option<(Condition, Option<Nanos>)>,
 }
@@ -171,7 +173,7 @@ pub struct FaultQueue {
     next_id: u32,
     /// The follow-ups that are not armed yet, in order of time.
     follow_ups: Peekable<Box<dyn Iterator<Item = PendingFault> + Send>>,
-    /// The time of the first of them, relative to the start of the workload.
+    /// The time of the first of `follow_ups`, relative to the start of the workload.
     next_follow_up: Option<Nanos>,
     /// The id of the next follow-up that is triggered.
     follow_up_id: u32,
@@ -222,7 +224,8 @@ impl FaultQueue {
         self.draw();
     }
 
-    /// Replaces the follow-ups that are not armed yet. Those of past slots are skipped.
+    /// Replaces the follow-ups that are not armed yet. Each waits for its trigger during one time
+    /// slot, and is skipped if that slot is over.
     pub fn follow_up(
         &mut self,
         now: Nanos,
@@ -357,8 +360,8 @@ impl FaultQueue {
         }
     }
 
-    /// Notes the injection of a fault on a node. If the next fault joins it, that one is
-    /// rescheduled and targets the same node.
+    /// Notes the injection of a fault on a node. If the next fault has `joins_after`, it is
+    /// rescheduled relative to this injection, and targets the same node.
     pub fn injected(&mut self, now: Nanos, fault: FaultId, node: Option<NodeId>) {
         let joins = |(_, next): &(&(Nanos, FaultId), &PendingFault)| {
             next.id.0 == fault.0.wrapping_add(1) && next.joins_after.is_some()
@@ -539,7 +542,7 @@ mod tests {
             PendingFault { is_scripted: false, ..fault }
         };
         let mut queue = FaultQueue::new([], std::iter::empty());
-        // A branch at 15 ms enters the second slot.
+        // The run branches at 15 ms, within the second follow-up's slot.
         queue.follow_up(15 * MS, [waiting(0), waiting(10), waiting(20)].into_iter());
         for now in [15, 20] {
             assert_eq!(queue.next_wakeup(), Some(now * MS));

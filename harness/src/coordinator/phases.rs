@@ -29,7 +29,7 @@ pub(super) enum Phase {
     Recovering(RecoveryWait),
     /// Pending operations complete.
     Draining,
-    /// Clients are idle while the last blocks spread.
+    /// Clients are idle while the last blocks propagate, in a system with a confirmation depth.
     Settling { until: Nanos },
     /// Each live key is read.
     FinalReads { until: Nanos },
@@ -100,7 +100,7 @@ impl Coordinator {
             if let Phase::Running { until } = &mut self.phase
                 && let saved @ 1.. = self.faults.fast_forward(now)
             {
-                // The `heal_at` of a branch is not part of the script.
+                // A branch's `heal_at` is not part of the script, so it does not move.
                 if *until != self.heal_at {
                     *until = until.saturating_sub(saved);
                 }
@@ -337,7 +337,7 @@ impl Coordinator {
         })
     }
 
-    /// The nodes that have not answered since their start, or all nodes if there are none.
+    /// The nodes that have not answered since their start. If every node has answered, all nodes.
     pub(super) fn unready(&self) -> Vec<NodeId> {
         let is_silent = |node: &&Node| node.report == Report::Silent;
         let silent = self.nodes.iter().filter(is_silent).map(|node| node.id.clone());
@@ -384,8 +384,8 @@ impl Coordinator {
     /// Ends the run: with SIGTERM if it completed, else with SIGKILL.
     pub(super) fn stop(&mut self, now: Nanos, ending: Ending, out: &mut Vec<Action>) {
         if matches!(self.phase, Phase::Stopping { .. } | Phase::Finished) {
-            // A harness failure replaces an ending that is not a failure. Otherwise the first one
-            // stays.
+            // The first ending stands, except that a harness failure replaces an ending without an
+            // error message.
             if matches!(ending, Ending::HarnessFailed(_))
                 && matches!(
                     self.ending,

@@ -34,9 +34,9 @@ pub struct RecoveryWait {
     applied: BTreeMap<NodeId, (u64, Nanos)>,
     read_only: ReadOnlyPhase,
     progress: Progress,
-    /// Whether a node may leave the reply to its leader.
+    /// Whether a node may forward a request to its leader, which then replies to the client.
     forwards: bool,
-    /// The wait lasts until then even if all conditions hold.
+    /// The wait lasts until this time even if all conditions hold.
     earliest_end: Nanos,
 }
 
@@ -57,7 +57,7 @@ const SERVED_MIN: u64 = 10;
 
 /// Conditions that do not hold yet.
 struct Unmet {
-    /// Conditions that show no progress.
+    /// The unmet conditions that are reported as a lack of progress.
     stuck: Vec<String>,
     /// A node lags, but has advanced within the last `limit`.
     catching_up: bool,
@@ -95,7 +95,7 @@ impl RecoveryWait {
         RecoveryWait { progress, ..self }
     }
 
-    /// Sets whether nodes may leave the reply to their leader.
+    /// Sets whether nodes may forward requests to their leader.
     #[must_use]
     pub fn with_forwarding(self, forwards: bool) -> RecoveryWait {
         RecoveryWait { forwards, ..self }
@@ -128,7 +128,7 @@ impl RecoveryWait {
                 false
             }
             ReadOnlyPhase::Active if members.is_none() && self.have_caught_up(nodes) => {
-                // Restart the count, so that it includes writes.
+                // Restart the count of served operations, so that reads alone cannot satisfy it.
                 (self.read_only, self.served) = (ReadOnlyPhase::Over, 0);
                 true
             }
@@ -221,7 +221,8 @@ impl RecoveryWait {
                 self.served
             ));
         }
-        // A removed node does not learn of commits, so its lag is not a condition of its own.
+        // A removed node does not learn of commits, so while the membership is incomplete, lag is
+        // not reported as a separate condition.
         if let Some(why) = members {
             let is_behind = |status: &Status| status.applied < self.commit;
             let mut others = nodes.statuses().filter(|(_, status)| is_behind(status));
@@ -229,7 +230,8 @@ impl RecoveryWait {
                 true => unmet.catching_up = true,
                 false => {
                     unmet.stuck.push(why);
-                    // Their lag may be the cause of the failed change, or its consequence.
+                    // Mention lagging nodes: their lag may be the cause of the failed membership
+                    // change, or its consequence.
                     let behind = nodes.statuses().filter(|(_, status)| is_behind(status));
                     let behind: Vec<String> = behind
                         .map(|(node, status)| format!("{} up to {}", node.id, status.applied))

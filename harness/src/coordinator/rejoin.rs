@@ -2,8 +2,9 @@
 //!
 //! Only the client program knows the configuration, so it directs a replacement. It answers
 //! `change_members` with `stop_node` once a removal is committed, and with `start_node` once it has
-//! added a node that the request listed as `stopped`. A node's data is discarded only after both.
-//! Lost and repeated answers are harmless, because every request carries the current state.
+//! added a node that the request listed as `stopped`. A node's data is discarded only after both
+//! answers. Lost and repeated answers are harmless, because every request carries the current
+//! state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,7 +88,7 @@ impl Rejoin {
         }
     }
 
-    /// Takes a `stop_node` or `start_node` answer; returns whether the node's state allows it.
+    /// Handles a `stop_node` or `start_node` answer; returns whether the node's state allows it.
     pub fn direct(&mut self, answer: &str, node: &NodeId) -> bool {
         let Some(state) = self.states.get_mut(node) else { return false };
         *state = match (answer, *state) {
@@ -100,7 +101,7 @@ impl Rejoin {
         true
     }
 
-    /// A node exited by itself; returns whether a membership change explains it.
+    /// Whether a membership change explains why a node exited by itself.
     pub fn expects_exit(
         &mut self,
         now: Nanos,
@@ -134,7 +135,7 @@ impl Rejoin {
         self.retries.values().min().copied()
     }
 
-    /// Stops and starts processes. A node that a fault holds down starts when that is healed.
+    /// Stops and starts processes. A node that a fault holds down starts when the fault is healed.
     pub fn advance(&mut self, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
         for (id, state) in &mut self.states {
             match (*state, &self.rules.rejoin) {

@@ -30,7 +30,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub struct Replicas {
     client: ClientIndex,
     nodes: Vec<NodeId>,
-    /// An LRU set: the keys by their last use, and the last use by the key's JSON text.
+    /// An LRU set: `keys` maps the sequence number of a key's last use to the key, and `used` maps
+    /// the key's JSON text back to that number.
     keys: BTreeMap<u64, Json>,
     used: BTreeMap<String, u64>,
     next_use: u64,

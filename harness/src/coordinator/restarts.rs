@@ -23,7 +23,8 @@ const BACKUP_AGE: Nanos = 500_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Waits for earlier upgrades, and sends the hook if the direction changes.
+    /// Waits for earlier upgrades. Sends `prepare_upgrade` if this switch starts an upgrade or a
+    /// rollback.
     AwaitTurn {
         upgraded: bool,
     },
@@ -54,7 +55,7 @@ fn steps(how: Restart) -> Vec<Step> {
     use Step::*;
     let kill = [Kill, AwaitExit];
     let stop = |grace| [Terminate, Grace(grace), Kill, AwaitExit, AwaitExpiry];
-    // Healing starts the node for the last time.
+    // A sequence may end with the node down: healing the fault then restarts it.
     match how {
         Restart::Graceful { grace } => stop(grace).into(),
         Restart::Crash { crashes, after, halt_after } => {
@@ -143,7 +144,7 @@ impl Restarts {
         self.sequences.iter().any(|it| it.node == *node && !it.is_upgrade)
     }
 
-    /// A fault's duration is over. Returns whether it has steps left.
+    /// Marks a fault's duration as over. Returns whether the fault has steps left.
     pub fn expire(&mut self, fault: FaultId) -> bool {
         let own = self.sequences.iter_mut().filter(|it| it.fault == fault);
         own.for_each(|it| it.is_expired = true);
@@ -154,7 +155,7 @@ impl Restarts {
         self.sequences.iter().any(|it| it.fault == fault)
     }
 
-    /// The fault phase is over.
+    /// Marks the end of the fault phase, after which steps can time out.
     pub fn close(&mut self, now: Nanos) {
         self.closed_at = Some(now);
     }
@@ -180,7 +181,8 @@ impl Restarts {
         }
     }
 
-    /// A node exited unexpectedly, and stays down: nothing waits for it.
+    /// Aborts the sequences that wait for an answer from a node that exited unexpectedly, since it
+    /// stays down.
     pub fn crashed(&mut self, node: &NodeId) {
         for it in self.sequences.iter_mut().filter(|it| it.node == *node) {
             if matches!(it.steps.front(), Some(Step::AwaitAnswer | Step::Recover(_))) {
@@ -223,7 +225,8 @@ impl Restarts {
                 false => self.sequences.push(it),
             }
         }
-        // Without a removed member the cluster may finalise its version, and then reject the other.
+        // Switch removed members too. While one is out, the cluster may finalise its version, and
+        // would then reject a member with the other version.
         for node in operator.rejoin.iter().flat_map(|rejoin| rejoin.stopped()) {
             self.switch(node, out);
         }
@@ -241,7 +244,8 @@ impl Restarts {
         }
     }
 
-    /// Returns whether the step is complete. `self.sequences` holds only the earlier ones.
+    /// Returns whether the step is complete. During this call, `self.sequences` holds only the
+    /// sequences that began before `it`.
     fn run_step(
         &mut self,
         step: Step,

@@ -15,7 +15,8 @@ use super::limits::{REJECTIONS_BY_ALL, REJECTIONS_BY_SOME};
 /// The errors with which nodes reject a request that they do not implement.
 pub const REJECTIONS: [&str; 2] = ["not-supported", "malformed-request"];
 
-/// Registers without compare-and-set are tested with reads and writes alone.
+/// The one optional operation type: registers without compare-and-set are tested with reads and
+/// writes alone.
 const OPTIONAL: &str = "cas";
 
 /// The outcomes of each operation type so far.
@@ -24,7 +25,7 @@ pub struct Support {
     clients: usize,
     nodes: usize,
     probe_rejected_by: BTreeSet<NodeId>,
-    /// By workload, `f`, and whether it is a transaction that writes.
+    /// Keyed by workload, `f`, and whether the operation is a transaction that writes.
     types: BTreeMap<(usize, &'static str, bool), Outcomes>,
 }
 

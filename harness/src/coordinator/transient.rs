@@ -8,7 +8,7 @@ use crate::host::guardian::ExitStatus;
 
 /// The errors are searched in this many lines at the end of a log.
 const LAST_LINES: usize = 20;
-/// An error that ends more consecutive incarnations is not transient.
+/// An error is no longer transient after it has ended this many consecutive incarnations.
 const STREAK_MAX: u32 = 10;
 
 pub struct Transient {

@@ -71,7 +71,7 @@ pub struct Options {
     pub limits: Option<BudgetLimits>,
     /// Whether the independent verifier confirms the checker's results.
     pub verify: bool,
-    /// The number of subjects that are judged concurrently, each with its own budget.
+    /// The number of runs or histories that are judged concurrently, each with its own budget.
     pub at_once: usize,
     /// Overrides the isolation level of a run's transactions.
     pub level: Option<Requirement>,

@@ -1,8 +1,8 @@
 //! Enforces a check's time and memory budgets, and Ctrl-C.
 //!
-//! The checker accounts for its own allocations, and polls whether to stop. This module reads the
-//! clock for it. It also measures the growth of the process's RSS, which the checker's accounting
-//! cannot bound.
+//! The checker accounts for its own allocations, and polls whether to stop. This module answers
+//! those polls by reading the clock. It also measures the growth of the process's RSS, which the
+//! checker's accounting cannot bound.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};

@@ -202,7 +202,7 @@ pub(super) fn lay_out(
         let mut ips = vec![own];
         ips.extend(dialled_from.iter().map(|&(_, ip)| ip));
         let (peer, mut opened) = picker.pick(node, &ips)?;
-        // The first is the node's own address, which the node will bind.
+        // Close the first listener: it is on the node's own address, which the node must bind.
         drop(opened.remove(0));
         for ((from, ip), listener) in dialled_from.into_iter().zip(opened) {
             let address = SocketAddr::from((ip, peer));
@@ -297,7 +297,8 @@ mod tests {
 
     #[test]
     fn a_foreign_listener_on_one_guard_port_is_harmless() {
-        // An address that no subnet's guard uses; the listener stands in for a wildcard one.
+        // Use an address that no run locks. The listener stands in for an unrelated wildcard
+        // listener.
         let subnet = Subnet::claim(entropy(3)).unwrap();
         let ip = subnet.ip(77);
         let foreign = TcpListener::bind((ip, GUARD_PORTS[1])).unwrap();

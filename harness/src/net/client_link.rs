@@ -30,7 +30,7 @@ pub enum ConnectError {
         address: std::net::SocketAddr,
         source: io::Error,
     },
-    /// A fault refuses connections between the two.
+    /// A fault refuses connections between the client and the node.
     #[error("fault {fault} refuses connections between {client} and {node}")]
     Cut { fault: FaultId, client: NodeId, node: NodeId },
     /// A fault cut the connection during the connect.
@@ -171,7 +171,7 @@ impl LineReceiver {
     /// The next line, without its line break. Cancel safe.
     ///
     /// # Errors
-    /// See [`RecvError`]. No error implies that an earlier request had no effect.
+    /// See [`RecvError`]. After any error, unanswered requests may still have taken effect.
     pub async fn recv(&mut self) -> Result<String, RecvError> {
         loop {
             if let Some(line) = self.decoder.next_frame().map_err(RecvError::TooLong)? {

@@ -33,7 +33,7 @@ pub(super) trait Side: Send {
     /// Resets this side.
     fn reset(self, why: Broken);
 
-    /// The TCP socket of this side. A side without one is reset.
+    /// The TCP socket of this side. If it has none, the side is dropped, which resets it.
     fn into_socket(self) -> Option<TcpStream>;
 }
 
@@ -120,7 +120,7 @@ impl ClientSide {
 
 impl Drop for ClientSide {
     fn drop(&mut self) {
-        // Set before the pipes close, so that the client finds it at EOF.
+        // Record the reason before the pipes close, so that the client finds it at EOF.
         *self.broken.lock().unwrap_or_else(PoisonError::into_inner) = self.on_drop;
     }
 }
@@ -164,7 +164,8 @@ pub(super) async fn proxy_connection<S: Side>(
             }
         }
         Err(Some(CutReason::HalfOpen { fault, link })) => {
-            // The other side is dropped, which resets it.
+            // Keep the socket of the link's receiver. The sender's side is dropped, which resets
+            // it.
             let (links, survivor) = match link == forward.index {
                 true => ([forward, reverse], Some(far)),
                 false => ([reverse, forward], near.into_socket()),

@@ -73,9 +73,9 @@ counters! {
     messages_released_early,
     /// Key exchanges in which the public key was replaced.
     keys_substituted,
-    /// Refusals of such a key by its receiver.
+    /// Substituted keys that their receiver refused.
     keys_refused,
-    /// Encrypted messages that were read.
+    /// Encrypted messages that the man in the middle decrypted.
     messages_decrypted,
     /// Bytes in which a bit was flipped.
     bytes_corrupted,

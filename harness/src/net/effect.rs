@@ -176,7 +176,7 @@ impl Effect {
         }
     }
 
-    /// The effect's name in stream keys and messages.
+    /// The effect's name, in error messages and in the keys of random streams.
     pub fn name(&self) -> &'static str {
         match self {
             Effect::Block => "block",
@@ -207,7 +207,7 @@ pub enum TcpEffect {
     HalfOpen,
     /// The link's connections share this bandwidth.
     Throttle { bytes_per_second: u64 },
-    /// Parts of each write arrive in segments of at most this size.
+    /// Each write is split a few times, mostly into segments of at most this size.
     Fragment { max_bytes: u64 },
     /// One bit of the write flips.
     Corrupt { probability: f64 },

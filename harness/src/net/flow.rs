@@ -48,7 +48,8 @@ pub(super) struct Flow {
     /// Log records of the messages in `out`, and of dropped ones.
     records: Vec<MessageRecord>,
     stalled_since: Option<(u64, FaultId)>,
-    /// The sender's incarnation when the connection was made. Taken at the first byte.
+    /// The sender's incarnation when the connection was made. At the first byte it is reported to
+    /// `Shared::senders`, and becomes `None`.
     unreported_sender: Option<u32>,
     /// The connection's id at the tap.
     tapped: Option<u64>,

@@ -2,7 +2,8 @@
 //!
 //! Closing the proxy's socket would notify the node, and an open socket answers keepalive probes.
 //! So a socket filter drops every segment, and the socket's drop counter shows when the node has
-//! sent one. After the heal, that is answered with an RST.
+//! sent one. Once the fault is healed and the node has sent a segment, the proxy answers with an
+//! RST.
 
 use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::sync::Arc;
@@ -30,13 +31,15 @@ pub(super) async fn hold(
         {}
     };
     let detected = async {
-        // A dropped ACK would cause retransmissions, which restart the node's keepalive timer.
+        // Attach the filter only after the node has acknowledged all data. If the filter dropped an
+        // ACK, the proxy would retransmit, and that restarts the node's keepalive timer.
         let _ = timeout(limits::DELAYED_ACK_MAX, until(|| !has_unacked_data(&socket))).await;
         let before = drops(&socket).filter(|_| drop_incoming(&socket, true));
         let mut table = shared.table.subscribe();
         let _ =
             table.wait_for(|it| it.rules(link.index).half_open_by().all(|by| by != fault)).await;
-        // Without the filter or the counter, probes are invisible: the heal resets the connection.
+        // Without the filter or the drop counter, keepalive probes cannot be detected, so the
+        // connection is reset at the heal.
         let has_sent = || before.is_none() || drops(&socket) != before || is_readable(&socket);
         let _ = timeout(limits::HALF_OPEN_MAX, until(has_sent)).await;
         shared.unblocked(&[&link, &reverse], |_| {}).await;

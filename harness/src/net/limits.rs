@@ -24,7 +24,7 @@ pub(super) const CONNECTIONS_PER_PROXY_MAX: usize = 128;
 pub(super) const IO_THREADS_MAX: usize = 8;
 /// How long an I/O thread busy-polls for the next message of a burst.
 pub(super) const BUSY_POLL: Duration = Duration::from_micros(30);
-/// A connect over loopback that takes longer counts as refused.
+/// A connect over loopback counts as refused after this long.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failed `accept`, which mostly means that descriptors ran out.
 pub(super) const ACCEPT_RETRY: Duration = Duration::from_millis(20);
@@ -38,7 +38,7 @@ pub(super) const PORT_DRAWS_MAX: u64 = 512;
 pub(super) const PORT_MIN: u16 = 10_000;
 /// Bytes of a message searched for its `type`.
 pub(super) const KIND_SCAN_BYTES_MAX: usize = 64 << 10;
-/// A longer `type` is ignored.
+/// The maximum length of a message's `type`. A longer one is ignored.
 pub(super) const KIND_BYTES_MAX: usize = 64;
 /// The number of message types that one flow interns.
 pub(super) const KINDS_INTERNED_MAX: usize = 32;

@@ -1,4 +1,4 @@
-//! The TCP listeners that represent a peer in a node's proxy namespace.
+//! The TCP listeners that stand in for a peer in a node's proxy namespace (see [`super::netns`]).
 //!
 //! A listener is open only while the peer listens on that port. While either link is blocked, a
 //! socket filter drops incoming SYNs, so that a connect times out as in a real partition.
@@ -38,7 +38,8 @@ impl PeerListeners {
         let (mut tasks, mut open) = (JoinSet::new(), BTreeMap::<u16, AbortHandle>::new());
         loop {
             let mut wanted = self.declared.clone();
-            // Without sock_diag, all ports count as open.
+            // Without sock_diag, the set contains every port. Then only the declared ports get
+            // listeners.
             let is_known = |ports: &&BTreeSet<u16>| ports.len() < usize::from(u16::MAX);
             wanted.extend(
                 Some(&*self.ports.borrow_and_update()).filter(is_known).into_iter().flatten(),

@@ -1,8 +1,8 @@
 //! A man in the middle of the key exchange of PROTOCOL.md, "Encrypted links".
 //!
 //! It knows no node's secret key. It replaces the sender's public key with its own, and leaves the
-//! signature unchanged. It then decrypts each message for its key, and re-encrypts it for the
-//! receiver.
+//! signature unchanged. It then decrypts each message that was encrypted to its own key, and
+//! re-encrypts the message to the receiver's key.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -19,7 +19,7 @@ use super::limits::{PLAINTEXT_CHARS_MAX, SECRETS_CACHED_MAX};
 
 type Key = [u8; 32];
 
-/// A test key. It is the same for all faults, so that overlapping ones act as one.
+/// A test key. It is the same for all faults, so that overlapping faults act as one attacker.
 const SECRET: Key = *b"whitewater's man in the middle..";
 
 static PUBLIC: LazyLock<Key> =
@@ -61,7 +61,8 @@ impl Mitm {
         self.evidence.get(&fault).cloned().unwrap_or_default()
     }
 
-    /// Decrypts a message for the substituted key, and re-encrypts it for its receiver.
+    /// Decrypts a message that was encrypted to the substituted key, and re-encrypts it to its
+    /// receiver's key.
     fn reseal(&mut self, fault: FaultId, link: &Link, key: Key, body: &mut Json) -> Option<()> {
         key_of(&body["peer_key"]).filter(|to| *to == *PUBLIC)?;
         let (counter, aad) = (body["counter"].as_u64()?, body["type"].as_str()?.as_bytes());

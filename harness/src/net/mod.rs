@@ -6,8 +6,9 @@
 //! proxies listen on the peers' addresses there. In stdio mode and in lockstep, a [`Router`]
 //! delivers whole messages instead.
 //!
-//! Both decide each message's fate by the link rules ([`rule`]) of the current [`LinkTable`], and
-//! count the effects as evidence ([`FaultCounters`]). No traffic passes through the coordinator.
+//! The proxies and the router decide each message's fate by the link rules ([`rule`]) of the
+//! current [`LinkTable`], and count the effects as evidence ([`FaultCounters`]). No traffic passes
+//! through the coordinator.
 //!
 //! Guarantees: only a rule loses, truncates or reorders data; a reset is forwarded as a reset, and
 //! a FIN as a FIN; a rule on a->b does not affect b->a; a new table applies to existing connections

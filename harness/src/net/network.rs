@@ -137,7 +137,8 @@ impl Network {
                 (namespaces.addresses(), Vec::new(), Some(namespaces), None)
             }
         };
-        // One framing cannot split the several protocols of such a link.
+        // With additional ports, a link carries several protocols, and no single framing fits them
+        // all.
         let is_mixed = namespaces.as_ref().is_some_and(|namespaces| namespaces.ports.has_others());
         let framing = if is_mixed { Framing::Opaque } else { framing };
         let program = namespaces.iter().find_map(|it| it.clients.as_ref()).map(|(name, _)| name);
@@ -198,7 +199,8 @@ impl Network {
         Ok(network)
     }
 
-    /// Edits all streams from now on. Only the first call has an effect.
+    /// Applies `rewrite` to all data that is forwarded from now on. Only the first call has an
+    /// effect.
     pub fn rewrite(&self, rewrite: Rewrite) {
         self.shared.rewrite.get_or_init(|| rewrite);
     }
@@ -401,7 +403,7 @@ impl Network {
     /// Ends all connections, stops all tasks and waits until they are gone.
     pub async fn shutdown(mut self) {
         self.stop();
-        // No task ever sends: this resolves once the last has dropped its sender.
+        // No task ever sends: this resolves once the last task has dropped its sender.
         let _ = self.all_gone.recv().await;
     }
 

@@ -105,7 +105,8 @@ impl Proxy {
             };
             self.shared.unblocked(&links, count).await;
             if held && gave_up(near) {
-                // On a real network the SYN would not have arrived, so neither may the data.
+                // The dialler gave up during the block. On a real network its SYN would never have
+                // arrived, so its data must not arrive either.
                 return Dialled::GivenUp;
             }
         }

@@ -62,8 +62,8 @@ impl Route {
                     SocketAddr::V4(_) => TcpSocket::new_v4()?,
                     SocketAddr::V6(_) => TcpSocket::new_v6()?,
                 };
-                // Set before connecting: a cancelled attempt may already be established at the
-                // node.
+                // Set the zero linger time before connecting: if the dial is cancelled, the node
+                // may already have the connection, and must get an RST.
                 socket.set_zero_linger()?;
                 socket.set_nodelay(true)?;
                 tokio::time::timeout(limits::DIAL_TIMEOUT, socket.connect(*address)).await?

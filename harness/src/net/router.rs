@@ -4,9 +4,9 @@
 //! decide each message's fate as on TCP ([`CompiledRules`]). Each message also gets a latency that
 //! is keyed by the seed, the link, and its number or time.
 //!
-//! Guarantees: links are FIFO unless a rule reorders them (duplicates arrive later, and delay
-//! nothing); a rule on a->b does not affect b->a; a message's number and draws are independent of
-//! all other links.
+//! Guarantees: links are FIFO unless a rule reorders them (a duplicate arrives later, and does not
+//! delay other messages); a rule on a->b does not affect b->a; a message's number and draws are
+//! independent of all other links.
 //!
 //! A blocked peer link drops messages if the system tolerates loss ([`Delivery::Lossy`]), and
 //! otherwise holds them until the heal. A blocked client link always drops them, so the client
@@ -52,7 +52,8 @@ pub struct Latency {
     pub grid_ns: u64,
 }
 
-/// With [`Draws::ByTime`], all messages of a link in one slot share their latency and loss draws.
+/// With [`Draws::ByTime`], all messages that a link carries in one time slot share their latency
+/// and loss draws. These are the lengths of the slots.
 const LATENCY_SLOT_NS: u64 = 10_000_000;
 const LOSS_SLOT_NS: u64 = 1_000_000;
 
@@ -149,11 +150,12 @@ pub struct Router<M> {
 struct LinkState {
     latency: Stream,
     sent: u64,
-    /// Keeps the link FIFO.
+    /// The latest arrival so far. Later messages do not arrive before it, which keeps the link
+    /// FIFO.
     last_arrival_ns: u64,
     version: u64,
     rules: Option<CompiledRules>,
-    /// On a stream, the fault that withholds an earlier message.
+    /// On a stream link, the fault that withholds an earlier message. Later messages must wait too.
     behind: Option<FaultId>,
 }
 
@@ -619,7 +621,7 @@ mod tests {
             let mut router = router(peers);
             router.publish(&odd, 0, &mut Vec::new()).unwrap();
             let mut out = send(&mut router, 0, 1, 5);
-            // Another fault's table releases nothing.
+            // A new table that still has the rule, as when another fault begins, releases nothing.
             router.publish(&odd, MS, &mut out).unwrap();
             assert_eq!(out.len(), early);
             router.publish(&LinkTable::new(), 9 * MS, &mut out).unwrap();

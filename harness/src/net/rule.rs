@@ -138,7 +138,7 @@ impl CompiledRules {
                 Effect::DelayOne { number, by } if number == message => {
                     add(&mut overtaken, by.as_nanos() as u64, fault);
                 }
-                // A routed link has no connection to reset, so a cut drops the message.
+                // A link of the `Router` has no connection to reset, so a cut drops the message.
                 Effect::Cut if self.delivery == Delivery::Lossy => {
                     dropped = dropped.or(Some(fault));
                 }
@@ -313,7 +313,7 @@ mod tests {
         };
         let (even, short) = (mean(DelayShape::Uniform), mean(DelayShape::Exponential));
         assert!((range / 2 - range / 20..range / 2 + range / 20).contains(&even), "{even}");
-        // The mean is one and a half eighths of the range.
+        // The mean is 3/16 of the range.
         assert!((range / 6..range / 5).contains(&short), "{short}");
         let tail = mean(DelayShape::HeavyTailed);
         assert!((range / 100..range / 20).contains(&tail), "{tail}");

@@ -1,7 +1,8 @@
 //! Faults of a TCP byte stream: how each write is split, paced, corrupted or cut short.
 //!
-//! Pure, and shared by the proxies and traced lockstep. It applies after a message's
-//! [`Fate`](super::rule::Fate), so taps and decoders see the sender's bytes.
+//! The shaper does no I/O, and is shared by the proxies and traced lockstep. It runs after a
+//! message's [`Fate`](super::rule::Fate) is decided, so taps and decoders see the sender's original
+//! bytes.
 
 use super::counters::FaultCounters;
 use super::effect::{FaultId, TcpEffect};
@@ -12,7 +13,8 @@ const SECOND_NS: u64 = 1_000_000_000;
 const PIECES_PER_SECOND: u64 = 100;
 /// The maximum number of splits of one write. Each costs the receiver a wakeup.
 const SPLITS_MAX: u32 = 8;
-/// The share of splits at an arbitrary offset, so that tiny segments occur throughout a write.
+/// The share of splits that ignore `max_bytes` and skip to a random offset, so that tiny segments
+/// occur throughout a write, not only at its start.
 const SKIP_SHARE: f64 = 0.25;
 /// The delay between segments, so that the receiver reads each one separately.
 const SEGMENT_GAP_NS: u64 = 20_000;

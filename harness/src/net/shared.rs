@@ -121,7 +121,7 @@ impl Shared {
 pub(super) enum CutReason {
     /// A fault cut it.
     Fault,
-    /// The sender of the link with this index loses its end.
+    /// A half-open fault resets only the sender's end. `link` is the index of the affected link.
     HalfOpen { fault: FaultId, link: usize },
     /// The network shuts down.
     Shutdown,

@@ -22,7 +22,8 @@ pub(super) fn drop_incoming(socket: &impl AsRawFd, drops_all: bool) -> bool {
     let set =
         unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, option, value, length) };
     if set != 0 {
-        // Connects then succeed and stall, as with the loopback proxies.
+        // Without the filter, a connect on a blocked link succeeds and then stalls, as with the
+        // loopback proxies.
         tracing::warn!(error = %std::io::Error::last_os_error(), "cannot change a socket filter");
     }
     set == 0

@@ -1,4 +1,4 @@
-//! Copies the bytes of proxied connections to a listener, before they are forwarded.
+//! Copies the bytes of proxied connections to an observer, before they are forwarded.
 
 use super::effect::Link;
 use super::record::MessageRecord;

@@ -2,7 +2,8 @@
 //!
 //! In the proxy namespace of node i, one socket is bound to each port of each peer j. A datagram is
 //! forwarded to j with i's address and source port, so replies find their way back. Each datagram
-//! is one message: a blocked link drops it, and all message faults apply.
+//! is one message: a blocked link drops it, and the link's drop, delay, duplicate, reorder and
+//! replay rules apply.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, SocketAddrV4};
@@ -130,7 +131,7 @@ impl UdpProxy {
         loop {
             let (length, sender) = match timeout(IDLE, socket.recv_from(&mut buffer)).await {
                 Ok(Ok(received)) => received,
-                // An ICMP error from a node that does not listen.
+                // An ICMP error: the destination of an earlier datagram does not listen.
                 Ok(Err(_)) => continue,
                 Err(_) if self.ports.contains(port) => continue,
                 Err(_) => break,

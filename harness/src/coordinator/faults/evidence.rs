@@ -46,7 +46,7 @@ impl Faults {
         }
     }
 
-    /// A supervisor saw one of its processes die or stop for a fault.
+    /// Records that a supervisor killed or stopped one of its processes for a fault.
     pub fn supervised(&mut self, node: &NodeId, done: &Request, now: Nanos, out: &mut Vec<Action>) {
         let Request { process, operation, id: Some(id) } = done else { return };
         let signal = if *operation == Operation::Kill { "SIGKILL" } else { "SIGSTOP" };
@@ -75,7 +75,7 @@ impl Faults {
         }
     }
 
-    /// Records the corruption of a node's file, or that it had no suitable one.
+    /// Records the corruption of a node's file, or that the node had no suitable file.
     pub fn damaged(
         &mut self,
         node: &NodeId,
@@ -121,8 +121,8 @@ impl Faults {
         self.evidence(id, now, evidence, out);
     }
 
-    /// Takes a fault's network counters. For an active fault they decide whether it can be healed;
-    /// for a healed one they are recorded as evidence.
+    /// Handles a fault's network counters. For an active fault they decide whether it can be
+    /// healed; for a healed one they are recorded as evidence.
     pub fn counted(
         &mut self,
         id: FaultId,

@@ -1,4 +1,4 @@
-//! Describes the cluster and the run to a due fault's kind, which turns them into a plan.
+//! Plans a due fault: passes the state of the cluster and of the run to `FaultKind::resolve`.
 
 use super::Faults;
 use crate::coordinator::nodes::Nodes;
@@ -23,7 +23,7 @@ impl Faults {
             let any = self.choices.at(!u64::from(id.0)).below(members.len() as u64);
             trigger_node.get_or_insert(any as usize);
         }
-        // Scripted parameters are exempt from the limit.
+        // Scripted parameters are exempt from the limit on clock errors.
         let clock_error_max = self.clock_errors_max.get(kind.name).filter(|_| params.is_empty());
         let view = View {
             nodes: members,

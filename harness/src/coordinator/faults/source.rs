@@ -76,7 +76,8 @@ impl Source {
         drawn.map(move |due| PendingFault::drawn(due, &kinds))
     }
 
-    /// The follow-ups of a seed, in order of time. Schedules with promised quiet times have none.
+    /// The follow-up faults of a seed (`nemesis::follow_up`), in order of time. There are none with
+    /// `availability` or `confirmation`, whose schedules guarantee fault-free periods.
     pub fn follow_ups(&self, seed: u64) -> impl Iterator<Item = PendingFault> + Send + use<> {
         let is_free = self.availability.is_none() && self.confirmation.is_none();
         let are_wanted = is_free && self.heuristics.has(Heuristic::FollowUps);
@@ -86,13 +87,13 @@ impl Source {
             .map(move |due| PendingFault::drawn(due, &kinds))
     }
 
-    /// The faults of a branch's `strike` on a node, each with its delay.
+    /// The faults for the node that a branch's `strike` selects, each with its delay.
     pub fn strikes(&self, branch: Branch, node: &NodeId) -> Vec<(Nanos, PendingFault)> {
         let kinds = &self.pool.kinds;
         let mut volley = follow_up::volley(branch.seed, &self.pool, self.pace);
         let kill = kinds.iter().position(|kind| kind.name == "kill-one");
         if branch.halt_after.is_some() {
-            // Another fault could keep the node from its crash point.
+            // Inject only a kill: another fault could keep the node from reaching its crash point.
             let lasts = self.pace.duration;
             volley = Vec::from_iter(volley.first().zip(kill).map(|(due, kind)| Due {
                 kind,

@@ -1,4 +1,5 @@
-//! When a trigger ends a stage early, the rest of the script moves forward.
+//! Stages: scripted faults with the parameter `stage`, which end at a fixed time or at a trigger.
+//! If the trigger ends a stage early, the rest of the script is due that much earlier.
 
 use super::{Action, Faults, Nanos};
 

@@ -8,13 +8,13 @@ use std::time::Duration;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::totals::Totals;
 
-/// Twice the shortest span in which the `vacuity` check demands a success, so that the schedules of
-/// short runs are unaffected.
+/// Faults are suspended only after an outage of this length, so that the schedules of short runs
+/// are unaffected. It is twice the shortest span in which the `vacuity` check demands a success.
 const OUTAGE_MIN: Duration = Duration::from_secs(20);
-/// Fewer unsuccessful operations per client show a lack of load, not an outage.
+/// An outage needs this many unsuccessful operations per client. Fewer only show a lack of load.
 const FAILURES_MIN: u64 = 3;
 
-/// The reason of a skipped fault.
+/// The reason that is recorded for a skipped fault.
 pub const REASON: &str = "no operation has succeeded since the first effective fault";
 
 /// Operations since the first effective fault.
@@ -33,7 +33,8 @@ impl Starvation {
         self.first_effect.get_or_insert((now, self.totals));
     }
 
-    /// Whether drawn faults are skipped. Each client may have had one operation in flight.
+    /// Whether drawn faults are skipped. One success per client is discounted, because that
+    /// operation may have been in flight when the first fault took effect.
     pub fn is_starved(&self, now: Nanos, clients: u64) -> bool {
         self.first_effect.is_some_and(|(since, before)| {
             let ok = self.totals.ok - before.ok;

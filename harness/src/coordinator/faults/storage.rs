@@ -10,7 +10,7 @@ use super::super::pending_fault::PendingFault;
 use super::Faults;
 use crate::nemesis::{DamageKind, FaultAction, Plan, Skip};
 
-/// Marks the nodes that lose durable data to an admitted plan.
+/// Marks the targets of an admitted plan as corrupt, if the plan destroys durable data.
 pub(super) fn mark_corrupt(plan: &Plan, nodes: &mut Nodes) {
     let loses_data = match plan.action {
         FaultAction::Damage(_, damage) => damage.kind != DamageKind::EarlyFlip,
@@ -26,7 +26,7 @@ pub(super) fn mark_corrupt(plan: &Plan, nodes: &mut Nodes) {
 
 impl Faults {
     /// Keeps permanent corruption to a minority of the voters, over the whole run. A drawn target
-    /// beyond that is replaced with a node that is already corrupt.
+    /// that would exceed the minority is replaced with a node that is already corrupt.
     pub(super) fn limit_corruption(
         &self,
         plan: Plan,
@@ -56,7 +56,7 @@ impl Faults {
         Ok(Plan::new(targets.clone(), FaultAction::Damage(targets, damage)))
     }
 
-    /// A disk fault affected an incarnation for the first time.
+    /// Records that a disk fault affected an incarnation for the first time.
     pub fn disk_hit(
         &mut self,
         hit: &DiskHit,

@@ -9,7 +9,8 @@ use crate::nemesis::impact::Impact;
 use crate::nemesis::{FaultKind, Plan, Skip};
 
 impl Faults {
-    /// Admits a plan if it leaves enough nodes, and returns its impact.
+    /// Admits a plan if it and the active faults together stay within the tolerance. Returns the
+    /// plan's impact.
     pub(super) fn admit(
         &self,
         kind: &FaultKind,

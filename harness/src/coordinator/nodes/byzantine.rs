@@ -7,7 +7,8 @@ use crate::coordinator::answers::Refusal;
 use crate::nemesis::targets::minority;
 use crate::system::Byzantine;
 
-/// Immediate restarts of a Byzantine node. After further exits it is down until the last heal.
+/// The maximum number of immediate restarts of a Byzantine node. If it exits again, it stays down
+/// until the last heal.
 const RESTARTS_MAX: u32 = 10;
 
 impl Nodes {
@@ -31,13 +32,13 @@ impl Nodes {
         self.byzantine.members(&self.nodes).len()
     }
 
-    /// The most members whose loss leaves a quorum.
+    /// The maximum number of members that can fail while a quorum remains.
     pub(super) fn minority(&self) -> usize {
         self.quorum.map_or(minority(self.members()), |quorum| self.members() - quorum)
     }
 
-    /// The Byzantine leader to which correct nodes refer or forward clients, if they do. A system
-    /// that does neither must serve clients under any leader.
+    /// The leader, if it is Byzantine and correct nodes redirect clients or forward requests to it.
+    /// A system that neither redirects nor forwards must serve clients under any leader.
     pub fn byzantine_leader(&self, refusal: Option<&Refusal>, forwards: bool) -> Option<&NodeId> {
         let leader = self.leader().filter(|_| refusal.is_some() || forwards);
         let leader = leader.map(|at| &self.nodes[at].id);

@@ -21,7 +21,7 @@ pub(super) struct Supervised {
 }
 
 impl Supervised {
-    /// The next incarnation starts all processes.
+    /// Clears the state at an exit, since the next incarnation starts all processes again.
     pub(super) fn reset(&mut self) {
         self.hits.clear();
         self.is_initializing = false;
@@ -46,7 +46,7 @@ impl Nodes {
         self
     }
 
-    /// An incarnation begins or completes its `init`.
+    /// Records that an incarnation has begun or completed its `init`.
     pub fn initializing(&mut self, id: &NodeId, incarnation: u32, is_done: bool) {
         if let Some(node) = self.current(id, incarnation) {
             node.supervised.is_initializing = !is_done;
@@ -90,7 +90,8 @@ impl Node {
         out.push(self.request(&process, operation, None));
     }
 
-    /// The SIGCONT that ends a pause of the node also reaches processes that were paused alone.
+    /// Stops the individually paused processes again. The SIGCONT that ended a pause of the whole
+    /// node has resumed them too.
     pub(super) fn renew_pauses(&self, out: &mut Vec<Action>) {
         let paused = self.supervised.hits.iter().filter(|(_, (_, hit))| *hit == Hit::Pause);
         out.extend(paused.map(|(process, _)| self.request(process, Operation::Stop, None)));

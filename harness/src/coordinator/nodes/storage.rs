@@ -17,15 +17,15 @@ const RESTARTS_MAX: u32 = 2;
 pub(super) struct Exposure {
     /// The active disk faults that hit the latest incarnation; `true` if the hit was an I/O error.
     hits: BTreeMap<FaultId, bool>,
-    /// A healed disk fault for which the latest incarnation is being killed.
+    /// The disk fault whose heal caused the latest incarnation to be killed (see `heal_disk`).
     healed: Option<FaultId>,
-    /// The latest fault that damaged a corrupt node, and the exits since.
+    /// The latest fault that damaged a corrupt node, and the number of exits since then.
     pub(super) corruption: Option<(FaultId, u32)>,
 }
 
 impl Nodes {
     /// The targets that fit into the minority that may lose durable data. Byzantine members count
-    /// against it.
+    /// as part of that minority.
     pub fn corruptible(&self, targets: &[NodeId]) -> Vec<NodeId> {
         let mut corrupt: Vec<&NodeId> =
             self.correct().filter(|it| it.is_corrupt).map(|it| &it.id).collect();
@@ -38,7 +38,8 @@ impl Nodes {
         targets.iter().filter(|it| corrupt.contains(it)).cloned().collect()
     }
 
-    /// Adds a node to the minority that may lose durable data. Returns `false` if that is full.
+    /// Adds a node to the minority that may lose durable data. Returns `false` if the minority is
+    /// full.
     pub fn corrupt(&mut self, id: &NodeId) -> bool {
         let has_room = !self.corruptible(std::slice::from_ref(id)).is_empty();
         let Some(node) = self.get_mut(id) else { return false };
@@ -54,7 +55,7 @@ impl Nodes {
         })
     }
 
-    /// An active disk fault affected a node.
+    /// Records that an active disk fault affected a node.
     pub fn disk_hit(&mut self, hit: &DiskHit, out: &mut Vec<Action>) {
         let Some(node) = self.current(&hit.node, hit.incarnation) else { return };
         node.exposure.hits.insert(hit.fault, hit.is_error);
@@ -63,7 +64,7 @@ impl Nodes {
         }
     }
 
-    /// An incarnation exited by itself. Returns the storage fault that explains it, if any. An
+    /// Returns the storage fault, if any, that explains why an incarnation exited by itself. An
     /// active disk fault holds the node down until it is healed.
     pub fn stopped_by_storage(
         &mut self,
@@ -95,7 +96,8 @@ impl Node {
         self.exposure.corruption.is_some()
     }
 
-    /// Restarts a node that got an error from a healed fault: it may have stopped serving.
+    /// Heals a disk fault. A node that got an I/O error from it may have stopped serving, and is
+    /// therefore restarted.
     pub(super) fn heal_disk(&mut self, fault: FaultId, out: &mut Vec<Action>) {
         if self.exposure.hits.remove(&fault) == Some(true) {
             self.exposure.healed = Some(fault);
@@ -107,7 +109,7 @@ impl Node {
 }
 
 impl Exposure {
-    /// A new incarnation has seen no disk error.
+    /// Forgets the disk faults of the previous incarnation.
     pub(super) fn restart(&mut self) {
         self.hits.clear();
         self.healed = None;

@@ -286,7 +286,7 @@ impl Auditor {
                     _ => None,
                 };
                 let open = |id: &&u64| self.fates[&(client, **id)] == Fate::Open;
-                // The attempt that returned an observation, such as a failed precondition, did
+                // If the failure is an observation, such as a failed precondition, one attempt did
                 // execute.
                 let allowed = usize::from(failure.is_some());
                 assert!(attempts.iter().filter(open).count() <= allowed, "fail without proof");

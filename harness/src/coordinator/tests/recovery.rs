@@ -181,7 +181,7 @@ fn probes_are_late_beyond_a_quarter_of_the_shortest_election_timeout() {
     assert_eq!((recovery.waited, recovery.limit), (LIMIT, LIMIT));
 }
 
-/// A cluster that writes and never reads again makes no progress.
+/// A cluster that serves writes but no reads has not recovered.
 #[test]
 fn every_invoked_operation_type_must_be_answered() {
     let all = nodes([status("leader", 40), status("follower", 40), status("follower", 40)]);

@@ -16,7 +16,7 @@ use crate::coordinator::limits;
 
 const TIMEOUT: Nanos = 500 * MS;
 
-/// One client of three nodes.
+/// One client and three nodes.
 struct Fixture {
     clients: Clients,
     workload: Generators,
@@ -275,7 +275,7 @@ fn an_aimed_read_goes_to_the_deposed_leader_and_outwaits_its_pause() {
     let mut fixture = Fixture::new(Some(0.001));
     let (old, new) = (NodeId::new("n2"), NodeId::new("n3"));
     let mut aim = Aim::new(1, &[]);
-    // The only client is busy, so these elections aim nothing.
+    // The only client is busy, so these elections trigger no operations.
     aim.polled(&old, &mut fixture.clients);
     aim.polled(&new, &mut fixture.clients);
     fixture.end(true);

@@ -102,7 +102,7 @@ fn a_missing_confirmation_is_a_harness_failure() {
             );
             let waits = limits::SETTLE_TIMEOUT + limits::ABANDON_TIMEOUT + 2 * limits::KILL_TIMEOUT;
             let recovery = 20 * SECOND * limits::CATCH_UP_FACTOR;
-            // The start limit and the length of the run come first.
+            // 65 s is the start limit plus the length of the run.
             let limit = 65 * SECOND + waits.as_nanos() as u64 + recovery;
             assert!(result.at < limit, "{seed} {options:?}: {}", result.at);
             // A harness failure must not become a liveness violation.

@@ -24,7 +24,7 @@ use crate::net::FaultCounters;
 
 pub const MS: Nanos = 1_000_000;
 const NODES: usize = 5;
-/// The number of clients, and so the operator's client index.
+/// The number of clients. It is also the operator's client index.
 pub const CLIENTS: usize = 4;
 
 /// The options of a simulated run: malfunctions other than faults, each with its start time.

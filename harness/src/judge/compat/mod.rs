@@ -1,8 +1,9 @@
 //! Translates findings between their current wording and that of earlier releases.
 //!
-//! Stored verdicts have the earlier wording, and users' known-failure files and score lists quote it in
-//! `contains`. `rewordings.txt` has a pair of templates for each reworded sentence: `- OLD`, then `+ NEW`.
-//! A `{name}` matches the shortest text; at either end of a template, it extends to that end of the text.
+//! Stored verdicts have the earlier wording, and users' known-failure files and score lists quote
+//! it in `contains`. `rewordings.txt` has a pair of templates for each reworded sentence: `- OLD`,
+//! then `+ NEW`. A placeholder `{name}` matches as little text as possible. If it begins or ends a
+//! template, it extends to the beginning or end of the text.
 
 use std::sync::LazyLock;
 
@@ -32,7 +33,8 @@ enum Wording {
     New,
 }
 
-/// Literal text around placeholders. It has one more literal than names; the outer ones may be empty.
+/// Literal text around placeholders. There is one more literal than there are names; the first and
+/// last literals may be empty.
 struct Template {
     literals: Vec<&'static str>,
     names: Vec<&'static str>,
@@ -105,7 +107,7 @@ fn replace(table: &[[Template; 2]], text: &str, to: Wording, budget: &mut usize,
 mod tests {
     use super::*;
 
-    /// The template with each name in capitals as its value.
+    /// The template with each placeholder replaced by its name in capitals.
     fn filled(template: &Template) -> String {
         let rest = template.names.iter().zip(&template.literals[1..]);
         let rest: String = rest.map(|(name, literal)| name.to_uppercase() + literal).collect();

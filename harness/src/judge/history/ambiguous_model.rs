@@ -1,5 +1,5 @@
-//! Several models may fit the same operations: `add` and `read` belong to a linearizable counter as well
-//! as to a CRDT. If no model was named and they disagree, the verdict is `unknown`.
+//! Several models may fit the same operations: `add` and `read` belong to a linearizable counter as
+//! well as to a CRDT. If no model was named and they disagree, the verdict is `unknown`.
 
 use checker::model::ModelKind;
 use checker::workload_checkers::CheckerKind;
@@ -29,8 +29,8 @@ pub fn weaker(model: CheckerChoice) -> &'static [CheckerChoice] {
     }
 }
 
-/// Downgrades a violation under the flags `strict` to `unknown`, because the flags `lenient` give
-/// none.
+/// Downgrades a violation to `unknown`. It was found with the command-line flags `strict`, but not
+/// with the flags `lenient`.
 pub fn disagree(mut judged: HistoryJudged, strict: &str, lenient: &str) -> HistoryJudged {
     let found = &judged.checks[0];
     let reason = format!(

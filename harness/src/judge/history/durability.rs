@@ -1,7 +1,8 @@
 //! The check `durability`: the final reads of `list-append` show every acknowledged append.
 //!
-//! A level that allows stale reads orders an unobserved append after all reads, so it cannot detect its
-//! loss. Clients therefore repeat a final read that lacks one, and the last read of each key decides.
+//! If the isolation level allows stale reads, its checker can order an unobserved append after all
+//! reads, and so cannot detect a lost append. Clients therefore repeat a final read that lacks an
+//! acknowledged append, and the last read of each key decides.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -207,7 +208,7 @@ mod tests {
         assert_eq!(verdict(&[(5, &[1, 2]), (40, &[])], Some(10)), Violation);
         assert_eq!(verdict(&[(39, &[1])], Some(10)), Unknown);
         assert_eq!(verdict(&[(40, &[1])], None), Unknown);
-        // A later fault may have lost the appends.
+        // The only read precedes the last heal, so a fault may have lost the appends afterwards.
         assert_eq!(verdict(&[(5, &[1, 2])], Some(10)), Unknown);
         assert_eq!(verdict(&[], Some(10)), Unknown);
     }

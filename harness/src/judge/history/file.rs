@@ -128,7 +128,8 @@ impl HistoryFile<'_> {
                 }
             }
         };
-        // Maelstrom's checker accepts registers that start at 0, although its workload asks for nil.
+        // Maelstrom's checker accepts registers that start at 0, although its workload asks for
+        // nil.
         let zero = Init::Same(0.into());
         if test.model == CheckerChoice::RwRegister
             && self.init.is_none()
@@ -156,7 +157,8 @@ impl HistoryFile<'_> {
             Some(Kind::Registers) if has_level => self.judge_with(CheckerChoice::RwRegister),
             Some(_) if self.init.is_some_and(Init::needs_rw_register) => {
                 let judged = self.judge_with(CheckerChoice::RwRegister)?;
-                // `rw-register` cannot attribute a value that is written twice.
+                // `rw-register` is undecided if a value is written twice, because it cannot tell
+                // which write a read observed. Try `multi-register` then.
                 let is_undecided = judged.is(CheckVerdict::Unknown)
                     && self.init != Some(&Init::Unknown)
                     && !judged.tally.lacks_invocations;
@@ -256,7 +258,8 @@ impl HistoryFile<'_> {
         }
     }
 
-    /// Withholds a violation of an inferred model if a weaker one fits and is not violated.
+    /// Downgrades a violation of an inferred model to `unknown` if a weaker model fits and is not
+    /// violated.
     fn against_weaker(self, model: CheckerChoice, judged: HistoryJudged) -> HistoryJudged {
         if !judged.is(CheckVerdict::Violation) {
             return judged;
@@ -282,7 +285,8 @@ impl HistoryFile<'_> {
             return true;
         }
         let Ok(judged) = self.judge_with(model) else { return false };
-        // An undecided model fits only a history that has its operations and its final reads.
+        // If the checker is undecided, its model fits only if it knows all of the history's
+        // operations, and the history ends with quiescent reads.
         let fits = || match model {
             CheckerChoice::Workload(question) => {
                 workload_detection::fits(question, self.source, self.watch)

@@ -128,7 +128,8 @@ fn of_violation(violation: &Violation, entries: &Entries) -> Check {
     evidence.implies = Some(violation.implies.clone());
     evidence.method = Some(violation.method.name().to_owned());
     evidence.order = Some(violation.operations.iter().map(places).collect());
-    // The operation that completes at the cut is the one that cannot be linearized.
+    // The operation that completes at `cut`, the end of the counterexample, is the one that cannot
+    // be linearized.
     let ends_there = |operation: &Operation| operation.completed == Some(violation.cut);
     evidence.marked = violation.operations.iter().position(ends_there);
     Check::new(CHECK, CheckVerdict::Violation, reason).with_evidence(evidence.into())

@@ -58,10 +58,10 @@ impl Init {
         init.as_deref().map(Init::parse).transpose().map_err(|error| format!("--init is {error}"))
     }
 
-    /// Checks that a model can start from it.
+    /// Checks that this is a valid initial state for the model.
     ///
     /// # Errors
-    /// Why it cannot.
+    /// The reason why it is invalid.
     pub fn check(&self, model: CheckerChoice) -> Result<(), String> {
         let kind = match model {
             CheckerChoice::Object(Model::Standard(kind)) => kind,
@@ -89,7 +89,8 @@ impl Init {
         })
     }
 
-    /// Whether it is unknown, or one value for all registers. `multi-register` supports neither.
+    /// Whether the initial state is unknown, or is one value for all registers. `multi-register`
+    /// supports neither.
     pub fn needs_rw_register(&self) -> bool {
         match self {
             Init::Same(Value::Null | Value::List(_)) | Init::Object { .. } => false,
@@ -98,11 +99,11 @@ impl Init {
         }
     }
 
-    /// The initial state of transactions on `keys`. A map's key matches an equal key, or else one with
-    /// the same name: `"1"` matches `1`, and `"x"` matches `:x`.
+    /// The initial state of transactions on `keys`. A key in the `--init` map matches an equal key
+    /// of the history, or else a key with the same name: `"1"` matches `1`, and `"x"` matches `:x`.
     ///
     /// # Errors
-    /// The keys are lists, and a value is not.
+    /// The keys hold lists, but an initial value is not a list.
     pub fn of_transactions(
         &self,
         keys: impl Iterator<Item = Value>,
@@ -133,8 +134,9 @@ impl Init {
         keys.filter_map(entry).collect::<Result<_, _>>().map(InitialState::PerKey)
     }
 
-    /// The model with its default initial state, and the keys that override that. `sample_key` is
-    /// any key or register of the history. The field names of an object are converted to its type.
+    /// The model with its default initial state, and the keys that have their own initial state.
+    /// `sample_key` is any key or register of the history. The field names of a JSON object are
+    /// converted to the type of `sample_key`.
     pub fn resolve(
         &self,
         kind: ModelKind,

@@ -1,7 +1,8 @@
 //! The workload and the consistency models of a test in a Maelstrom store.
 //!
-//! A test is stored as `store/<workload>/<start time>/`, and its `jepsen.log` begins with the options of
-//! the test, one per line. Logs are often left out of repositories; the path then names the workload.
+//! A test is stored as `store/<workload>/<start time>/`, and its `jepsen.log` begins with the
+//! options of the test, one per line. Logs are often left out of repositories; the path then names
+//! the workload.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ const LOG_BYTES_MAX: u64 = 1 << 20;
 /// A stored test.
 pub struct Test {
     pub model: CheckerChoice,
-    /// Its `--consistency-models`, if the log is there.
+    /// Its `--consistency-models`, if the log exists.
     pub levels: Option<Vec<Isolation>>,
     /// Why there is nothing to judge, if the test ended before its first operation.
     pub aborted: Option<String>,
@@ -67,7 +68,7 @@ impl Test {
         Some(Test { model: model.parse().ok()?, levels, aborted, operations })
     }
 
-    /// A test in which one kind of operation never succeeded is vacuous.
+    /// An `unknown` check if some kind of operation never succeeded, which makes the test vacuous.
     pub fn activity(&self, source: &HistorySource, watch: &Arc<Watch>) -> Option<Check> {
         let mut missing = self.operations.to_vec();
         for event in HistoryReader::open_source(source, &watch.for_reader()).ok()? {
@@ -96,7 +97,8 @@ fn option(log: &str, name: &str) -> Option<String> {
 }
 
 fn workload_in_path(source: &HistorySource) -> Option<String> {
-    // `store/latest` is a link; a path into an archive cannot be resolved.
+    // Resolve the symlink `store/latest`. That fails for a path into an archive, which is then used
+    // as given.
     let path = std::fs::canonicalize(source.name()).unwrap_or_else(|_| source.name().to_owned());
     let mut folders = path.parent()?.iter().rev();
     let started = folders.next()?.to_str()?;

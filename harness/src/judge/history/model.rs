@@ -69,8 +69,8 @@ const fn aliases(kind: ModelKind) -> Aliases {
     }
 }
 
-/// Jepsen's tests call a transaction `read` or `write` if it does only that. These names are no
-/// evidence of `multi-register`, so they are not among its aliases.
+/// Jepsen's tests call a transaction `read` or `write` if it only reads or only writes. These names
+/// do not indicate `multi-register`, so they are not among its aliases.
 const TRANSACTION_NAMES: [&str; 6] = ["read", "write", "r", "w", "get", "put"];
 
 /// Whether the model has this operation. A queue also accepts `drain`, which is expanded to

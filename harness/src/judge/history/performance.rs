@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 pub struct Performance {
     /// The median latency of successful operations.
     pub latency_ns_p50: u64,
-    /// Their 99th percentile.
+    /// The p99 latency of successful operations.
     pub latency_ns_p99: u64,
     /// The longest interval without a successful operation, after the first fault took effect.
     pub outage_ns: u64,

@@ -1,7 +1,8 @@
 //! Finds quiescent reads: those invoked long after the last update, which must see the converged
 //! state.
 //!
-//! In a run they are the final reads, which a client repeats until it sees everything, or for 10 s.
+//! In a run they are the final reads, which a client repeats until it sees all updates, for at most
+//! 10 s.
 
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};

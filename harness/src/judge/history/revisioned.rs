@@ -30,8 +30,8 @@ const CHARS_SHOWN: usize = 500;
 /// Unchecked items that a verdict lists.
 const NOT_COVERED_SHOWN: usize = 40;
 
-/// Selects this model if the history appears to be of it. For compatibility, it also replaces
-/// `--model cas-register` for an etcd report, because it includes that model's guarantees.
+/// Selects `revisioned-kv` if the history looks like that of a revisioned store. For compatibility,
+/// an etcd report gets it even with `--model cas-register`, whose guarantees it includes.
 pub fn select(source: &HistorySource, rules: &HistoryRules, watch: &Arc<Watch>) -> HistoryRules {
     let applies = match rules.model {
         None => recognises(source, watch),
@@ -102,7 +102,8 @@ pub fn judge(
         let mut judgement = revisioned::judge(&history, &budget);
         judgement.not_covered.extend(source.unread().iter().cloned());
         judgement.not_covered.extend(tally.torn_line.map(|line| format!("truncated line {line}")));
-        // A prefix of an event log is a history; a prefix of a report lacks arbitrary writes.
+        // A truncated event log is still a prefix of the history. A truncated etcd report is not in
+        // time order, so it may lack any write.
         let lacks_writes = !is_in_line_order && (tally.is_truncated || tally.torn_line.is_some());
         let check = match &judgement.violation {
             Some(_) if lacks_writes => unknown(
@@ -130,7 +131,8 @@ pub fn judge(
     Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
 }
 
-/// Points a parse error at its own file, if the history consists of several.
+/// If the history consists of several files, makes a parse error name the file and line in which it
+/// occurred.
 fn located(mut error: JudgeError, source: &HistorySource) -> JudgeError {
     if let JudgeError::Results(results::Error::Line { path, line, .. }) = &mut error
         && let Some((file, own_line)) = source.locate(*line)
@@ -208,7 +210,8 @@ fn nodes(source: &HistorySource, lines: &[u64]) -> BTreeMap<u64, NodeId> {
     read.map(|()| nodes).unwrap_or_default()
 }
 
-/// An operation, located in its own file if the history consists of several.
+/// Describes an operation. If the history consists of several files, names the operation's file and
+/// line.
 fn sentence(operation: &Operation, source: &HistorySource) -> String {
     let text = abridged(&operation.to_string());
     match (source.locate(operation.invoked.line), text.split_once(": ")) {

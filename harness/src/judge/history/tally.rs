@@ -22,7 +22,7 @@ pub struct Tally {
     pub ok_invoked_after_first_effect: u64,
     /// Invoked and completed with `ok` within the span of [`FaultTimes`].
     pub ok_under_faults: u64,
-    /// The number of a torn last line.
+    /// The line number of the last line, if it is incomplete.
     pub torn_line: Option<u64>,
     /// A compressed file is truncated, so more than one line may be missing.
     pub is_truncated: bool,
@@ -90,7 +90,7 @@ pub struct FaultTimes {
     pub first_effect_ns: u64,
     /// The start of the span in which successes are counted.
     pub from_ns: u64,
-    /// Its end: the last heal.
+    /// The end of that span: the last heal.
     pub to_ns: u64,
 }
 

@@ -145,8 +145,9 @@ pub fn judge(
     Ok(HistoryJudged { checks, failures, tally, extent, stats })
 }
 
-/// Hand-written examples list completions in any order, so without invocations real time neither
-/// violates a level nor proves one.
+/// Discards conclusions that depend on real-time order, for a history without invocations. Such
+/// histories are often hand-written, with completions in any order, so their order can neither
+/// violate an isolation level nor prove one.
 fn discount_real_time(judgement: &mut Judgement<Isolation>) {
     let needs_time = |it: &Finding| it.name.ends_with("-realtime") || it.name == "no-order";
     if let Some(finding) = judgement.findings.iter().find(|it| needs_time(it)) {

@@ -65,7 +65,7 @@ pub fn judge(
                 .with_evidence(Evidence::of_operations(&operations).into())
         }
         _ if tally.invoked == 0 && tally.skipped > 0 => findings::of_other_processes(tally.skipped),
-        // The unread rest could change the result.
+        // The unread events could change the result.
         (_, Extent::UpTo { line }) => {
             let ended = watch.ended().unwrap_or(Ended::Time);
             ended.explain(check(CheckVerdict::Unknown, format!("after line {line}")))

@@ -8,7 +8,8 @@ use results::history::{HistoryReader, HistorySource};
 
 use crate::judge::watch::Watch;
 
-/// Events that are examined. Workloads mix their operations from the start.
+/// Only this many events are examined, since a workload uses all its operation types from the
+/// start.
 const EVENTS_MAX: usize = 4_096;
 
 /// The workload-specific checker for a history, if it needs one.
@@ -26,7 +27,8 @@ pub fn fits(question: CheckerKind, source: &HistorySource, watch: &Arc<Watch>) -
     reader.is_ok_and(|reader| reader.map_while(Result::ok).all(|event| question.knows(&event.f)))
 }
 
-/// `Some(None)`: an operation of an object or a transaction. `None`: the event does not decide.
+/// The checker that an event indicates. `Some(None)`: the event is an object operation or a
+/// transaction, which needs no workload checker. `None`: the event is inconclusive.
 fn classify(event: &Event) -> Option<Option<CheckerKind>> {
     let first_step = || event.value.as_list()?.first()?.as_list()?.first()?.as_name();
     Some(Some(match &*event.f {

@@ -21,8 +21,8 @@ use crate::manifest::Manifest;
 const LINE_MAX: u64 = 64 << 10;
 /// Beyond this many alarms, only the first of each signature is listed.
 const SHOWN_MAX: usize = 20;
-/// The limit on further signatures. A run that exceeds it will not match a list of known failures
-/// anyway.
+/// The maximum number of alarms listed beyond `SHOWN_MAX`. A run with more signatures would not
+/// match a list of known failures anyway.
 const SIGNATURES_MAX: usize = 100;
 /// Lines of an alarm and its stack trace that are read for its signature.
 const REPORT_LINES: usize = 100;
@@ -52,7 +52,8 @@ struct Collector {
 
 impl Collector {
     fn alarm(&mut self, node: &NodeId, line: u64, text: &str) {
-        // Such as `Caused by: …Exception`, or a second panic in a deferred function.
+        // An alarm may continue the previous crash report, such as `Caused by: …Exception`, or a
+        // second panic in a deferred function.
         let is_open =
             |report: &[String]| report.len() < REPORT_LINES && crash_log::continues(report, text);
         if self.open.as_ref().is_some_and(|(_, report)| is_open(report)) {
@@ -79,7 +80,8 @@ impl Collector {
             return;
         }
         let mut message = crash_log::identify_first(&report).unwrap_or_else(|| report[0].clone());
-        // A bracket at the end may hold a source line or a signal.
+        // A bracket at the end may hold a source line or a signal number, whose digits must be
+        // kept.
         let place = message.split_off(
             message.rfind(" [").filter(|_| message.ends_with(']')).unwrap_or(message.len()),
         );
@@ -172,7 +174,7 @@ mod tests {
         Evidence::of(check).records().iter().map(|alarm| alarm.signature.clone().unwrap()).collect()
     }
 
-    /// The verdict on a run of one node without recorded lengths.
+    /// The verdict on a one-node run that recorded no file lengths.
     fn verdict(log: Option<&str>) -> CheckVerdict {
         verdict_with(log, None)
     }

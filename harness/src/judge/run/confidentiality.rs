@@ -1,4 +1,4 @@
-//! `confidentiality`: the fault `mitm` read no encrypted message.
+//! `confidentiality`: the fault `mitm` could not decrypt any message.
 //!
 //! A violation is a message whose authentication tag was valid under the harness's own key, so it
 //! cannot be a false alarm.
@@ -44,7 +44,7 @@ fn judge(faults: &[FaultEvent]) -> Option<Check> {
             let reason = format!("mitm substituted {substituted}, and nodes refused {refused}");
             Check::new(NAME, CheckVerdict::Valid, reason)
         }
-        // `vacuity` reports this.
+        // The fault had no effect, which `vacuity` reports.
         None => {
             Check::new(NAME, CheckVerdict::Skipped, "no node used or refused a substituted key")
         }

@@ -59,9 +59,9 @@ fn judge(property: &Property, traces: &Traces) -> Check {
     check
 }
 
-/// The shared checks of a Raft run. They follow from Raft's invariants, which tolerate tracing
-/// faults. A shared check is judged directly only if one of its premises is violated, to show the
-/// consequence.
+/// The checks that all families share, for a Raft run. Each is implied by some of Raft's invariants
+/// (its premises), whose checks tolerate faulty traces. A shared check is therefore judged directly
+/// only if a premise is violated, to show the consequence of that violation.
 pub fn shared_by_raft(
     run: &RunDir,
     manifest: &Manifest,

@@ -1,4 +1,5 @@
-//! Measures progress before and after each global stabilisation time. It judges nothing.
+//! Measures progress before and after each global stabilisation time (GST), the heal of an
+//! `adversary` fault. The results are statistics, and affect no verdict.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;

@@ -11,12 +11,12 @@ use serde::Deserialize;
 
 use crate::manifest::Manifest;
 
-/// Further files are only counted.
+/// A reason names at most this many files, and counts the rest.
 const NAMED_MAX: usize = 3;
 
 /// The damage to a run's files since they were written.
 pub struct FileDamage {
-    /// Why the recorded lengths are unavailable: then any file may be incomplete.
+    /// Why the recorded lengths are unavailable, if they are. Any file may then be incomplete.
     unverifiable: Option<String>,
     /// Each incomplete file, with a sentence that names it.
     files: Vec<(PathBuf, String)>,

@@ -1,8 +1,9 @@
 //! Joins the operations of a history with the entries of the replicated log.
 //!
-//! The history has each operation's message ids, and traces have the request of each applied entry.
-//! The resulting order is offered to the checker as a witness, which it verifies by replay. The
-//! join also annotates a counterexample with times, nodes and log entries.
+//! The history has each operation's message ids, and traces name the request of each applied entry.
+//! Together they give the operations in log order. The checker gets this order as a candidate
+//! linearization (a witness), and verifies it by replay. The join also annotates a counterexample
+//! with times, nodes and log entries.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;

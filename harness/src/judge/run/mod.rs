@@ -120,7 +120,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         }
         Err(error) => match lost_history {
             Some(why) => checks.push(Check::new("linearizable", CheckVerdict::Unknown, why)),
-            // The harness wrote this history, so an unreadable one is its own failure.
+            // The harness wrote this history, so an unreadable one is a harness failure.
             None => failures.push(HarnessFailure {
                 during: "judging the run's history".to_owned(),
                 reason: error.to_string(),
@@ -272,9 +272,9 @@ fn judge_histories(
 
 /// Judges the history of one workload, and returns the budget's monitor with the result.
 ///
-/// If traces give the order in which operations were applied, it is tried as a witness. Registers
-/// are checked by streaming, which is fast without one, so they use the witness only if half of the
-/// time budget has not decided them.
+/// If traces give the order in which operations were applied, that order is tried as a witness (a
+/// candidate linearization). The streaming check of registers is fast without a witness, so they
+/// use it only if they are still undecided after half of the time budget.
 #[expect(clippy::too_many_arguments, reason = "the parts of one run")]
 fn judge_history_of(
     run: &RunDir,
@@ -415,7 +415,7 @@ mod tests {
         let right = [2, 0, 3, 1];
         for (log, answer, traces, valid, by_witness) in [
             (&right[..], "cadb", true, true, true),
-            // A wrong witness causes no violation, and a correct one hides none.
+            // A wrong witness does not cause a violation, and a correct witness does not hide one.
             (&[0, 1, 2, 3][..], "cadb", true, true, false),
             (&right[..], "cad", true, false, false),
             (&[][..], "cadb", true, true, false),

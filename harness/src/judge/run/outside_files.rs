@@ -13,7 +13,7 @@ pub use crate::manifest::{Access, OutsideFile};
 
 /// The check's name.
 const NAME: &str = "outside-files";
-/// The most files that one sentence names.
+/// The maximum number of files that one sentence names.
 const LISTED_MAX: usize = 3;
 
 /// The evidence of the check.
@@ -22,10 +22,11 @@ struct Details {
     reads: Vec<OutsideFile>,
 }
 
-/// Adds the check if a node read such state, and returns caveats that name the files.
+/// Adds the check if a node read state from outside its directory, and returns caveats that name
+/// the files.
 ///
-/// Data from an earlier run is an initial state that no check knows of, so violations become
-/// `unknown`. Other violations stand.
+/// If a node read data left by an earlier run, the run had an initial state that no check knows of,
+/// so all violations become `unknown`. Otherwise they stand.
 pub fn judge(manifest: &Manifest, checks: &mut Vec<Check>) -> Vec<String> {
     let all = manifest.internal.outside_files.clone();
     let (writes, reads): (Vec<_>, Vec<_>) =
@@ -39,7 +40,8 @@ pub fn judge(manifest: &Manifest, checks: &mut Vec<Check>) -> Vec<String> {
             *check = Check::new(&check.name, CheckVerdict::Unknown, reason);
         }
     }
-    // The report of a violation omits undecided checks.
+    // The report of a violation omits undecided checks such as this one, so repeat the reason as a
+    // caveat.
     caveats.extend(checks.iter().any(is_violated).then(|| reason.clone()));
     let to_do = "Keep each node's state in {data_dir}. If a file is no part of that state, or is \
                  shared on purpose, list it in `outside_paths` of the system file.";

@@ -80,7 +80,8 @@ pub fn owner(process: i64, clients: i64, count: usize) -> usize {
     process.rem_euclid(clients) as usize % count
 }
 
-/// An ignored event that replaces one of another workload, to preserve line numbers.
+/// An event that readers ignore. It replaces each event of another workload, to preserve line
+/// numbers.
 const PLACEHOLDER: &[u8] =
     b"{\"process\":\"other workload\",\"type\":\"info\",\"f\":\"-\",\"value\":null}\n";
 
@@ -173,8 +174,8 @@ fn operations(run: &RunDir) -> Vec<Operation> {
     builder.finish().operations().to_vec()
 }
 
-/// Merges the parts. Of checks with the same name the worst verdict wins, and its reason names the
-/// workloads that have it.
+/// Merges the parts. Checks with the same name become one check with the worst verdict, whose
+/// reason names the workloads with that verdict.
 pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
     let mut parts = parts;
     if parts.len() == 1 {

@@ -8,10 +8,10 @@ use results::power_loss::{self, PowerLoss};
 use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
 
-/// The most files or kills that a verdict names.
+/// The maximum number of files or kills that a verdict names.
 const LISTED_MAX: usize = 5;
 
-/// Names the files that power loss left intact.
+/// Names the files that the simulated power loss did not cover.
 pub fn not_covered(faults: &[FaultEvent]) -> Option<String> {
     let losses = faults.iter().filter_map(PowerLoss::of);
     let files: BTreeSet<String> = losses.flat_map(|loss| loss.not_covered).collect();

@@ -89,7 +89,7 @@ mod tests {
             describe(json!({ "n1": all, "n2": some, "n3": all })),
             "n2 lacks 2 of 100 elements, such as 100"
         );
-        // Lists that differ only in order, and strings, are truncated.
+        // Long strings are truncated, and so are long lists that differ only in order.
         let reversed: Vec<u32> = all.iter().rev().copied().collect();
         let text = describe(json!({ "n1": all, "n2": reversed }));
         assert!(

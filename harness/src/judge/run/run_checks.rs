@@ -31,7 +31,8 @@ const STANDSTILL_MAX_NS: u64 = 1_000_000_000;
 /// The fewest probes that show whether the host was responsive.
 const PROBES_MIN: u64 = 20;
 
-/// A lack of progress is a violation only if the wait was at least this many election timeouts long.
+/// A lack of progress is a violation only if the wait was at least this many election timeouts
+/// long.
 pub const ELECTIONS_MIN: u32 = 20;
 
 /// The wait must also span this many operation timeouts, because requests from before the heal may
@@ -89,7 +90,8 @@ pub fn harness_failures(manifest: &Manifest) -> Vec<HarnessFailure> {
 }
 
 /// `vacuity`: the run exercised the system. `unserved` has the operation types that never
-/// succeeded. `are_silent` is set if the nodes need not communicate, and never did.
+/// succeeded. `are_silent` is set if the system has no protocol family, and its nodes sent each
+/// other no messages.
 pub fn vacuity(
     manifest: &Manifest,
     faults: &[FaultEvent],
@@ -103,7 +105,7 @@ pub fn vacuity(
         return Check::new("vacuity", CheckVerdict::Unknown, reason);
     }
     let refused = refused_faults(&manifest.scenario.faults, faults);
-    // If nothing succeeded after the first effect, the general rule reports that.
+    // If nothing succeeded after the first effect, `vacuity::check` reports that instead.
     let starved = under_faults::starved(manifest, faults, tally.ok_under_faults)
         .filter(|_| tally.ok_invoked_after_first_effect > 0);
     let mut faults = vacuity::count_faults(faults);
@@ -150,8 +152,9 @@ pub fn vacuity(
     check
 }
 
-/// A reason for each fault that was requested by name and always skipped. A skip that another fault
-/// or the time limit may have caused counts only if the run injected nothing.
+/// A reason for each fault that was requested by name and always skipped. If another active fault
+/// or the time limit may have caused a skip, that skip counts only if the run injected no fault at
+/// all.
 fn refused_faults(requested: &[String], faults: &[FaultEvent]) -> Vec<String> {
     let injections = faults.iter().filter(|it| it.op == FaultOp::Inject);
     let injected: BTreeSet<&String> = injections.map(|it| &it.fault).collect();
@@ -519,7 +522,7 @@ mod tests {
             manifest.outcome.clone()
         };
         assert_eq!(outcome(RunOutcome::Running), RunOutcome::Running);
-        // If the harness was also killed, the file keeps its padding.
+        // The file is preallocated, and keeps its NUL padding if the harness was also killed.
         std::fs::write(run.record_failure(), "the disk is full\0\0\0").unwrap();
         let reason = "cannot record the run, nor how it ended: the disk is full".to_owned();
         assert_eq!(outcome(RunOutcome::Running), RunOutcome::Failed { reason });

@@ -18,7 +18,7 @@ use crate::judge::watch::Watch;
 use crate::manifest::Manifest;
 
 /// The invariants get this multiple of the time budget. Their cost is linear in the traces, so a
-/// long run needs more time, and the limit only guarantees termination.
+/// long run needs more time. The limit only serves to guarantee termination.
 const BUDGET_FACTOR: u32 = 10;
 
 /// A check for each invariant of the system's family, and timing statistics (null if the traces
@@ -83,7 +83,8 @@ pub fn check(
 pub const UNCHECKED: &str = "unchecked_properties";
 
 /// The protocol properties among `checks` that were skipped; `None` if the system is not known to
-/// run a protocol. A product of the family `none` runs Raft if any invariant was judged or sampled.
+/// run a protocol. A product of the family `none` is assumed to run Raft if any invariant was
+/// judged on traces or on `status` samples.
 pub fn unchecked(checks: &[Check], manifest: &Manifest) -> Option<Vec<String>> {
     let family = trace_file::family_of(manifest);
     let is_invariant = |check: &&Check| Invariant::ALL.iter().any(|it| it.name() == check.name);
@@ -184,7 +185,7 @@ fn add_samples(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &
             damage.require(&run.statuses(), check);
         }
     }
-    // An unreadable fault log or sample file can only remove evidence.
+    // Read errors are ignored: an unreadable fault log or sample file can only remove evidence.
     let faults = results::fault_log::read_fault_log(&run.faults());
     let faults = faults.map(|log| log.records).unwrap_or_default();
     let Ok(samples) = status_log::read_samples_under(&run.statuses(), &faults) else { return };

@@ -12,7 +12,8 @@ use results::{FaultEvent, FaultOp, Settings, Span};
 use crate::judge::history::tally::FaultTimes;
 use crate::manifest::Manifest;
 
-/// Over a shorter span, drawn faults may cause one long outage even in a correct system.
+/// A success is required only if faults span at least this long. Drawn faults may keep even a
+/// correct system unavailable for a shorter span.
 const SPAN_MIN: Duration = Duration::from_secs(10);
 
 /// The id of each scripted fault, in the order of the scenario.
@@ -20,8 +21,8 @@ pub fn scripted_ids(scenario: &Settings) -> impl Iterator<Item = u64> {
     (SCRIPT_IDS..).zip(&scenario.fault).map(|(default, script)| script.id.unwrap_or(default).into())
 }
 
-/// The period under faults; `None` if no fault took effect. It is that of the drawn faults, or of
-/// the scripted ones if no drawn fault took effect.
+/// The period under faults; `None` if no fault took effect. It spans the drawn faults, or the
+/// scripted faults if no drawn fault took effect.
 pub fn times(manifest: &Manifest, faults: &[FaultEvent]) -> Option<FaultTimes> {
     let first_effect_ns = results::vacuity::first_effect_ns(faults)?;
     let (from_ns, to_ns) =
@@ -46,8 +47,9 @@ fn drawn_span(manifest: &Manifest, faults: &[FaultEvent]) -> Option<(u64, u64)> 
     span(manifest, faults.iter().filter(|event| !scripted.contains(&event.id)))
 }
 
-/// From the first effect to the last heal, or to the last injection in a run that was cut short. A
-/// fault that is healed after the time limit was waiting for its effect in an otherwise healed cluster.
+/// From the first effect to the last heal, or to the last injection in a run that was cut short.
+/// The span ends at the time limit at the latest: a fault that is healed later was only extended to
+/// wait for its effect, and the cluster was otherwise healed.
 fn span<'a>(
     manifest: &Manifest,
     events: impl Iterator<Item = &'a FaultEvent> + Clone,

@@ -23,7 +23,7 @@ const COMPLETED_MIN: u64 = 20;
 /// Errors that are valid results, because they observe the state.
 const OBSERVATIONS: [&str; 2] = ["precondition-failed", "key-does-not-exist"];
 
-/// The most distinct errors that a liveness violation quotes.
+/// The maximum number of distinct errors that a liveness violation quotes.
 const QUOTED_MAX: usize = 3;
 
 /// The model of the workloads `register` and `read-write`.
@@ -107,7 +107,7 @@ pub fn untested(manifest: &Manifest) -> Vec<Check> {
 }
 
 /// Adds to a liveness violation the errors that clients got most often after the last heal. They
-/// help to distinguish stalls.
+/// help to tell different causes of a stall apart.
 pub fn quote_errors(run: &RunDir, manifest: &Manifest, mut liveness: Check) -> Check {
     let healed_at =
         manifest.times.healed_at.filter(|_| liveness.verdict == CheckVerdict::Violation);

@@ -1,8 +1,9 @@
 //! Stable names for the ways in which a built-in check can fail.
 //!
-//! Transactions and `revisioned-kv` name their anomalies in the evidence. The other checkers' public
-//! types have only a sentence, so a table recognises each by a phrase. When a sentence is reworded,
-//! its phrase changes here, the name stays, and `judge::compat` gets both wordings.
+//! Transactions and `revisioned-kv` name their anomalies in the evidence. The other checkers'
+//! public types have only a sentence, so a table recognises each anomaly by a phrase of that
+//! sentence. If you reword a sentence, update its phrase here, keep the anomaly's name, and add
+//! both wordings to `judge::compat`.
 
 use results::Check;
 use results::evidence::Evidence;
@@ -12,8 +13,8 @@ use crate::judge::compat::current_wording;
 /// The name of a finding that its check does not classify.
 pub const OTHER: &str = "other";
 
-/// Per check: a phrase and the name of its anomaly. The first phrase that occurs decides. A check that
-/// is not listed has one kind of finding.
+/// Per check: a phrase and the name of its anomaly. The first phrase that occurs decides. A check
+/// that is not listed has one kind of finding.
 const PHRASES: &[(&str, &[(&str, &str)])] = &[
     (
         "linearizable",

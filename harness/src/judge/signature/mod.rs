@@ -1,11 +1,12 @@
 //! Failure signatures: the cause of a finding, without run-specific details.
 //!
-//! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name of
-//! an anomaly (`anomaly`). A crash has the signature `crash: MESSAGE`, whether it was seen as an exit,
-//! as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, and `*` any text.
+//! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name
+//! of an anomaly (`anomaly`). A crash has the signature `crash: MESSAGE`, whether it was seen as an
+//! exit, as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, and `*`
+//! any text.
 //!
-//! Soak groups, known failures, `score`, `shrink`, `[expect]` and `replay` all compare failures with
-//! [`Signature::matches`]. Users' files contain signatures, so anomaly names are stable.
+//! Soak groups, known failures, `score`, `shrink`, `[expect]` and `replay` all compare failures
+//! with [`Signature::matches`]. Users' files contain signatures, so anomaly names are stable.
 
 mod anomaly;
 pub(super) mod text;
@@ -26,10 +27,10 @@ use crate::host::crash_log;
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
 const CRASH: &str = "crash";
 
-/// The limits of a soak, as checks.
+/// The check names under which a soak reports exceeded performance limits.
 pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
 
-/// Checks that belong to no catalogue.
+/// The built-in checks that `is_built_in` cannot look up in another list.
 const CHECKS: &[&str] = &[
     "linearizable",
     LIVENESS,
@@ -72,7 +73,7 @@ fn is_level(name: &str) -> bool {
 #[serde(from = "String", into = "String")]
 pub struct Signature {
     check: String,
-    /// Empty for a check with one kind of finding, and in a pattern for every cause.
+    /// Empty for a check with one kind of finding, and in a pattern that matches every cause.
     cause: String,
 }
 
@@ -89,7 +90,8 @@ pub fn findings(verdict: &RunVerdict) -> Vec<Finding<'_>> {
     let of_check =
         |check| Signature::of(check).into_iter().map(move |signature| Finding { signature, check });
     let mut all: Vec<Finding<'_>> = violated.flat_map(of_check).collect();
-    // An alarm that is part of an exit's message shows the same crash.
+    // If an alarm's text is part of an exit's message, both are the same crash, and share the
+    // exit's signature.
     let exits = all.iter().filter(|it| it.check.name == UNEXPECTED_EXIT);
     let exits: Vec<Signature> = exits.map(|it| it.signature.clone()).collect();
     for Finding { signature, .. } in all.iter_mut().filter(|it| it.check.name == LOG_ALARMS) {
@@ -174,7 +176,7 @@ impl Signature {
         &self.cause
     }
 
-    /// Whether this check can report it.
+    /// Whether `check` can report a finding with this signature.
     pub fn is_of(&self, check: &str) -> bool {
         self.check() == check || (self.check == CRASH && check == LOG_ALARMS)
     }
@@ -184,7 +186,8 @@ impl Signature {
         [CRASH, UNEXPECTED_EXIT, LOG_ALARMS, ASSERTIONS].contains(&self.check.as_str())
     }
 
-    /// Whether the cause of `other` is one of this crash's messages, perhaps without its place.
+    /// Whether the cause of `other` is one of this crash's messages, perhaps without the source
+    /// location.
     fn has_part(&self, other: &Signature) -> bool {
         let whole = format!("; {}; ", self.cause);
         ["; ", " in ", " ["].iter().any(|end| whole.contains(&format!("; {}{end}", other.cause)))
@@ -215,8 +218,8 @@ impl Signature {
         }
     }
 
-    /// The pattern that matches a recurrence of this failure. An anomaly without a name may get one
-    /// in a smaller or later run.
+    /// The pattern that matches a recurrence of this failure. For an unclassified anomaly it
+    /// matches every cause, because a smaller or later run may classify the anomaly.
     #[must_use]
     pub fn recurrence(&self) -> Signature {
         let is_unnamed = self.cause == anomaly::OTHER && !self.is_message();
@@ -236,7 +239,8 @@ impl Signature {
         is_same_check && text::matches(&self.cause, &found.cause)
     }
 
-    /// Whether it describes this finding. A bare check name matches only findings of that check.
+    /// Whether this pattern describes the finding. A bare check name matches only findings of that
+    /// check.
     pub fn describes(&self, finding: &Finding<'_>) -> bool {
         match self.cause.is_empty() && self.check != CRASH {
             true => self.check == finding.check.name,
@@ -244,13 +248,13 @@ impl Signature {
         }
     }
 
-    /// The first violated check that it describes.
+    /// The first violated check that this pattern describes.
     pub fn find<'a>(&self, verdict: &'a RunVerdict) -> Option<&'a Check> {
         findings(verdict).iter().find(|finding| self.describes(finding)).map(|it| it.check)
     }
 }
 
-/// A message may be pasted with its numbers.
+/// Parses a signature. A message is normalised, so users may paste it with its numbers.
 impl From<&str> for Signature {
     fn from(written: &str) -> Signature {
         let (check, cause) = written.split_once(": ").unwrap_or((written, ""));

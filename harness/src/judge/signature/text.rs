@@ -1,7 +1,8 @@
 //! Normalises a message, so that occurrences of one failure compare equal.
 //!
-//! Numbers, identifiers and lists of them become `#`, and absolute paths their last component. Quoted
-//! words stay: two groups for one cause are a nuisance, but one group for two causes hides a bug.
+//! Numbers, identifiers and lists of them become `#`, and absolute paths their last component.
+//! Quoted words stay: two groups for one cause are a nuisance, but one group for two causes hides a
+//! bug.
 
 use std::sync::LazyLock;
 
@@ -12,19 +13,19 @@ use results::Check;
 const CHARS_MAX: usize = 240;
 /// Input beyond this is not read.
 const INPUT_BYTES_MAX: usize = 4_096;
-/// In a pattern, matches any text. A message has none.
+/// In a pattern, matches any text. It is removed from messages.
 const WILDCARD: char = '*';
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a constant pattern")
 }
 
-/// The cause in a message of the system under test.
+/// Normalises a message of the system under test into the cause of a signature.
 pub fn of(message: &str) -> String {
     of_pattern(&message.replace(WILDCARD, ""))
 }
 
-/// The cause in the reason that a user's checker gave.
+/// Normalises the reason that a user's checker gave into the cause of a signature.
 pub fn of_verdict(check: &Check) -> String {
     static VALUES: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*""#));
     let own = check.reason.split_once("): ").filter(|_| check.outside_model);
@@ -32,17 +33,18 @@ pub fn of_verdict(check: &Check) -> String {
     of(&VALUES.replace_all(&reason[..reason.floor_char_boundary(INPUT_BYTES_MAX)], "#"))
 }
 
-/// The same as [`of`], but keeps wildcards. Applied to its own result, it changes nothing.
+/// The same as [`of`], but keeps wildcards. It is idempotent.
 pub fn of_pattern(message: &str) -> String {
-    // `crash_log` appends these, and their numbers identify the crash.
+    // `crash_log` appends these suffixes. Their numbers identify the crash, and are kept.
     static PLACE: LazyLock<Regex> =
         LazyLock::new(|| regex(r"^ \[(?:(?:line|signal) [0-9]{1,9}|last line)\]$"));
     let start =
         message.rfind(" [").filter(|start| *start > 0 && PLACE.is_match(&message[*start..]));
     let (message, place) = message.split_at(start.unwrap_or(message.len()));
     let mut text = message[..message.floor_char_boundary(INPUT_BYTES_MAX)].to_owned();
-    // One step can expose work for another, as in `panic: panic: 1`. Each round shortens the text or
-    // removes digits, and real messages need two.
+    // Iterate to a fixed point, because one step can expose work for another, as in
+    // `panic: panic: 1`. Each round shortens the text or removes digits. Real messages need two
+    // rounds.
     for _ in 0..CHARS_MAX {
         let next = shortened(without_numbers(&without_envelope(&text)));
         if next == text {
@@ -53,21 +55,23 @@ pub fn of_pattern(message: &str) -> String {
     text + place
 }
 
-/// The message of a structured log record, or that after a runtime's prefix.
+/// Extracts the message from a structured log record, or strips a runtime's prefix such as
+/// `panic: `.
 fn without_envelope(line: &str) -> String {
     static FIELD: LazyLock<Regex> =
         LazyLock::new(|| regex(r#""(msg|message|error|panic)": ?"((?:[^"\\]|\\.)*)"#));
     let field = |names: &[&str]| {
         let found = FIELD.captures_iter(line).find(|it| names.contains(&&it[1]))?;
-        // A runtime prints only the first line of a message after `panic: `.
+        // Keep only the first line, to match the runtime's own `panic: ` line.
         let first = found[2].split("\\n").next().unwrap_or_default();
         Some(first.replace("\\\"", "\"").replace("\\t", " ").replace("\\\\", "\\"))
     };
     if line.trim_start().starts_with('{')
-        // A handler that logs a recovered panic has one message for all of them.
+        // Prefer the field `panic`: a handler logs the same `msg` for every panic that it recovers.
         && let Some(message) = field(&["panic"]).or_else(|| field(&["msg", "message"]))
     {
-        // The panic that follows a record of this level repeats the message, but not the error.
+        // A record of level `panic` is followed by a panic that repeats the message but not the
+        // error. Omit the error then, so that both get the same signature.
         return match field(&["error"]).filter(|_| !line.contains("\"panic\"")) {
             Some(error) => format!("{message}: {error}"),
             None => message,
@@ -75,7 +79,7 @@ fn without_envelope(line: &str) -> String {
     }
     let line = &line.replace(" [recovered]", "").replace(" [recovered, repanicked]", "");
     match (line.split_once("panic: "), line.find("panicked at ")) {
-        // The name of the thread precedes it.
+        // Drop the thread name that precedes `panicked at`.
         (_, Some(at)) => line[at..].to_owned(),
         (Some((before, message)), None) if !before.ends_with(char::is_alphanumeric) => {
             let is_prefix = !before.contains(|it: char| it.is_ascii_lowercase());
@@ -101,11 +105,12 @@ fn without_numbers(text: &str) -> String {
     let text = directory.replace_all(&text, "$1");
     let text = uuid.replace_all(&text, "#");
     let text = word.replace_all(&text, |found: &Captures<'_>| of_word(&found[0]));
-    // An empty list is like any other.
+    // Lists of values become `[]`, so that they equal empty lists.
     run.replace_all(&text, "#").replace("[#]", "[]")
 }
 
-/// `sha256` is a word with a number; `0x1f`, `12ms`, `n3` and `Xk3fQ9aa` are values.
+/// Replaces a value, such as `0x1f`, `12ms`, `n3` or `Xk3fQ9aa`, by `#`. A word that ends in a
+/// number keeps its stem: `sha256` becomes `sha#`.
 fn of_word(word: &str) -> String {
     const DATES: &str =
         "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun";

@@ -15,7 +15,8 @@ use folder::{Entries, Entry, Location};
 const HISTORY_SUFFIXES: [&str; 6] =
     [".jsonl", ".jsonl.zst", ".jsonl.gz", ".edn", ".edn.zst", ".edn.gz"];
 
-/// Archives are judged only if named, because a directory may hold both a test and its archive.
+/// Archives are judged only if the user names them, because a directory may hold both a test and
+/// its archive.
 const ARCHIVE_SUFFIXES: [&str; 5] = [".zip", ".tar", ".tar.gz", ".tgz", ".tar.zst"];
 
 /// The history files of a Jepsen test, in order of preference.
@@ -24,7 +25,7 @@ const JEPSEN_HISTORIES: [&str; 3] = ["history.edn", "history.txt", "jepsen.log"]
 /// Other files that identify a Jepsen test directory.
 const JEPSEN_FILES: [&str; 4] = ["jepsen.log", "results.edn", "test.fressian", "test.jepsen"];
 
-/// Jepsen's directory of per-key histories, which duplicate the main one.
+/// Jepsen's directory of per-key histories, which duplicate the main history.
 const JEPSEN_KEYS: &str = "independent";
 
 /// Jepsen's links to the last test. Some archives hold copies instead.

@@ -199,7 +199,8 @@ impl NetNamespace {
         let address = SocketAddrV4::new(from, 0);
         let client_socket = self.open(Request { kind: Kind::Client, address }).await?;
         let client_socket = TcpSocket::from_std_stream(client_socket.into());
-        // Set before connecting: a cancelled attempt may already be established at the node.
+        // Set the zero linger time before connecting: if the dial is cancelled, the node may
+        // already have the connection, and must get an RST.
         client_socket.set_zero_linger()?;
         client_socket.set_nodelay(true)?;
         let node = SocketAddr::from((self.address, port));
@@ -208,7 +209,8 @@ impl NetNamespace {
 
     async fn open(&self, request: Request) -> io::Result<OwnedFd> {
         let holder = Arc::clone(&self.holder);
-        // A separate task for cancellation safety: an unread reply would go to the next request.
+        // Use a separate task for cancellation safety. Otherwise a cancelled call would leave its
+        // reply unread, and the next request would receive it.
         let opened = tokio::spawn(async move {
             let mut holder = holder.lock().await;
             holder.write_all(&request.bytes()).await?;

@@ -1,7 +1,7 @@
 //! Lists a node's listening ports with sock_diag(7).
 //!
-//! Proxies listen only while the node does, so that peers get ECONNREFUSED as they would without
-//! one.
+//! Proxies listen only while the node does, so that peers get ECONNREFUSED as they would without a
+//! proxy.
 
 use std::collections::BTreeSet;
 use std::io;

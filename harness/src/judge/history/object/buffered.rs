@@ -3,7 +3,7 @@
 //! In some histories only the completion reveals what an operation did: the server chose or
 //! extended the written value, a drain returned several values, or the first results reveal the
 //! initial state. Such histories cannot be streamed. If a history allows several interpretations, a
-//! violation is reported only if none of those tried is valid.
+//! violation is reported only if every interpretation tried is invalid.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -67,7 +67,8 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
     let is_chosen = differing.iter().all(|operation| operation.input == Value::Null);
     let part = argument_position(&differing);
     if !is_chosen && part.is_none() {
-        // The results are either the stored values or unrelated data, so both readings are tried.
+        // The results are either the stored values or unrelated data, so both interpretations are
+        // tried.
         let by_results = rules.check(with_results_as_arguments(&operations, None), None)?;
         if !matches!(by_results.verdict, Verdict::Violation(_)) {
             return Ok(by_results);
@@ -87,7 +88,8 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
     }
     let has_cas = operations.iter().any(|operation| &*operation.f == "cas");
     match part {
-        // The expected value of a cas lacks the server's metadata.
+        // The expected value of a cas lacks the server's metadata, so strip the metadata from the
+        // reads too.
         Some(part) if has_cas => {
             let checked = rules.check(project_reads(&operations, part), None)?;
             Ok(Checked { drops_versions: true, ..checked })
@@ -160,8 +162,8 @@ fn has_versions(operations: &[Operation]) -> bool {
     operations.iter().any(|it| observes(it) && is_version_placeholder(&it.input))
 }
 
-/// Clears the arguments of reads, where some histories repeat the result or, for versioned
-/// registers, put `[nil nil]`. In the latter case the versions are dropped from all values.
+/// Clears the arguments of reads. Some histories repeat the result as the argument. Histories of
+/// versioned registers pass `[nil nil]`; their versions are then dropped from all values.
 fn clear_read_arguments(mut operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
     let has_versions = has_versions(&operations);
     for operation in operations.iter_mut().filter(|it| matches!(&*it.f, "read" | "get")) {
@@ -232,7 +234,7 @@ fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, S
         begun.entry(&append.key).or_default().push(append.invoked);
     }
     // A 0-based index is less than the number of appends invoked before its append completed. A
-    // larger one proves another convention.
+    // larger index proves that the history uses another convention.
     let is_certain = indexed.len() > 1
         && indexed.iter().any(|(append, index)| {
             let before = |at: &Point| append.completed.is_some_and(|done| *at < done);
@@ -342,11 +344,11 @@ fn project_reads(operations: &[Operation], part: usize) -> Vec<Operation> {
     operations
 }
 
-/// The most indeterminate dequeues into which an indeterminate drain is expanded.
+/// An indeterminate drain is expanded into at most this many indeterminate dequeues.
 const DRAIN_DEQUEUES_MAX: usize = 10_000;
 
-/// Expands each drain into one dequeue per value, and a final empty one. They are sequential if the
-/// drain overlaps no other operation, and concurrent otherwise.
+/// Expands each drain into one dequeue per value, plus a final dequeue that finds the queue empty.
+/// The dequeues are sequential if the drain overlaps no other operation, and concurrent otherwise.
 fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
     if !operations.iter().any(|operation| &*operation.f == "drain") {
         return Ok(operations);

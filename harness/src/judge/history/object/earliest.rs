@@ -2,8 +2,8 @@
 //!
 //! A checker may report any violation, but debugging needs the first: the earliest completion whose
 //! prefix has no linearization. Linearizability is prefix-closed, so bisection finds it with O(log
-//! n) checks. Most checkers report the first violation anyway, so the known completion and its
-//! predecessor are tried first.
+//! n) checks. Most checkers report the first violation anyway, so the completion at which the
+//! checker reported it, and the preceding completion, are tried first.
 
 use checker::history::{History, Operation, Outcome};
 use checker::verdict::{Verdict, Violation};
@@ -11,8 +11,8 @@ use checker::verdict::{Verdict, Violation};
 /// Checks a prefix; `None` if the model rejects its operations.
 pub type Judge<'a> = dyn Fn(History) -> Option<Verdict> + 'a;
 
-/// The earliest violation in a key's operations, given one whose cut is at position `known`. If the
-/// budget runs out, returns the earliest found so far.
+/// The earliest violation in a key's operations, given a violation whose counterexample ends at
+/// position `known`. If the budget runs out, returns the earliest found so far.
 pub fn earliest(operations: &[Operation], known: u64, judge: &Judge<'_>) -> Option<Box<Violation>> {
     let is_informative = |operation: &&Operation| {
         matches!(operation.outcome, Outcome::Ok(_) | Outcome::Failed(Some(_)))
@@ -38,7 +38,7 @@ pub fn earliest(operations: &[Operation], known: u64, judge: &Judge<'_>) -> Opti
         }
     }
     let mut found = found?;
-    // Restores the real outcomes of operations that were still open at the cut.
+    // Restores the real outcomes of operations that were still open at the end of the prefix.
     for shown in &mut found.operations {
         let place = operations.binary_search_by_key(&shown.invoked, |operation| operation.invoked);
         *shown = operations[place.ok()?].clone();

@@ -25,7 +25,7 @@ pub struct FormatQuirks {
     /// The first observation that an object model may ignore: the result of an update, such as a
     /// fencing token, or a dequeue that failed because the queue was empty.
     pub ignored: Option<Event>,
-    /// The arguments of such updates in flight, by process.
+    /// The arguments of pending updates whose results may be ignored, by process.
     arguments: HashMap<i64, Value>,
 }
 

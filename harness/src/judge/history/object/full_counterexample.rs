@@ -1,8 +1,8 @@
 //! Rebuilds a complete counterexample for a violation that the streaming checker found.
 //!
-//! The streaming checker discards settled operations, so its counterexample may lack some, or may
-//! not be the earliest. This module rereads the key's events up to the violation, and searches them
-//! for the earliest one.
+//! The streaming checker discards settled operations, so its counterexample may be incomplete, or
+//! may not be the earliest. This module rereads the key's events up to the violation, and searches
+//! them for the earliest violation.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -21,8 +21,9 @@ use crate::judge::history::model::{Model, renamed};
 use crate::judge::watch::Watch;
 
 /// Proving a prefix valid can be far harder than refuting the history. The search for an earlier
-/// violation is therefore limited, in polls of the budget, to a constant, plus a multiple of the
-/// refutation's polls, plus one for every few operations.
+/// violation is therefore limited. Work is measured in calls of `should_stop` (polls), and the
+/// limit is `POLLS_MIN`, plus `POLLS_FACTOR` times the polls of the refutation, plus one poll per
+/// `OPERATIONS_PER_POLL` operations.
 const POLLS_MIN: usize = 300;
 const POLLS_FACTOR: usize = 20;
 const OPERATIONS_PER_POLL: usize = 50;
@@ -70,8 +71,8 @@ pub fn full_counterexample(
     FullCounterexample::Found(violation)
 }
 
-/// The key's events up to the violation, plus the completions of the operations open at that point:
-/// one that fails later cannot explain an observation.
+/// The key's events up to the violation, plus the completions of the operations open at that point.
+/// These matter because an operation that fails later cannot explain an observation.
 fn prefix(
     request: &CheckRequest<'_>,
     model: Model,
@@ -110,7 +111,8 @@ fn prefix(
     Some(builder)
 }
 
-/// Selects the events of one key. A completion follows its invocation, even if it omits the key.
+/// Selects the events of one key. A completion is selected if its invocation was, even if it omits
+/// the key.
 struct KeyFilter<'a> {
     key: &'a Option<Value>,
     splits_by_key: bool,

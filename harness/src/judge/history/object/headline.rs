@@ -1,14 +1,14 @@
 //! Names the anomaly that a linearizability counterexample proves.
 //!
-//! A register's counterexample has every write of the values that it observes, up to its cut and
-//! from [`Violation::since`] on. A read of an overwritten value is a stale read; the newer write is
-//! called lost only if a cas built on the overwritten value.
+//! For each value that it observes, a register's counterexample contains every write of that value
+//! between [`Violation::since`] and [`Violation::cut`]. A read of an overwritten value is a stale
+//! read. The newer write is called lost only if a cas succeeded on the overwritten value.
 
 use checker::history::{Operation, Outcome};
 use checker::value::Value;
 use checker::verdict::{Method, Violation};
 
-/// Larger counterexamples are not classified: it takes up to cubic time.
+/// Larger counterexamples are not classified, because classification takes up to cubic time.
 const OPERATIONS_MAX: usize = 200;
 /// Longer keys and values are abbreviated.
 const CHARS_MAX: usize = 40;
@@ -55,7 +55,8 @@ fn classify(
             let what = format!("{did}, but {} had not been written", short(value));
             return Some(("Read of an unwritten value", what));
         }
-        // The write may precede the counterexample, which begins with a read of it.
+        // The value may have been written before the counterexample, if the counterexample begins
+        // with a read of that value.
         others().find(|it| Some(it.invoked) == violation.since && observed(it) == Some(value))?;
     }
     let changes = |it: &Operation| written(it).is_some_and(|new| new != value);

@@ -43,8 +43,8 @@ pub fn hint(request: &CheckRequest<'_>, judged: &Judged, watch: &Arc<Watch>) -> 
     })
 }
 
-/// The first non-null value observed on `key`, unless a write or cas of it had been invoked by
-/// then.
+/// The first non-null value observed on `key`, unless an operation that writes this value had
+/// already been invoked.
 fn first_observed(
     source: &HistorySource,
     key: Option<&Value>,

@@ -54,8 +54,8 @@ pub struct CheckRequest<'a> {
     pub faults: Option<super::tally::FaultTimes>,
     /// Recheck the verdict with the independent verifier. The history is then buffered.
     pub verify: bool,
-    /// A candidate order for [`checker::check_witnessed`]. Models other than registers are then
-    /// buffered, and try this order first.
+    /// A candidate order for [`checker::check_witnessed`]. Unless the model is a register, the
+    /// history is then buffered, and this order is tried first.
     pub claim: Option<Claim<'a>>,
     /// Whether a run of whitewater wrote the history, so that it needs no normalisation.
     pub is_of_run: bool,
@@ -297,7 +297,7 @@ fn judge_normalised(
     if (model, &request.init, only_puts)
         == (Model::Standard(ModelKind::KvAppend), &Some(Init::Unknown), true)
     {
-        // Without appends, a string is a register.
+        // Without appends, each key is a plain register.
         model = Model::Standard(ModelKind::CasRegister);
     }
     if let Model::Standard(kind) = model {
@@ -365,7 +365,7 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
         (None, Extent::Whole) => {
             reading.guess.finish().map_err(|problem| request.refused(&problem))?
         }
-        // The unread rest could change the inferred model.
+        // The unread events could change the inferred model.
         (None, Extent::UpTo { .. }) => {
             return Ok(Judged::new(
                 request,

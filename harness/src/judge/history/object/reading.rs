@@ -123,7 +123,7 @@ impl<'a> Pass<'a> {
             Sink::Stream(stream) => stream.other_answer().is_some(),
             Sink::Held(_) | Sink::Buffer(_) => false,
         };
-        // The checker's `multi-register` ignores keys, so they are split beforehand.
+        // The checker's `multi-register` ignores keys, so the history must be split by key first.
         let has_stores =
             self.quirks.has_key && self.model == Some(Model::Standard(ModelKind::MultiRegister));
         !self.request.is_of_run

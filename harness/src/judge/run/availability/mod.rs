@@ -37,7 +37,8 @@ pub fn check(
     manifest.scenario.availability.filter(|is_on| *is_on)?;
     let terms =
         manifest.internal.availability.filter(|_| manifest.nodes.len() <= NODES_MAX as usize);
-    // A missing line may be the one that shows progress.
+    // An incomplete file leaves the check undecided: a missing line may be the one that shows
+    // progress.
     let files = [run.history(), run.faults(), run.statuses()];
     let judged = match (files.iter().find_map(|file| damage.of_file(file)), terms) {
         (Some(why), _) => Err(why.to_owned()),
@@ -182,7 +183,8 @@ fn stalls(
     let close = |(window, mut progress): (&Window<'_>, [Progress; CLASSES.len()])| {
         std::array::from_fn(|class| {
             let stall = progress[class].close(window.to);
-            // The system may not support a class that it never served.
+            // A stall proves nothing for a class that was never served, because the system may not
+            // support that class.
             Stall { is_proven: stall.is_proven && ever_served[class], ..stall }
         })
     };

@@ -3,12 +3,12 @@
 use crate::host::time::Nanos;
 use crate::nemesis::impact::{NodeSet, members};
 
-/// Unserved operations that each node of the majority must have received during a stall.
+/// A stall is proven only if each node of the majority left at least this many operations unserved.
 const ATTEMPTS_MIN: u64 = 3;
 
 /// The classes of operations that must each make progress, so that local reads do not hide stalled
-/// writes. The first class has all types. Types that may block, such as `acquire`, are only in the
-/// first.
+/// writes. The first class contains all operation types. Types that may block, such as `acquire`,
+/// are in no other class.
 pub const CLASSES: [(&str, &[&str]); 3] = [
     ("operation", &[]),
     ("write", &["write", "put", "append", "add", "enqueue", "send"]),
@@ -32,7 +32,8 @@ pub struct Stall {
     pub to: Nanos,
     /// Unserved operations at nodes of the majority.
     pub attempts: u64,
-    /// Every node of the majority, hence also its leader, was tried repeatedly and after the limit.
+    /// Whether every node of the majority, and hence its leader, was tried repeatedly, and at least
+    /// once after the stall had reached the limit.
     pub is_proven: bool,
 }
 
@@ -41,7 +42,8 @@ pub struct Progress {
     majority: NodeSet,
     limit: Nanos,
     current: Stall,
-    /// For each member of the majority, its attempts in the current stall and the latest invocation.
+    /// For each member of the majority, its attempts in the current stall and the latest
+    /// invocation.
     tried: Vec<(u64, Nanos)>,
     worst: Stall,
 }
@@ -91,7 +93,7 @@ impl Stall {
         self.to.saturating_sub(self.from)
     }
 
-    /// Whether it reached the limit although clients were not idle.
+    /// Whether the stall reached the limit although clients were not idle.
     pub fn is_suspect(&self, limit: Nanos) -> bool {
         self.length() >= limit && self.attempts >= ATTEMPTS_MIN
     }

@@ -18,7 +18,8 @@ pub struct Window<'a> {
     pub majority: NodeSet,
     /// Under a partial partition, the leader may be outside the majority.
     pub is_partial: bool,
-    /// The members that an earlier fault affected, and when it last did.
+    /// The members of the majority that an earlier fault affected, each with the time at which it
+    /// returned.
     pub returned: Vec<(usize, Nanos)>,
     /// A member that is not known to have caught up in time, which may explain a stall.
     pub lagging: Option<usize>,
@@ -101,8 +102,8 @@ impl Statuses {
         (!samples.is_empty()).then_some(Statuses { samples, committed })
     }
 
-    /// The first time in the window at which the node had applied every entry that was committed
-    /// when it returned.
+    /// The first time in the window at which the node had applied every entry that was committed by
+    /// the time `returned`.
     pub fn caught_up(&self, node: &NodeId, returned: Nanos, window: &Window<'_>) -> Option<Nanos> {
         let after = |time| self.samples.partition_point(|sample| sample.time <= time);
         let commit = self.committed[after(returned)];
