@@ -312,6 +312,7 @@ fn state_after(operation: &Operation, kind: ModelKind) -> Option<Vec<Value>> {
     match (kind, &*operation.f) {
         (ModelKind::Set | ModelKind::Log, "read") => listed(answer).map(<[Value]>::to_vec),
         (ModelKind::KvAppend, "get") if *answer == Value::Null => Some(vec!["".into()]),
+        (ModelKind::Counter, "read") => Some(vec![Value::Int(answer.as_count()?)]),
         (_, "read" | "get") => Some(vec![answer.clone()]),
         (_, "write" | "put") => Some(vec![operation.input.clone()]),
         (_, "cas") => operation.input.as_list()?.get(1).map(|new| vec![new.clone()]),
@@ -368,7 +369,7 @@ fn changes(operation: &Operation, kind: ModelKind) -> Option<&Value> {
     if kind == ModelKind::MultiRegister {
         let steps = operation.input.as_list()?;
         let writes = steps.iter().any(|step| {
-            step.as_list().is_some_and(|step| matches!(step[0].as_text(), Some("write" | "w")))
+            step.as_list().is_some_and(|step| matches!(step[0].as_name(), Some("write" | "w")))
         });
         return writes.then_some(&operation.input);
     }

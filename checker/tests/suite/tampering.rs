@@ -8,7 +8,7 @@ use crate::support::random::Random;
 use crate::support::{build, histories_wanted, oracle, show, try_build};
 
 use checker::budget::Budget;
-use checker::history::{Event, EventKind, Operation, Outcome, Point};
+use checker::history::{Event, EventKind, History, Operation, Outcome, Point};
 use checker::model::{ModelKind, ModelSpec};
 use checker::value::Value;
 use checker::verdict::{Linearization, Method, Stats, Verdict, Violation};
@@ -251,4 +251,51 @@ fn interrupted_minimisation_keeps_a_queue_counterexample_sound() {
             break;
         }
     }
+}
+
+/// A sequential history whose last operation is impossible, and its counterexample.
+fn refuted(spec: &ModelSpec, operations: &[(&str, Value, Value)]) -> (History, Violation) {
+    let mut events = Vec::new();
+    for (f, input, result) in operations.iter().cloned() {
+        for (kind, value) in [(EventKind::Invoke, input), (EventKind::Ok, result)] {
+            let (line, f) = (events.len() as u64 + 1, f.into());
+            events.push(Event { line, process: 0, kind, f, key: None, value, failure: None });
+        }
+    }
+    let history = build(&events);
+    let verdict = checker::check(&history, spec, &Budget::unlimited()).unwrap();
+    let Verdict::Violation(violation) = verdict else { panic!("{verdict:?}") };
+    (history, Violation::clone(&violation))
+}
+
+/// Cuts a violation down to the history's operations at `places`, which are linearizable.
+fn forge(history: &History, violation: &mut Violation, places: &[usize]) {
+    violation.operations = places.iter().map(|&at| history.operations()[at].clone()).collect();
+    violation.cut = violation.operations.last().unwrap().completed.unwrap();
+}
+
+#[test]
+fn an_anchor_that_read_an_absent_counter_starts_from_zero() {
+    let spec = ModelSpec::natural(ModelKind::Counter);
+    let read = |value| ("read", Value::Null, value);
+    let operations =
+        [read(Value::Null), ("add", 1.into(), Value::Null), read(1.into()), read(5.into())];
+    let (history, mut violation) = refuted(&spec, &operations);
+    forge(&history, &mut violation, &[0, 1, 2]);
+    violation.since = Some(history.operations()[0].invoked);
+    assert!(verify_violation(&history, &spec, &violation).is_err());
+}
+
+#[test]
+fn a_transaction_that_writes_by_keyword_cannot_be_omitted() {
+    let spec = ModelSpec::natural(ModelKind::MultiRegister);
+    let txn = |f: &str, value: i64| {
+        let step = Value::List([Value::Other(f.into()), "x".into(), value.into()].into());
+        let steps = Value::List([step].into());
+        ("txn", steps.clone(), steps)
+    };
+    let (history, mut violation) = refuted(&spec, &[txn(":w", 1), txn(":r", 1), txn(":r", 2)]);
+    forge(&history, &mut violation, &[1]);
+    violation.since = None;
+    assert!(verify_violation(&history, &spec, &violation).is_err());
 }
