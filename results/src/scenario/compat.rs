@@ -86,7 +86,8 @@ macro_rules! released_keys {
                 let $new { $($key,)* seed, rate, wall_limit, timing, fault, op, mark, .. } = new;
                 let mut options = new.options;
                 $(if is_set(&new.$reserved) {
-                    options.insert(concat!("@", stringify!($reserved)).into(), json!(new.$reserved));
+                    let name = concat!("@", stringify!($reserved)).into();
+                    options.entry(name).or_insert_with(|| json!(new.$reserved));
                 })*
                 options.extend(new.env.into_iter().map(|it| (format!("{ENV}{}", it.0), it.1.into())));
                 let expect = new.expect.map(|it| Expect { violation: it.violation });
@@ -98,6 +99,9 @@ macro_rules! released_keys {
             fn from(old: $old) -> $new {
                 let $old { $($key,)* seed, rate, wall_limit, timing, fault, op, mark, .. } = old;
                 let mut options = old.options;
+                for name in ["@binary", "@init", "@upgrade_to"] {
+                    options.entry(name.into()).and_modify(|value| *value = text(value).into());
+                }
                 $new {
                     $($reserved: take(&mut options, concat!("@", stringify!($reserved))),)*
                     env: take_env(&mut options),
@@ -131,10 +135,13 @@ fn take<T: Default + for<'a> Deserialize<'a>>(options: &mut Options, name: &str)
     value.inspect(|_| drop(options.remove(name))).unwrap_or_default()
 }
 
+fn text(value: &Json) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
 fn take_env(options: &mut Options) -> BTreeMap<String, String> {
-    let text = |value: Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let variables = options.extract_if(.., |name, _| name.starts_with(ENV));
-    variables.map(|(name, value)| (name[ENV.len()..].to_owned(), text(value))).collect()
+    variables.map(|(name, value)| (name[ENV.len()..].to_owned(), text(&value))).collect()
 }
 
 /// Rejects a reserved option that the conversion left in `options` because of its type.
@@ -382,6 +389,7 @@ mod tests {
             parse_toml::<PartialSettings>(text, Path::new("")).unwrap().without_reserved_options()
         };
         assert_eq!(read("options = { '@binary' = 'x' }").unwrap(), read("binary = 'x'").unwrap());
+        assert_eq!(read("init = 1\noptions = { '@init' = 5 }").unwrap(), read("init = 5").unwrap());
         assert!(read("options = { '@variants' = 'x' }").is_err());
     }
 
