@@ -22,7 +22,7 @@ fn kills<'a>(steps: impl Iterator<Item = (&'a str, &'a str)>) -> usize {
         if let Some((nodes, _)) = text.split_once(" is killed").or(text.split_once(" are killed")) {
             down.extend(nodes.split(", "));
             count += 1;
-        } else if text.contains(" starts") {
+        } else if text.contains(" starts") || text.contains(" restarts") {
             down.remove(node);
         } else {
             assert!(!down.contains(node) || text.ends_with(" exits"), "{node} is down: {text}");
