@@ -2,4 +2,3 @@
 
 pub mod questions;
 mod transactions;
-pub(crate) mod verify;

@@ -39,6 +39,7 @@ const REFERENCE_NODE: (&str, &str) = (concat!("whitewater", "_raft"), "harness/s
 
 /// The folders of `harness/src`, lowest first. A folder may import only those before it.
 const LAYERS: &[&str] = &[
+    "update",
     "manifest",
     "host",
     "net",

@@ -402,6 +402,6 @@ mod tests {
         assert_eq!((resolved.variants(), resolved.branches().len()), (Some(3), 1));
         assert_eq!(resolved.clone().unbranched().branches(), []);
         assert_eq!(to_toml(&resolved, &[]), settings().to_toml(&[]));
-        assert_eq!(json!(Scenario::default()), json!({ "timing": {} }));
+        assert_eq!(json!(Scenario::default()), json!({ "timing": TimingKeys::default() }));
     }
 }

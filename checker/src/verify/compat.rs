@@ -2,6 +2,6 @@
 //! `use Opinion::*`.
 
 #[deprecated(note = "use `Verification`")]
-pub use crate::verify::Verification as Opinion;
+pub use super::Verification as Opinion;
 #[deprecated(note = "use `VerifyError`")]
-pub use crate::verify::VerifyError as Mistrust;
+pub use super::VerifyError as Mistrust;
