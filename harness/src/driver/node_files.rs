@@ -81,7 +81,7 @@ impl Launcher {
     /// Writes `node.json` for an incarnation and says how to start it.
     ///
     /// # Errors
-    /// [`PrepareError`].
+    /// `PrepareError`.
     pub fn prepare(
         &self,
         node: &NodeId,
@@ -104,7 +104,7 @@ impl Launcher {
     /// gets the id of its original, and no node learns of twins.
     ///
     /// # Errors
-    /// [`PrepareError`].
+    /// `PrepareError`.
     pub fn prepare_piped(
         &self,
         node: &NodeId,
@@ -137,7 +137,7 @@ impl Launcher {
     /// run. `data` is its real data directory.
     ///
     /// # Errors
-    /// [`PrepareError`].
+    /// `PrepareError`.
     pub fn prepare_on_host(
         &self,
         node: &NodeId,

@@ -1,7 +1,7 @@
 //! A small web server that shows the runs in a folder.
 //!
 //! It writes only the index of runs. There is no authentication: it listens on loopback by default,
-//! and [`guard`] rejects DNS rebinding.
+//! and `guard` rejects DNS rebinding.
 
 mod guard;
 mod runs;

@@ -18,7 +18,7 @@ use serde_json::{Value as Json, json};
 use crate::coordinator::event::{Complete, Invoke, Nanos, client_name};
 use crate::manifest::Manifest;
 
-/// The latest version of the digest's definition. Format 2 adds [`Part::Events`]; a run without
+/// The latest version of the digest's definition. Format 2 adds `Part::Events`; a run without
 /// event files has format 1.
 pub const DIGEST_FORMAT: u32 = 2;
 

@@ -2,7 +2,7 @@
 //!
 //! Every answer comes from trying the thing itself, never from a version number: containers
 //! refuse what their kernel can do. What changes a process for good (namespaces, mounts,
-//! parent-death signals) is tried in a child that ends right after ([`probe`]); the rest is tried
+//! parent-death signals) is tried in a child that ends right after (`probe`); the rest is tried
 //! here and undone. Nothing is left behind, and nothing outside of a temporary directory written.
 
 mod advice;

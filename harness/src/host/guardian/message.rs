@@ -134,7 +134,7 @@ pub struct Exited {
     pub by_us: bool,
     /// Descendants that were still alive and were killed, with the node or after it.
     pub descendants_killed: u32,
-    /// Descendants that were killed and still had not gone after [`super::supervise`]'s limit
+    /// Descendants that were killed and still had not gone after `super::supervise`'s limit
     /// (asleep in the kernel); 0 in all but broken machines.
     pub descendants_lingering: u32,
 }

@@ -47,7 +47,7 @@ impl<'a> Quorum<'a> {
     }
 
     /// The highest number that a quorum has reached, given each voter's (Figure 2, rules for
-    /// leaders: "a majority of matchIndex[i] >= N").
+    /// leaders: "a majority of `matchIndex[i]` >= N").
     pub fn highest_shared(&self, number: impl Fn(&NodeId) -> u64) -> u64 {
         let shared_by = |set: &Vec<&NodeId>| {
             let mut numbers: Vec<u64> = set.iter().map(|voter| number(voter)).collect();

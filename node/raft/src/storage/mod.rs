@@ -1,6 +1,6 @@
 //! Term, vote, log and snapshot on disk: a write-ahead log and a snapshot's file, checksummed.
 //!
-//! [`format`] turns records into bytes and back and decides what a damaged file means, without
+//! [`mod@format`] turns records into bytes and back and decides what a damaged file means, without
 //! I/O; [`snapshot_file`] replaces files so that a crash leaves the old or the new; [`wal`] reads
 //! and writes the log, which moves from one of its [`log_files`] to the next, on a [`disk`] that may
 //! forget what is not synced.
