@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 
 use super::output;
 use super::text::{self, plain, shortened};
-use crate::run::{Prepared, UsageError};
+use crate::run::{Prepared, SetupError};
 use crate::search::frontend::Frontend;
 use crate::search::interrupts::Signals;
 
@@ -35,7 +35,7 @@ impl Frontend for Terminal {
         output::print_error(&text);
     }
 
-    fn prepare(&self, scenario: Settings) -> Result<Prepared, UsageError> {
+    fn set_up(&self, scenario: Settings) -> Result<Prepared, SetupError> {
         output::print_step(&format!("preparing system {}", scenario.system));
         let mut progress = Progress::new();
         let prepared = Prepared::new_watched(scenario, &mut |line| progress.show(line))?;

@@ -39,6 +39,29 @@ pub use prepared::Prepared;
 #[error("{0}")]
 pub struct UsageError(pub String);
 
+/// Why a system could not be prepared. Only `conform` tells the cases apart.
+#[derive(Debug)]
+pub enum SetupError {
+    /// Its `describe` command failed, which breaks the node contract.
+    Describe(String),
+    Usage(UsageError),
+}
+
+impl From<UsageError> for SetupError {
+    fn from(error: UsageError) -> SetupError {
+        SetupError::Usage(error)
+    }
+}
+
+impl From<SetupError> for UsageError {
+    fn from(error: SetupError) -> UsageError {
+        match error {
+            SetupError::Describe(why) => UsageError(why),
+            SetupError::Usage(error) => error,
+        }
+    }
+}
+
 /// Fills in what a scenario leaves open: with what its system file says, and the mode where it offers but one.
 ///
 /// # Errors

@@ -15,11 +15,11 @@ use results::script::{FaultScript, OpScript};
 use results::{RunDir, Settings};
 use workloads::{Keys, Operation};
 
-use super::UsageError;
 use super::byzantine::Quota;
 use super::faults::{self, Faults};
 use super::inputs::{Digests, Snapshot};
 use super::workloads::Workloads;
+use super::{SetupError, UsageError};
 use crate::driver::{DIGEST_FORMAT, digest_format};
 use crate::host::command::Watch;
 use crate::host::machine;
@@ -30,7 +30,7 @@ use crate::nemesis::moments::{self, Moment};
 use crate::nemesis::{self, Assumption, FaultKind, Need, mitm};
 use crate::net::Delivery;
 use crate::system::options::{Draws, Values};
-use crate::system::{self, Backend, ElectionTimeouts, Options, Places, System};
+use crate::system::{self, Backend, ElectionTimeouts, Options, Places, System, SystemError};
 
 /// A scenario whose system is built and whose every name is known.
 pub struct Prepared {
@@ -77,14 +77,14 @@ impl Prepared {
     /// # Errors
     /// [`UsageError`] says what is wrong and what would be right.
     pub fn new(scenario: Settings) -> Result<Prepared, UsageError> {
-        Prepared::new_watched(scenario, &mut |_| ())
+        Ok(Prepared::new_watched(scenario, &mut |_| ())?)
     }
 
     /// The same; `watch` sees how far the system's build command is.
     ///
     /// # Errors
-    /// [`UsageError`] as for [`Prepared::new`].
-    pub fn new_watched(scenario: Settings, watch: Watch) -> Result<Prepared, UsageError> {
+    /// As for [`Prepared::new`].
+    pub fn new_watched(scenario: Settings, watch: Watch) -> Result<Prepared, SetupError> {
         let usage = |error: &dyn std::fmt::Display| UsageError(error.to_string());
         let mut system = System::load(&scenario.system).map_err(|e| usage(&e))?;
         check_mode(scenario.mode, &system)?;
@@ -102,13 +102,18 @@ impl Prepared {
         if scenario.trace {
             system::build_decoder(&system, &places, watch).map_err(|e| usage(&e))?;
         }
-        let description = system.description(&places).map_err(|e| usage(&e))?;
+        let description = system.description(&places).map_err(|error| match error {
+            SystemError::Command { role: "describe", .. } => {
+                SetupError::Describe(error.to_string())
+            }
+            _ => usage(&error).into(),
+        })?;
         let described_timeouts = description.as_ref().and_then(|description| description.timing);
         let describe = description.map(|description| description.describe);
         if system.is_observed() && system.offers(describe.as_ref(), "trace") {
             return Err(usage(
                 &"`observer` would replace the nodes' own traces: remove it, or the feature `trace`",
-            ));
+            ).into());
         }
         let options = Options::of(&system, describe.as_ref());
         system.check_launch(&places, &options).map_err(|e| usage(&e))?;

@@ -2,7 +2,7 @@
 
 use results::Settings;
 
-use crate::run::{Prepared, UsageError};
+use crate::run::{Prepared, SetupError, UsageError};
 
 /// Receives the diagnostics of a search.
 pub trait Frontend: Sync {
@@ -11,7 +11,12 @@ pub trait Frontend: Sync {
     fn note(&self, text: &str);
     fn error(&self, text: &str);
     /// Loads and builds a system, showing the build output.
-    fn prepare(&self, scenario: Settings) -> Result<Prepared, UsageError>;
+    fn set_up(&self, scenario: Settings) -> Result<Prepared, SetupError>;
+
+    /// [`Frontend::set_up`], with every failure as a usage error.
+    fn prepare(&self, scenario: Settings) -> Result<Prepared, UsageError> {
+        Ok(self.set_up(scenario)?)
+    }
 }
 
 /// Classifies an error as a usage or configuration error.

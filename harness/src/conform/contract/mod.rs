@@ -24,6 +24,7 @@ use results::PartialSettings;
 use results::scenario::Mode;
 
 use super::{Request, Row};
+use crate::run::SetupError;
 use crate::search::executor;
 use crate::search::frontend::usage;
 use crate::system::System;
@@ -78,14 +79,14 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
         faults: Some(Vec::new()),
         ..request.scenario.clone()
     });
-    let prepared = match request.frontend.prepare(crate::run::resolve(scenario).map_err(usage)?) {
+    let prepared = match request.frontend.set_up(crate::run::resolve(scenario).map_err(usage)?) {
         Ok(prepared) => prepared,
-        Err(error) if error.0.contains("the `describe` command") => {
+        Err(SetupError::Describe(why)) => {
             let mut found = Findings::default();
-            found.fail(Rule::Describe, error.0);
+            found.fail(Rule::Describe, why);
             return Ok(findings::rows(&[(None, found)], |_| None));
         }
-        Err(error) => return Err(error.into()),
+        Err(SetupError::Usage(error)) => return Err(error.into()),
     };
     let subjects = modes.iter().map(|mode| Subject::new(request, &prepared, *mode));
     let subjects = subjects.collect::<Result<Vec<_>>>()?;

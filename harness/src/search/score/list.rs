@@ -176,7 +176,7 @@ impl List {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::{Prepared, UsageError};
+    use crate::run::{Prepared, SetupError, UsageError};
 
     struct NoSystems;
 
@@ -184,8 +184,8 @@ mod tests {
         fn step(&self, _: &str) {}
         fn note(&self, _: &str) {}
         fn error(&self, _: &str) {}
-        fn prepare(&self, _: Settings) -> Result<Prepared, UsageError> {
-            Err(UsageError("this list needs no build".to_owned()))
+        fn set_up(&self, _: Settings) -> Result<Prepared, SetupError> {
+            Err(UsageError("this list needs no build".to_owned()).into())
         }
     }
 
