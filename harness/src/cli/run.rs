@@ -31,7 +31,7 @@ pub struct Arguments {
     #[command(flatten)]
     flags: ScenarioFlags,
 
-    /// Random seed, or a range `A..B` with one run per seed [default: random].
+    /// Random seed, or a range `A..B` (excluding B) with one run per seed [default: random].
     #[arg(long, help_heading = "Seeds")]
     seed: Option<Seeds>,
     /// Stop at the first seed that meets this condition [default: run all seeds].

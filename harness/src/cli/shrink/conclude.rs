@@ -86,7 +86,9 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
         None => "Keep it as a regression test, which must fail with its seeded bug only:",
     };
     page.paragraph(TEXT_AT, kept);
-    page.line(format!("{:TEXT_AT$}  mkdir -p regressions", ""));
-    page.line(format!("{:TEXT_AT$}  cp {} regressions/{check}.toml", "", quoted(&path)));
+    if !path.starts_with("regressions/") {
+        page.line(format!("{:TEXT_AT$}  mkdir -p regressions", ""));
+        page.line(format!("{:TEXT_AT$}  cp {} regressions/{check}.toml", "", quoted(&path)));
+    }
     page.line(format!("{:TEXT_AT$}  whitewater run --regressions regressions", ""));
 }

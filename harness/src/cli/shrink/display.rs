@@ -10,6 +10,7 @@ use results::Span;
 use super::super::output;
 use super::super::text::{self, shortened};
 
+use crate::host::words::plural;
 use crate::search::shrink::Progress;
 
 /// The interval between progress lines without a terminal.
@@ -66,14 +67,13 @@ impl Drop for Display {
 
 fn describe(progress: &Progress, elapsed: Duration, budget: Duration) -> String {
     let Progress { pass, rate, faults, operations, nodes } = progress;
-    let operations = match operations {
-        0 => String::new(),
-        operations => format!("{operations} operations, "),
-    };
+    let counts =
+        [(*faults as u64, "fault"), (*operations as u64, "operation"), (u64::from(*nodes), "node")];
+    let counts = counts.into_iter().filter(|it| *it != (0, "operation"));
+    let size = Vec::from_iter(counts.map(|(count, noun)| plural(count, noun))).join(", ");
     let elapsed = Span(Duration::from_secs(elapsed.as_secs()));
     format!(
-        "{elapsed} of {}: {pass}; there are {faults} fault events, {operations}{nodes} nodes; \
-         {} of {} runs failed",
+        "{elapsed} of {}: {pass}; {size}; {} of {} runs failed",
         Span(budget),
         rate.failed,
         rate.runs
@@ -99,10 +99,10 @@ mod tests {
         };
         assert_eq!(
             line(&progress),
-            "65s of 10m: removing fault events; there are 14 fault events, 5 nodes; \
+            "65s of 10m: removing fault events; 14 faults, 5 nodes; \
              9 of 21 runs failed"
         );
         let scripted = Progress { operations: 40, ..progress };
-        assert!(line(&scripted).contains("14 fault events, 40 operations, 5 nodes"));
+        assert!(line(&scripted).contains("14 faults, 40 operations, 5 nodes"));
     }
 }

@@ -12,7 +12,7 @@ macro_rules! rules {
 
 rules! {
     Starts "L1" "the cluster starts and serves"
-        "Listen on `client_addr` and `peer_addr`, or answer `init` with `init_ok`. End each line with a newline, and flush it.";
+        "A product must listen on its `[ports]` and answer its client program; see its log. Other nodes listen on `client_addr` and `peer_addr`, or answer `init` with `init_ok`. End each line with a newline, and flush it.";
     InvalidConfig "L2" "an invalid configuration exits with code 2"
         "Validate `node.json` or `launch`, including the names in `bugs`. Print one line to standard error and exit with code 2.";
     ConfigFields "L3" "unknown fields of the configuration and of steps are ignored"
