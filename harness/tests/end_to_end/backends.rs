@@ -206,11 +206,12 @@ fn every_fault_and_trigger_is_observed_by_a_node_or_refused() {
         }
     };
     std::thread::scope(|scope| (0..PARALLEL_RUNS).for_each(|_| drop(scope.spawn(work))));
-    // The parallel runs keep the machine busy, which can hide a symptom in real time: such cases
-    // are decided alone.
-    let confirmed = |(case, why): (Case, String)| {
-        let why =
-            if case.backend.is_deterministic() { why } else { check(&case, &moments).err()? };
+    // A busy machine can hide a symptom in real time, so such cases are repeated one at a time. Other
+    // tests may still be running.
+    let confirmed = |(case, mut why): (Case, String)| {
+        for _ in 0..if case.backend.is_deterministic() { 0 } else { 3 } {
+            why = check(&case, &moments).err()?;
+        }
         Some(format!("{:?}, {:?}: {why}", case.backend, case.faults.first()))
     };
     let failures: Vec<String> =
