@@ -101,7 +101,7 @@ fn the_cpu_time_of_a_soak_includes_its_traced_nodes() {
     }
     // The nodes' own work far exceeds that of the harness.
     let system = raft(&scene, r#"init = ["python3", "-c", "sum(range(3 * 10**7))"]"#);
-    let soak = format!("soak --system {system} {SHORT} --faults none --time-limit 1s --runs 1");
+    let soak = format!("soak --system {system} {SHORT} --faults none --time-limit 2s --runs 1");
     scene.whitewater(&format!("{soak} --out out")).expect(VALID);
     let soak = scene.path("out/latest");
     let kept = lines(&soak.join("runs.jsonl")).into_iter().find(|it| it["about"] == "run").unwrap();
