@@ -15,7 +15,7 @@
 //!   obsolete too. Write f for a block's first completion and l for its last invocation. If f(A) is
 //!   before the horizon, A itself makes B obsolete. Otherwise f(C) < f(A). C is not forced before
 //!   A, so `f(B) < l(A) <= f(C) < f(A) < l(C)`, and C makes B obsolete. The obsolete blocks can
-//!   thus go first. The history is linearizable if and only if the rest is, starting from an
+//!   thus be linearized first. The history is linearizable iff the rest is, starting from an
 //!   *anonymous* value that no retained call mentions.
 //!
 //! Failed `cas` limit what can be discarded. A prefix of the obsolete blocks is discarded only if:

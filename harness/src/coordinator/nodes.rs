@@ -418,7 +418,7 @@ impl Nodes {
         (continued, started)
     }
 
-    /// Resumes every stopped node, whoever stopped it.
+    /// Sends SIGCONT to every stopped node, regardless of what stopped it.
     pub fn continue_all(&mut self, out: &mut Vec<Action>) {
         for node in self.nodes.iter_mut().filter(|node| node.paused && !node.continuing) {
             node.resume(out);
