@@ -101,6 +101,7 @@ impl Prepared {
         let operations = faults::operations(&scenario, workloads.has_own())?;
         system.upgrade = system::Upgrade::prepare(&scenario, watch).map_err(UsageError)?;
         system::build(&system, &places, watch).map_err(|e| usage(&e))?;
+        system::build_client(&system, &places, watch).map_err(|e| usage(&e))?;
         if scenario.trace {
             system::build_decoder(&system, &places, watch).map_err(|e| usage(&e))?;
         }

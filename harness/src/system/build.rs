@@ -54,6 +54,17 @@ pub fn build_decoder(system: &System, places: &Places, watch: Watch) -> Result<(
     }
 }
 
+/// Runs the `build` command of the system's client program, if it has one.
+///
+/// # Errors
+/// As for [`build`].
+pub fn build_client(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
+    match system.client.as_ref().filter(|client| !client.build.is_empty()) {
+        Some(client) => run(system, places, &places.fill_all(&client.build)?, None, watch),
+        None => Ok(()),
+    }
+}
+
 /// Runs the command in a folder.
 fn run(
     system: &System,

@@ -13,6 +13,9 @@ pub struct Client {
     /// Starts it: program and arguments, with placeholders.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
+    /// Brings it up to date before a run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub build: Vec<String>,
     /// In place of a program: the requests as the product's HTTP API takes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<Http>,

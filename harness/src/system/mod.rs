@@ -50,7 +50,7 @@ use workloads::Keys;
 use crate::manifest::Manifest;
 use crate::net::Ports;
 pub use backend::Backend;
-pub use build::{build, build_decoder, force_rebuilds};
+pub use build::{build, build_client, build_decoder, force_rebuilds};
 use built_in::{BUILT_IN, File};
 pub use byzantine::Byzantine;
 pub use client::{Action, Client};
