@@ -1,4 +1,5 @@
-//! Assertions of nodes and observers: `assert` trace events, and the Antithesis SDK's local output.
+//! Assertions of nodes, observers and the client program: `assert` trace events, and the
+//! Antithesis SDK's local output.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -9,7 +10,10 @@ use serde_json::Value as Json;
 
 #[expect(deprecated, reason = "a released path")]
 pub use crate::manifest::compat::ANTITHESIS;
+use crate::{RunDir, compressed};
 
+/// The name of the client program, where records expect a node.
+pub const CLIENT_PROGRAM: &str = "client program";
 /// The directory of the [`sdk_files`], within a node's directory.
 pub const SDK_DIR: &str = "antithesis";
 /// The maximum number of failed assertions kept as evidence.
@@ -21,6 +25,12 @@ const NAME_BYTES_MAX: usize = 1_000;
 /// are separate files because an SDK may truncate its file, or write without `O_APPEND`.
 pub fn sdk_files(node_dir: &Path, incarnation: u32) -> [PathBuf; 2] {
     ["local", "sdk"].map(|name| node_dir.join(format!("{SDK_DIR}/{incarnation}/{name}.jsonl")))
+}
+
+/// The client program's [`sdk_files`] that are not empty. They are in the run directory.
+pub fn client_sdk_files(run: &RunDir) -> Vec<PathBuf> {
+    let is_used = |path: &PathBuf| compressed::find(path).metadata().is_ok_and(|it| it.len() > 0);
+    sdk_files(run.path(), 0).into_iter().filter(is_used).collect()
 }
 
 /// The condition that an assertion imposes.
@@ -110,7 +120,7 @@ fn field<'a, T: Deserialize<'a>>(body: &'a Json, name: &str) -> Result<T, String
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Failure {
-    /// The node that reported it, or that an observer reported it about.
+    /// The node that reported it, or that an observer reported it about, or [`CLIENT_PROGRAM`].
     pub node: NodeId,
     /// `decoder` or `log pattern`, if the assertion is not the node's own.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -12,6 +12,7 @@ use protocol::any::AnyRequest;
 use protocol::framing::{FrameDecoder, Framing};
 use protocol::lockstep::quoted;
 use protocol::message::{Body, Envelope};
+pub use results::assertions::CLIENT_PROGRAM;
 use serde::Deserialize;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
@@ -19,9 +20,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::real_time::node_pipes::{non_blocking, write};
 use crate::coordinator::event::Event;
-
-/// The program's name in the guardian and the records.
-pub const CLIENT_PROGRAM: &str = "client program";
 
 /// Requests that may wait to be written.
 const REQUESTS_MAX: usize = 4_096;

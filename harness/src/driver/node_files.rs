@@ -250,12 +250,22 @@ impl Launcher {
         Ok(self.client_places()?.fill_all(command.unwrap_or_default())?)
     }
 
-    /// The environment of that program.
+    /// Whether that program is the system's own, and so may report assertions.
+    pub fn has_own_client(&self) -> bool {
+        self.system.client.as_ref().is_some_and(|client| client.http.is_none())
+    }
+
+    /// Creates the files for that program's assertions, and returns its environment. It sees their
+    /// directory in `folder`.
     ///
     /// # Errors
-    /// A placeholder that does not exist.
-    pub fn client_env(&self) -> Result<BTreeMap<String, String>, SystemError> {
-        self.system.client_env(&self.client_places()?)
+    /// `PrepareError`.
+    pub fn prepare_client(&self, folder: &Path) -> Result<BTreeMap<String, String>, PrepareError> {
+        let mut env = self.system.client_env(&self.client_places()?)?;
+        if self.has_own_client() {
+            super::antithesis::prepare(self.run_dir.path(), folder, 0, &mut env)?;
+        }
+        Ok(env)
     }
 
     fn client_places(&self) -> Result<Places, SystemError> {
@@ -373,7 +383,7 @@ impl Launcher {
             sets_clocks: self.sets_clocks,
         };
         if self.system.antithesis {
-            super::antithesis::prepare(&node_dir, &mut start)?;
+            super::antithesis::prepare(&node_dir, &start.cwd, incarnation, &mut start.env)?;
         }
         Ok(start)
     }

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::json;
 
+use crate::own_networks::{allows_with, raft};
 use crate::scene::{Scene, check};
 use crate::support::whitewater;
 
@@ -97,4 +98,33 @@ fn power_loss_does_not_erase_assertions() {
     let first = &check(&verdict, "assertions")["evidence"]["failures"][0];
     assert_eq!((&first["node"], &first["incarnation"]), (&json!("n1"), &json!(0)));
     assert!(scene.path("out/latest/nodes/n1/antithesis/1").exists());
+}
+
+#[test]
+fn a_client_program_is_built_and_its_assertions_are_judged() {
+    let scene = Scene::new("assertions-client");
+    if !allows_with(&scene, "traced-programs", Some("python3")) {
+        return;
+    }
+    let record = json!({ "antithesis_assert": {
+        "assert_type": "always", "message": "restored", "condition": false, "hit": true,
+    } });
+    let forward = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/forward.py");
+    let report = format!("echo '{record}' >>\"$ANTITHESIS_OUTPUT_DIR/sdk.jsonl\"");
+    scene.file("source", format!("{report}\nexec python3 '{forward}'\n"));
+    let client = r#"[client]
+build = ["cp", "{system_dir}/source", "{system_dir}/client"]
+command = ["sh", "{system_dir}/client"]"#;
+    let system = raft(&scene, client);
+    for mode in ["tcp", "lockstep"] {
+        let run = format!(
+            "run --system {system} --mode {mode} --nodes 1 --faults none --time-limit 1s --rate 20 \
+             --min-ok 1 --no-trace --out {mode} --format json"
+        );
+        let verdict = scene.whitewater(&run).expect(VIOLATION).json();
+        let reason = &check(&verdict, "assertions")["reason"];
+        assert_eq!(reason, "client program failed always \"restored\"");
+        std::fs::remove_dir_all(scene.path(mode).join("latest/antithesis")).unwrap();
+        scene.whitewater(&format!("check {mode}/latest")).expect(UNKNOWN);
+    }
 }

@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 
 use super::counter::Counter;
 use super::{Coverage, DECISIONS, ELECTIONS, KINDS};
-use crate::assertions::{Assertion, Assertions, sdk_files};
+use crate::assertions::{Assertion, Assertions, CLIENT_PROGRAM, client_sdk_files, sdk_files};
 use crate::checkpoints::name_within;
 use crate::lines::{self, Lines};
 use crate::manifest::AsRunManifest;
@@ -83,6 +83,10 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
     if manifest.antithesis {
         scanned.has_assertions = true;
         manifest.correct_nodes().iter().for_each(|node| scanned.read_sdk(run, manifest, node));
+    }
+    for path in client_sdk_files(run) {
+        scanned.has_assertions = true;
+        scanned.read_sdk_file(run, path, (&CLIENT_PROGRAM.into(), 0), usize::MAX);
     }
     scanned.coverage.sometimes.clone_from(&scanned.assertions.sometimes);
     scanned
@@ -209,23 +213,30 @@ impl Scanned {
             for (path, judged) in
                 files.into_iter().zip(suppressed.map_or([usize::MAX; 2], |it| it.sdk_from))
             {
-                let mut records = 0;
-                self.read(
-                    run,
-                    &path,
-                    |line| !line.trim_ascii().is_empty(),
-                    |scanned, record| {
-                        records += 1;
-                        if let Some(mut assertion) = Assertion::of_sdk(record)? {
-                            assertion.holds.take_if(|holds| !*holds && records > judged);
-                            scanned.assertions.push(node, incarnation, None, assertion);
-                        }
-                        Ok(())
-                    },
-                );
-                self.files.push(path);
+                self.read_sdk_file(run, path, (node, incarnation), judged);
             }
         }
+    }
+
+    /// Only the first `judged` records can fail.
+    fn read_sdk_file(
+        &mut self,
+        run: &RunDir,
+        path: PathBuf,
+        (node, incarnation): (&NodeId, u32),
+        judged: usize,
+    ) {
+        let mut records = 0;
+        let take = |scanned: &mut Scanned, record: &Json| {
+            records += 1;
+            if let Some(mut assertion) = Assertion::of_sdk(record)? {
+                assertion.holds.take_if(|holds| !*holds && records > judged);
+                scanned.assertions.push(node, incarnation, None, assertion);
+            }
+            Ok(())
+        };
+        self.read(run, &path, |line| !line.trim_ascii().is_empty(), take);
+        self.files.push(path);
     }
 
     /// Parses the wanted lines of a file. Any error becomes a gap, except for a torn last line.

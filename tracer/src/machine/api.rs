@@ -110,7 +110,8 @@ impl Machine {
         self.kernel.outside.allowed.push(path);
     }
 
-    /// The first accesses to state outside [`Program::folders`], of the programs that have some.
+    /// The first accesses to state outside [`Program::folders`], of the programs that have some
+    /// besides those of [`Machine::allow_outside`].
     pub fn outside_accesses(&self) -> &[OutsideAccess] {
         &self.kernel.outside.accesses
     }
@@ -151,7 +152,7 @@ impl Machine {
         let disk = forgets.then(|| open_folders(launched.program, &folders)).transpose()?;
         let disk = disk.map(|folders| Disk::new(&folders, self.exempt.clone(), self.is_posix));
         let id = self.kernel.programs.len();
-        if !own.is_empty() {
+        if own.iter().any(|folder| !self.kernel.outside.allowed.contains(folder)) {
             let mount =
                 |path: &str| mount_of(&open_folders(launched.program, &[path.into()]).ok()?[0]);
             let (root, shm) = (mount("/"), mount("/dev/shm"));

@@ -81,12 +81,13 @@ pub(super) fn start_program(
     let failed = |error: std::io::Error| DriveError::Client(error.to_string());
     let (node_input, input) = std::io::pipe().map_err(failed)?;
     let (output, node_output) = std::io::pipe().map_err(failed)?;
+    let env = launcher.prepare_client(launcher.run_dir.path());
     let start = StartNode {
         node: CLIENT_PROGRAM.into(),
         incarnation: 0,
         program: argv[0].clone().into(),
         args: argv[1..].to_vec(),
-        env: launcher.client_env().map_err(|error| DriveError::Client(error.to_string()))?,
+        env: env.map_err(|error| DriveError::Client(error.to_string()))?,
         cwd: launcher.run_dir.path().to_owned(),
         log_path: launcher.run_dir.client_log(),
         is_piped: true,

@@ -13,7 +13,7 @@ use checker::history::EventKind;
 use nix::errno::Errno;
 use protocol::NodeId;
 use protocol::message::Status;
-use results::assertions::sdk_files;
+use results::assertions::{client_sdk_files, sdk_files};
 use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
 use results::history::{HistoryWriter, Process, Record};
@@ -395,7 +395,7 @@ impl Recorder {
         };
         let own = [run.history(), run.faults(), run.statuses()];
         let mut lengths = own.into_iter().map(length).collect::<Result<Vec<_>, Error>>()?;
-        for path in self.traces.keys().cloned() {
+        for path in self.traces.keys().cloned().chain(client_sdk_files(run)) {
             let name = name_within(run, &path);
             // One that is not there has no events yet.
             let (name, bytes) = length(path.clone()).unwrap_or((name, 0));

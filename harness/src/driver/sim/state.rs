@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::launch::Disk;
-use results::assertions::sdk_files;
+use results::assertions::{client_sdk_files, sdk_files};
 use results::fault_log::FaultEvent;
 use results::power_loss::{self, DiskModel, PowerLoss};
 use results::scenario::{Branch, Draws};
@@ -353,10 +353,10 @@ impl<T> Sim<T> {
         self.records.panic().into_iter().chain(self.records.take_failure()).collect()
     }
 
-    /// The files to which the nodes themselves write events.
+    /// The files to which the nodes and the client program write events.
     fn event_files(&self, writes_traces: bool) -> Vec<PathBuf> {
         let Launcher { run_dir, nodes, system, .. } = &self.launcher;
-        let mut paths = Vec::new();
+        let mut paths = client_sdk_files(run_dir);
         for node in nodes {
             for incarnation in 0..self.records.recorder.incarnations(node) {
                 paths.extend(writes_traces.then(|| run_dir.node_trace(node, incarnation)));

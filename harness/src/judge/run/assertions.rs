@@ -1,6 +1,6 @@
-//! `assertions`: the `always` and `unreachable` assertions of nodes and observers.
+//! `assertions`: the `always` and `unreachable` assertions of nodes, observers and the client program.
 
-use results::assertions::{Failure, Kind};
+use results::assertions::{CLIENT_PROGRAM, Failure, Kind};
 use results::coverage::Scanned;
 use results::{Check, CheckVerdict};
 use serde::Serialize;
@@ -31,6 +31,10 @@ pub fn check(scanned: &Scanned, damage: &FileDamage) -> Option<Check> {
             let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
             let evidence = json!(Details { failures });
             let check = check(CheckVerdict::Violation, &reason).with_evidence(evidence);
+            if failures[0].node.as_str() == CLIENT_PROGRAM {
+                let headline = "Assertion failure: an assertion of the client program failed.";
+                return Some(check.with_headline(headline));
+            }
             let Failure { node, observer: Some(observer), .. } = &failures[0] else {
                 return Some(check);
             };

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 use protocol::launch::Disk;
+use results::assertions::SDK_DIR;
 use results::power_loss::DiskModel;
 use results::script::Point;
 use tokio::sync::mpsc;
@@ -585,11 +586,18 @@ fn start_client(
     let (input, ours) = std::io::pipe().map_err(|error| failed(&error))?;
     let (printed, output) = std::io::pipe().map_err(|error| failed(&error))?;
     let log = open_log(&launcher.run_dir.client_log()).map_err(|error| failed(&error))?;
+    let mut folders = Vec::new();
+    if launcher.has_own_client() {
+        let seen_as = Path::new("/").join(SDK_DIR);
+        machine.allow_outside(seen_as.clone());
+        folders.push((launcher.run_dir.path().join(SDK_DIR), seen_as));
+    }
+    let env = launcher.prepare_client("/".as_ref()).map_err(|error| failed(&error))?;
     let program = Program {
         command,
-        environment: environment(&launcher.client_env().map_err(|error| failed(&error))?),
+        environment: environment(&env),
         directory: "/".into(),
-        folders: Vec::new(),
+        folders,
         descriptors: [input.into(), output.into(), log.into()],
         forgets: false,
         datagrams: uses_udp(launcher),
