@@ -132,11 +132,7 @@ pub struct Snapshot {
 impl Coordinator {
     /// Creates the coordinator of a run. [`Coordinator::begin`] starts it.
     pub fn new(plan: Plan) -> Self {
-        let replicas = plan.has_local_reads.then(|| {
-            let mut replicas = Replicas::new(plan.clients, plan.client_nodes.clone());
-            plan.workload.replica_keys().iter().for_each(|key| replicas.used(key));
-            replicas
-        });
+        let replicas = plan.replicas();
         let probes_faults = plan.availability.is_some() && !plan.is_deterministic;
         let members = plan.byzantine.members(&plan.nodes).to_vec();
         // Checks of progress during faults need a steady load.
@@ -368,11 +364,11 @@ impl Coordinator {
             Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail } => {
                 self.exited(now, node, incarnation, status, by_us, excuse, culprit, log_tail, out);
             }
-            Event::Answered { msg_id, reply, .. } if Replicas::is_own(msg_id) => {
-                self.replicas.iter_mut().for_each(|it| it.answered(now, msg_id, &reply));
+            Event::Answered { client, msg_id, reply } if Replicas::is_own(msg_id) => {
+                self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Ok(&reply)));
             }
-            Event::AttemptEnded { msg_id, why, .. } if Replicas::is_own(msg_id) => {
-                self.replicas.iter_mut().for_each(|it| it.unanswered(now, msg_id, &why));
+            Event::AttemptEnded { client, msg_id, why, .. } if Replicas::is_own(msg_id) => {
+                self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Err(&why)));
             }
             Event::Answered { client, msg_id, reply }
                 if client == self.faults.operator.client() =>

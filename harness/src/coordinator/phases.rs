@@ -85,10 +85,10 @@ impl Coordinator {
             Phase::Stopping { .. } | Phase::Finished => None,
             _ => self.clients.next_wakeup(),
         };
-        [phase, faults, operator, clients, self.clients.next_arming().filter(|_| faults_may_act)]
-            .into_iter()
-            .flatten()
-            .min()
+        let arming = self.clients.next_arming().filter(|_| faults_may_act);
+        let replicas = self.replicas.as_ref().filter(|_| !self.is_stopping());
+        let versioned = replicas.and_then(|it| it.versioned.as_ref()?.next_wakeup());
+        [phase, faults, operator, clients, arming, versioned].into_iter().flatten().min()
     }
 
     fn is_operator_active(&self) -> bool {
@@ -96,6 +96,16 @@ impl Coordinator {
             self.phase,
             Phase::Running { .. } | Phase::Closing | Phase::Healing { .. } | Phase::Recovering(_)
         )
+    }
+
+    /// Compares replicas while the workload runs without faults and operator requests.
+    fn compare_versions(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if let Some(versioned) = self.replicas.as_mut().and_then(|it| it.versioned.as_mut()) {
+            let is_quiet = matches!(self.phase, Phase::Running { .. } | Phase::Recovering(_))
+                && self.faults.is_healed()
+                && self.faults.operator.next_wakeup().is_none();
+            versioned.advance(now, is_quiet, || self.workload.replica_keys(), out);
+        }
     }
 
     /// Handles everything that is due, and takes all enabled phase transitions.
@@ -149,6 +159,7 @@ impl Coordinator {
                     self.clients.end_read_only();
                 }
                 self.clients.advance(now, &mut self.workload, out);
+                self.compare_versions(now, out);
                 if let Some(why) = self.workload.failure() {
                     self.stop(now, Ending::HarnessFailed(why), out);
                 }
@@ -265,7 +276,7 @@ impl Coordinator {
                 is_idle.then(|| match &mut self.replicas {
                     Some(replicas) => {
                         replicas.exclude(|node| self.nodes.has_failed(node));
-                        replicas.begin(now);
+                        replicas.begin(now, self.workload.replica_keys());
                         Phase::Comparing
                     }
                     None => self.begin_stop(now, Ending::Completed, out),

@@ -12,6 +12,7 @@ use workloads::Operation;
 use workloads::generator::Generators;
 
 use super::event::Nanos;
+use super::replicas::{Replicas, Versioned};
 use crate::nemesis::availability::Terms;
 use crate::nemesis::heuristics::Heuristics;
 use crate::nemesis::moments::Moment;
@@ -91,13 +92,22 @@ pub struct Plan {
     pub timing: Timing,
     /// Whether nodes support `local-read`, so that replicas can be compared.
     pub has_local_reads: bool,
+    /// Whether its replies can carry a version, so that they can be compared during the workload.
+    pub has_versioned_reads: bool,
     pub workload: Generators,
 }
 
 impl Plan {
-    /// The number of request senders: the clients, followed by the operator.
+    /// The number of request senders: the clients, the operator, and one for versioned reads.
     pub fn senders(&self) -> usize {
-        self.clients + 1
+        self.clients + 1 + usize::from(self.has_versioned_reads)
+    }
+
+    pub(super) fn replicas(&self) -> Option<Replicas> {
+        let nodes = || self.client_nodes.clone();
+        let versioned = || Versioned::new(self.clients + 1, nodes(), self.pace.length);
+        (self.has_local_reads || self.has_versioned_reads)
+            .then(|| Replicas::new(self.clients, nodes(), self.has_versioned_reads.then(versioned)))
     }
 
     /// The readiness probe: a request without an effect on the checked state.

@@ -4,42 +4,42 @@
 //! node with `local-read`, which involves no peer. Replicas may converge late, so a differing key
 //! is read again until a deadline.
 
-use std::collections::BTreeMap;
+mod reader;
+mod versioned;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use protocol::NodeId;
-use protocol::any::{AnyReply, AnyRequest};
+use protocol::any::AnyReply;
 use serde_json::{Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
+use reader::{FIRST_MSG_ID, LOCAL_READ, Reader};
+pub use versioned::Versioned;
 
-/// The request that reads a key from a node's local state.
-const LOCAL_READ: &str = "local-read";
-/// The first message id. The operator shares the client index, and uses lower ids.
-const FIRST_MSG_ID: u64 = 1 << 32;
 /// Only this many of the most recently used keys are compared.
 const KEYS_MAX: usize = 1_000;
 /// How long replicas may take to converge.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The timeout of one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause before a failed request or a differing key is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Reads every key from every node.
 pub struct Replicas {
-    client: ClientIndex,
+    /// The comparison during the workload, if nodes support `versioned-read`.
+    pub versioned: Option<Versioned>,
+    reader: Reader,
     nodes: Vec<NodeId>,
     /// An LRU set: `keys` maps the sequence number of a key's last use to the key, and `used` maps
     /// the key's JSON text back to that number.
     keys: BTreeMap<u64, Json>,
     used: BTreeMap<String, u64>,
     next_use: u64,
-    /// The replies for the current key, in node order.
-    answers: Vec<Json>,
-    next_msg_id: u64,
-    /// The id and deadline of the request in flight.
-    in_flight: Option<(u64, Nanos)>,
+    /// The keys that remain to be compared.
+    queue: VecDeque<Json>,
+    /// The values of the current key, in node order. `None`: the node holds no replica of it.
+    answers: Vec<Option<Json>>,
     due: Nanos,
     until: Nanos,
     compared: usize,
@@ -49,16 +49,16 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    pub fn new(client: ClientIndex, nodes: Vec<NodeId>) -> Replicas {
+    pub fn new(client: ClientIndex, nodes: Vec<NodeId>, versioned: Option<Versioned>) -> Replicas {
         Replicas {
-            client,
+            versioned,
+            reader: Reader::new(client),
             nodes,
             keys: BTreeMap::new(),
             used: BTreeMap::new(),
             next_use: 0,
+            queue: VecDeque::new(),
             answers: Vec::new(),
-            next_msg_id: FIRST_MSG_ID,
-            in_flight: None,
             due: 0,
             until: 0,
             compared: 0,
@@ -91,58 +91,56 @@ impl Replicas {
         self.nodes.retain(|node| !is_excluded(node));
     }
 
-    /// Starts the comparison.
-    pub fn begin(&mut self, now: Nanos) {
+    /// Starts the comparison of the workload's `replica_keys`, and then of the used keys.
+    pub fn begin(&mut self, now: Nanos, mut replica_keys: Vec<Json>) {
+        replica_keys.retain(|key| self.used.insert(key.to_string(), 0).is_none());
+        self.queue = replica_keys.into();
+        self.queue.extend(std::mem::take(&mut self.keys).into_values());
         (self.due, self.until) = (now, now.saturating_add(nanos(CONVERGENCE_TIMEOUT)));
     }
 
     pub fn next_wakeup(&self) -> Option<Nanos> {
-        match self.in_flight {
-            Some((_, until)) => Some(until),
-            None => (!self.keys.is_empty()).then_some(self.due),
-        }
+        self.reader.deadline().or((!self.queue.is_empty()).then_some(self.due))
     }
 
     /// Sends the next request, or abandons one that has timed out.
     pub fn advance(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        let client = self.client;
-        if let Some((msg_id, until)) = &mut self.in_flight {
-            if now >= *until {
-                *until = Nanos::MAX;
-                out.push(Action::Abandon { client, msg_id: *msg_id });
-            }
-            return;
-        }
-        let Some(key) = self.keys.values().next().filter(|_| now >= self.due) else { return };
-        let (msg_id, node) = (self.next_msg_id, self.nodes[self.answers.len()].clone());
-        self.next_msg_id += 1;
-        self.in_flight = Some((msg_id, now.saturating_add(nanos(REQUEST_TIMEOUT))));
-        let request = AnyRequest::new(LOCAL_READ, json!({ "key": key }));
-        out.push(Action::Attempt { client, node, msg_id, request });
-    }
-
-    pub fn answered(&mut self, now: Nanos, msg_id: u64, reply: &AnyReply) {
-        match reply {
-            AnyReply::Other(body) => {
-                if self.in_flight.take_if(|(id, _)| *id == msg_id).is_some() {
-                    self.answers.push(body.get("value").cloned().unwrap_or_default());
-                    self.compare(now);
-                }
-            }
-            AnyReply::Known(reply) => self.unanswered(now, msg_id, &format!("{reply:?}")),
+        if self.reader.poll(now, out)
+            && let Some(key) = self.queue.front().filter(|_| now >= self.due)
+        {
+            self.reader.send(now, &self.nodes[self.answers.len()], json!({ "key": key }), out);
         }
     }
 
-    /// Handles a failed request: retries it, or after the deadline ends the comparison.
-    pub fn unanswered(&mut self, now: Nanos, msg_id: u64, why: &str) {
-        if self.in_flight.take_if(|(id, _)| *id == msg_id).is_none() {
+    /// Handles the end of a request. A failed one is retried, or after the deadline ends the
+    /// comparison.
+    pub fn ended(
+        &mut self,
+        now: Nanos,
+        client: ClientIndex,
+        msg_id: u64,
+        reply: Result<&AnyReply, &str>,
+    ) {
+        let answer = reply.map_err(str::to_owned).and_then(reader::answer);
+        if let Some(versioned) = &mut self.versioned
+            && versioned.reader.end(client, msg_id)
+        {
+            return versioned.answered(answer);
+        }
+        if !self.reader.end(client, msg_id) {
             return;
         }
-        self.due = now.saturating_add(nanos(RETRY_PAUSE));
-        if now >= self.until {
-            let node = &self.nodes[self.answers.len()];
-            self.problem = Some(format!("{node} did not answer `{LOCAL_READ}`: {why}"));
-            self.keys.clear();
+        match answer {
+            Ok(replica) => {
+                self.answers.push(replica.map(|it| it.value));
+                self.compare(now);
+            }
+            Err(_) if now < self.until => self.due = now.saturating_add(nanos(RETRY_PAUSE)),
+            Err(why) => {
+                let node = &self.nodes[self.answers.len()];
+                self.problem = Some(format!("{node} did not answer `{LOCAL_READ}`: {why}"));
+                self.queue.clear();
+            }
         }
     }
 
@@ -150,42 +148,52 @@ impl Replicas {
         if self.answers.len() < self.nodes.len() {
             return;
         }
-        let answers = std::mem::take(&mut self.answers);
-        let agree = answers.iter().all(|answer| *answer == answers[0]);
+        let answers = self.nodes.iter().zip(std::mem::take(&mut self.answers));
+        let values = answers.filter_map(|(node, value)| Some((node.clone(), value?))).collect();
+        let agree = agree(&values);
         if !agree && now < self.until {
             self.due = now.saturating_add(nanos(RETRY_PAUSE));
             return;
         }
-        let Some((_, key)) = self.keys.pop_first() else { return };
-        self.compared += 1;
+        let Some(key) = self.queue.pop_front() else { return };
+        self.compared += usize::from(values.len() >= self.nodes.len().min(2));
         if !agree {
-            let values: BTreeMap<&NodeId, Json> = self.nodes.iter().zip(answers).collect();
             self.differing.push(json!({ "key": key, "values": values }));
         }
     }
 
-    /// The result, once the comparison is over.
+    /// The result of both comparisons, once the final one is over.
     pub fn result(&self) -> Option<Json> {
-        let is_over = self.keys.is_empty() && self.in_flight.is_none();
-        is_over.then(|| {
-            json!({
+        self.queue.is_empty().then(|| {
+            let earlier = self.versioned.iter().flat_map(|it| &it.differing);
+            let mut result = json!({
                 "compared": self.compared,
-                "differing": self.differing,
+                "differing": Vec::from_iter(earlier.chain(&self.differing)),
                 "problem": self.problem,
-            })
+            });
+            if let Some(versioned) = &self.versioned {
+                result["versioned"] = versioned.compared.into();
+            }
+            result
         })
     }
 }
 
+fn agree(values: &BTreeMap<NodeId, Json>) -> bool {
+    values.values().all(|value| Some(value) == values.values().next())
+}
+
 #[cfg(test)]
 mod tests {
+    use protocol::any::AnyRequest;
+
     use super::*;
 
-    /// Runs a comparison. `answer` gives a node's value for a key at a time.
+    /// Runs a comparison. `answer` gives a node's value for a key at a time, or null for no replica.
     fn ask(keys: &[&str], answer: impl Fn(&str, &str, Nanos) -> Option<Json>) -> Json {
-        let mut replicas = Replicas::new(4, ["n1", "n2"].map(NodeId::new).to_vec());
+        let mut replicas = Replicas::new(4, ["n1", "n2"].map(NodeId::new).to_vec(), None);
         keys.iter().for_each(|key| replicas.used(&json!(key)));
-        replicas.begin(0);
+        replicas.begin(0, vec![json!("a")]);
         loop {
             if let Some(result) = replicas.result() {
                 return result;
@@ -197,11 +205,12 @@ mod tests {
                 [Action::Attempt { client: 4, node, msg_id, request: AnyRequest::Other(body) }] => {
                     let key = body["key"].as_str().unwrap();
                     if let Some(value) = answer(node.as_str(), key, now) {
-                        let reply = AnyReply::new("local-read_ok", json!({ "value": value }));
-                        replicas.answered(now, *msg_id, &reply);
+                        let fields = json!({ "value": value, "replica": !value.is_null() });
+                        let reply = AnyReply::new("local-read_ok", fields);
+                        replicas.ended(now, 4, *msg_id, Ok(&reply));
                     }
                 }
-                [Action::Abandon { msg_id, .. }] => replicas.unanswered(now, *msg_id, "timeout"),
+                [Action::Abandon { msg_id, .. }] => replicas.ended(now, 4, *msg_id, Err("timeout")),
                 other => panic!("{other:?}"),
             }
         }
@@ -221,6 +230,12 @@ mod tests {
             ask(&["a", "b"], |node, key, _| Some(json!(if key == "a" { "same" } else { node })));
         let differing = json!([{ "key": "b", "values": { "n1": "n1", "n2": "n2" } }]);
         assert_eq!((&result["compared"], &result["differing"]), (&json!(2), &differing));
+    }
+
+    #[test]
+    fn a_node_without_a_replica_is_left_out() {
+        let result = ask(&[], |node, _, _| Some(json!((node == "n1").then_some(1))));
+        assert_eq!(result, json!({ "compared": 0, "differing": [], "problem": null }));
     }
 
     #[test]

@@ -223,7 +223,8 @@ impl Prepared {
         let can = self.backend().capabilities();
         let byzantine = self.byzantine(seed);
         let rollout = crate::nemesis::upgrade::rollout(scenario, seed, byzantine.members(&nodes));
-        let has_hook = self.system.client.as_ref().is_some_and(|it| it.offers("upgrade"));
+        let offers = |feature| self.system.client.as_ref().is_some_and(|it| it.offers(feature));
+        let has_hook = offers("upgrade");
         Plan {
             processes: nodes
                 .iter()
@@ -267,7 +268,8 @@ impl Prepared {
             membership: self.system.membership.clone(),
             retry_safe: self.system.model.retry_safe,
             timing: self.timing(),
-            has_local_reads: self.system.client.as_ref().is_some_and(|it| it.offers("local-read")),
+            has_local_reads: offers("local-read"),
+            has_versioned_reads: offers("versioned-read"),
             workload,
         }
     }

@@ -6,34 +6,68 @@ use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
 use super::run_checks::is_settled;
+use crate::host::words::plural;
 use crate::manifest::Manifest;
 
+/// The check's name.
+pub const REPLICAS: &str = "replicas";
 /// Longer values are truncated in the reason. The evidence has them in full.
 const CHARS_MAX: usize = 80;
 
 /// `None` if the replicas were not compared.
 pub fn check(manifest: &Manifest) -> Option<Check> {
-    let comparison = manifest.replicas.clone()?;
-    let differing = comparison["differing"].as_array().map_or(&[][..], Vec::as_slice);
-    let check = |verdict, reason: String| Some(Check::new("replicas", verdict, reason));
+    Some(judge(manifest.replicas.clone()?, is_settled(manifest)))
+}
+
+fn judge(mut comparison: Json, is_settled: bool) -> Check {
+    // A slow host explains a difference at the end, but none at the same version.
+    let has_version = |it: &Json| !it["version"].is_null();
+    if let Some(differing) = comparison.get_mut("differing").and_then(Json::as_array_mut)
+        && !is_settled
+        && differing.iter().any(has_version)
+    {
+        differing.retain(has_version);
+    }
+    let differing = differing(&comparison);
+    let check = |verdict, reason: String| Check::new(REPLICAS, verdict, reason);
     let Some(first) = differing.first() else {
+        let earlier = comparison["versioned"].as_u64().map_or(String::new(), |count| {
+            format!("; {} at equal versions during the workload", plural(count, "comparison"))
+        });
         return match comparison["problem"].as_str() {
             Some(problem) => check(CheckVerdict::Unknown, problem.to_owned()),
             None => check(
                 CheckVerdict::Valid,
-                format!("{} keys are the same on all nodes", comparison["compared"]),
+                format!("{} keys are the same on all nodes{earlier}", comparison["compared"]),
             ),
         };
     };
-    let others = match differing.len() - 1 {
+    let keys: BTreeSet<String> = differing.iter().map(|it| it["key"].to_string()).collect();
+    let others = match keys.len() - 1 {
         0 => String::new(),
         others => format!(" (and {others} other keys)"),
     };
     let held = first["values"].as_object().map(difference).unwrap_or_default();
+    if has_version(first) {
+        let reason =
+            format!("{} diverges at version {}{others}: {held}", first["key"], first["version"]);
+        return check(CheckVerdict::Violation, reason).with_evidence(comparison).with_headline(
+            "Replica divergence: nodes held different values for the same version of a key.",
+        );
+    }
     let reason = format!("{} diverges permanently{others}: {held}", first["key"]);
-    let verdict =
-        if is_settled(manifest) { CheckVerdict::Violation } else { CheckVerdict::Unknown };
-    Some(Check::new("replicas", verdict, reason).with_evidence(comparison))
+    let verdict = if is_settled { CheckVerdict::Violation } else { CheckVerdict::Unknown };
+    check(verdict, reason).with_evidence(comparison)
+}
+
+fn differing(comparison: &Json) -> &[Json] {
+    comparison["differing"].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The part of the state that each differing key names, or "" if it names none.
+pub fn parts(check: &Check) -> impl Iterator<Item = &str> {
+    let keys = differing(&check.evidence).iter().map(|it| &it["key"]);
+    keys.map(|key| key["part"].as_str().or(key["store"].as_str()).unwrap_or_default())
 }
 
 /// Describes a divergence: each node's value, or for long lists the elements that nodes lack.
@@ -79,6 +113,19 @@ mod tests {
 
     fn describe(values: Json) -> String {
         difference(values.as_object().unwrap())
+    }
+
+    #[test]
+    fn a_slow_host_excuses_only_the_final_comparison() {
+        let early = json!({ "key": { "store": "leases" }, "version": 7 });
+        let late = json!({ "key": { "stream": "s3", "part": "consumers" } });
+        assert_eq!(judge(json!({ "differing": [late] }), false).verdict, CheckVerdict::Unknown);
+        for (is_settled, named) in [(false, &["leases"][..]), (true, &["leases", "consumers", ""])]
+        {
+            let check = judge(json!({ "differing": [early, late, { "key": "k0" }] }), is_settled);
+            assert_eq!(check.verdict, CheckVerdict::Violation);
+            assert_eq!(Vec::from_iter(parts(&check)), named);
+        }
     }
 
     #[test]

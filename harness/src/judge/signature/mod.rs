@@ -20,6 +20,7 @@ use results::{Check, CheckVerdict, RunVerdict};
 use serde::{Deserialize, Serialize};
 
 use super::run::assertions::ASSERTIONS;
+use super::run::replicas::{self, REPLICAS};
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
 use crate::host::crash_log;
@@ -38,7 +39,7 @@ const CHECKS: &[&str] = &[
     AVAILABILITY,
     "confidentiality",
     "durability",
-    "replicas",
+    REPLICAS,
     LOG_ALARMS,
     "node-contract",
     "outside-files",
@@ -137,6 +138,7 @@ impl Signature {
             ASSERTIONS => (evidence().failures.iter())
                 .map(|failure| Signature::new(name, text::of(&failure.message)))
                 .collect(),
+            REPLICAS => replicas::parts(check).map(|part| Signature::new(name, part)).collect(),
             _ if is_built_in(name) => {
                 anomaly::names(check).into_iter().map(|it| Signature::new(name, it)).collect()
             }

@@ -1,0 +1,76 @@
+//! Sends `local-read` requests, one at a time.
+
+use std::time::Duration;
+
+use protocol::NodeId;
+use protocol::any::{AnyReply, AnyRequest};
+use serde_json::Value as Json;
+
+use crate::coordinator::event::{Action, ClientIndex, Nanos, nanos};
+
+/// The request that reads a key from a node's local state.
+pub const LOCAL_READ: &str = "local-read";
+/// The first message id. The operator may share the client index, and uses lower ids.
+pub const FIRST_MSG_ID: u64 = 1 << 32;
+/// The timeout of one request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A node's replica of a key.
+pub struct Replica {
+    pub value: Json,
+    pub version: Json,
+}
+
+/// The outcome of a request. `Ok(None)`: the node holds no replica of the key, by design.
+pub type Answer = Result<Option<Replica>, String>;
+
+pub fn answer(reply: &AnyReply) -> Answer {
+    let body = match reply {
+        AnyReply::Other(body) => body,
+        AnyReply::Known(reply) => return Err(format!("{reply:?}")),
+    };
+    let field = |name: &str| body.get(name).cloned().unwrap_or_default();
+    let replica = || Replica { value: field("value"), version: field("version") };
+    Ok((field("replica") != false).then(replica))
+}
+
+pub struct Reader {
+    client: ClientIndex,
+    next_msg_id: u64,
+    /// The id and deadline of the request in flight.
+    in_flight: Option<(u64, Nanos)>,
+}
+
+impl Reader {
+    pub fn new(client: ClientIndex) -> Reader {
+        Reader { client, next_msg_id: FIRST_MSG_ID, in_flight: None }
+    }
+
+    /// `None` if no request is in flight.
+    pub fn deadline(&self) -> Option<Nanos> {
+        self.in_flight.map(|(_, until)| until)
+    }
+
+    /// Abandons a request that has timed out. Returns whether the next one may be sent.
+    pub fn poll(&mut self, now: Nanos, out: &mut Vec<Action>) -> bool {
+        let Some((msg_id, until)) = &mut self.in_flight else { return true };
+        if now >= *until {
+            *until = Nanos::MAX;
+            out.push(Action::Abandon { client: self.client, msg_id: *msg_id });
+        }
+        false
+    }
+
+    pub fn send(&mut self, now: Nanos, node: &NodeId, fields: Json, out: &mut Vec<Action>) {
+        let (client, msg_id) = (self.client, self.next_msg_id);
+        self.next_msg_id += 1;
+        self.in_flight = Some((msg_id, now.saturating_add(nanos(REQUEST_TIMEOUT))));
+        let request = AnyRequest::new(LOCAL_READ, fields);
+        out.push(Action::Attempt { client, node: node.clone(), msg_id, request });
+    }
+
+    /// Ends the request in flight, and returns whether it was this one.
+    pub fn end(&mut self, client: ClientIndex, msg_id: u64) -> bool {
+        client == self.client && self.in_flight.take_if(|(id, _)| *id == msg_id).is_some()
+    }
+}

@@ -1,0 +1,187 @@
+//! Compares replicas during the workload, before a snapshot or later writes hide a divergence.
+//!
+//! Replicas lag, so only replies with the same version are compared. An operator action such as a
+//! restore may reuse versions, so all replies of a comparison come from one quiet period.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use protocol::NodeId;
+use serde_json::{Value as Json, json};
+
+use super::reader::{Answer, Reader, Replica};
+use crate::coordinator::event::{Action, ClientIndex, Nanos, Note, nanos};
+
+/// The number of rounds within the time limit, unless their interval would be out of bounds.
+const ROUNDS: u32 = 6;
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The time for replicas to catch up after a heal.
+const CATCH_UP: Duration = Duration::from_millis(300);
+/// The maximum number of differing keys kept as evidence.
+const DIFFERING_MAX: usize = 20;
+
+pub struct Versioned {
+    pub(super) reader: Reader,
+    nodes: Vec<NodeId>,
+    interval: Nanos,
+    /// `None` before the first quiet period.
+    next_round: Option<Nanos>,
+    quiet_since: Option<Nanos>,
+    /// The remaining keys of this round. A round continues in the next quiet period.
+    keys: VecDeque<Json>,
+    current: Option<Reading>,
+    /// The number of versions that at least two replicas reported.
+    pub(super) compared: usize,
+    /// The first difference of each key.
+    pub(super) differing: Vec<Json>,
+}
+
+/// The replies for one key.
+struct Reading {
+    key: Json,
+    /// The index of the node whose turn it is.
+    turn: usize,
+    /// The nodes' values for each version, in the order of the replies.
+    versions: Vec<(Json, BTreeMap<NodeId, Json>)>,
+}
+
+impl Versioned {
+    pub fn new(client: ClientIndex, nodes: Vec<NodeId>, time_limit: Duration) -> Versioned {
+        Versioned {
+            reader: Reader::new(client),
+            nodes,
+            interval: nanos((time_limit / ROUNDS).clamp(INTERVAL_MIN, INTERVAL_MAX)),
+            next_round: None,
+            quiet_since: None,
+            keys: VecDeque::new(),
+            current: None,
+            compared: 0,
+            differing: Vec::new(),
+        }
+    }
+
+    pub fn next_wakeup(&self) -> Option<Nanos> {
+        self.reader.deadline().or_else(|| self.due())
+    }
+
+    fn is_in_round(&self) -> bool {
+        self.current.is_some() || !self.keys.is_empty()
+    }
+
+    /// The earliest time of the next request.
+    fn due(&self) -> Option<Nanos> {
+        let caught_up = self.quiet_since?.saturating_add(nanos(CATCH_UP));
+        Some(if self.is_in_round() { caught_up } else { caught_up.max(self.next_round?) })
+    }
+
+    /// Sends the next request, if it is due. `keys` is called once per round.
+    pub fn advance(
+        &mut self,
+        now: Nanos,
+        is_quiet: bool,
+        keys: impl FnOnce() -> Vec<Json>,
+        out: &mut Vec<Action>,
+    ) {
+        self.quiet_since = is_quiet.then(|| self.quiet_since.unwrap_or(now));
+        let next_round = now.saturating_add(self.interval);
+        self.next_round = self.next_round.or(is_quiet.then_some(next_round));
+        if let Some(reading) = self.current.take_if(|it| !is_quiet || it.turn == self.nodes.len()) {
+            self.compare(now, reading, out);
+        }
+        if !self.reader.poll(now, out) || self.due().is_none_or(|due| now < due) {
+            return;
+        }
+        if !self.is_in_round() {
+            self.keys = keys().into();
+        }
+        self.next_round = Some(next_round);
+        if self.current.is_none() {
+            let begin = |key| Reading { key, turn: 0, versions: Vec::new() };
+            self.current = self.keys.pop_front().map(begin);
+        }
+        let Some(Reading { key, turn, versions }) = &self.current else { return };
+        let mut fields = json!({ "key": key, "versioned": true });
+        if let Some((version, _)) = versions.first() {
+            fields["version"] = version.clone();
+        }
+        self.reader.send(now, &self.nodes[*turn], fields, out);
+    }
+
+    pub(super) fn answered(&mut self, answer: Answer) {
+        let Some(Reading { turn, versions, .. }) = &mut self.current else { return };
+        let node = self.nodes[*turn].clone();
+        *turn += 1;
+        let Ok(Some(Replica { value, version })) = answer else { return };
+        match versions.iter_mut().find(|(known, _)| *known == version) {
+            Some((_, values)) => _ = values.insert(node, value),
+            None if version.is_null() => {}
+            None => versions.push((version, [(node, value)].into())),
+        }
+    }
+
+    fn compare(&mut self, now: Nanos, reading: Reading, out: &mut Vec<Action>) {
+        let Reading { key, versions, .. } = reading;
+        for (version, values) in versions.into_iter().filter(|(_, values)| values.len() > 1) {
+            self.compared += 1;
+            let is_new = self.differing.iter().all(|it| it["key"] != key);
+            if !super::agree(&values) && is_new && self.differing.len() < DIFFERING_MAX {
+                let found =
+                    json!({ "key": key, "version": version, "time": now, "values": values });
+                self.differing.push(found);
+                // The run may end before the final comparison.
+                let result = json!({ "versioned": self.compared, "differing": self.differing });
+                out.push(Action::Note(Note::Replicas(result)));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::any::{AnyReply, AnyRequest};
+
+    use super::super::reader::answer;
+    use super::*;
+
+    /// Reads one key from nodes with these replies. A fault comes and goes while the node at
+    /// `fault` is asked. Returns the comparisons, the differences, and the requested versions.
+    fn round(replies: &[Json], fault: Option<usize>) -> (usize, usize, Json) {
+        let nodes = (0..replies.len()).map(|at| NodeId::new(format!("n{at}")));
+        let mut it = Versioned::new(5, nodes.collect(), Duration::from_secs(30));
+        let (keys, mut out, mut asked) = (|| vec![json!("k")], Vec::new(), Vec::new());
+        it.advance(0, true, keys, &mut out);
+        let now = it.next_wakeup().unwrap();
+        it.advance(now, true, keys, &mut out);
+        while let Some(Action::Attempt { msg_id, request: AnyRequest::Other(body), .. }) = out.pop()
+        {
+            it.advance(now, fault != Some(asked.len()), keys, &mut out);
+            it.advance(now, true, keys, &mut out);
+            assert!(it.reader.end(5, msg_id));
+            it.answered(answer(&AnyReply::new("local-read_ok", replies[asked.len()].clone())));
+            asked.push(body.get("version").cloned());
+            it.advance(now, true, keys, &mut out);
+        }
+        assert_eq!(it.next_wakeup(), Some(2 * now));
+        (it.compared, it.differing.len(), json!(asked))
+    }
+
+    fn at(version: u64, value: &str) -> Json {
+        json!({ "version": version, "value": value })
+    }
+
+    #[test]
+    fn only_replicas_at_the_same_version_are_compared() {
+        let none = json!({ "replica": false, "version": 1 });
+        let [a, b] = ["a", "b"].map(|value| json!({ "value": value }));
+        let replies = [a, at(1, "a"), at(2, "b"), none, b, at(1, "a")];
+        assert_eq!(round(&replies, None), (1, 0, json!([null, null, 1, 1, 1, 1])));
+        assert_eq!(round(&[at(1, "a"), at(2, "b"), at(2, "c")], None).1, 1);
+    }
+
+    #[test]
+    fn no_comparison_spans_a_fault() {
+        let replies = [at(1, "a"), at(1, "a"), at(1, "b"), at(1, "b")];
+        assert_eq!(round(&replies, Some(2)), (1, 0, json!([null, 1, 1])));
+    }
+}
