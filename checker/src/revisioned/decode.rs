@@ -9,7 +9,7 @@ use super::request::{
     Call, Compare, Data, Delivery, End, Key, Kv, Poll, Refusal, Request, Requests, Response, Span,
     Step, StepResult, Target, Txn, Watch, WatchEvent,
 };
-use super::{Judgement, OMITTED, OPERATIONS};
+use super::{Judgement, OMITTED, OPERATIONS, past};
 use crate::budget::{Exhausted, Meter};
 use crate::history::{Event, Operation, Outcome};
 use crate::value::Value;
@@ -103,18 +103,22 @@ impl Decoder<'_> {
         request: &Request,
         mut output: Object,
     ) -> Result<Response, String> {
-        let refusal = match (output.text("error")?.as_deref(), request.at()) {
+        let refusal = match (
+            output.text("error")?.as_deref(),
+            request.at().or(past::revisions(request).next()),
+        ) {
             (None, _) => None,
             (Some("compacted"), Some(_)) => Some(Refusal::Compacted),
             (Some("future-revision"), Some(_)) => Some(Refusal::FutureRevision),
             _ => return Err("unexpected `error`".to_owned()),
         };
         let revision = output.positive("revision")?;
-        if revision.is_none() && request.may_write() {
+        if revision.is_none() && refusal.is_none() && request.may_write() {
             return Err("the response has no revision".to_owned());
         }
         let (mut succeeded, mut results) = (true, Vec::new());
         match request.txn() {
+            _ if refusal.is_some() => {}
             Some(txn) if &*operation.f == "txn" => {
                 let implied = txn.compare.is_empty().then_some(true);
                 succeeded = output.bool("succeeded")?.or(implied).ok_or("no `succeeded`")?;
@@ -124,10 +128,10 @@ impl Decoder<'_> {
                     self.note_rest(&result);
                 }
             }
-            Some(txn) if refusal.is_none() => {
+            Some(txn) => {
                 results.push(self.result(txn.success.first(), &mut output)?);
             }
-            _ => {}
+            None => {}
         }
         self.note_rest(&output);
         let completed = operation.completed.map_or(u64::MAX, |point| point.position);
@@ -191,6 +195,9 @@ impl Decoder<'_> {
         input.flag("prev_kv")?;
         input.int("stream")?;
         input.flag("progress")?;
+        input.flag("slow")?;
+        input.flag("settle")?;
+        output.flag("pending")?;
         output.flag("closed")?;
         deny_rest(&input)?;
         require(&output, "responses")?;
@@ -303,6 +310,11 @@ fn span(object: &mut Object) -> Result<Span, String> {
 
 fn txn(f: &str, input: &mut Object) -> Result<Txn, String> {
     let mut txn = Txn::default();
+    if f == "range" {
+        (txn.at, txn.is_serializable) = (input.positive("revision")?, input.flag("serializable")?);
+    }
+    // A lease with a TTL may expire at any time, so renewing it has no effect on the model.
+    input.flag("keep_alive")?;
     if f == "txn" {
         txn.compare =
             input.objects("compare")?.into_iter().map(compare).collect::<Result<_, _>>()?;
@@ -314,9 +326,6 @@ fn txn(f: &str, input: &mut Object) -> Result<Txn, String> {
         }
     } else {
         txn.success.push(step(f, input)?);
-    }
-    if f == "range" {
-        (txn.at, txn.is_serializable) = (input.positive("revision")?, input.flag("serializable")?);
     }
     Ok(txn)
 }
@@ -331,7 +340,7 @@ fn step(f: &str, input: &mut Object) -> Result<Step, String> {
         "delete" => Step::Delete(span(input)?),
         "range" => {
             let limit = input.positive("limit")?.and_then(|limit| usize::try_from(limit).ok());
-            Step::Range { span: span(input)?, limit }
+            Step::Range { span: span(input)?, limit, at: input.positive("revision")? }
         }
         other => return Err(format!("unknown step {}", Value::text(other))),
     })

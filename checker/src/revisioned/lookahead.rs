@@ -135,7 +135,7 @@ impl<'a> Lookahead<'a> {
                     deleted_range = true;
                     self.range_deletes.push(revision);
                 }
-                Step::Range { span, limit } => {
+                Step::Range { span, limit, .. } => {
                     let keys = span.of(unread).map(|(key, ())| key.clone());
                     let keys: Vec<Key> = keys.take_while(|it| result.covers(it, *limit)).collect();
                     for key in keys.iter().filter(|key| !deleted_range && !written.contains(key)) {

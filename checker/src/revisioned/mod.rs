@@ -12,6 +12,7 @@
 //! | module | job |
 //! |---|---|
 //! | `object`, `decode`, `request` | operations as typed requests and responses |
+//! | `past` | transactions with ranges at explicit revisions |
 //! | `order` | revisions and compactions against real time |
 //! | `log` | the writer and the observers of each revision |
 //! | `store` | the sequential specification, on a partially known state |
@@ -25,6 +26,7 @@ mod log;
 mod lookahead;
 mod object;
 mod order;
+mod past;
 mod replay;
 mod request;
 mod store;
@@ -134,6 +136,8 @@ pub enum Guarantee {
     WatchIsCreate,
     /// Events match the watch's keys and filters.
     WatchFilter,
+    /// A transaction with a refused range has no effect.
+    TxnAtomic,
 }
 
 impl Guarantee {
@@ -154,6 +158,7 @@ impl Guarantee {
             Guarantee::WatchPrevKv => "watch-prev-kv",
             Guarantee::WatchIsCreate => "watch-is-create",
             Guarantee::WatchFilter => "watch-filter",
+            Guarantee::TxnAtomic => "txn-atomic",
         }
     }
 
@@ -238,11 +243,13 @@ fn check(
 
 fn check_requests(
     operations: &[Operation],
-    mut calls: Vec<request::Call>,
+    calls: Vec<request::Call>,
     watches: &[request::Watch],
     judgement: &mut Judgement,
     meter: &mut Meter<'_>,
 ) -> Result<(), Stop> {
+    let atomicity = past::check_atomicity(&calls, watches);
+    let mut calls = past::split(calls);
     judgement.keys =
         calls.iter().flat_map(|it| it.request.keys_put()).collect::<BTreeSet<_>>().len();
     judgement.watches = watches.len();
@@ -263,6 +270,10 @@ fn check_requests(
         judgement.not_covered.insert(format!(
             "revisions up to {start}, which precede the history (the store was not empty)"
         ));
+    }
+    // This goes first, as the cause of other violations. An unrecorded write could explain it.
+    if is_complete && start == 1 {
+        atomicity?;
     }
     let polls = watches.iter().filter(|watch| !watch.is_untimed).flat_map(|watch| &watch.polls);
     let watched = polls.filter_map(|poll| {

@@ -6,7 +6,7 @@ use super::request::{Call, Refusal, Request};
 use super::{Guarantee, Violation};
 
 /// The running maximum of a revision over time, as `(time, revision, operation)`.
-struct HighWater(Vec<(u64, i64, usize)>);
+pub(super) struct HighWater(Vec<(u64, i64, usize)>);
 
 impl HighWater {
     fn new(calls: &[Call], mark: impl Fn(&Call) -> Option<(u64, i64)>) -> HighWater {
@@ -24,7 +24,7 @@ impl HighWater {
         HighWater::new(calls, |call| Some((call.success()?.completed, call.reached()?)))
     }
 
-    fn before(&self, time: u64) -> Option<(i64, usize)> {
+    pub fn before(&self, time: u64) -> Option<(i64, usize)> {
         let count = self.0.partition_point(|mark| mark.0 < time);
         self.0[..count].last().map(|mark| (mark.1, mark.2))
     }
@@ -104,19 +104,29 @@ pub(super) fn revisions(calls: &[Call], watched: Vec<(u64, i64, usize)>) -> Resu
     Ok(())
 }
 
+fn is_compaction(call: &Call) -> bool {
+    matches!(call.request, Request::Compact(_))
+}
+
+/// The lowest compaction revision after which the store must refuse the call.
+fn threshold(call: &Call) -> Option<i64> {
+    Some(call.request.at()?.saturating_add(i64::from(!is_compaction(call))))
+}
+
+/// The revision up to which responses prove the store to be compacted.
+pub(super) fn certain_compactions(calls: &[Call]) -> HighWater {
+    HighWater::new(calls, |call| {
+        let response = call.response.as_ref()?;
+        let proves = response.refusal.map_or(is_compaction(call), |it| it == Refusal::Compacted);
+        proves.then_some((response.completed, threshold(call)?))
+    })
+}
+
 /// Checks that after a compaction at revision `c`, the store refuses reads below `c` and
 /// compactions up to `c`. If `are_all_recorded`, also checks that a recorded compaction explains
 /// each such refusal.
 pub(super) fn compactions(calls: &[Call], are_all_recorded: bool) -> Result<(), Violation> {
-    let is_compaction = |call: &Call| matches!(call.request, Request::Compact(_));
-    // The lowest compaction revision after which the store must refuse the call.
-    let threshold =
-        |call: &Call| Some(call.request.at()?.saturating_add(i64::from(!is_compaction(call))));
-    let certain = HighWater::new(calls, |call| {
-        let response = call.response.as_ref()?;
-        let proves = response.refusal.map_or(is_compaction(call), |it| it == Refusal::Compacted);
-        proves.then_some((response.completed, threshold(call)?))
-    });
+    let certain = certain_compactions(calls);
     let possible = HighWater::new(calls, |call| {
         let may_apply =
             is_compaction(call) && (call.response.is_none() || call.success().is_some());

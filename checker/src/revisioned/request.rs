@@ -67,9 +67,18 @@ pub(super) enum Target {
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum Step {
-    Put { key: Key, value: Data, lease: i64 },
+    Put {
+        key: Key,
+        value: Data,
+        lease: i64,
+    },
     Delete(Span),
-    Range { span: Span, limit: Option<usize> },
+    /// `at`: an explicit revision, in a transaction.
+    Range {
+        span: Span,
+        limit: Option<usize>,
+        at: Option<i64>,
+    },
 }
 
 /// A range of keys.

@@ -169,7 +169,7 @@ impl Store {
                     let deleted = self.delete(span, result.map(|result| result.deleted));
                     changes.extend(deleted.map_err(|why| broken(&why).on(&span.key))?);
                 }
-                (Step::Range { span, limit }, Some(result)) => {
+                (Step::Range { span, limit, .. }, Some(result)) => {
                     self.range(span, *limit, result).map_err(|(key, why)| broken(&why).on(&key))?;
                 }
                 (Step::Range { .. }, None) => {}

@@ -108,7 +108,9 @@ fn small_histories_agree_with_brute_force() {
         // For calls that create no revision, the checker tests only necessary conditions, so it may
         // accept an illegal history.
         let is_inexact = |op: &Op| {
-            op.output.as_ref().is_some_and(|output| {
+            // The same holds for the revision that an indeterminate transaction reads.
+            let reads_past = op.input.pointer("/success/1/revision").is_some();
+            op.output.as_ref().map_or(reads_past, |output| {
                 matches!(op.f, "compact" | "lease-revoke") || output.get("error").is_some()
             })
         };

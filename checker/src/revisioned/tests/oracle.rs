@@ -62,6 +62,11 @@ impl Naive {
                     kv.map_or(&json!(0), |kv| &kv["mod_revision"]) == &it["mod_revision"]
                 });
                 let steps = list(&input[if succeeded { "success" } else { "failure" }]).iter();
+                let reads = steps.clone().filter(|it| it.get("revision").is_some());
+                let mut reads = reads.filter_map(|it| self.apply("range", it));
+                if let Some(refusal) = reads.find(|it| it.get("error").is_some()) {
+                    return Some(refusal);
+                }
                 let results: Json =
                     steps.map(|it| self.step(it["f"].as_str().unwrap(), it, &mut kvs)).collect();
                 output = json!({"succeeded": succeeded, "results": results});
@@ -77,8 +82,9 @@ impl Naive {
 
     fn step(&mut self, f: &str, input: &Json, kvs: &mut Kvs) -> Json {
         let (key, next) = (input["key"].as_str().unwrap(), self.states.len() + 1);
+        let state = input["revision"].as_u64().map_or(&*kvs, |at| &self.states[at as usize - 1]);
         let mut found: Vec<Json> =
-            kvs.iter().filter(|it| it.0.starts_with(key)).map(|it| it.1.clone()).collect();
+            state.iter().filter(|it| it.0.starts_with(key)).map(|it| it.1.clone()).collect();
         let count = found.len();
         match f {
             "put" => {
@@ -141,6 +147,10 @@ fn request(random: &mut Random, store: &Naive, keys: usize, id: usize) -> (&'sta
         (14, _) => ("range", json!({"key": key, "revision": revision})),
         (15, _) => ("range", json!({"key": "k", "prefix": true, "limit": 1})),
         (16, _) => ("range", json!({"key": "k", "prefix": true})),
+        (17, _) => {
+            let range = json!({"f": "range", "key": key, "revision": revision});
+            ("txn", json!({"success": [put(&key), range]}))
+        }
         _ => ("range", json!({"key": key})),
     }
 }
