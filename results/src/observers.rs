@@ -1,7 +1,8 @@
 //! `observers.json`: the events that a run's observers supplied, and their failures.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::json_file::{self, HasFormat};
@@ -56,6 +57,10 @@ pub struct Observed {
     pub not_covered: BTreeMap<String, String>,
     /// The names of Raft groups. The index is the argument of [`RunDir::of_group`].
     pub groups: Vec<String>,
+    /// The groups, nodes and incarnations that have no trace, because a disaster recovery separates
+    /// the incarnation from the group.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub absent: BTreeSet<(Option<usize>, NodeId, u32)>,
     /// The log patterns in use.
     pub patterns: Vec<PatternMatches>,
     /// Why observation stopped. The traces are then prefixes, all cut at the same record.

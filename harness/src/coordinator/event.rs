@@ -275,6 +275,12 @@ pub enum Action {
 pub enum Change {
     /// A `[restart.NAME]` of the system file.
     Named(String),
+    /// Further arguments for that restart.
+    Args(Vec<String>),
+    /// All nodes are down, and this one recovers the cluster with a `[restart.NAME]`.
+    Recover(String),
+    /// It has done so, and starts the new cluster with the plain command.
+    Recovered,
     /// A switch to the version of `upgrade_to`, or back to the initial version.
     Version {
         upgraded: bool,

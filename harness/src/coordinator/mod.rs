@@ -98,6 +98,7 @@ pub struct Coordinator {
     ending: Ending,
     /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
+    replica_keys: Vec<serde_json::Value>,
     /// Detects an unsupported workload. `None` after an unexpected exit, so that a configuration
     /// error cannot mask that finding.
     support: Option<Support>,
@@ -155,6 +156,7 @@ impl Coordinator {
             host_load: probes_faults.then(|| HostLoad::new(&plan.timing)),
             probes_from: if probes_faults { Note::WorkloadBegan } else { Note::Healed },
             replicas,
+            replica_keys: plan.replica_keys,
             aim: plan.heuristics.has(Heuristic::Aim).then(|| Aim::new(plan.seed, &plan.moments)),
             support: Some(Support::new(&plan.workload, plan.clients, plan.client_nodes.len())),
             heal_at: Nanos::MAX,

@@ -17,6 +17,7 @@ use protocol::any::AnyRequest;
 use protocol::error_code;
 use protocol::launch::Timing;
 use protocol::message::{Reply, Request};
+use serde::Deserialize as _;
 use serde_json::{Map, Value as Json, json};
 
 use super::event::{Action, ClientIndex, Evidence, Nanos, nanos};
@@ -191,6 +192,9 @@ impl Operator {
     /// The request to send now, if any. `lie` and `stop_lying` have priority only on every third
     /// turn, so that a lying node that is down cannot starve other requests.
     fn choose_request(&self, now: Nanos) -> Option<(Purpose, Outgoing)> {
+        if self.rejoin.as_ref().is_some_and(Rejoin::is_recovering) {
+            return None;
+        }
         let lie = self.lie_requests.pending_request(self.sent / 3).map(|(node, request)| {
             (Purpose::Lie, Outgoing { request, node: self.nodes.iter().position(|id| id == node) })
         });
@@ -222,8 +226,18 @@ impl Operator {
         Some((purpose, Outgoing { request: request.into(), node }))
     }
 
+    /// Whether an action rebuilds the cluster from its node.
+    pub fn is_recovery(&self, action: &str) -> bool {
+        self.rejoin.iter().flat_map(|it| &it.rules.recoveries).any(|name| name == action)
+    }
+
     fn action_request(&self) -> Option<(Purpose, Outgoing)> {
         self.requests.iter().find_map(|admin| match &admin.goal {
+            Goal::Act { request, .. }
+                if self.is_recovery(request) && self.membership_problem().is_some() =>
+            {
+                None
+            }
             Goal::Act { request, fields, node, is_done: false } => {
                 let node = self.nodes.iter().position(|one| one == node);
                 let request = AnyRequest::new(request, fields.clone());
@@ -323,6 +337,10 @@ impl Operator {
                 request = AnyRequest::new(request.kind(), fields);
             }
         }
+        if self.is_recovery(request.kind()) {
+            // Whatever the outcome, `change_members` must follow: it tells the client program.
+            self.members = None;
+        }
         let (msg_id, client) = (self.next_msg_id, self.client);
         self.next_msg_id += 1;
         // The reported leader may be stale or unreachable, so every third request ignores it.
@@ -409,7 +427,9 @@ impl Operator {
             return self.answered(now, msg_id, &Reply::ChangeMembersOk {});
         }
         self.end_request(now, msg_id)?;
-        if !self.rejoin.as_mut()?.direct(kind, &node.into()) {
+        let args = body.get("args").map_or(Ok(Vec::new()), Vec::deserialize);
+        let rejoin = self.rejoin.as_mut()?;
+        if !args.is_ok_and(|args| rejoin.direct(kind, &node.into(), args)) {
             self.refusal = Some(format!("unexpected answer `{kind}` for node `{node}`"));
             return None;
         }
@@ -425,11 +445,18 @@ impl Operator {
         let in_flight = self.end_request(now, msg_id)?;
         let Purpose::Act(fault) = in_flight.purpose else { return None };
         let admin = self.requests.iter_mut().find(|admin| admin.fault == fault)?;
-        if let Goal::Act { is_done, .. } = &mut admin.goal {
-            *is_done = true;
+        let Goal::Act { request, ref mut is_done, .. } = admin.goal else { return None };
+        (*is_done, admin.is_effective) = (true, true);
+        let node = &self.nodes[in_flight.node];
+        let mut evidence = json!({ "effective": true, "said_by": node });
+        if self.is_recovery(request) {
+            self.rejoin.as_mut()?.recover(request, node, &self.nodes);
+            self.removed_by.extend(self.nodes.iter().map(|node| (node.clone(), fault)));
+            self.refusal = Some(format!("{node} has not served since `{request}`"));
+            self.hint = Some(in_flight.node);
+            evidence["survivor"] = json!(node);
         }
-        admin.is_effective = true;
-        Some((fault, json!({ "effective": true, "said_by": self.nodes[in_flight.node] })))
+        Some((fault, evidence))
     }
 
     /// Handles a request that ended without a reply.
@@ -472,141 +499,4 @@ impl Operator {
 }
 
 #[cfg(test)]
-mod tests {
-    use protocol::any::AnyRequest;
-
-    use super::*;
-
-    const MS: Nanos = 1_000_000;
-
-    fn operator() -> Operator {
-        let nodes = ["n1", "n2", "n3"].map(NodeId::new).to_vec();
-        Operator::new(4, nodes, &Timing::default())
-    }
-
-    fn members(voters: &[&str]) -> Members {
-        Members { voters: voters.iter().map(|&id| id.into()).collect(), learners: Vec::new() }
-    }
-
-    /// The request that the operator sends now, with its id and node.
-    fn sent_request(operator: &mut Operator, now: Nanos) -> Option<(u64, NodeId, Request)> {
-        let mut out = Vec::new();
-        operator.advance(now, Some(0), &mut out);
-        match out.pop() {
-            Some(Action::Attempt {
-                client: 4,
-                node,
-                msg_id,
-                request: AnyRequest::Known(request),
-            }) => Some((msg_id, node, request)),
-            None => None,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    fn voters(in_flight: Option<(u64, NodeId, Request)>) -> (u64, Vec<NodeId>) {
-        match in_flight {
-            Some((msg_id, _, Request::ChangeMembers { voters, .. })) => (msg_id, voters),
-            other => panic!("{other:?}"),
-        }
-    }
-
-    #[test]
-    fn a_node_that_keeps_naming_itself_does_not_hide_the_leader() {
-        let mut operator = operator();
-        operator.change_members(FaultId(1), vec![members(&["n1"])]);
-        let stale = Reply::Error { code: 11, text: String::new(), leader: Some("n3".into()) };
-        let in_flight = (0..limits::SELF_HINTS + 5).map(|_| {
-            let now = operator.next_wakeup().unwrap();
-            let (msg_id, node, _) = sent_request(&mut operator, now).unwrap();
-            operator.answered(now, msg_id, &stale);
-            node
-        });
-        assert!(in_flight.skip(1).any(|node| node.as_str() == "n1"));
-    }
-
-    #[test]
-    fn memberships_are_requested_in_sequence_and_restored_after_the_heal() {
-        let mut operator = operator();
-        assert_eq!((operator.next_wakeup(), operator.membership_problem()), (None, None));
-        let (few, one) = (members(&["n1", "n2"]), members(&["n2"]));
-        operator.change_members(FaultId(7), vec![few.clone(), one.clone()]);
-        for step in [few, one] {
-            let now = operator.next_wakeup().unwrap();
-            let (msg_id, wanted) = voters(sent_request(&mut operator, now));
-            assert_eq!(wanted, step.voters);
-            let evidence = operator.answered(now, msg_id, &Reply::ChangeMembersOk {}).unwrap();
-            assert_eq!((evidence.0, &evidence.1["effective"]), (FaultId(7), &json!(true)));
-            assert!(operator.membership_problem().is_some());
-        }
-        assert_eq!(operator.next_wakeup(), None);
-        assert_eq!(operator.cancel(FaultId(7)), None);
-        let now = operator.next_wakeup().unwrap();
-        let (msg_id, wanted) = voters(sent_request(&mut operator, now));
-        assert_eq!(wanted.len(), 3);
-        assert!(operator.answered(now, msg_id, &Reply::ChangeMembersOk {}).is_none());
-        assert_eq!((operator.membership_problem(), operator.next_wakeup()), (None, None));
-    }
-
-    #[test]
-    fn an_indeterminate_change_makes_the_operator_repeat_the_membership() {
-        let mut operator = operator();
-        operator.change_members(FaultId(1), vec![members(&["n1"])]);
-        let (msg_id, _) = voters(sent_request(&mut operator, 0));
-        operator.attempt_ended(MS, msg_id, true, "timeout");
-        assert!(operator.cancel(FaultId(1)).unwrap().contains("timeout"));
-        assert!(operator.membership_problem().is_some(), "it may have taken effect");
-        for _ in 0..3 {
-            let now = operator.next_wakeup().unwrap();
-            let (msg_id, wanted) = voters(sent_request(&mut operator, now));
-            assert_eq!(wanted.len(), 3);
-            operator.answered(now, msg_id, &Reply::ChangeMembersOk {});
-            assert_eq!(operator.membership_problem(), None);
-        }
-    }
-
-    #[test]
-    fn a_refused_or_unsent_request_leaves_the_membership_known() {
-        let mut operator = operator();
-        operator.change_members(FaultId(1), vec![members(&["n1"])]);
-        let (msg_id, _) = voters(sent_request(&mut operator, 0));
-        operator.attempt_ended(MS, msg_id, false, "refused");
-        let now = operator.next_wakeup().unwrap();
-        let (msg_id, _) = voters(sent_request(&mut operator, now));
-        let (text, leader) = ("a change is under way".to_owned(), Some("n3".into()));
-        operator.answered(now, msg_id, &Reply::Error { code: 11, text, leader });
-        assert!(operator.cancel(FaultId(1)).unwrap().contains("under way"));
-        assert_eq!((operator.membership_problem(), operator.next_wakeup()), (None, None));
-    }
-
-    #[test]
-    fn a_transfer_to_the_current_leader_moves_to_the_next_node() {
-        let mut operator = operator();
-        operator.transfer(FaultId(2), "n1".into());
-        let (msg_id, node, _) = sent_request(&mut operator, 0).unwrap();
-        assert_eq!(node, "n1".into());
-        assert_eq!(operator.answered(0, msg_id, &Reply::TransferLeaderOk {}), None);
-        let now = operator.next_wakeup().unwrap();
-        let (msg_id, _, request) = sent_request(&mut operator, now).unwrap();
-        assert_eq!(request, Request::TransferLeader { to: "n2".into() });
-        let (_, evidence) = operator.answered(now, msg_id, &Reply::TransferLeaderOk {}).unwrap();
-        assert_eq!((&evidence["effective"], &evidence["leads"]), (&json!(true), &json!("n2")));
-        assert_eq!((operator.cancel(FaultId(2)), operator.next_wakeup()), (None, None));
-    }
-
-    #[test]
-    fn an_unanswered_request_is_abandoned() {
-        let mut operator = operator();
-        operator.transfer(FaultId(2), "n3".into());
-        let (msg_id, ..) = sent_request(&mut operator, 0).unwrap();
-        let until = operator.next_wakeup().unwrap();
-        let mut out = Vec::new();
-        operator.advance(until, None, &mut out);
-        assert!(matches!(out[..], [Action::Abandon { client: 4, .. }]));
-        let overdue = operator.next_wakeup().unwrap();
-        assert!(!operator.is_stuck(until) && operator.is_stuck(overdue));
-        operator.attempt_ended(until, msg_id, true, "timeout");
-        assert!(!operator.is_stuck(overdue));
-        assert_eq!(operator.membership_problem(), None, "a transfer changes no members");
-    }
-}
+mod tests;

@@ -104,7 +104,8 @@ impl Coordinator {
             let is_quiet = matches!(self.phase, Phase::Running { .. } | Phase::Recovering(_))
                 && self.faults.is_healed()
                 && self.faults.operator.next_wakeup().is_none();
-            versioned.advance(now, is_quiet, || self.workload.replica_keys(), out);
+            let keys = || [self.workload.replica_keys(), self.replica_keys.clone()].concat();
+            versioned.advance(now, is_quiet, keys, out);
         }
     }
 
@@ -276,7 +277,9 @@ impl Coordinator {
                 is_idle.then(|| match &mut self.replicas {
                     Some(replicas) => {
                         replicas.exclude(|node| self.nodes.has_failed(node));
-                        replicas.begin(now, self.workload.replica_keys());
+                        let keys =
+                            [self.workload.replica_keys(), self.replica_keys.clone()].concat();
+                        replicas.begin(now, keys);
                         Phase::Comparing
                     }
                     None => self.begin_stop(now, Ending::Completed, out),

@@ -94,6 +94,8 @@ pub struct Plan {
     pub has_local_reads: bool,
     /// Whether its replies can carry a version, so that they can be compared during the workload.
     pub has_versioned_reads: bool,
+    /// The keys to compare beside the workload's.
+    pub replica_keys: Vec<serde_json::Value>,
     pub workload: Generators,
 }
 

@@ -5,12 +5,14 @@
 //! added a node that the request listed as `stopped`. A node's data is discarded only after both
 //! answers. Lost and repeated answers are harmless, because every request carries the current
 //! state.
+//!
+//! A disaster recovery removes all members but one at once. They then return in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 
-use super::event::{Action, Change, Nanos, nanos};
+use super::event::{Action, Change, Nanos, Report, nanos};
 use super::limits;
 use super::nodes::{Nodes, Process};
 use crate::host::guardian::ExitStatus;
@@ -28,6 +30,19 @@ pub struct Rejoin {
     retries: BTreeMap<NodeId, Nanos>,
     /// Nodes that exited as removed members, and stay down until they are needed.
     exited: BTreeSet<NodeId>,
+    /// The arguments of each `start_node` that is not carried out yet.
+    args: BTreeMap<NodeId, Vec<String>>,
+    /// The node from which the cluster is being rebuilt.
+    survivor: Option<(NodeId, Recovery)>,
+}
+
+enum Recovery {
+    /// All nodes are being killed. The survivor then gets this `[restart.NAME]`.
+    Stopping(String),
+    /// It has that restart until it answers a health check.
+    Recovering,
+    /// It is being killed again, and then gets its plain command.
+    Recovered,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +61,51 @@ enum State {
 
 impl Rejoin {
     pub fn new(rules: Membership) -> Self {
-        Rejoin { rules, states: BTreeMap::new(), retries: BTreeMap::new(), exited: BTreeSet::new() }
+        Rejoin {
+            rules,
+            states: BTreeMap::new(),
+            retries: BTreeMap::new(),
+            exited: BTreeSet::new(),
+            args: BTreeMap::new(),
+            survivor: None,
+        }
+    }
+
+    /// Begins a disaster recovery.
+    pub fn recover(&mut self, restart: &str, survivor: &NodeId, all: &[NodeId]) {
+        *self = Rejoin::new(std::mem::take(&mut self.rules));
+        let others = all.iter().filter(|node| *node != survivor);
+        self.states.extend(others.map(|node| (node.clone(), State::Removed)));
+        self.survivor = Some((survivor.clone(), Recovery::Stopping(restart.to_owned())));
+    }
+
+    /// Whether the survivor of a recovery has yet to get its plain command back.
+    pub fn is_recovering(&self) -> bool {
+        self.survivor.is_some()
+    }
+
+    fn advance_recovery(&mut self, nodes: &mut Nodes, out: &mut Vec<Action>) {
+        let Some((id, stage)) = &mut self.survivor else { return };
+        if let Recovery::Recovering = stage {
+            if nodes.iter().all(|node| node.report == Report::Silent) {
+                return;
+            }
+            *stage = Recovery::Recovered;
+        }
+        nodes.retire(id, out);
+        if !nodes.are_all_down() {
+            return;
+        }
+        let node = id.clone();
+        let change = match std::mem::replace(stage, Recovery::Recovering) {
+            Recovery::Stopping(restart) => Change::Recover(restart),
+            _ => {
+                self.survivor = None;
+                Change::Recovered
+            }
+        };
+        out.push(Action::PrepareRestart { node: node.clone(), change });
+        nodes.reinstate(&node, out);
     }
 
     /// Whether removed nodes return as new members.
@@ -89,13 +148,14 @@ impl Rejoin {
     }
 
     /// Handles a `stop_node` or `start_node` answer; returns whether the node's state allows it.
-    pub fn direct(&mut self, answer: &str, node: &NodeId) -> bool {
+    pub fn direct(&mut self, answer: &str, node: &NodeId, args: Vec<String>) -> bool {
         let Some(state) = self.states.get_mut(node) else { return false };
         *state = match (answer, *state) {
             ("stop_node", _) => State::Removed,
             ("start_node", State::Stopped) => State::Added,
             _ => return false,
         };
+        self.args.insert(node.clone(), args);
         self.retries.remove(node);
         self.exited.remove(node);
         true
@@ -148,12 +208,19 @@ impl Rejoin {
                 (State::Added, Some(restart)) => {
                     let change = Change::Named(restart.clone());
                     out.push(Action::PrepareRestart { node: id.clone(), change });
+                    if let Some(args) = self.args.remove(id).filter(|args| !args.is_empty()) {
+                        out.push(Action::PrepareRestart {
+                            node: id.clone(),
+                            change: Change::Args(args),
+                        });
+                    }
                     nodes.reinstate(id, out);
                     *state = State::Joining;
                 }
                 _ => {}
             }
         }
+        self.advance_recovery(nodes, out);
         self.retries.retain(|id, due| {
             if now >= *due {
                 nodes.reinstate(id, out);
@@ -181,7 +248,7 @@ mod tests {
             removal_errors: vec!["stopping".into()],
             rejoin: rejoin.map(str::to_owned),
             join_errors: vec!["no peers".into()],
-            max_non_voters: None,
+            ..Membership::default()
         });
         rejoin.requested(0, &ids, &voters(&ids[..2]));
         (rejoin, nodes, ids)
@@ -200,10 +267,10 @@ mod tests {
             let (node, mut running, mut is_removed) = (&ids[2], Some(0), false);
             for step in 0..60 {
                 let (now, mut out) = (step * 300_000_000, Vec::new());
-                assert!(!rejoin.direct("stop_node", &ids[0]));
+                assert!(!rejoin.direct("stop_node", &ids[0], Vec::new()));
                 match draw.below(6) {
-                    0 => is_removed |= rejoin.direct("stop_node", node),
-                    1 => _ = rejoin.direct("start_node", node),
+                    0 => is_removed |= rejoin.direct("stop_node", node, Vec::new()),
+                    1 => _ = rejoin.direct("start_node", node, Vec::new()),
                     2 => nodes.kill(node, FaultId(1), &mut out),
                     3 => _ = nodes.release(FaultId(1), &mut out),
                     4 => nodes.start_missing(&mut out),
@@ -227,6 +294,41 @@ mod tests {
             }
         }
         assert!(discarded > 200, "{discarded}");
+    }
+
+    #[test]
+    fn only_the_survivor_runs_during_a_recovery() {
+        for seed in 0..100 {
+            let (mut rejoin, mut nodes, ids) = cluster(Some("join"));
+            let mut draw = Stream::new(seed, "recovery").at(0);
+            let mut running = BTreeMap::from(ids.clone().map(|id| (id, 0)));
+            let mut changes = Vec::new();
+            rejoin.recover("restore", &ids[1], &ids);
+            rejoin.advance(0, &mut nodes, &mut Vec::new());
+            for _ in 0..1_000 {
+                let (node, mut out) = (draw.pick(&ids).unwrap(), Vec::new());
+                match (draw.below(5), running.get(node).copied()) {
+                    (0, _) => nodes.kill(node, FaultId(1), &mut out),
+                    (1, _) => _ = nodes.release(FaultId(1), &mut out),
+                    (2, Some(it)) => _ = nodes.polled(node, it, &Report::NoStatus { serves: true }),
+                    (3, Some(it)) => _ = (running.remove(node), nodes.exited(node, it)),
+                    _ => nodes.start_missing(&mut out),
+                }
+                rejoin.advance(0, &mut nodes, &mut out);
+                for action in out {
+                    if let Action::PrepareRestart { change, .. } = action {
+                        assert!(running.is_empty(), "seed {seed}");
+                        changes.push(change);
+                    } else if let Action::Start { node, incarnation } = action {
+                        assert!(node == ids[1] && !changes.is_empty(), "seed {seed}");
+                        nodes.started(&node, incarnation);
+                        running.insert(node, incarnation);
+                    }
+                }
+            }
+            assert!(matches!(changes[..], [Change::Recover(_), Change::Recovered]), "seed {seed}");
+            assert_eq!(rejoin.stopped(), [&ids[0], &ids[2]]);
+        }
     }
 
     #[test]

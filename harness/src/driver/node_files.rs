@@ -181,13 +181,17 @@ impl Launcher {
     ) -> Result<bool, String> {
         let mut steps = Vec::new();
         match change {
-            Change::Named(name) => {
+            Change::Named(name) | Change::Recover(name) => {
                 let restart = self.system.restart[name].clone();
                 if restart.data == RestartData::Empty {
                     steps.extend([DataChange::Empty, DataChange::Commit]);
                 }
                 self.restarts.insert(node.clone(), restart);
             }
+            Change::Args(args) => {
+                self.restarts.entry(node.clone()).or_default().args.extend_from_slice(args)
+            }
+            Change::Recovered => _ = self.restarts.remove(node),
             Change::Version { upgraded: true } => _ = self.upgraded.insert(node.clone()),
             Change::Version { upgraded: false } => _ = self.upgraded.remove(node),
             Change::Data(step) => steps.push(*step),
@@ -340,7 +344,8 @@ impl Launcher {
         let mut texts = self.write_files(&spec, &places, [&node_dir, data], is_initialized)?;
         let (mut argv, mut env) = (places.fill_all(&spec.command)?, places.fill_env(&spec.env));
         if let Some(restart) = self.restarts.get(node) {
-            argv.extend(places.fill_all(&restart.args)?);
+            argv = [places.fill_all(&restart.wrapper)?, argv, places.fill_all(&restart.args)?]
+                .concat();
             env.extend(places.fill_env(&restart.env));
         }
         env.extend(self.system.scenario_env.clone());

@@ -1,5 +1,7 @@
 //! Runs a system's log patterns and decoder over one ordered input.
 
+mod recovery;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::io;
@@ -80,6 +82,7 @@ pub struct Observer {
     wiped: BTreeSet<(Option<usize>, NodeId)>,
     /// Nodes with corrupt files, which no longer show what the node holds or held.
     damaged: BTreeSet<NodeId>,
+    recoveries: recovery::Recoveries,
     traces: Traces,
     /// Events for triggers.
     seen: Vec<(NodeId, u64, Json)>,
@@ -112,6 +115,7 @@ impl Observer {
             groups: BTreeMap::new(),
             wiped: BTreeSet::new(),
             damaged: BTreeSet::new(),
+            recoveries: Default::default(),
             traces: Traces::new(run.clone()),
             seen: Vec::new(),
             segments: VecDeque::new(),
@@ -231,7 +235,7 @@ impl Observer {
     }
 
     fn queue(&mut self, pending: Pending) {
-        if self.state.failure.is_none() {
+        if self.state.failure.is_none() && !self.recoveries.is_active {
             self.is_awaited |= self.is_armed;
             self.pending.push_back((self.now, self.is_armed, pending));
         }
@@ -250,7 +254,7 @@ impl Observer {
     }
 
     fn ask(&mut self, record: &Record<'_>, decoded: Option<Decoded>) {
-        if self.decoder.is_none() {
+        if self.decoder.is_none() || self.recoveries.is_active {
             return;
         }
         self.missing.sends &= !matches!(record, Record::Send { .. });
@@ -266,7 +270,7 @@ impl Observer {
 
     /// Notes the fate of a segment, which its messages share.
     pub fn routed(&mut self, decoded: Decoded, segment: MessageRecord) {
-        if self.decoder.is_some() {
+        if self.decoder.is_some() && !self.recoveries.is_active {
             self.segments.push_back((decoded, segment));
         }
     }
@@ -298,6 +302,7 @@ impl Observer {
     pub fn started(&mut self, at: usize, inc: u32) {
         self.logs.get_mut(at).into_iter().for_each(LogTail::discard_partial);
         let node = self.nodes[at].clone();
+        self.recoveries.started(&node, inc);
         self.queue(Pending::Start(node.clone(), inc));
         self.record(&Record::Start { node: &node, inc });
     }
@@ -456,9 +461,10 @@ impl Observer {
         check_event(name)?;
         let group = match event.get("group") {
             None | Some(Json::Null) => None,
-            Some(Json::String(name)) => Some(self.group(name)?),
+            Some(Json::String(name)) => Some(name.as_str()),
             Some(_) => return Err(invalid("whose `group` is not a string")),
         };
+        let group = self.recoveries.group(group).map(|name| self.group(&name)).transpose()?;
         let id = (group, node.clone(), inc);
         let previous = self.traces.term(&id);
         match event.get("term") {
@@ -566,6 +572,7 @@ impl Observer {
             _ => {}
         }
         self.flush()?;
+        self.note_absent();
         self.state.complete = true;
         self.state.write(&self.run)?;
         Ok(self.traces.paths())

@@ -89,6 +89,7 @@ pub enum Record<'a> {
         node: &'a NodeId,
         path: Cow<'a, str>,
     },
+    Recovery,
     End,
 }
 

@@ -268,6 +268,12 @@ impl Prepared {
             membership: self.system.membership.clone(),
             retry_safe: self.system.model.retry_safe,
             timing: self.timing(),
+            replica_keys: self
+                .system
+                .client
+                .iter()
+                .flat_map(|it| it.replica_keys.clone())
+                .collect(),
             has_local_reads: offers("local-read"),
             has_versioned_reads: offers("versioned-read"),
             workload,

@@ -288,8 +288,19 @@ pub fn check_fault(
             kind.backends().join(" or ")
         )));
     }
+    let action = (kind.needs == Some(Need::Action)).then(|| operators::request(kind).to_owned());
+    if let Some(since) = action.as_ref().and_then(|it| system.action.get(it)?.since.as_ref())
+        && (!system.is_at_least(since)
+            || scenario.binary.is_some()
+            || scenario.upgrade_to.is_some())
+    {
+        return Err(UsageError(format!(
+            "fault {name} needs version {since} or later, without --binary and --upgrade-to"
+        )));
+    }
     if let Some(rules) = &system.membership
-        && kind.needs == Some(Need::Membership)
+        && (kind.needs == Some(Need::Membership)
+            || action.is_some_and(|it| rules.recoveries.contains(&it)))
     {
         // Of two voters, the removed one may exit before the other learns of the commit.
         if scenario.nodes < 3 {

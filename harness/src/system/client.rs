@@ -25,6 +25,9 @@ pub struct Client {
     /// What it understands beside the requests of workloads, such as `status`.
     #[serde(default)]
     pub features: Vec<String>,
+    /// Keys of `local-read` that are compared in every workload.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replica_keys: Vec<serde_json::Value>,
 }
 
 /// Something that operators do with the system, which the program does when it gets a request of this name.
@@ -33,6 +36,9 @@ pub struct Client {
 pub struct Action {
     /// What it does, in a sentence.
     pub summary: String,
+    /// The first version that supports it. It then needs all nodes to run the system's own build.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
 }
 
 impl Client {

@@ -22,14 +22,21 @@ pub struct Membership {
     pub join_errors: Vec<String>,
     /// How many nodes a random fault may remove or demote at once.
     pub max_non_voters: Option<NonZeroUsize>,
+    /// The actions after which the cluster is rebuilt from one node, each with the `[restart.NAME]`
+    /// of its own name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub recoveries: Vec<String>,
 }
 
-/// Another way to start a node. `args` and `env` also apply to its later incarnations.
+/// Another way to start a node. All but `data` also applies to its later incarnations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Restart {
     pub data: RestartData,
+    /// Prepended to `command`; with placeholders.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub wrapper: Vec<String>,
     /// Appended to `command`; with placeholders.
     pub args: Vec<String>,
     /// Overrides `[env]`.
@@ -53,7 +60,14 @@ impl System {
         if let Some(name) = rejoin.filter(|name| !self.restart.contains_key(*name)) {
             return Err(format!("`membership.rejoin` needs a table `[restart.{name}]`"));
         }
-        match self.restart.keys().find(|name| Some(*name) != rejoin) {
+        let recoveries = self.membership.as_ref().map_or(&[][..], |it| &it.recoveries);
+        let is_defined = |name| self.restart.contains_key(name) && self.action.contains_key(name);
+        if let Some(name) = recoveries.iter().find(|name| rejoin.is_none() || !is_defined(*name)) {
+            return Err(format!(
+                "`membership.recoveries` needs `rejoin`, `[action.{name}]` and `[restart.{name}]`"
+            ));
+        }
+        match self.restart.keys().find(|name| Some(*name) != rejoin && !recoveries.contains(name)) {
             Some(name) => Err(format!("`[restart.{name}]` is unused: set `membership.rejoin`")),
             None => Ok(()),
         }

@@ -189,7 +189,11 @@ impl System {
             user.account().map_err(SystemError::Malformed)?;
         }
         let mut places = places.with_a_node(self, options);
-        for command in self.node_commands().iter().chain(self.restart.values().map(|it| &it.args)) {
+        for command in self
+            .node_commands()
+            .iter()
+            .chain(self.restart.values().flat_map(|it| [&it.wrapper, &it.args]))
+        {
             places.fill_all(command)?;
         }
         places.fill_all(&self.outside_paths)?;

@@ -19,6 +19,11 @@ pub(super) fn release(version: &str) -> Vec<u64> {
 }
 
 impl System {
+    /// Whether its version is this one or a later one.
+    pub fn is_at_least(&self, since: &str) -> bool {
+        self.version.as_ref().is_some_and(|version| release(since) <= release(version))
+    }
+
     /// The system at the version from `NAME@VERSION`, or else at its own, with `env_since` applied.
     pub(super) fn at_version(
         mut self,

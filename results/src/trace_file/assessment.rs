@@ -149,17 +149,29 @@ pub fn assess(
         let mut meter = TimingMeter::default();
         let mut counts = group.is_some() || groups.is_empty();
         let traces = traces_of(run, group.map(|it| it.0));
-        read_to_ends(&traces, manifest, supply.is_partial(), should_stop, &mut |item, fact| {
-            match &item {
-                TraceItem::Event(event) if supply.has(event.kind.name()) => {
-                    counts |= !matches!(event.kind.name(), "start" | "fresh" | "assert");
-                    meter.push(event);
+        read_to_ends(
+            &traces,
+            manifest,
+            supply.is_partial(),
+            should_stop,
+            &mut |mut item, fact| {
+                if let (TraceItem::Gap { node, incarnation, .. }, Some(observed)) =
+                    (&item, &observed)
+                    && observed.absent.contains(&(group.map(|it| it.0), node.clone(), *incarnation))
+                {
+                    item = TraceItem::Silent { node: node.clone(), incarnation: *incarnation };
                 }
-                TraceItem::Gap { .. } => counts |= supply.is_partial(),
-                _ => {}
-            }
-            invariants.push_with(item, fact);
-        })?;
+                match &item {
+                    TraceItem::Event(event) if supply.has(event.kind.name()) => {
+                        counts |= !matches!(event.kind.name(), "start" | "fresh" | "assert");
+                        meter.push(event);
+                    }
+                    TraceItem::Gap { .. } => counts |= supply.is_partial(),
+                    _ => {}
+                }
+                invariants.push_with(item, fact);
+            },
+        )?;
         if counts {
             let (findings, covered) = invariants.finish_with_coverage();
             findings

@@ -8,6 +8,7 @@ use super::super::event::{Action, DiskHit, Nanos};
 use super::super::nodes::Nodes;
 use super::super::pending_fault::PendingFault;
 use super::Faults;
+use crate::nemesis::operators::request;
 use crate::nemesis::{DamageKind, FaultAction, Plan, Skip};
 
 /// Marks the targets of an admitted plan as corrupt, if the plan destroys durable data.
@@ -33,15 +34,22 @@ impl Faults {
         pending: &PendingFault,
         nodes: &Nodes,
     ) -> Result<Plan, Skip> {
+        let changes_members = match plan.action {
+            FaultAction::Act(_) => self.operator.is_recovery(request(pending.kind)),
+            _ => matches!(plan.action, FaultAction::Members(_)),
+        };
         let damage = match plan.action {
-            FaultAction::Members(_) if nodes.iter().any(|node| node.is_corrupt) => {
+            _ if changes_members && nodes.iter().any(|node| node.is_corrupt) => {
                 return Err(Skip("a quorum could depend on a corrupt node".into()));
             }
             FaultAction::Damage(_, damage) if damage.kind != DamageKind::EarlyFlip => damage,
             _ => return Ok(plan),
         };
         if self.operator.membership_problem().is_some()
-            || self.active.values().any(|it| it.kind.group == Some(Group::Membership))
+            || self.active.values().any(|it| {
+                it.kind.group == Some(Group::Membership)
+                    || self.operator.is_recovery(request(it.kind))
+            })
         {
             return Err(Skip("a membership change is in progress".into()));
         }

@@ -386,7 +386,7 @@ impl RealTime {
                     let data = self.launcher.run_dir.node_data(&node);
                     match (self.launcher.prepare_restart(&node, &change, &data), &self.observing) {
                         (Err(why), _) => self.fail(why),
-                        (Ok(true), Some(observing)) => observing.feed.wiped(node),
+                        (Ok(is_wiped), Some(it)) => it.feed.changed(node, &change, is_wiped),
                         _ => {}
                     }
                 }

@@ -12,7 +12,7 @@ use protocol::NodeId;
 use tokio::sync::mpsc;
 
 use super::trigger_watch::Wanted;
-use crate::coordinator::event::{Event, Nanos};
+use crate::coordinator::event::{Change, Event, Nanos};
 use crate::driver::client_program::CLIENT_PROGRAM;
 use crate::driver::{DriveError, Launcher, storage};
 use crate::net::{Link, MessageRecord, Tap};
@@ -29,6 +29,7 @@ enum Input {
     /// With the length of the node's log.
     Exit(usize, u64),
     Wipe(NodeId),
+    Recovering(bool),
     Open(Direction, String),
     Send(Direction, Vec<u8>, MessageRecord),
     Close(Direction),
@@ -83,8 +84,13 @@ impl Feed {
         }
     }
 
-    pub fn wiped(&self, node: NodeId) {
-        self.push(Input::Wipe(node));
+    pub fn changed(&self, node: NodeId, change: &Change, is_wiped: bool) {
+        match change {
+            Change::Recover(_) => self.push(Input::Recovering(true)),
+            Change::Recovered => self.push(Input::Recovering(false)),
+            _ if is_wiped => self.push(Input::Wipe(node)),
+            _ => {}
+        }
     }
 
     pub fn exited(&self, node: &NodeId) {
@@ -226,6 +232,7 @@ fn apply(observer: &mut Observer, input: Input) {
     match input {
         Input::Start(at, incarnation) => observer.started(at, incarnation),
         Input::Exit(at, log_end) => observer.exited(at, log_end),
+        Input::Recovering(is_recovering) => observer.recovering(is_recovering),
         Input::Wipe(node) => observer.wiped(&node),
         Input::Open(direction, port) => {
             observer.record(&Record::Open { direction: &direction, port: &port })

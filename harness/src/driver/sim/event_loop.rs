@@ -246,10 +246,13 @@ pub(super) trait Driver {
                 if let (Ok(true), Some(observer)) = (&done, sim.observer()) {
                     observer.wiped(&node);
                 }
-                if let Change::Data(DataChange::Empty | DataChange::Stale) = change
-                    && let Some(observer) = sim.observer()
-                {
-                    observer.damaged(&node);
+                match (change, sim.observer()) {
+                    (Change::Data(DataChange::Empty | DataChange::Stale), Some(observer)) => {
+                        observer.damaged(&node)
+                    }
+                    (Change::Recover(_), Some(observer)) => observer.recovering(true),
+                    (Change::Recovered, Some(observer)) => observer.recovering(false),
+                    _ => {}
                 }
                 return done.err().map(Event::HarnessFailed);
             }
