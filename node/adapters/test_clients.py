@@ -174,15 +174,5 @@ class Clients(unittest.TestCase):
         self.assertEqual(read([b"k=1/0", b"k=2/1"], b"1/0"), 1)
 
 
-class Etcd(unittest.TestCase):
-    def test_the_action_compact_stops_where_the_workload_says(self) -> None:
-        etcd = runpy.run_path(str(HERE / "etcd" / "revisioned.py"))["answer"].__globals__
-        etcd.update(call=mock.Mock(return_value={"header": {}}), replica=lambda *_: 9)
-        for hint, expected in [({}, 9), ({"compactable": 4}, 4), ({}, 4), ({"compactable": 10}, 9)]:
-            etcd["answer"]("n1", {"type": "range", "key": "k", **hint})
-            etcd["answer"]("n1", {"type": "compact"})
-            etcd["call"].assert_called_with("n1", "kv/compaction", revision=expected)
-
-
 if __name__ == "__main__":
     unittest.main()

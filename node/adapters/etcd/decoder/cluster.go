@@ -34,6 +34,8 @@ type cluster struct {
 	members   *members
 	powerLoss bool
 	nodes     map[string]*node
+	// The next start is that of a recovered cluster, whose snapshot is taken on trust.
+	awaitsSurvivor bool
 
 	entries     map[position]*entry // The first seen, to continue hash chains after snapshots.
 	leaders     map[uint64]string   // By term.
@@ -48,14 +50,8 @@ type assertion struct {
 }
 
 func newCluster(init *Record, members *members, out *Outputs) *cluster {
-	c := &cluster{
-		out: out, members: members, powerLoss: init.PowerLoss, nodes: map[string]*node{},
-		entries: map[position]*entry{{}: {config: &configuration{}}}, leaders: map[uint64]string{},
-		candidacies: map[candidacy]position{}, asserted: map[assertion]bool{},
-	}
-	for _, address := range init.Nodes {
-		c.nodes[address.ID] = &node{cluster: c, name: address.ID, images: map[string]*segmentImage{}, offered: map[position]bool{}}
-	}
+	c := &cluster{out: out, members: members, powerLoss: init.PowerLoss}
+	c.reset()
 	out.Supplies(map[string]string{
 		"start": "durable", "hard": "durable", "vote": "durable", "leader": "durable", "synced": "durable",
 		"ack": "durable", "commit": "durable", "apply": "durable", "read": "durable", "snap": "durable",
@@ -66,6 +62,19 @@ func newCluster(init *Record, members *members, out *Outputs) *cluster {
 		"read-safety":          "reads that the leader serves itself, and the wait for the applied index, are not visible",
 	})
 	return c
+}
+
+func (c *cluster) reset() {
+	c.nodes, c.entries = map[string]*node{}, map[position]*entry{{}: {config: &configuration{}}}
+	c.leaders, c.candidacies, c.asserted = map[uint64]string{}, map[candidacy]position{}, map[assertion]bool{}
+	for _, address := range c.members.nodes {
+		c.nodes[address.ID] = &node{cluster: c, name: address.ID, images: map[string]*segmentImage{}, offered: map[position]bool{}}
+	}
+}
+
+func (c *cluster) recover() {
+	c.reset()
+	c.awaitsSurvivor = true
 }
 
 func (c *cluster) record(record *Record) (err error) {

@@ -18,6 +18,8 @@ type observer interface {
 	sent(from, to string, message *raftpb.Message, isStale bool)
 	delivered(to string, message *raftpb.Message)
 	logged(node string, line logLine)
+	// recover forgets the cluster: a new one follows, from a log whose history is unknown.
+	recover()
 	// record takes the records that concern neither connections nor logs.
 	record(record *Record) error
 }
@@ -52,6 +54,9 @@ func (d *decoder) route(record *Record) error {
 		} else {
 			d.observer = newPartial(d.members, &d.out)
 		}
+	case "recovery":
+		clear(d.connections)
+		d.observer.recover()
 	case "open":
 		if d.members.isNode(record.From) && record.From != record.To {
 			conn := newConnection(record.From, record.To, d.sent)

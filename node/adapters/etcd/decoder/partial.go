@@ -61,11 +61,21 @@ func newPartial(members *members, out *Outputs) *partial {
 		"commit-safety":       quorums,
 		"read-safety":         "reads that the leader serves itself are not visible; " + quorums,
 	})
+	return emptyPartial(members, out)
+}
+
+func emptyPartial(members *members, out *Outputs) *partial {
 	return &partial{
 		out: out, members: members, ids: map[string][]uint64{}, campaigns: map[candidacy]*campaign{},
 		ballots: map[ballotKey]*ballot{}, firstChange: position{math.MaxUint64, math.MaxUint64},
 		proposed: map[string]uint64{},
 	}
+}
+
+func (p *partial) recover() {
+	p.countQuorums()
+	p.members.founders = []string{}
+	*p = *emptyPartial(p.members, p.out)
 }
 
 func (p *partial) campaign(term, member uint64) *campaign {
@@ -250,14 +260,20 @@ func (p *partial) logged(node string, line logLine) {
 	}
 }
 
-// record counts quorums at the end, when every response that a leader can have received is known.
 func (p *partial) record(record *Record) error {
 	if record.Type == "exit" {
 		delete(p.proposed, record.Node)
+	} else if record.Type == "end" {
+		p.countQuorums()
 	}
+	return nil
+}
+
+// countQuorums runs at the end, when every response that a leader can have received is known.
+func (p *partial) countQuorums() {
 	voters := p.members.founders
-	if record.Type != "end" || len(voters) < 2 {
-		return nil
+	if len(voters) < 2 {
+		return
 	}
 	for _, c := range p.elected {
 		if c.term > p.firstChange.term {
@@ -274,5 +290,4 @@ func (p *partial) record(record *Record) error {
 			p.out.Event(c.leader, "read", Fields{"term": c.term, "mode": "index", "idx": c.read, "acks": acks, "voters": voters})
 		}
 	}
-	return nil
 }

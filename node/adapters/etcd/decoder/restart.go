@@ -65,6 +65,9 @@ func (n *node) relyOnInherited() {
 
 func (n *node) restore(stored storedState, isFresh bool) error {
 	base := n.cluster.snapshotEnd(position{stored.snapshot.Index, stored.snapshot.Term}, stored.snapshot.ConfState)
+	if c := n.cluster; c.awaitsSurvivor {
+		c.entries[base.position], c.members.names[stored.member], c.awaitsSurvivor = base, n.name, false
+	}
 	last := stored.last()
 	n.incarnation = incarnation{
 		id: stored.member, term: stored.hard.Term, role: "follower", log: raftLog{base},

@@ -1,0 +1,79 @@
+// The workload `lock`, on the library's mutex. Its leases never expire: with expiry, etcd does not
+// promise mutual exclusion.
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+)
+
+const lockWait = 400 * time.Millisecond
+
+type lockRequest struct {
+	Key   json.RawMessage
+	Token int64
+}
+
+type holding struct {
+	key   string
+	token int64
+}
+
+// The lease of each holding.
+var holders sync.Map
+
+func acquire(ctx context.Context, node string, r lockRequest) (Fields, error) {
+	lease, err := at(node).Grant(ctx, foreverTTL)
+	if err != nil {
+		return nil, Refuse(Unavailable, "no lease: %v", err)
+	}
+	token, err := lock(ctx, node, string(r.Key), lease.ID)
+	if err == nil {
+		holders.Store(holding{string(r.Key), token}, lease.ID)
+		return Fields{"token": token}, nil
+	}
+	if _, err := at(node).Revoke(ctx, lease.ID); err != nil {
+		return nil, Refuse(Indefinite, "cannot leave the queue: %v", err)
+	}
+	// Not PreconditionFailed: the wait may have been for other waiters, and not for a holder.
+	return nil, Refuse(Aborted, "%v", err)
+}
+
+// lock returns the fencing token: the revision that created the holder's key.
+func lock(ctx context.Context, node, name string, lease clientv3.LeaseID) (int64, error) {
+	ctx, err := connect(ctx, node)
+	if err != nil {
+		return 0, err
+	}
+	session, err := concurrency.NewSession(at(node), concurrency.WithLease(lease))
+	if err != nil {
+		return 0, err
+	}
+	session.Orphan()
+	ctx, cancel := context.WithTimeout(ctx, lockWait)
+	defer cancel()
+	mutex := concurrency.NewMutex(session, name)
+	err = mutex.Lock(ctx)
+	owner := pb.Compare(mutex.IsOwner())
+	return owner.GetCreateRevision(), err
+}
+
+func release(ctx context.Context, node string, r lockRequest) (Fields, error) {
+	lease, isKnown := holders.Load(holding{string(r.Key), r.Token})
+	if !isKnown {
+		return nil, Refuse(PreconditionFailed, "an unknown token")
+	}
+	_, err := at(node).Revoke(ctx, lease.(clientv3.LeaseID))
+	if is(err, rpctypes.ErrLeaseNotFound) {
+		return nil, Refuse(PreconditionFailed, "not held")
+	}
+	return nil, err
+}

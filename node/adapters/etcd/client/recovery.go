@@ -1,0 +1,162 @@
+// Disaster recovery (docs/reference/system-files.md#disaster-recovery).
+//
+// A recovery keeps only what one node has stored. So clients are fenced off first, and that node
+// then stores all that they can have seen. Whatever is lost belongs to indeterminate requests.
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"io"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// fence admits requests while its context is not cancelled.
+var fence struct {
+	sync.Mutex
+	ctx   context.Context
+	close context.CancelFunc
+}
+
+func init() { openFence() }
+
+func openFence() {
+	fence.Lock()
+	defer fence.Unlock()
+	if fence.ctx == nil || fence.ctx.Err() != nil {
+		fence.ctx, fence.close = context.WithCancel(context.Background())
+	}
+}
+
+type fenceKey struct{}
+
+// admitted returns a context that ends when the fence closes behind a request.
+func admitted(ctx context.Context) context.Context { return ctx.Value(fenceKey{}).(context.Context) }
+
+func isFencedOff(ctx context.Context) bool { return admitted(ctx).Err() != nil }
+
+// fenced refuses requests while the fence is closed, and discards the replies to those in flight.
+func fenced(handler Handler) Handler {
+	return func(ctx context.Context, node string, body json.RawMessage) (Fields, error) {
+		fence.Lock()
+		ctx, cancel := context.WithCancel(context.WithValue(ctx, fenceKey{}, fence.ctx))
+		fence.Unlock()
+		defer cancel()
+		if isFencedOff(ctx) {
+			return nil, Refuse(Unavailable, "a recovery is in progress")
+		}
+		defer context.AfterFunc(admitted(ctx), cancel)()
+		reply, err := handler(ctx, node, body)
+		if isFencedOff(ctx) {
+			return nil, Refuse(Indefinite, "a recovery began")
+		}
+		return reply, err
+	}
+}
+
+type recoveryRequest struct {
+	MsgID uint64 `json:"msg_id"`
+}
+
+var (
+	// The node of a prepared recovery; "" if there is none.
+	survivor string
+	// The latest request that concerned the fence. Earlier ones were abandoned, and must not move it.
+	latestRequest uint64
+)
+
+func checkOrder(msgID uint64) error {
+	if msgID < latestRequest {
+		return Refuse(Aborted, "a later request has overtaken this one")
+	}
+	latestRequest = msgID
+	return nil
+}
+
+// prepare closes the fence. `persist` makes the node's applied state survive a power loss.
+func prepare(ctx context.Context, node string, r recoveryRequest, persist func() error) error {
+	if err := checkOrder(r.MsgID); err != nil {
+		return err
+	}
+	// A node without a quorum is no reason to interrupt the clients.
+	if _, err := listMembers(ctx, node); err != nil {
+		return err
+	}
+	fence.close()
+	_, err := at(node).Get(ctx, "barrier")
+	if err == nil {
+		err = persist()
+	}
+	if survivor = node; err != nil {
+		survivor = ""
+		openFence()
+	}
+	return err
+}
+
+// prepareForce stores the commit index, beyond which --force-new-cluster discards the log. etcd
+// syncs it only with a later entry. Neither of these two creates a revision, and the first is
+// synced before the second is applied.
+func prepareForce(ctx context.Context, node string, r recoveryRequest) (Fields, error) {
+	return nil, prepare(ctx, node, r, func() error {
+		lease, err := at(node).Grant(ctx, awaitedTTL)
+		if err != nil {
+			return err
+		}
+		return errorOf(at(node).Revoke(ctx, lease.ID))
+	})
+}
+
+// prepareRestore takes a snapshot, which commits the database file that ../restore.sh restores.
+func prepareRestore(ctx context.Context, node string, r recoveryRequest) (Fields, error) {
+	return nil, prepare(ctx, node, r, func() error {
+		ctx, err := connect(ctx, node)
+		if err != nil {
+			return err
+		}
+		stream, err := maintenance(node).Snapshot(ctx, &pb.SnapshotRequest{})
+		if err != nil {
+			return err
+		}
+		hash, last := sha256.New(), []byte(nil)
+		for {
+			part, err := stream.Recv()
+			if err == io.EOF {
+				Always(bytes.Equal(hash.Sum(nil), last), "a snapshot ends with its checksum", Fields{"node": node})
+				return nil
+			} else if err != nil {
+				return err
+			}
+			hash.Write(last)
+			last = part.Blob
+		}
+	})
+}
+
+// endRecovery opens the fence: with `change_members`, a prepared recovery is complete or abandoned.
+func endRecovery(ctx context.Context, r membersRequest) error {
+	if err := checkOrder(r.MsgID); err != nil {
+		return err
+	}
+	if survivor != "" && len(r.Stopped) > 0 {
+		// A token names a Raft index, for which a restored cluster would wait. IDs may recur too.
+		rootTokens.Clear()
+		clear(memberStates)
+		members, err := listMembers(ctx, survivor)
+		if err != nil {
+			return err
+		}
+		Always(len(members) == 1, "a recovered cluster has one member", Fields{"node": survivor, "members": each(members, describe)})
+		for _, member := range members {
+			stateOf(member).isRemoving = member != memberOf(members, survivor)
+		}
+	}
+	survivor = ""
+	openFence()
+	return nil
+}
