@@ -28,6 +28,7 @@ enum Kind {
     Txn,
     Range,
     OldRange,
+    OldTxn,
     LocalRange,
     Compact,
     Lease,
@@ -36,7 +37,7 @@ enum Kind {
 
 /// Each run draws one weight for each kind. Kinds that can mask bugs may draw 0, so that some runs
 /// omit them, as in swarm testing (Groce et al., 2012).
-const WEIGHTS: [(Kind, [usize; 4]); 9] = [
+const WEIGHTS: [(Kind, [usize; 4]); 10] = [
     (Kind::Put, [10, 20, 20, 40]),
     (Kind::Delete, [2, 5, 10, 20]),
     (Kind::Txn, [5, 15, 15, 30]),
@@ -46,7 +47,12 @@ const WEIGHTS: [(Kind, [usize; 4]); 9] = [
     (Kind::Compact, [0, 2, 3, 6]),
     (Kind::Lease, [0, 8, 12, 20]),
     (Kind::Watch, [12, 15, 15, 25]),
+    (Kind::OldTxn, [0, 2, 4, 8]),
 ];
+
+/// The share of runs in which a transaction that writes may read at an explicit revision.
+/// It is low because a refusal makes etcd's replicas diverge before 3.7, which masks other bugs.
+const REFUSED_WRITES: f64 = 0.1;
 
 /// An outstanding operation of the final phase.
 #[derive(Clone)]
@@ -61,6 +67,9 @@ pub(crate) struct Revisioned {
     streams: ClientStreams,
     /// Each kind, repeated by its weight.
     mix: Vec<Kind>,
+    has_refused_writes: bool,
+    /// The share of puts with a lease that renew it first.
+    keep_alives: f64,
     keys: Keyspace,
     nodes: Vec<NodeId>,
     known: StoreView,
@@ -92,7 +101,9 @@ impl Revisioned {
             keys: Keyspace::new(start.settings.keys),
             nodes: start.nodes.to_vec(),
             known: StoreView::default(),
-            watches: Watches::new(draw.chance(0.5)),
+            watches: Watches::new(draw.chance(0.5), draw.chance(0.25)),
+            has_refused_writes: draw.chance(REFUSED_WRITES),
+            keep_alives: [0.0, 0.3, 0.9][draw.below(3) as usize],
             finals: None,
         })
     }
@@ -118,9 +129,14 @@ impl Generator for Revisioned {
             Kind::OldRange => {
                 operation("range", with(keys.range(draw), "revision", known.any_revision(draw)))
             }
+            Kind::OldTxn => {
+                let revision = known.any_revision(draw);
+                let writes = self.has_refused_writes && draw.chance(0.5);
+                operation("txn", keys.old_txn(revision, writes.then_some(fresh), draw))
+            }
             Kind::LocalRange => operation("range", with(everything(), "serializable", true)),
             Kind::Compact => operation("compact", json!({ "revision": known.compaction(draw) })),
-            Kind::Lease => keys.lease(known, fresh, draw),
+            Kind::Lease => keys.lease(known, fresh, self.keep_alives, draw),
             Kind::Watch => match self.watches.next(keys, known, &self.nodes, draw) {
                 Some(watch) => operation("watch", watch),
                 None => self.quiet(client),
@@ -164,6 +180,9 @@ impl Generator for Revisioned {
         let Some(finals) = &mut self.finals else { return };
         let request = &operation.value;
         match (outcome, request["node"].as_str()) {
+            (Outcome::Ok(response), _) if response["pending"] == true => {
+                finals.insert(0, Final::Repeat(operation.clone()));
+            }
             (Outcome::Ok(response), Some(node)) => {
                 // If the watch was cancelled because its start revision is compacted, watch again.
                 // The response has revealed the oldest revision that is still available.
@@ -195,7 +214,8 @@ impl Generator for Revisioned {
 
     fn last(&mut self, _: usize) -> Option<Operation> {
         let finals = self.finals.get_or_insert_with(|| {
-            let polls = self.watches.open().map(|it| Final::Repeat(operation("watch", it.clone())));
+            let settle = |it: &Json| operation("watch", with(it.clone(), "settle", true));
+            let polls = self.watches.open().map(settle).map(Final::Repeat);
             let kinds = [Final::OldRead, Final::Watch, Final::Read].into_iter();
             polls.chain(kinds.flat_map(|kind| self.nodes.iter().cloned().map(kind))).collect()
         });

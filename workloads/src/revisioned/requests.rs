@@ -82,6 +82,18 @@ impl Keyspace {
         json!({ "compare": compare, "success": success, "failure": failure })
     }
 
+    /// A transaction that reads at `revision`, and perhaps puts a value. No other request writes its
+    /// prefix, so that reads have time to see a put that should have been refused.
+    pub fn old_txn(self, revision: u64, value: Option<u64>, draw: &mut Draw) -> Json {
+        let mut steps = self.branch(false, "", draw);
+        steps[0]["revision"] = revision.into();
+        steps.extend(
+            value.map(|it| json!({ "f": "put", "key": self.key(&["/old/"], draw), "value": it })),
+        );
+        draw.shuffle(&mut steps);
+        json!({ "success": steps })
+    }
+
     fn comparison(self, known: &StoreView, draw: &mut Draw) -> Json {
         let key = self.key(&GROUPS, draw);
         let field = one_of(&["value", "mod_revision", "create_revision", "version", "lease"], draw);
@@ -112,7 +124,13 @@ impl Keyspace {
     }
 
     /// A grant, a put with a lease, or a revocation.
-    pub fn lease(self, known: &StoreView, fresh: u64, draw: &mut Draw) -> Operation {
+    pub fn lease(
+        self,
+        known: &StoreView,
+        fresh: u64,
+        keep_alives: f64,
+        draw: &mut Draw,
+    ) -> Operation {
         let grants = known.leases.len() < LEASES_MAX && draw.chance(0.25);
         match draw.pick(&known.leases).filter(|_| !grants) {
             None if draw.chance(0.5) => operation("lease-grant", json!({ "lease": fresh })),
@@ -120,7 +138,11 @@ impl Keyspace {
             Some(lease) if draw.chance(0.2) => operation("lease-revoke", json!({ "lease": lease })),
             Some(lease) => {
                 let key = self.key(&[LEASED], draw);
-                operation("put", json!({ "key": key, "value": fresh, "lease": lease }))
+                let put = json!({ "key": key, "value": fresh, "lease": lease });
+                operation(
+                    "put",
+                    if draw.chance(keep_alives) { with(put, "keep_alive", true) } else { put },
+                )
             }
         }
     }

@@ -90,3 +90,17 @@ fn requests_tell_the_client_program_how_far_it_may_compact() {
     let watch = operation("watch", everything());
     assert_eq!(workload.request(0, &watch), AnyRequest::new("watch", everything()));
 }
+
+#[test]
+fn a_final_poll_is_repeated_while_it_is_pending() {
+    let mut workload = workload(1);
+    let watch = std::iter::repeat_with(|| workload.next(0)).find(|it| it.f == "watch").unwrap();
+    workload.completed(0, &watch, &Outcome::Ok(json!({})));
+    let mut polls = 0;
+    while let Some(operation) = workload.last(0) {
+        let settles = operation.value["settle"] == true;
+        polls += u32::from(settles);
+        workload.completed(0, &operation, &Outcome::Ok(json!({ "pending": settles && polls < 3 })));
+    }
+    assert_eq!(polls, 3);
+}

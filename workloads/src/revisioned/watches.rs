@@ -2,7 +2,7 @@
 //! operation polls one stream.
 
 use protocol::NodeId;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::known::StoreView;
 use super::requests::{Keyspace, everything};
@@ -18,11 +18,15 @@ const TURNOVER: [f64; 5] = [0.02, 0.15, 0.05, 0.3, 0.7];
 /// which indeterminate writes took effect.
 const TAILS: usize = 2;
 
+/// In some runs, this stream is read more slowly than the store writes to it.
+const SLOW: usize = 2;
+
 pub(super) struct Watches {
     slots: [Slot; TURNOVER.len()],
     /// Whether to request progress notifications. Off in some runs, because a bug in them would
     /// otherwise be the first finding of every seed, and mask other bugs.
     wants_progress: bool,
+    has_slow: bool,
 }
 
 #[derive(Default)]
@@ -38,8 +42,8 @@ struct Slot {
 }
 
 impl Watches {
-    pub fn new(wants_progress: bool) -> Watches {
-        Watches { slots: Default::default(), wants_progress }
+    pub fn new(wants_progress: bool, has_slow: bool) -> Watches {
+        Watches { slots: Default::default(), wants_progress, has_slow }
     }
 
     /// The last revision that a watch on all keys has passed.
@@ -71,6 +75,9 @@ impl Watches {
             request["stream"] = at.into();
             request["prev_kv"] = draw.chance(0.5).into();
             request["progress"] = (self.wants_progress && draw.chance(0.8)).into();
+            if self.has_slow && at == SLOW {
+                request["slow"] = true.into();
+            }
             if let Some(node) = draw.pick(nodes) {
                 request["node"] = node.as_str().into();
             }
@@ -101,9 +108,11 @@ impl Watches {
 }
 
 fn fresh(keys: Keyspace, known: &StoreView, draw: &mut Draw) -> Json {
-    let mut request = keys.span(draw);
+    let mut request = if draw.chance(0.2) { json!({ "key": "/idle" }) } else { keys.span(draw) };
     if draw.chance(0.7) {
-        request["revision"] = known.any_revision(draw).into();
+        // A distant revision is still in the future when a fault hits the node.
+        let ahead = if draw.chance(0.15) { draw.range(20..200) } else { 0 };
+        request["revision"] = known.any_revision(draw).saturating_add(ahead).into();
     }
     match draw.below(10) {
         0 => with(request, "no_put", true),
