@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +27,7 @@ const (
 type memberState struct {
 	// A request that timed out may commit at any time. A removal is therefore repeated until the member is gone.
 	isRemoving, isPromoting bool
+	isUpdated               bool
 	wasLearner, wasVoter    bool
 	knownTo                 []string // The peers that list it.
 	started                 time.Time
@@ -154,6 +156,9 @@ func (r membersRequest) step(ctx context.Context, via string) (Fields, error) {
 			return nil, nil
 		case member.IsLearner && member.Name == "":
 			return r.join(ctx, via, node, members)
+		case member.IsLearner && os.Getenv("UPDATE_LEARNERS") == "true" && !stateOf(member).isUpdated:
+			stateOf(member).isUpdated = true
+			return nil, errorOf(at(via).MemberUpdate(ctx, member.ID, member.PeerURLs))
 		case member.IsLearner && (votes || len(members) < len(r.Nodes)):
 			stateOf(member).isPromoting = true
 			return nil, errorOf(at(via).MemberPromote(ctx, member.ID))

@@ -37,6 +37,11 @@ func (n *node) sync() error {
 func (n *node) markDurable(hard raftpb.HardState, index uint64) {
 	if hard.Term != n.durableHard.Term || hard.Vote != n.durableHard.Vote {
 		n.event("hard", Fields{"term": hard.Term, "vote": n.cluster.members.nameOrNil(hard.Vote)})
+		// A sole voter sends no request, so only the WAL shows its vote.
+		if hard.Vote == n.id && hard.Term == n.term && n.config().isQuorum([]uint64{n.id}) {
+			last := n.log.last()
+			n.event("vote", Fields{"cand": n.name, "granted": true, "pre": false, "cand_last_term": last.term, "cand_last_idx": last.index})
+		}
 	}
 	n.durableHard = hard
 	if index > n.durable {
