@@ -440,6 +440,7 @@ impl Faults {
         // Write-ahead: the record is flushed before the fault is applied, so that it survives a
         // crash that the fault causes.
         let targets = plan.targets.clone();
+        let is_rival = nemesis::stall::is_rival(&pending.cause);
         let (params, cause) = (Json::Object(plan.params), pending.cause);
         let mut event = event_of(id, now, FaultOp::Inject, kind, targets, params, Json::Null);
         event.trigger = cause;
@@ -535,6 +536,9 @@ impl Faults {
             FaultAction::Act(node) => self.operator.act(id, request(kind), Json::Null, node),
         }
         let has_links = !links.is_empty();
+        if is_rival {
+            self.operator.prefer(id);
+        }
         let (ends_with, turn) = (pending.ends_with, pending.turn);
         let until = pending.lasts.map_or(Nanos::MAX, |lasts| now.saturating_add(lasts));
         let effect_state = if has_links || needs_request {
@@ -544,6 +548,10 @@ impl Faults {
         };
         let effect_state = match kind.group {
             Some(Group::Disk) => EffectState::NoDiskHit,
+            // It matters only inside its stall, and would otherwise delay later requests.
+            _ if is_rival && needs_request => {
+                EffectState::ExtendedUntil(until.saturating_add(nanos(limits::OPERATOR_TIMEOUT)))
+            }
             _ => effect_state,
         };
         let targets = plan.targets;

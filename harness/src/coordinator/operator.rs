@@ -171,6 +171,13 @@ impl Operator {
         }
     }
 
+    /// Puts the action or transfer of a fault before the others.
+    pub fn prefer(&mut self, fault: FaultId) {
+        let is_it =
+            |it: &AdminRequest| it.fault == fault && !matches!(it.goal, Goal::Members { .. });
+        self.requests.sort_by_key(|it| !is_it(it));
+    }
+
     /// Whether a fault has a request that was not granted yet.
     pub fn is_pending(&self, fault: FaultId) -> bool {
         self.requests.iter().any(|admin| admin.fault == fault && !admin.is_effective)
@@ -212,7 +219,12 @@ impl Operator {
         let members_first = self.rejoin.is_some()
             && !self.sent.is_multiple_of(2)
             && self.membership_request(now).is_some();
-        if !members_first && let Some(action) = self.action_request() {
+        // Nor may an action that keeps failing starve a transfer.
+        let transfer_first = self.sent % 4 == 2 && self.transfer_request().is_some();
+        if !members_first
+            && !transfer_first
+            && let Some(action) = self.action_request()
+        {
             return Some(action);
         }
         let (leader, members) = (|| self.transfer_request(), || self.membership_request(now));

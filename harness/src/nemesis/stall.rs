@@ -69,6 +69,11 @@ pub fn is_stall(kind: &FaultKind) -> bool {
     kind.group == KIND.group
 }
 
+/// Whether a fault's recorded trigger is that of a rival: some time after a site.
+pub fn is_rival(trigger: &Json) -> bool {
+    trigger["when"].get("site").and(trigger["when"].get("after")).is_some()
+}
+
 pub(super) fn write(bursts: &[Span], params: &mut Map<String, Json>) {
     if !bursts.is_empty() {
         params.insert(BURSTS.to_owned(), json!(bursts));

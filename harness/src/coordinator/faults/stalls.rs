@@ -129,7 +129,8 @@ impl Faults {
         let trap = armed.remove(at);
         let (lasts, params, rivals) = stalls.episode(trap.seed);
         let is_new = matches!(trap.watch, SiteWatch::New { .. });
-        waiting.extend(stalls.at_new_site(*seed, elapsed + lasts).filter(|_| is_new));
+        // Without a gap, stalls would follow one thread along a rare path, and keep its node down.
+        waiting.extend(stalls.at_new_site(*seed, elapsed + lasts * 2).filter(|_| is_new));
         if elapsed + SHORTEST > stalls.pace.length {
             return;
         }

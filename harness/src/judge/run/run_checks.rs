@@ -111,8 +111,7 @@ pub fn vacuity(
     let scripted: BTreeSet<u64> = under_faults::scripted_ids(&manifest.scenario).collect();
     // The rival of a drawn stall may be the only fault of its group, and nobody asked for it.
     let is_rival = |it: &FaultEvent| {
-        let when = &it.trigger["when"];
-        when.get("site").and(when.get("after")).is_some() && !scripted.contains(&it.id)
+        crate::nemesis::stall::is_rival(&it.trigger) && !scripted.contains(&it.id)
     };
     let mut faults = vacuity::count_faults(faults.iter().filter(|it| !is_rival(it)));
     if are_silent {
