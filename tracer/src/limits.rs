@@ -31,8 +31,10 @@ pub const TURN_CHANGES_MAX: u32 = 1_000_000;
 /// Delay of a thread that has exhausted its time slice: about the real cost of its syscalls, so that
 /// a busy loop of some virtual seconds ends in reasonable time.
 pub const TURN_NS: u64 = 10_000_000;
-/// Interval at which a stalled goroutine checks whether Go's runtime wants it to yield.
+/// Initial interval at which a stalled goroutine checks whether Go's runtime wants it to yield.
 pub const GO_STALL_POLL_NS: u64 = 2_000_000;
+/// The maximum of that interval.
+pub const GO_STALL_POLL_NS_MAX: u64 = 20_000_000;
 /// Virtual cost of `sched_yield`.
 pub const YIELD_NS: u64 = 1_000;
 /// Send window: maximum bytes in flight per connection and direction.

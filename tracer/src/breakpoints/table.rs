@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rustc_hash::{FxHashMap, FxHasher};
 
+use crate::limits;
 use crate::process::table::ProcessIndex;
 use crate::random::Random;
 use crate::site_watch::SiteWatch;
@@ -31,6 +32,8 @@ struct Hold {
     stalls: Vec<u32>,
     /// The number of the thread that hit the breakpoint last.
     thread: u32,
+    /// How often a stalled goroutine has waited for its runtime.
+    polls: u64,
 }
 
 /// What a thread does at a breakpoint.
@@ -267,12 +270,27 @@ impl Table {
         if watches.is_empty() && !is_needed {
             return Verdict::Remove;
         }
-        self.holds.push(Hold { visit, stalls: Vec::new(), thread });
+        self.holds.push(Hold { visit, stalls: Vec::new(), thread, polls: 0 });
         if watches.is_empty() {
             return Verdict::StepOver;
         }
         (self.hit, self.reported) = (Some(SiteHit { host, watches }), Some((visit, host)));
         Verdict::Report
+    }
+
+    /// Counts a poll of a stalled goroutine, and returns the time until its next.
+    pub(crate) fn poll(&mut self, visit: Visit) -> u64 {
+        self.holds.iter_mut().filter(|it| it.visit == visit).for_each(|it| it.polls += 1);
+        self.poll_interval(visit.process).unwrap_or(limits::GO_STALL_POLL_NS)
+    }
+
+    /// The interval of those polls in a process, if it has a stalled goroutine. It grows, because a
+    /// long stall would otherwise cost more CPU time than the rest of the run.
+    pub(crate) fn poll_interval(&self, process: ProcessIndex) -> Option<u64> {
+        let is_polled =
+            |it: &&Hold| it.visit.process == process && it.polls > 0 && !it.stalls.is_empty();
+        let polls = self.holds.iter().filter(is_polled).map(|it| it.polls).min()?;
+        Some((limits::GO_STALL_POLL_NS * (1 + polls / 8)).min(limits::GO_STALL_POLL_NS_MAX))
     }
 
     /// The thread has executed the instruction.

@@ -156,7 +156,7 @@ fn pass_breakpoint(
                 return kernel.scheduler[at].set_registers(r).map(|()| None);
             }
             kernel.account_clock_reads(at);
-            let poll = go.map(|_| kernel.scheduler.now() + limits::GO_STALL_POLL_NS);
+            let poll = go.map(|_| kernel.scheduler.now() + kernel.breakpoints.table.poll(visit));
             kernel.scheduler[at].absolute_timeout = None;
             kernel.scheduler.block(at, poll, Condition::Descheduled);
         }

@@ -114,8 +114,10 @@ pub(super) fn absolute_deadline(
 pub(super) fn sys_nanosleep(kernel: &mut Kernel, at: usize, duration: u64) -> Action {
     match read_duration(kernel.scheduler[at].id, duration, 1) {
         Ok(duration) => {
-            let deadline = relative_deadline(kernel, at, duration)
-                .max(kernel.scheduler.now() + limits::SLEEP_NS_MIN);
+            // Go's sysmon never parks while a stalled goroutine holds a P.
+            let least = kernel.breakpoints.table.poll_interval(kernel.scheduler[at].process);
+            let least = kernel.scheduler.now() + least.unwrap_or(limits::SLEEP_NS_MIN);
+            let deadline = relative_deadline(kernel, at, duration).max(least);
             Action::Block(Some(deadline), Condition::Time)
         }
         Err(errno) => Action::error(errno),
