@@ -71,6 +71,7 @@ impl Place {
             is_piped: false,
             network: None,
             sets_clocks: false,
+            stop_signal: Default::default(),
         }
     }
 

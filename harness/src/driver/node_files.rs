@@ -386,6 +386,7 @@ impl Launcher {
             is_piped: false,
             network: None,
             sets_clocks: self.sets_clocks,
+            stop_signal: self.system.stop_signal(&places)?,
         };
         if self.system.antithesis {
             super::antithesis::prepare(&node_dir, &start.cwd, incarnation, &mut start.env)?;
@@ -450,7 +451,13 @@ impl Launcher {
         }
         let init = spec.init.iter().map(|command| places.fill_all(command).map(anchored));
         let init = init.collect::<Result<_, _>>()?;
-        Ok(supervisor::Spec { user: None, init, processes, is_traced: false })
+        Ok(supervisor::Spec {
+            user: None,
+            init,
+            processes,
+            is_traced: false,
+            stop_signal: self.system.stop_signal(places)?,
+        })
     }
 
     fn node_places(&self, node: &NodeId, config: &NodeConfig, path: &Path, mode: &str) -> Places {

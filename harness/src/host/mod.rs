@@ -13,6 +13,7 @@ pub(crate) mod panics;
 pub(crate) mod scratch;
 pub(crate) mod shell;
 pub(crate) mod stalls;
+pub mod stop_signal;
 pub mod supervisor;
 pub(crate) mod time;
 pub(crate) mod words;

@@ -180,6 +180,9 @@ pub struct System {
     /// A node that exits with one of these texts at the end of its log is started again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transient_errors: Vec<String>,
+    /// The signal of a graceful shutdown, with placeholders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_signal: Option<String>,
     /// Files in a node's folder, by their paths.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, FileTemplate>,
@@ -364,6 +367,7 @@ impl System {
             alarms: Vec::new(),
             known_bug: Vec::new(),
             transient_errors: Vec::new(),
+            stop_signal: None,
             defaults: None,
             version: None,
             builds: String::new(),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value as Json;
 
 use super::{Options, System, SystemError, cache, split_version};
+use crate::host::stop_signal::StopSignal;
 
 /// Placeholders whose values differ between nodes, or that exist only for nodes.
 const NODE_PLACES: [&str; 11] = [
@@ -197,11 +198,19 @@ impl System {
             places.fill_all(command)?;
         }
         places.fill_all(&self.outside_paths)?;
+        self.stop_signal(&places)?;
         for spec in self.node_specs() {
             self.filled_files(&spec, &places)?;
         }
         places.values.retain(|name, _| !NODE_PLACES.contains(&name.as_str()) && name != "role");
         self.client_env(&places).map(drop)
+    }
+
+    /// # Errors
+    /// The key `stop_signal` has an unknown placeholder, or names no suitable signal.
+    pub fn stop_signal(&self, places: &Places) -> Result<StopSignal, SystemError> {
+        let Some(name) = &self.stop_signal else { return Ok(StopSignal::default()) };
+        fill(name, places)?.parse().map_err(SystemError::Malformed)
     }
 }
 

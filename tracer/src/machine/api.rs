@@ -325,10 +325,16 @@ impl Machine {
 
     /// Sends SIGTERM to all processes of a program. Its exit loses no unsynced writes.
     pub fn terminate(&mut self, program: ProcessId) {
+        self.signal(program, Signal::SIGTERM as i32);
+    }
+
+    /// As [`Machine::terminate`], with another standard signal that the program handles. Any other
+    /// number sends nothing.
+    pub fn signal(&mut self, program: ProcessId, number: i32) {
         let _guard = block_spawns();
         for process in self.kernel.processes.live(program) {
             // It may have exited already.
-            let _ = kill(self.kernel.processes[process].id, Signal::SIGTERM);
+            let _ = kill(self.kernel.processes[process].id, Signal::try_from(number).ok());
         }
         // A ptrace request fails only for a tracee that is gone, which the next run notices.
         let _ = self.kernel.notice_signals(program);

@@ -93,6 +93,7 @@ pub(super) fn start_program(
         is_piped: true,
         network: Some(NodeNetwork { hosts: launcher.run_dir.hosts() }),
         sets_clocks: false,
+        stop_signal: Default::default(),
     };
     let namespace = namespace.fd().map_err(failed)?;
     let descriptors = vec![OwnedFd::from(node_input), OwnedFd::from(node_output), namespace];

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::time::ClockSetting;
 
+use crate::host::stop_signal::StopSignal;
+
 /// How strongly the guardian holds what it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -78,6 +80,9 @@ pub struct StartNode {
     /// Whether its clocks can be set.
     #[serde(default)]
     pub sets_clocks: bool,
+    /// The signal of [`NodeSignal::Terminate`].
+    #[serde(default)]
+    pub stop_signal: StopSignal,
 }
 
 /// The configuration of a node's network namespace.
@@ -97,7 +102,7 @@ pub enum NodeSignal {
     Stop,
     /// SIGCONT to the node and all its descendants.
     Continue,
-    /// SIGTERM to the node's process group; the node may take its time.
+    /// The node's stop signal, to its process group; the node may take its time.
     Terminate,
 }
 

@@ -46,6 +46,8 @@ pub struct Spec {
     pub processes: Vec<Process>,
     /// Whether the node runs under the tracer.
     pub is_traced: bool,
+    #[serde(default)]
+    pub stop_signal: super::stop_signal::StopSignal,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

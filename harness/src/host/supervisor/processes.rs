@@ -69,9 +69,11 @@ struct Supervisor<'a> {
     main_status: ExitStatus,
 }
 
-/// Runs until a process exits unprompted, or all have exited after SIGTERM. The error says which.
+/// Runs until a process exits unprompted, or all have exited after the stop signal. The error says
+/// which.
 pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCause> {
-    let mask = SigSet::from_iter([Signal::SIGCHLD, Signal::SIGTERM]);
+    let stop = spec.stop_signal.signal();
+    let mask = SigSet::from_iter([Signal::SIGCHLD, stop]);
     let signals = mask
         .thread_block()
         .and_then(|()| nix::sys::prctl::set_child_subreaper(true))
@@ -101,8 +103,8 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
             Err(errno) => return Err(cannot("poll")(errno)),
         }
         while let Ok(Some(signal)) = signals.read_signal() {
-            if signal.ssi_signo == Signal::SIGTERM as u32 {
-                this.terminate();
+            if signal.ssi_signo == stop as u32 {
+                this.terminate(stop);
             }
         }
         // An earlier crash must not be credited to the next request.
@@ -138,11 +140,11 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    fn terminate(&mut self) {
+    fn terminate(&mut self, signal: Signal) {
         self.is_terminating = true;
         // The tracer signals every process itself, the guardian only our process group.
         for pid in self.slots.iter().filter_map(|slot| slot.pid).filter(|_| !self.is_traced) {
-            let _ = killpg(pid, Signal::SIGTERM);
+            let _ = killpg(pid, signal);
         }
     }
 

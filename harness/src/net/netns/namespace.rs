@@ -101,6 +101,7 @@ impl PendingNamespace {
             is_piped: true,
             network: None,
             sets_clocks: false,
+            stop_signal: Default::default(),
         };
         guardian.start_with(start, vec![theirs, output]).map_err(failed)?;
         Ok(PendingNamespace { node: node.clone(), address, holder })

@@ -219,6 +219,7 @@ impl Driver for Traced {
         node.control = control;
         node.has_crash_point = false;
         node.is_terminating = false;
+        node.stop_signal = start.stop_signal;
         node.health.pending = None;
         self.sim.schedule(
             self.sim.now + limits::HEALTH_INTERVAL,
@@ -239,7 +240,7 @@ impl Driver for Traced {
             NodeSignal::Terminate if !self.sim.coordinator.is_stopping() => {
                 self.nodes[at].is_terminating = true;
                 if let Some(program) = self.nodes[at].program {
-                    self.machine.terminate(program);
+                    self.machine.signal(program, self.nodes[at].stop_signal.number());
                 }
             }
             NodeSignal::Kill | NodeSignal::Terminate => self.kill(at),

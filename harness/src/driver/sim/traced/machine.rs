@@ -38,6 +38,7 @@ use crate::driver::{Launcher, Watcher};
 use crate::host::environment::BASIC;
 use crate::host::guardian::ExitStatus;
 use crate::host::scratch::Scratch;
+use crate::host::stop_signal::StopSignal;
 use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::stall;
 use crate::net::{
@@ -61,6 +62,7 @@ pub(super) struct Node {
     pub(super) has_crash_point: bool,
     /// It was sent SIGTERM.
     pub(super) is_terminating: bool,
+    pub(super) stop_signal: StopSignal,
     pub(super) health: HealthPoller,
     /// The incarnations that sent data. Others, such as one that rejects a corrupt file, need no trace.
     senders: BTreeSet<u32>,
@@ -221,6 +223,7 @@ impl Traced {
             main_pid: None,
             has_crash_point: false,
             is_terminating: false,
+            stop_signal: StopSignal::default(),
             senders: BTreeSet::new(),
             health: HealthPoller::new(launcher.health_check(id, &read).with_status()),
         };

@@ -47,7 +47,8 @@ struct Running {
     tag: String,
     /// Whether SIGKILL was sent.
     killed: bool,
-    /// Whether SIGTERM was sent.
+    stop_signal: Signal,
+    /// Whether that was sent.
     terminated: bool,
     /// A stop was sent and not confirmed yet; the descendants that got it too.
     stopping: Option<BTreeSet<ProcessId>>,
@@ -255,6 +256,8 @@ impl Supervisor {
                     pid,
                     tag,
                     killed: false,
+                    stop_signal: Signal::from_named_raw(start.stop_signal.number())
+                        .unwrap_or(Signal::TERM),
                     terminated: false,
                     stopping: None,
                     continue_known: false,
@@ -295,7 +298,7 @@ impl Supervisor {
             }
             NodeSignal::Terminate => {
                 running.terminated = true;
-                signal_group(running.pid, Signal::TERM).map_err(failed)?;
+                signal_group(running.pid, running.stop_signal).map_err(failed)?;
             }
             NodeSignal::Stop => {
                 signal_group(running.pid, Signal::STOP).map_err(failed)?;
