@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -68,9 +69,9 @@ type envelope struct {
 // Serve answers the requests on standard input concurrently, each within `timeout`, and returns at EOF.
 func Serve(timeout time.Duration, handlers map[string]Handler) {
 	var writing sync.Mutex
-	input, output := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
-	// The blocking read of standard input holds a P until sysmon retakes it, which would delay each request.
-	runtime.GOMAXPROCS(2)
+	input, output := json.NewDecoder(polled(syscall.Stdin)), json.NewEncoder(polled(syscall.Stdout))
+	// Waking other threads would cost more than the requests do, above all under the tracer.
+	runtime.GOMAXPROCS(1)
 	for {
 		var request envelope
 		if err := input.Decode(&request); err == io.EOF {
@@ -89,6 +90,14 @@ func Serve(timeout time.Duration, handlers map[string]Handler) {
 			}
 		}()
 	}
+}
+
+// polled opens a descriptor for Go's netpoller. A blocking read would hold the only P until sysmon retakes it.
+func polled(descriptor int) *os.File {
+	if err := syscall.SetNonblock(descriptor, true); err != nil {
+		log.Fatalf("cannot use descriptor %d: %v", descriptor, err)
+	}
+	return os.NewFile(uintptr(descriptor), fmt.Sprint("descriptor ", descriptor))
 }
 
 func dispatch(ctx context.Context, request envelope, handlers map[string]Handler) Fields {
