@@ -84,6 +84,7 @@
 //! | [`stream::StreamChecker`] | checks events online, and discards settled operations |
 //! | [`verify`] | re-checks linearizations and counterexamples independently |
 //! | [`transactions`] | checks isolation levels |
+//! | [`message_stream`] | checks message streams with retention rules and consumers |
 //! | [`revisioned`] | checks a key-value store with revisions and watches, such as etcd |
 //! | [`invariants`], [`families`] | check the nodes' traces against the invariants of a protocol |
 //!
@@ -136,6 +137,7 @@ pub mod families;
 mod fifo;
 pub mod history;
 pub mod invariants;
+pub mod message_stream;
 mod minimize;
 pub mod model;
 mod models;

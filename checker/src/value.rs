@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 mod map;
+pub(crate) mod object;
 
 /// One value of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -11,6 +11,7 @@ use crate::generator::{Generator, Generators};
 use crate::live_keys::KeyNames;
 use crate::lock::Lock;
 use crate::log::Log;
+use crate::message_stream::MessageStreams;
 use crate::object::{Object, ObjectGenerator};
 use crate::pn_counter::{GCounter, PnCounter};
 use crate::queue::Queue;
@@ -184,6 +185,14 @@ pub const CATALOGUE: &[Entry] = &[
         Need::FreshReads,
         "/",
         Revisioned::begin,
+    ),
+    entry(
+        checker::message_stream::NAME,
+        checker::message_stream::NAME,
+        "message streams with limits, purges, mirrors and acknowledging consumers",
+        Need::Acknowledged,
+        "s",
+        MessageStreams::begin,
     ),
 ];
 

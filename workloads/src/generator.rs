@@ -69,6 +69,12 @@ pub trait Generator: Send {
         false
     }
 
+    /// Whether [`last`](Self::last) also supplies the final operations of a script, in place of
+    /// [`look`](Self::look). It must then depend on [`completed`](Self::completed) alone.
+    fn finishes_scripts(&self) -> bool {
+        false
+    }
+
     /// A read that observes the effect of an operation, if the workload has one.
     fn look(&self, operation: &Operation) -> Option<Operation>;
 
@@ -257,6 +263,11 @@ impl Generators {
     /// [`Generator::failure`].
     pub fn failure(&self) -> Option<String> {
         self.parts.iter().find_map(|(_, part)| part.failure())
+    }
+
+    /// [`Generator::finishes_scripts`].
+    pub fn finishes_scripts(&self, client: usize) -> bool {
+        self.part_of(client).finishes_scripts()
     }
 
     /// [`Generator::look`].

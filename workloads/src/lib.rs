@@ -22,6 +22,7 @@ mod kafka;
 mod live_keys;
 mod lock;
 mod log;
+mod message_stream;
 mod object;
 mod pn_counter;
 mod queue;

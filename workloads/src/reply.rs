@@ -46,6 +46,22 @@ pub(crate) fn of_reply(
     }
 }
 
+/// Interprets a reply whose fields are the completion's value.
+///
+/// An operation that is pinned to a node is not retried. If that node is down, retries would keep
+/// the client from testing the other nodes.
+pub(crate) fn of_whole_reply(reply: &AnyReply, expected: &str, is_pinned: bool) -> ReplyOutcome {
+    let result = of_reply(reply, expected, |body| {
+        let mut response = body.clone();
+        response.retain(|field, _| !matches!(&**field, "type" | "msg_id" | "in_reply_to"));
+        Some(response.into())
+    });
+    match result {
+        ReplyOutcome::Retry(why) if is_pinned => ReplyOutcome::Done(Outcome::Fail(why)),
+        other => other,
+    }
+}
+
 /// Interprets an error reply. Only a definite error proves that the operation had no effect.
 pub fn of_error(code: u32, text: &str) -> ReplyOutcome {
     if code == error_code::TEMPORARILY_UNAVAILABLE {

@@ -4,7 +4,6 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::object::Object;
 use super::request::{
     Call, Compare, Data, Delivery, End, Key, Kv, Poll, Refusal, Request, Requests, Response, Span,
     Step, StepResult, Target, Txn, Watch, WatchEvent,
@@ -13,6 +12,7 @@ use super::{Judgement, OMITTED, OPERATIONS, past};
 use crate::budget::{Exhausted, Meter};
 use crate::history::{Event, Operation, Outcome};
 use crate::value::Value;
+use crate::value::object::Object;
 
 /// Whether an event's combination of operation name and field names is unique to this model.
 pub fn is_characteristic(event: &Event) -> bool {

@@ -24,7 +24,6 @@ mod candidates;
 mod decode;
 mod log;
 mod lookahead;
-mod object;
 mod order;
 mod past;
 mod replay;

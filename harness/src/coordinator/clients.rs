@@ -283,9 +283,9 @@ impl Clients {
         self.mode = Mode::Finishing;
         self.pacing = Pacing::after(self.totals.all());
         let final_reads = self.source.final_reads(workload);
-        for client in &mut self.clients {
+        for (at, client) in self.clients.iter_mut().enumerate() {
             client.due = now;
-            client.is_done = final_reads.is_some();
+            client.is_done = final_reads.is_some() && !workload.finishes_scripts(at);
         }
         for (client, operation) in final_reads.into_iter().flatten() {
             self.clients[client].queued.push(operation);
@@ -669,7 +669,7 @@ impl Clients {
         let is_answered = matches!(outcome, Outcome::Ok(_));
         if current.is_final && self.mode == Mode::Finishing {
             let is_early = |until| !is_answered || current.invoked_at < until;
-            if !is_answered && self.source.is_scripted()
+            if !is_answered && self.source.is_scripted() && client.is_done
                 || self.confirm_until.is_some_and(is_early) && workload.is_unconfirmed(at, &outcome)
             {
                 client.queued.push(current.operation.clone());

@@ -261,7 +261,7 @@ impl Prepared {
             },
             start_limit: scenario.start_limit.0,
             recovery_limit: self.recovery_limit(),
-            durable_within: self.workloads.durable_within(self.recovery_limit()),
+            durable_within: self.workloads.final_time(self.recovery_limit()),
             durable: self.system.model.durable,
             forwards: self.system.model.forwards && can.routes_messages,
             transient_errors: self.system.transient_errors.clone(),

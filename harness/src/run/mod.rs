@@ -77,7 +77,8 @@ pub fn resolve(scenario: PartialSettings) -> Result<Settings, results::Error> {
     let defaults = system.as_ref().and_then(|system| system.scenario(&name));
     let mut scenario = match defaults {
         Some(mut defaults) => {
-            defaults.workload.take_if(|name| !workloads::suits(name, &scenario.op));
+            defaults.workload =
+                defaults.workload.and_then(|it| workloads::for_script(it, &scenario.op));
             completed(scenario, defaults.without_reserved_options()?)
         }
         None => scenario,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use checker::revisioned;
 use checker::transactions::{Isolation, Level};
 use checker::value::Value;
+use checker::{message_stream, revisioned};
 use protocol::NodeId;
 use results::manifest::WorkloadModel;
 use results::script::ScriptedOp;
@@ -60,6 +60,9 @@ impl Chosen {
 /// The time in which replicas with eventual reads must converge.
 const CONVERGENCE: Duration = Duration::from_secs(10);
 
+/// Streams get this long to recover, even with a shorter `recovery_limit`.
+const STREAM_RECOVERY_MIN: Duration = Duration::from_secs(60);
+
 /// Operations a second where copies are compared and no rate is given: each read shows everything, and nodes tell each
 /// other everything.
 const COPIES_RATE: f64 = 100.0;
@@ -78,10 +81,17 @@ pub fn traced_rate(name: &str) -> Option<f64> {
     (name.trim() == revisioned::NAME).then_some(REVISIONED_TRACED_RATE)
 }
 
-/// Whether a system's default workload applies to a script. One of register operations needs no
-/// `workload`, even where the default is `revisioned-kv`.
-pub fn suits(name: &str, script: &[ScriptedOp]) -> bool {
-    name != revisioned::NAME || script.iter().all(|op| revisioned::OPERATIONS.contains(&&*op.f))
+/// A system's default workload, adapted to a script. One of register operations needs no `workload`
+/// where the default is `revisioned-kv`, nor does one of set operations where it is `stream`.
+pub fn for_script(default: String, script: &[ScriptedOp]) -> Option<String> {
+    let uses_only = |names: &[&str]| script.iter().all(|op| names.contains(&&*op.f));
+    match &*default {
+        revisioned::NAME if !uses_only(&revisioned::OPERATIONS) => None,
+        message_stream::NAME if !script.is_empty() && uses_only(&["add", "read"]) => {
+            Some("set".to_owned())
+        }
+        _ => Some(default),
+    }
 }
 
 impl Workloads {
@@ -197,6 +207,14 @@ impl Workloads {
         let is_implied = self.promises.level().implies(Level::StrongSnapshotIsolation.into());
         let appends = self.all.iter().any(Chosen::appends);
         (self.is_durable && appends && !is_implied).then(|| recovery_limit.max(staleness))
+    }
+
+    /// The extra time for final operations. Each stream and consumer may be a consensus group of its
+    /// own, whose recovery only its final operations show.
+    pub fn final_time(&self, recovery_limit: Duration) -> Option<Duration> {
+        let has_streams = self.all.iter().any(|it| it.name() == message_stream::NAME);
+        let of_streams = has_streams.then(|| recovery_limit.max(STREAM_RECOVERY_MIN));
+        self.durable_within(recovery_limit).max(of_streams)
     }
 
     /// How the history of each is judged.

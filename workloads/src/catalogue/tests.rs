@@ -178,8 +178,10 @@ fn execute(
 
 #[test]
 fn every_workload_runs_to_completion_on_a_correct_store() {
-    // This store has no revisions; that workload has its own tests.
-    for entry in CATALOGUE.iter().filter(|it| it.description.name != "revisioned-kv") {
+    // This store has neither revisions nor streams; those workloads have their own tests.
+    for entry in
+        CATALOGUE.iter().filter(|it| !["revisioned-kv", "stream"].contains(&it.description.name))
+    {
         let name = entry.description.name;
         let mut all = one(entry);
         let is_counter = entry.description.model == "pn-counter";
@@ -241,7 +243,7 @@ fn every_workload_names_an_existing_model() {
     let is_known = |name: &str| {
         name.parse::<ModelKind>().is_ok()
             || name.parse::<CheckerKind>().is_ok()
-            || ["list-append", "rw-register", "revisioned-kv"].contains(&name)
+            || ["list-append", "rw-register", "revisioned-kv", "stream"].contains(&name)
     };
     for entry in CATALOGUE {
         let Description { name, model, .. } = entry.description;

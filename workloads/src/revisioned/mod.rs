@@ -158,19 +158,7 @@ impl Generator for Revisioned {
     }
 
     fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
-        let result = reply::of_reply(reply, &format!("{}_ok", operation.f), |body| {
-            let mut response = body.clone();
-            response.retain(|field, _| !matches!(&**field, "type" | "msg_id" | "in_reply_to"));
-            Some(response.into())
-        });
-        match result {
-            // Do not retry an operation that is pinned to a node. If that node is down, retries
-            // would keep the client from testing the other nodes.
-            ReplyOutcome::Retry(why) if self.node(operation).is_some() => {
-                ReplyOutcome::Done(Outcome::Fail(why))
-            }
-            other => other,
-        }
+        reply::of_whole_reply(reply, &format!("{}_ok", operation.f), self.node(operation).is_some())
     }
 
     fn completed(&mut self, _: usize, operation: &Operation, outcome: &Outcome) {

@@ -5,8 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use checker::model::ModelKind;
-use checker::revisioned;
 use checker::workload_checkers::CheckerKind;
+use checker::{message_stream, revisioned};
 
 use super::model::Model;
 
@@ -21,6 +21,8 @@ pub enum CheckerChoice {
     RwRegister,
     /// A key-value store with revisions and watches, such as etcd.
     Revisioned,
+    /// Message streams with retention rules and consumers.
+    Stream,
     /// A workload-specific checker, such as `bank`.
     Workload(CheckerKind),
 }
@@ -34,6 +36,7 @@ impl CheckerChoice {
                 CheckerChoice::ListAppend,
                 CheckerChoice::RwRegister,
                 CheckerChoice::Revisioned,
+                CheckerChoice::Stream,
             ])
             .chain(CheckerKind::ALL.map(CheckerChoice::Workload))
     }
@@ -45,6 +48,7 @@ impl CheckerChoice {
             CheckerChoice::ListAppend => "list-append",
             CheckerChoice::RwRegister => "rw-register",
             CheckerChoice::Revisioned => revisioned::NAME,
+            CheckerChoice::Stream => message_stream::NAME,
             CheckerChoice::Workload(question) => question.name(),
         }
     }
@@ -54,8 +58,11 @@ impl CheckerChoice {
         let of_objects = ModelKind::ALL.into_iter().flat_map(ModelKind::operations);
         let of_workloads =
             CheckerKind::ALL.into_iter().filter_map(CheckerKind::operations).flatten().copied();
-        let all: BTreeSet<&str> =
-            of_objects.chain(of_workloads).chain(revisioned::OPERATIONS).collect();
+        let all: BTreeSet<&str> = of_objects
+            .chain(of_workloads)
+            .chain(message_stream::OPERATIONS)
+            .chain(revisioned::OPERATIONS)
+            .collect();
         all.into_iter()
     }
 
@@ -71,6 +78,9 @@ impl CheckerChoice {
             }
             CheckerChoice::Revisioned => {
                 "put, delete, range, txn, compact, leases and watch, as in etcd"
+            }
+            CheckerChoice::Stream => {
+                "publish, read, purge, fetch and ack: no retained message is lost"
             }
             CheckerChoice::Workload(question) => question.summary(),
         }

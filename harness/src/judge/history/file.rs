@@ -16,8 +16,8 @@ use super::quiescence::QuiescentReads;
 use super::tally::Origin;
 use super::transactions::{self, Kind};
 use super::{
-    ambiguous_model, coverage, events, maelstrom, object, revisioned, workload_checks,
-    workload_detection,
+    ambiguous_model, coverage, events, maelstrom, message_stream, object, revisioned,
+    workload_checks, workload_detection,
 };
 use crate::judge::watch::Watch;
 use crate::judge::{
@@ -93,6 +93,7 @@ impl HistoryFile<'_> {
             (CheckerChoice::Revisioned, _) => {
                 revisioned::judge(source, init, verify, Origin::File, watch)
             }
+            (CheckerChoice::Stream, _) => message_stream::judge(source, init, Origin::File, watch),
             (CheckerChoice::Workload(question), _) => {
                 workload_checks::judge(source, question, init, Origin::File, watch)
             }
@@ -146,8 +147,7 @@ impl HistoryFile<'_> {
 
     /// Infers the checker from the operations.
     fn judge_inferred(self) -> Result<HistoryJudged, JudgeError> {
-        if let Some(question) = workload_detection::detect(self.source, self.watch) {
-            let model = CheckerChoice::Workload(question);
+        if let Some(model) = workload_detection::detect(self.source, self.watch) {
             return Ok(self.against_weaker(model, self.judge_with(model)?));
         }
         let has_level = self.level.is_some();

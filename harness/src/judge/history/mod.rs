@@ -9,6 +9,7 @@ pub(super) mod file;
 pub(super) mod findings;
 pub(super) mod init;
 mod maelstrom;
+pub(super) mod message_stream;
 pub(super) mod model;
 pub(super) mod object;
 mod performance;

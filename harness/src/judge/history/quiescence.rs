@@ -17,7 +17,12 @@ use crate::judge::watch::Watch;
 /// final reads.
 const QUIESCENCE_NS: u64 = 5_000_000_000;
 
-const READ_ONLY: [&str; 9] = [
+/// Reads, and the other operations that a final phase repeats.
+const READ_ONLY: [&str; 13] = [
+    "fence",
+    "scan",
+    "fetch",
+    "ack",
     "read",
     "poll",
     "watch",

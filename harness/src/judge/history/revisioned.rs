@@ -220,7 +220,7 @@ fn sentence(operation: &Operation, source: &HistorySource) -> String {
     }
 }
 
-fn abridged(text: &str) -> String {
+pub(super) fn abridged(text: &str) -> String {
     match text.char_indices().nth(CHARS_SHOWN) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

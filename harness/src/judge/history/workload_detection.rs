@@ -6,6 +6,7 @@ use checker::history::Event;
 use checker::workload_checkers::CheckerKind;
 use results::history::{HistoryReader, HistorySource};
 
+use super::checker_choice::CheckerChoice;
 use crate::judge::watch::Watch;
 
 /// Only this many events are examined, since a workload uses all its operation types from the
@@ -13,7 +14,7 @@ use crate::judge::watch::Watch;
 const EVENTS_MAX: usize = 4_096;
 
 /// The workload-specific checker for a history, if it needs one.
-pub fn detect(source: &HistorySource, watch: &Arc<Watch>) -> Option<CheckerKind> {
+pub fn detect(source: &HistorySource, watch: &Arc<Watch>) -> Option<CheckerChoice> {
     if !source.is_lasting() || source.is_sorted_by_time(&watch.for_reader()) {
         return None;
     }
@@ -29,9 +30,12 @@ pub fn fits(question: CheckerKind, source: &HistorySource, watch: &Arc<Watch>) -
 
 /// The checker that an event indicates. `Some(None)`: the event is an object operation or a
 /// transaction, which needs no workload checker. `None`: the event is inconclusive.
-fn classify(event: &Event) -> Option<Option<CheckerKind>> {
+fn classify(event: &Event) -> Option<Option<CheckerChoice>> {
     let first_step = || event.value.as_list()?.first()?.as_list()?.first()?.as_name();
-    Some(Some(match &*event.f {
+    Some(Some(CheckerChoice::Workload(match &*event.f {
+        "create" | "publish" if event.value.entries().is_some() => {
+            return Some(Some(CheckerChoice::Stream));
+        }
         "echo" => CheckerKind::Echo,
         "broadcast" => CheckerKind::GSet,
         "generate" => CheckerKind::UniqueIds,
@@ -41,5 +45,5 @@ fn classify(event: &Event) -> Option<Option<CheckerKind>> {
         "txn" if matches!(first_step(), Some("send" | "poll")) => CheckerKind::Kafka,
         "txn" | "write" | "put" | "cas" | "add" | "enqueue" | "acquire" => return Some(None),
         _ => return None,
-    }))
+    })))
 }

@@ -263,6 +263,9 @@ fn judge_histories(
             CheckerChoice::Revisioned => {
                 super::history::revisioned::judge(&source, None, options.verify, origin, &watch())?
             }
+            CheckerChoice::Stream => {
+                super::history::message_stream::judge(&source, init, origin, &watch())?
+            }
             CheckerChoice::Workload(question) => {
                 workload_checks::judge(&source, question, init, origin, &watch())?
             }

@@ -57,7 +57,7 @@ pub fn is_built_in(name: &str) -> bool {
         || THRESHOLDS.contains(&name)
         || is_property(name)
         || is_level(name)
-        || matches!(name.parse(), Ok(CheckerChoice::Workload(_)))
+        || matches!(name.parse(), Ok(CheckerChoice::Workload(_) | CheckerChoice::Stream))
 }
 
 fn is_property(name: &str) -> bool {

@@ -4,7 +4,7 @@ use crate::value::Value;
 
 /// The fields of an object that have not been taken yet. Null counts as absent.
 #[derive(Default)]
-pub(super) struct Object(Vec<(Value, Value)>);
+pub(crate) struct Object(Vec<(Value, Value)>);
 
 impl Object {
     pub fn of(value: &Value) -> Result<Object, String> {
@@ -69,10 +69,19 @@ impl Object {
     }
 
     pub fn objects(&mut self, name: &str) -> Result<Vec<Object>, String> {
-        let all = self.typed(name, "a list of objects", |value| {
-            value.as_list()?.iter().map(|item| Object::of(item).ok()).collect()
-        });
-        Ok(all?.unwrap_or_default())
+        self.list(name, "objects", |item| Object::of(item).ok())
+    }
+
+    /// Takes a list, which is empty if absent. `kind` names its items in an error.
+    pub fn list<T>(
+        &mut self,
+        name: &str,
+        kind: &str,
+        item: impl Fn(&Value) -> Option<T>,
+    ) -> Result<Vec<T>, String> {
+        let Some(list) = self.take(name) else { return Ok(Vec::new()) };
+        let items = list.as_list().and_then(|all| all.iter().map(item).collect());
+        items.ok_or_else(|| format!("`{name}` is not a list of {kind}"))
     }
 
     /// The names of the remaining fields.

@@ -1,0 +1,161 @@
+//! A consumer delivers each retained message of its subjects until it is acknowledged, and then
+//! never again.
+
+use std::collections::BTreeMap;
+
+use rustc_hash::FxHashMap;
+
+use super::call::{self, Call, Request, Time};
+use super::log::{Log, Message};
+use super::{Checked, Problem, violation};
+
+/// Each message is compared with each `subscribe` of its stream, so their number is limited.
+const SUBSCRIBES_MAX: usize = 2_000;
+
+/// A consumer's subjects, and the interval in which they may be in force.
+struct Filter<'a> {
+    subjects: &'a [String],
+    call: &'a Call<'a>,
+    replaced: Time,
+}
+
+impl Filter<'_> {
+    fn matches(&self, subject: &String) -> bool {
+        self.subjects.is_empty() || self.subjects.contains(subject)
+    }
+}
+
+#[derive(Default)]
+struct Consumer<'a> {
+    filters: Vec<Filter<'a>>,
+    /// From when it may be deleted.
+    deleted: Option<Time>,
+    /// From when each sequence number may be acknowledged.
+    acknowledged: FxHashMap<i64, Time>,
+}
+
+impl Consumer<'_> {
+    fn exists_until(&self, time: Time) -> bool {
+        self.deleted.is_none_or(|deleted| time < deleted)
+    }
+
+    fn may_have_acknowledged(&self, message: &Message<'_>, time: Time) -> bool {
+        self.acknowledged.get(&message.sequence).is_some_and(|start| *start < time)
+    }
+
+    /// Whether a message is certainly outstanding at `time`. It must have matched ever since it was
+    /// sent, because a consumer does not return to a message that it has passed.
+    fn awaits(&self, message: &Message<'_>, time: Time) -> bool {
+        let applies = |it: &&Filter| it.call.start < time && message.sent.start < it.replaced;
+        self.exists_until(time)
+            && !self.may_have_acknowledged(message, time)
+            && self.filters.iter().filter(applies).all(|it| it.matches(&message.publish.subject))
+    }
+}
+
+pub(super) struct Consumers<'a>(BTreeMap<&'a str, Consumer<'a>>);
+
+impl<'a> Consumers<'a> {
+    pub fn of(calls: &'a [Call<'a>]) -> Result<Consumers<'a>, Problem> {
+        let mut all: BTreeMap<&str, Consumer> = BTreeMap::new();
+        let mut subscribes = 0;
+        for call in calls.iter().filter(|it| !it.has_failed) {
+            let doubt =
+                |why: &str| Problem::Doubt(format!("line {}: {why}", call.operation.invoked.line));
+            let unknown = || doubt("the consumer has no earlier `subscribe`");
+            match &call.request {
+                Request::Subscribe { consumer, subjects } => {
+                    subscribes += 1;
+                    if subscribes > SUBSCRIBES_MAX {
+                        return Err(doubt(&format!("more than {SUBSCRIBES_MAX} of `subscribe`")));
+                    }
+                    let filters = &mut all.entry(consumer).or_default().filters;
+                    let precedes =
+                        |it: &&mut Filter| it.call.end.is_some_and(|end| end < call.start);
+                    for earlier in filters.iter_mut().filter(precedes) {
+                        earlier.replaced = earlier.replaced.min(call.end.unwrap_or(Time::MAX));
+                    }
+                    filters.push(Filter { subjects, call, replaced: Time::MAX });
+                }
+                Request::Unsubscribe { consumer } => {
+                    all.get_mut(&**consumer).ok_or_else(unknown)?.deleted.get_or_insert(call.start);
+                }
+                Request::Ack { consumer, sequences } => {
+                    let it = all.get_mut(&**consumer).ok_or_else(unknown)?;
+                    for sequence in sequences {
+                        it.acknowledged.entry(*sequence).or_insert(call.start);
+                    }
+                }
+                Request::Fetch { consumer } if !all.contains_key(&**consumer) => {
+                    return Err(unknown());
+                }
+                _ => {}
+            }
+        }
+        Ok(Consumers(all))
+    }
+
+    pub fn may_have_acknowledged(&self, message: &Message<'_>, time: Time) -> bool {
+        self.0.values().any(|it| it.may_have_acknowledged(message, time))
+    }
+
+    /// Whether a consumer that existed before a message was sent still awaits it.
+    pub fn need(&self, message: &Message<'_>, time: Time) -> bool {
+        let is_earlier = |it: &Filter| it.call.end.is_some_and(|end| end < message.sent.start);
+        self.0.values().any(|it| it.filters.iter().any(is_earlier) && it.awaits(message, time))
+    }
+
+    pub fn check(
+        &self,
+        calls: &'a [Call<'a>],
+        log: &Log<'a>,
+        may_remove: &dyn Fn(&Message<'a>, Time) -> bool,
+    ) -> Checked {
+        let mut confirmed: FxHashMap<(&str, i64), (Time, &Call)> = FxHashMap::default();
+        let mut drained = BTreeMap::new();
+        for (end, call) in call::by_end(calls) {
+            if let Request::Ack { consumer, sequences } = &call.request {
+                for sequence in sequences {
+                    confirmed.entry((consumer, *sequence)).or_insert((end, call));
+                }
+            }
+            let Request::Fetch { consumer: name } = &call.request else { continue };
+            let Some(consumer) = self.0.get(&**name).filter(|it| it.exists_until(end)) else {
+                continue;
+            };
+            for seen in &call.reply.messages {
+                let sequence = seen.sequence;
+                if let Some((_, ack)) =
+                    confirmed.get(&(name, sequence)).filter(|it| it.0 < call.start)
+                {
+                    let why =
+                        format!("{name} delivers sequence {sequence} after confirming its ack");
+                    return violation("redelivery-after-ack", why, &[ack, call]);
+                }
+                if !consumer
+                    .filters
+                    .iter()
+                    .any(|it| it.call.start < end && it.matches(&seen.subject))
+                {
+                    let why =
+                        format!("{name} delivers {:?}, which it never selected", seen.subject);
+                    return violation("wrong-selection", why, &[call]);
+                }
+            }
+            if call.reply.pending == Some(0) && call.reply.messages.is_empty() {
+                drained.insert(name, (consumer, call, end));
+            }
+        }
+        for (name, (consumer, fetch, end)) in drained {
+            let mut earlier = log.messages.values().filter(|it| it.known < fetch.start);
+            if let Some(it) = earlier.find(|it| consumer.awaits(it, end) && !may_remove(it, end)) {
+                let sequence = it.sequence;
+                let why = format!(
+                    "{name} has nothing pending, but sequence {sequence} is unacknowledged"
+                );
+                return violation("skipped-message", why, &[it.sent, it.witness, fetch]);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,169 @@
+//! Message streams with retention rules and acknowledging consumers. See
+//! `docs/reference/models.md#stream`.
+//!
+//! Publishes are linearizable, and reads may be arbitrarily stale. Sequence numbers give the order,
+//! so there is no search: each rule compares an observation with what is certain at its time. A
+//! message counts as lost only if no operation invoked so far can have removed it.
+
+mod call;
+mod consumers;
+mod log;
+mod reads;
+mod retention;
+
+use std::collections::BTreeMap;
+
+use crate::history::{History, Operation};
+use crate::value::Value;
+use call::{Call, Request, Source};
+use consumers::Consumers;
+use log::Log;
+use retention::Retention;
+
+/// The value of `--model`, and the name of the check.
+pub const NAME: &str = "stream";
+
+/// The names of the model's operations.
+pub const OPERATIONS: [&str; 13] = [
+    "create",
+    "drop",
+    "publish",
+    "fence",
+    "delete",
+    "purge",
+    "read",
+    "scan",
+    "subscribe",
+    "unsubscribe",
+    "fetch",
+    "ack",
+    "nak",
+];
+
+/// An anomaly of one stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Violation {
+    /// Its stable name, such as `lost-message`.
+    pub anomaly: &'static str,
+    /// The anomaly, as a sentence.
+    pub why: String,
+    /// The operations that prove it.
+    pub operations: Vec<Operation>,
+}
+
+/// The result of [`judge`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Judgement {
+    /// The first anomaly of each stream. Later ones are usually its consequences.
+    pub violations: Vec<Violation>,
+    /// Why some stream is undecided.
+    pub doubt: Option<String>,
+    /// The number of streams.
+    pub streams: usize,
+    /// The streams that were neither dropped nor fenced, so that a loss at their end cannot show.
+    pub unfenced: usize,
+    /// The number of messages with a known sequence number.
+    pub messages: usize,
+}
+
+/// Why the check of a stream ends early.
+enum Problem {
+    Violation(Violation),
+    Doubt(String),
+}
+
+type Checked = Result<(), Problem>;
+
+fn violation(anomaly: &'static str, why: String, calls: &[&Call<'_>]) -> Checked {
+    let mut operations: Vec<Operation> = calls.iter().map(|it| it.operation.clone()).collect();
+    operations.sort_by_key(|it| it.invoked);
+    operations.dedup();
+    Err(Problem::Violation(Violation { anomaly, why, operations }))
+}
+
+/// Checks a history in which each key is a stream.
+///
+/// `has_settled` returns whether the system had time to recover before an operation. If not, a
+/// final operation that makes no progress leaves its stream undecided.
+pub fn judge(history: &History, has_settled: &dyn Fn(&Operation) -> bool) -> Judgement {
+    let mut streams: BTreeMap<&Option<Value>, Vec<&Operation>> = BTreeMap::new();
+    history.operations().iter().for_each(|it| streams.entry(&it.key).or_default().push(it));
+    let mut judgement = Judgement { streams: streams.len(), ..Judgement::default() };
+    for (key, operations) in streams {
+        let named = |why: String| match key {
+            Some(key) => format!("stream {key}: {why}"),
+            None => format!("the stream: {why}"),
+        };
+        match check(&operations, has_settled, &mut judgement) {
+            Ok(()) => {}
+            Err(Problem::Doubt(why)) => drop(judgement.doubt.get_or_insert(named(why))),
+            Err(Problem::Violation(it)) => {
+                judgement.violations.push(Violation { why: named(it.why), ..it });
+            }
+        }
+    }
+    judgement
+}
+
+fn check(
+    operations: &[&Operation],
+    has_settled: &dyn Fn(&Operation) -> bool,
+    totals: &mut Judgement,
+) -> Checked {
+    let calls = call::parse_all(operations).map_err(Problem::Doubt)?;
+    let log = Log::of(&calls)?;
+    let is_closed = operations.iter().any(|it| matches!(&*it.f, "fence" | "drop"));
+    totals.messages += log.messages.len();
+    totals.unfenced += usize::from(!is_closed && !log.messages.is_empty());
+    log.check_order()?;
+    let consumers = Consumers::of(&calls)?;
+    let retention = Retention::of(&calls, &log, &consumers)?;
+    retention.check_publishes()?;
+    reads::check(&calls, &log, &retention)?;
+    consumers.check(&calls, &log, &|message, time| retention.may_remove(message, time, None))?;
+    check_progress(&calls, has_settled)
+}
+
+/// A client repeats each final operation until it is done, so the last attempt must be.
+fn check_progress(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool) -> Checked {
+    let mut last = BTreeMap::new();
+    for call in calls.iter().skip_while(|it| &*it.operation.f != "fence") {
+        let target = match &call.request {
+            Request::Publish(_) => "the stream".to_owned(),
+            Request::Scan { source: Source::Mirror, .. } => "its mirror".to_owned(),
+            Request::Scan { node, .. } => format!("its replica {node}"),
+            Request::Fetch { consumer } | Request::Ack { consumer, .. } => {
+                format!("its consumer {consumer}")
+            }
+            _ => continue,
+        };
+        last.insert(target, call);
+    }
+    for (target, call) in last {
+        let (f, reply) = (&call.operation.f, &call.reply);
+        let (anomaly, why) = match (&call.request, reply.behind, reply.pending) {
+            (Request::Fetch { .. } | Request::Ack { .. }, ..) if call.end.is_none() => {
+                ("unavailable-consumer", format!("{target} does not serve a final {f}"))
+            }
+            _ if call.end.is_none() => {
+                ("unavailable-stream", format!("{target} does not serve a final {f}"))
+            }
+            (Request::Scan { source, .. }, Some(last), _) => (
+                if *source == Source::Mirror { "lagging-mirror" } else { "lagging-replica" },
+                format!("{target} stays at sequence {last}"),
+            ),
+            (_, _, Some(pending @ 1..)) if reply.messages.is_empty() => (
+                "stuck-consumer",
+                format!("{target} reports {pending} pending messages, but delivers none"),
+            ),
+            _ => continue,
+        };
+        return match has_settled(call.operation) {
+            true => violation(anomaly, why, &[call]),
+            false => Err(Problem::Doubt(format!("{why}, but may not have had time to recover"))),
+        };
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! Reads may be stale, but they skip no retained message and return no removed one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::FxHashMap;
+
+use super::call::{self, Call, Policy, Request, Source};
+use super::log::{Log, Scope};
+use super::retention::Retention;
+use super::{Checked, violation};
+
+pub(super) fn check<'a>(
+    calls: &'a [Call<'a>],
+    log: &Log<'a>,
+    retention: &Retention<'a>,
+) -> Checked {
+    // A message that one read may lack, all later ones may lack. Forgetting it keeps the time
+    // linear in the size of the replies.
+    let mut retained: FxHashMap<Scope, BTreeSet<i64>> = FxHashMap::default();
+    for (end, call) in call::by_end(calls) {
+        let (scope, from, source) = match &call.request {
+            Request::Read { subject, from, source } => (subject.as_deref(), *from, *source),
+            Request::Scan { source, .. } => (None, Some(1), *source),
+            _ => continue,
+        };
+        let (seen, last) = (&call.reply.messages, call.reply.last);
+        if !seen.is_sorted_by(|one, next| one.sequence < next.sequence)
+            || seen.first().is_some_and(|it| Some(it.sequence) < from)
+            || scope.is_some_and(|subject| seen.iter().any(|it| it.subject != subject))
+        {
+            let why = "a read returns messages out of order, or that it did not select".to_owned();
+            return violation("wrong-selection", why, &[call]);
+        }
+        let to = last.max(seen.last().map(|it| it.sequence));
+        let Some((from, to)) = from.zip(to).filter(|(from, to)| from <= to) else { continue };
+        let last = last.filter(|_| source == Source::Origin);
+        let all = || log.between(scope, 0, i64::MAX).iter().copied().collect();
+        let is_skipped = |it: &i64| seen.binary_search_by_key(it, |seen| seen.sequence).is_err();
+        for sequence in retained.entry(scope).or_insert_with(all).extract_if(from..=to, is_skipped)
+        {
+            let it = &log.messages[&sequence];
+            if !retention.may_remove(it, end, last) {
+                let anomaly = match (source, retention.config.policy) {
+                    (Source::Mirror, _) => "unmirrored-message",
+                    (_, Policy::Limits) => "lost-message",
+                    (_, Policy::Interest) => "lost-despite-interest",
+                    (_, Policy::WorkQueue) => "lost-work-item",
+                };
+                let why =
+                    format!("a read up to sequence {to} lacks {sequence}, which nothing removed");
+                return violation(anomaly, why, &[it.sent, it.witness, call]);
+            }
+        }
+        last.map_or(Ok(()), |last| check_removals(call, last, log, retention))?;
+    }
+    Ok(())
+}
+
+/// Checks that a replica which ends at `last` has applied its removals and limits.
+fn check_removals<'a>(
+    scan: &Call<'a>,
+    last: i64,
+    log: &Log<'a>,
+    retention: &Retention<'a>,
+) -> Checked {
+    let mut counts: BTreeMap<Scope, i64> = BTreeMap::new();
+    for seen in &scan.reply.messages {
+        let sequence = seen.sequence;
+        if let Some(removal) = retention.removal(&log.messages[&sequence], last) {
+            let why = format!("a replica has the removed sequence {sequence}, and later writes");
+            return violation("resurrected-message", why, &[removal, scan]);
+        }
+        let config = retention.config;
+        for (scope, limit) in
+            [(None, config.max_messages), (Some(&*seen.subject), config.max_per_subject)]
+        {
+            let count = counts.entry(scope).or_default();
+            *count += 1;
+            if let Some(limit) = limit.filter(|limit| *count > *limit) {
+                let of = scope.map_or_else(String::new, |subject| format!(" of {subject:?}"));
+                let why = format!("a replica has more than {limit} messages{of}");
+                return violation("exceeded-limit", why, &[scan]);
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,186 @@
+//! When a message may have left its stream, and when it must have.
+
+use rustc_hash::FxHashMap;
+
+use super::call::{self, Call, Config, Policy, Request, Time};
+use super::consumers::Consumers;
+use super::log::{Log, Message, Scope};
+use super::{Checked, Problem, violation};
+
+/// A sequence number that grows over time, with the call behind each step.
+#[derive(Default)]
+struct Watermark<'a>(Vec<(Time, i64, &'a Call<'a>)>);
+
+impl<'a> Watermark<'a> {
+    /// Times must not decrease.
+    fn raise(&mut self, time: Time, sequence: i64, call: &'a Call<'a>) {
+        if self.0.last().is_none_or(|last| last.1 < sequence) {
+            self.0.push((time, sequence, call));
+        }
+    }
+
+    fn before(&self, time: Time) -> Option<(i64, &'a Call<'a>)> {
+        self.0[..self.0.partition_point(|step| step.0 < time)].last().map(|it| (it.1, it.2))
+    }
+}
+
+/// Deletes, purges and rollups, each from some time on.
+#[derive(Default)]
+struct Removals<'a> {
+    deleted: FxHashMap<i64, (Time, &'a Call<'a>)>,
+    purged_up_to: FxHashMap<Scope<'a>, Watermark<'a>>,
+}
+
+impl<'a> Removals<'a> {
+    /// Records a call, as if the stream ended at `last`. Times must not decrease.
+    fn add(&mut self, time: Time, call: &'a Call<'a>, last: i64) {
+        let (scope, up_to) = match &call.request {
+            Request::Delete { sequence } => {
+                self.deleted.entry(*sequence).or_insert((time, call));
+                return;
+            }
+            Request::Purge { subject, before, .. } => (subject.as_deref(), last.min(before - 1)),
+            Request::Publish(it) if it.rollup => {
+                (Some(&*it.subject), call.reply.messages.first().map_or(last, |it| it.sequence - 1))
+            }
+            _ => return,
+        };
+        self.purged_up_to.entry(scope).or_default().raise(time, up_to, call);
+    }
+
+    fn of(&self, message: &Message<'a>, time: Time) -> Option<&'a Call<'a>> {
+        let purge = |scope| self.purged_up_to.get(&scope)?.before(time);
+        let mut purges = [None, Some(&*message.publish.subject)].into_iter().filter_map(purge);
+        let delete = self.deleted.get(&message.sequence).filter(|it| it.0 < time).map(|it| it.1);
+        delete.or_else(|| purges.find(|it| message.sequence <= it.0).map(|it| it.1))
+    }
+}
+
+pub(super) struct Retention<'a> {
+    pub config: Config,
+    log: &'a Log<'a>,
+    consumers: &'a Consumers<'a>,
+    /// Each message that was sent later than all before it in the stream.
+    sent: Vec<(Time, i64)>,
+    possible: Removals<'a>,
+    certain: Removals<'a>,
+}
+
+impl<'a> Retention<'a> {
+    pub fn of(
+        calls: &'a [Call<'a>],
+        log: &'a Log<'a>,
+        consumers: &'a Consumers<'a>,
+    ) -> Result<Retention<'a>, Problem> {
+        let effective = || calls.iter().filter(|it| !it.has_failed);
+        let mut configs = effective().filter_map(|it| {
+            if let Request::Create(config) = it.request { Some(config) } else { None }
+        });
+        let config = configs.next().unwrap_or_default();
+        if configs.any(|other| other != config) {
+            return Err(Problem::Doubt("it is created with different settings".to_owned()));
+        }
+        let mut sent: Vec<_> =
+            log.messages.values().map(|it| (it.sent.start, it.sequence)).collect();
+        sent.dedup_by(|next, kept| next.0 <= kept.0);
+        let (possible, certain) = Default::default();
+        let mut this = Retention { config, log, consumers, sent, possible, certain };
+        for call in effective() {
+            let last = this.highest_possible(call.end.unwrap_or(Time::MAX));
+            this.possible.add(call.start, call, last);
+        }
+        let mut acknowledged = Watermark::default();
+        for (end, call) in call::by_end(calls) {
+            if let (Request::Publish(_), [own]) = (&call.request, &call.reply.messages[..]) {
+                acknowledged.raise(end, own.sequence, call);
+            }
+            if !matches!(call.request, Request::Purge { keeps: true, .. }) {
+                this.certain.add(end, call, acknowledged.before(call.start).map_or(0, |it| it.0));
+            }
+        }
+        Ok(this)
+    }
+
+    /// An upper bound on the sequence numbers that were assigned by a time.
+    fn highest_possible(&self, time: Time) -> i64 {
+        let later = self.sent.get(self.sent.partition_point(|it| it.0 < time));
+        later.map_or(i64::MAX, |it| it.1 - 1)
+    }
+
+    /// Whether a message may be gone by `time`, from a replica that ends at `last`, if that is
+    /// known.
+    pub fn may_remove(&self, message: &Message<'a>, time: Time, last: Option<i64>) -> bool {
+        // A lagging replica may learn of an eviction before the message that caused it.
+        let last = last.filter(|last| self.log.between(None, *last, i64::MAX).is_empty());
+        let last = last.unwrap_or(i64::MAX).min(self.highest_possible(time));
+        self.may_discard(message, time) || self.may_evict(message, last)
+    }
+
+    /// Whether the messages up to `last` may exceed a limit.
+    fn may_evict(&self, &Message { sequence, publish, .. }: &Message<'a>, last: i64) -> bool {
+        let exceeds = |scope, limit: Option<i64>| {
+            let later = self.log.between(scope, sequence, last).len() as i64;
+            limit.is_some_and(|it| later + self.log.unseen_between(scope, sequence, last) >= it)
+        };
+        exceeds(None, self.config.max_messages)
+            || exceeds(Some(&publish.subject), self.config.max_per_subject)
+    }
+
+    fn may_discard(&self, message: &Message<'a>, time: Time) -> bool {
+        self.config.expires
+            || message.publish.expires
+            || self.possible.of(message, time).is_some()
+            || match self.config.policy {
+                Policy::Limits => false,
+                Policy::WorkQueue => self.consumers.may_have_acknowledged(message, time),
+                Policy::Interest => !self.consumers.need(message, time),
+            }
+    }
+
+    /// The acknowledged removal of a message that a replica has applied if it ends at `last`: one
+    /// that completed before a message up to `last` was sent.
+    pub fn removal(&self, message: &Message<'a>, last: i64) -> Option<&'a Call<'a>> {
+        let sent = self.sent[..self.sent.partition_point(|it| it.1 <= last)].last()?;
+        self.certain.of(message, sent.0)
+    }
+
+    /// The condition of each stored publish held, and retries were deduplicated.
+    pub fn check_publishes(&self) -> Checked {
+        for it in self.log.messages.values() {
+            let (sequence, publish) = (it.sequence, it.publish);
+            if let Some(copy) = it.copy.map(|copy| &self.log.messages[&copy]) {
+                let (first, second) =
+                    if copy.sequence < sequence { (copy, it) } else { (it, copy) };
+                // A server may rebuild its set of ids from the messages that it still has.
+                if !self.may_remove(first, second.known, None) {
+                    let (value, first, second) = (&publish.value, first.sequence, second.sequence);
+                    let why =
+                        format!("a retry stored {value} of sequence {first} again, at {second}");
+                    return violation(
+                        "not-deduplicated",
+                        why,
+                        &[it.sent, copy.witness, it.witness],
+                    );
+                }
+            }
+            if let Some(after) = publish.after.filter(|after| *after != sequence - 1) {
+                let why = format!("a publish that expected last sequence {after} got {sequence}");
+                return violation("ignored-condition", why, &[it.sent, it.witness]);
+            }
+            let Some(after) = publish.subject_after else { continue };
+            let subject = &*publish.subject;
+            let between = self.log.between(Some(subject), after, sequence - 1).last();
+            let between = between.map(|it| &self.log.messages[it]).filter(|other| {
+                !self.may_discard(other, it.known) && !self.may_evict(other, sequence - 1)
+            });
+            let foreign = self.log.messages.get(&after).filter(|it| it.publish.subject != subject);
+            if let Some(other) = between.or(foreign).or((after >= sequence).then_some(it)) {
+                let why = format!(
+                    "a publish got sequence {sequence}, although {after} was not the last of {subject:?}"
+                );
+                return violation("ignored-condition", why, &[other.witness, it.sent, it.witness]);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! The check `stream`: message streams with retention rules and consumers.
+
+use std::sync::Arc;
+
+use checker::history::{HistoryBuilder, Operation};
+use checker::message_stream::{self, Judgement, NAME, Violation};
+use results::evidence::Evidence;
+use results::history::{HistoryReader, HistorySource};
+use results::{Check, CheckVerdict};
+
+use super::events;
+use super::findings::Extent;
+use super::quiescence::QuiescentReads;
+use super::revisioned::abridged;
+use super::tally::Origin;
+use crate::host::words::plural;
+use crate::judge::watch::{Ended, Watch};
+use crate::judge::{HistoryJudged, Init, JudgeError};
+
+/// Further streams whose violations a finding lists.
+const OTHERS_MAX: usize = 10;
+
+/// Reads a history and judges it.
+///
+/// # Errors
+/// A line is malformed, the history is ill-formed, or there is an initial state.
+pub fn judge(
+    source: &HistorySource,
+    init: Option<&Init>,
+    origin: Origin,
+    watch: &Arc<Watch>,
+) -> Result<HistoryJudged, JudgeError> {
+    if init.is_some() {
+        return Err(events::refused(source, &"streams start empty, and take no --init"));
+    }
+    let mut builder = HistoryBuilder::new();
+    let reader = HistoryReader::open_source(source, &watch.for_reader());
+    let (tally, extent) = events::each(source, reader, origin, watch, &mut builder)?;
+    let mut stats = tally.stats();
+    stats.insert("model".to_owned(), NAME.into());
+    let checks = if let Extent::UpTo { line } = extent {
+        let unread = Check::new(NAME, CheckVerdict::Unknown, format!("after line {line}"));
+        vec![watch.ended().unwrap_or(Ended::Time).explain(unread)]
+    } else {
+        let is_complete = !tally.is_truncated
+            && tally.torn_line.is_none()
+            && !matches!(origin, Origin::Run { is_settled: false, .. });
+        let quiescent = QuiescentReads::new(source, watch);
+        let has_settled = |it: &Operation| is_complete && quiescent.contains(it);
+        let judgement = message_stream::judge(&builder.finish(), &has_settled);
+        let unfenced = (judgement.unfenced > 0).then(|| {
+            let streams = plural(judgement.unfenced as u64, "stream");
+            format!("losses after the last read of {streams} without a `fence`")
+        });
+        [check(&judgement)].into_iter().chain(Check::not_covered(unfenced.as_slice())).collect()
+    };
+    Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
+}
+
+fn check(Judgement { violations, doubt, streams, messages, .. }: &Judgement) -> Check {
+    match (&violations[..], doubt) {
+        ([first, others @ ..], _) => {
+            let mut all = evidence(first);
+            all.others = Some(others.iter().take(OTHERS_MAX).map(evidence).collect());
+            let reason = abridged(&format!("{} in {}", first.anomaly, first.why));
+            Check::new(NAME, CheckVerdict::Violation, reason).with_evidence(all.into())
+        }
+        (_, Some(doubt)) => Check::new(NAME, CheckVerdict::Unknown, abridged(doubt)),
+        _ if *messages == 0 => Check::new(NAME, CheckVerdict::Unknown, "no message was stored"),
+        _ => {
+            let messages = plural(*messages as u64, "message");
+            let reason = format!("{messages} in {}", plural(*streams as u64, "stream"));
+            Check::new(NAME, CheckVerdict::Valid, reason)
+        }
+    }
+}
+
+fn evidence(violation: &Violation) -> Evidence {
+    let mut evidence = Evidence::of_operations(&violation.operations);
+    evidence.operations.iter_mut().for_each(|it| *it = abridged(it));
+    evidence.anomaly = Some(violation.anomaly.to_owned());
+    evidence
+}
