@@ -251,7 +251,9 @@ func (r *replica) emitCommit(c *candidacy, ae *appendEntry) {
 // voters returns nodes of which every quorum of this term is a majority, or nil. The moment at which
 // a configuration takes effect is not visible, and NATS also counts the responses of non-members.
 func (g *group) voters(c *candidacy) []string {
-	if c.minSize == 0 || c.minSize/2 < len(g.seen)/2 {
+	// The removal of a peer, which the client requests only of a reduced group, may bypass the log.
+	isReduced := g.name != metaGroup && c.minSize < min(5, len(g.decoder.nodes))
+	if c.minSize == 0 || c.minSize/2 < len(g.seen)/2 || isReduced {
 		return nil
 	}
 	return sortedKeys(g.seen)

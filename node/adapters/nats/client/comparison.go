@@ -1,0 +1,105 @@
+// The values on which the check `replicas` compares the nodes.
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+)
+
+type localRead struct {
+	Key       json.RawMessage
+	Versioned bool
+}
+
+type part struct{ Stream, Consumer string }
+
+func (c *connection) localRead(ctx context.Context, request localRead) (Fields, error) {
+	var key part
+	if json.Unmarshal(request.Key, &key) != nil {
+		return c.localSet(ctx, request.Key)
+	}
+	s := lookUp(key.Stream)
+	if s == nil {
+		return Fields{"replica": false}, nil
+	}
+	subject, read := "STREAM.INFO."+s.text, c.localMessages
+	if key.Consumer != "" {
+		o, err := s.consumer(key.Consumer)
+		if err != nil {
+			return nil, err
+		}
+		subject, read = "CONSUMER.INFO."+s.text+"."+o.text, o.localState
+	}
+	if g, err := c.group(ctx, subject); err != nil {
+		return nil, err
+	} else if !slices.Contains(g.peers(), c.node) {
+		return Fields{"replica": false}, nil
+	} else if request.Versioned {
+		// Acks and timers remove messages outside the stream's log, so its index does not determine them.
+		if key.Consumer == "" && (s.Retention != "" && s.Retention != "limits" || s.TTL > 0 || s.hasExpiring.Load()) {
+			return nil, nil
+		}
+		before := c.version(g.Cluster.RaftGroup)
+		value, err := c.localValue(ctx, s, read, false)
+		if err != nil || before == "" || before != c.version(g.Cluster.RaftGroup) {
+			return nil, err
+		}
+		return Fields{"value": value, "version": before}, nil
+	}
+	value, err := c.localValue(ctx, s, read, true)
+	if err == errNoReplica {
+		return Fields{"value": "no replica"}, nil
+	}
+	return Fields{"value": value}, err
+}
+
+type reader func(ctx context.Context, s *stream, local *replica, isFinal bool) (any, error)
+
+func (c *connection) localValue(ctx context.Context, s *stream, read reader, isFinal bool) (any, error) {
+	local, err := c.replica(s, s.text, true)
+	if err != nil {
+		return nil, err
+	}
+	return read(ctx, s, local, isFinal)
+}
+
+// version identifies the applied prefix of a group's log. It is empty unless the node has applied its whole log:
+// during a replay or a catch-up, the store is ahead of the applied index.
+func (c *connection) version(group string) string {
+	state, err := raftState(c.node, "$G", group)
+	if err != nil || state.Leader == "" || state.Paused || state.Applied == 0 || state.Applied != state.PIndex {
+		return ""
+	}
+	return fmt.Sprintf("index %d of %s in term %d", state.Applied, group, state.Term)
+}
+
+func (c *connection) localMessages(ctx context.Context, s *stream, local *replica, _ bool) (any, error) {
+	messages, _, err := c.contents(ctx, s, local)
+	value := []any{Fields{"last_sequence": local.State.LastSeq}}
+	for _, it := range messages {
+		value = append(value, it)
+	}
+	return value, err
+}
+
+func (o *consumer) localState(_ context.Context, s *stream, local *replica, isFinal bool) (any, error) {
+	for _, it := range local.Consumers {
+		if it.Name != o.text {
+			continue
+		}
+		state := Fields{"deliveries": it.Delivered.Consumer}
+		// These change with the log of the meta group.
+		if isFinal {
+			state["subjects"] = it.Config.FilterSubjects
+		}
+		// A follower forgets a pending message that was removed only when it becomes the leader.
+		if isFinal && s.MaxMessages+s.MaxPerSubject+s.TTL == 0 && !s.hasRemovals.Load() && !s.hasExpiring.Load() {
+			state["unacknowledged"] = it.NumAckPending
+		}
+		return state, nil
+	}
+	return nil, errNoReplica
+}

@@ -1,0 +1,170 @@
+// The local state of a node, from its monitoring port and direct gets.
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+var monitoring = http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableCompression: true}}
+
+func monitor(node, path string, response any) error {
+	reply, err := monitoring.Get("http://" + node + ":8222" + path)
+	if err != nil {
+		return err
+	}
+	defer reply.Body.Close()
+	if reply.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", path, reply.Status)
+	}
+	return json.NewDecoder(reply.Body).Decode(response)
+}
+
+type raftNode struct {
+	ID, State, Leader                string
+	Term, Committed, Applied, PIndex uint64
+	Paused                           bool
+	Peers                            map[string]struct{ Name string }
+}
+
+func raftState(node, account, group string) (raftNode, error) {
+	var accounts map[string]map[string]raftNode
+	err := monitor(node, "/raftz?acc="+account+"&group="+group, &accounts)
+	state, ok := accounts[account][group]
+	if err == nil && !ok {
+		err = fmt.Errorf("%s is not in group %s", node, group)
+	}
+	return state, err
+}
+
+// status describes the meta group, the only one that spans all nodes and the whole run.
+func status(_ context.Context, node string, _ struct{}) (Fields, error) {
+	meta, err := raftState(node, "$SYS", "_meta_")
+	if err != nil {
+		return nil, Refuse(Unavailable, "%v", err)
+	}
+	state := Fields{"role": strings.ToLower(meta.State), "term": meta.Term, "commit": meta.Committed, "applied": meta.Applied}
+	if meta.Leader == meta.ID {
+		state["leader"] = node
+	} else if leader := meta.Peers[meta.Leader].Name; leader != "" {
+		state["leader"] = leader
+	}
+	return state, nil
+}
+
+type replica struct {
+	Name      string
+	Config    struct{ Subjects []string }
+	State     jetstream.StreamState
+	Consumers []jetstream.ConsumerInfo `json:"consumer_detail"`
+}
+
+var errNoReplica = errors.New("the node has no replica")
+
+// replica returns the node's copy of a stream or of its mirror.
+func (c *connection) replica(s *stream, name string, hasConsumers bool) (*replica, error) {
+	var state struct {
+		Accounts []struct {
+			Streams []replica `json:"stream_detail"`
+		} `json:"account_details"`
+	}
+	if err := monitor(c.node, fmt.Sprint("/jsz?acc=$G&streams=true&config=true&consumers=", hasConsumers), &state); err != nil {
+		return nil, err
+	}
+	for _, account := range state.Accounts {
+		for _, it := range account.Streams {
+			// A predecessor of the same name has other subjects.
+			if it.Name == name && (name != s.text || slices.Contains(it.Config.Subjects, s.prefix+">")) {
+				return &it, nil
+			}
+		}
+	}
+	return nil, errNoReplica
+}
+
+// group is a stream or a consumer, as its leader describes it.
+type group struct {
+	Config  map[string]json.RawMessage
+	Cluster struct {
+		jetstream.ClusterInfo
+		Desired json.RawMessage // Set while its peers change.
+	}
+}
+
+func (c *connection) group(ctx context.Context, subject string) (g group, err error) {
+	if err = c.api(ctx, subject, nil, &g); err == nil && g.Cluster.Leader == "" {
+		err = errors.New("the group has no leader")
+	}
+	return g, err
+}
+
+func (g group) peers() []string {
+	peers := []string{g.Cluster.Leader}
+	for _, peer := range g.Cluster.Replicas {
+		peers = append(peers, peer.Name)
+	}
+	return peers
+}
+
+// contents returns a replica's messages. `isExact` is false if it grew meanwhile.
+func (c *connection) contents(ctx context.Context, s *stream, before *replica) (_ []message, isExact bool, _ error) {
+	all := selection{From: new(uint64), Limit: math.MaxInt, only: before}
+	if before.Name != s.text {
+		all.Via = "mirror"
+	}
+	messages, err := c.readDirect(ctx, s, all)
+	if err != nil {
+		return nil, false, err
+	}
+	after, err := c.replica(s, before.Name, false)
+	// If the connection is still the same, so is the process.
+	isExact = err == nil && after.State.LastSeq == before.State.LastSeq && c.FlushWithContext(ctx) == nil
+	return append([]message{}, messages...), isExact, err
+}
+
+type scan struct {
+	Via   string
+	Until uint64
+}
+
+func (c *connection) scan(ctx context.Context, s *stream, request scan) (Fields, error) {
+	name := s.text
+	if request.Via == "mirror" {
+		name = s.mirrorName()
+	} else if request.Until > 0 {
+		if g, err := c.group(ctx, "STREAM.INFO."+name); err != nil {
+			return nil, unavailable(err)
+		} else if !slices.Contains(g.peers(), c.node) {
+			return Fields{"replica": false}, nil
+		}
+	}
+	local, err := c.replica(s, name, false)
+	if err == errNoReplica && request.Until == 0 {
+		return Fields{"replica": false}, nil
+	} else if err != nil {
+		return nil, unavailable(err)
+	} else if local.State.LastSeq < request.Until {
+		time.Sleep(drainWait)
+		return Fields{"behind": local.State.LastSeq}, nil
+	}
+	messages, isExact, err := c.contents(ctx, s, local)
+	switch {
+	case err != nil:
+		return nil, unavailable(err)
+	case isExact:
+		return Fields{"messages": messages, "last": local.State.LastSeq}, nil
+	case request.Until > 0:
+		return nil, unavailable(errors.New("the replica changed during the scan"))
+	}
+	return Fields{"messages": messages}, nil
+}
