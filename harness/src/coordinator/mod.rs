@@ -144,7 +144,7 @@ impl Coordinator {
         let lulls = has_lulls.then(|| Lulls::new(plan.seed, period, plan.min_ok));
         let kinds = Vec::from_iter(plan.faults.iter().copied().filter(|kind| !is_stall(kind)));
         let stalls = (kinds.len() < plan.faults.len()).then(|| Stalls {
-            kinds: kinds.clone(),
+            kinds: kinds.iter().copied().filter(|kind| !plan.is_recovery(kind)).collect(),
             pace: plan.pace,
             election_timeout: Duration::from_millis(plan.timing.election_timeout_ms_max),
             op_timeout: plan.op_timeout,

@@ -105,6 +105,12 @@ impl Plan {
         self.clients + 1 + usize::from(self.has_versioned_reads)
     }
 
+    /// Whether a fault is a disaster recovery. It is no rival for a stall, which it would outlast.
+    pub(super) fn is_recovery(&self, kind: &FaultKind) -> bool {
+        let mut names = self.membership.iter().flat_map(|it| &it.recoveries);
+        names.any(|name| name == crate::nemesis::operators::request(kind))
+    }
+
     pub(super) fn replicas(&self) -> Option<Replicas> {
         let nodes = || self.client_nodes.clone();
         let versioned = || Versioned::new(self.clients + 1, nodes(), self.pace.length);

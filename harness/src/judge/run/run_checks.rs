@@ -113,7 +113,9 @@ pub fn vacuity(
     let is_rival = |it: &FaultEvent| {
         crate::nemesis::stall::is_rival(&it.trigger) && !scripted.contains(&it.id)
     };
-    let mut faults = vacuity::count_faults(faults.iter().filter(|it| !is_rival(it)));
+    let preempted = &preempted_by_recovery(faults) - &scripted;
+    let counts = |it: &&FaultEvent| !is_rival(it) && !preempted.contains(&it.id);
+    let mut faults = vacuity::count_faults(faults.iter().filter(counts));
     if are_silent {
         // These faults had no message to affect.
         let acts_on_peers = |fault: &FaultCount| {
@@ -157,6 +159,18 @@ pub fn vacuity(
             .join("; ");
     }
     check
+}
+
+/// The faults without an effect that overlap a disaster recovery, which holds most nodes down.
+fn preempted_by_recovery(faults: &[FaultEvent]) -> BTreeSet<u64> {
+    let events = |id| faults.iter().filter(move |it| it.id == id);
+    let end = |id| events(id).next_back().map_or(0, |it| it.time);
+    let recoveries = faults.iter().filter(|it| it.evidence.get("survivor").is_some());
+    let spans = Vec::from_iter(recoveries.map(|it| (it.time, end(it.id))));
+    let overlaps =
+        |it: &&FaultEvent| spans.iter().any(|&(from, to)| it.time <= to && from <= end(it.id));
+    let ids = faults.iter().filter(|it| it.op == FaultOp::Inject).filter(overlaps).map(|it| it.id);
+    ids.filter(|id| !events(*id).any(FaultEvent::shows_effect)).collect()
 }
 
 /// A reason for each fault that was requested by name and always skipped. If another active fault
