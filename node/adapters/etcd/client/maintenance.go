@@ -142,6 +142,10 @@ var mayBeDowngrading bool
 
 // toggleDowngrade enables a downgrade, which migrates each node's storage, or cancels it.
 func toggleDowngrade(ctx context.Context, via string, _ struct{}) (Fields, error) {
+	// Status can panic on a removed member, which fails this read.
+	if _, err := listMembers(ctx, via); err != nil {
+		return nil, err
+	}
 	if isCancelled, err := cancelDowngrade(ctx, via); isCancelled || err != nil {
 		return nil, err
 	}
