@@ -195,6 +195,7 @@ impl Decoder<'_> {
         input.flag("prev_kv")?;
         input.int("stream")?;
         input.flag("progress")?;
+        input.flag("on_request")?;
         input.flag("slow")?;
         input.flag("settle")?;
         output.flag("pending")?;

@@ -203,7 +203,8 @@ impl Generator for Revisioned {
     fn last(&mut self, _: usize) -> Option<Operation> {
         let finals = self.finals.get_or_insert_with(|| {
             let settle = |it: &Json| operation("watch", with(it.clone(), "settle", true));
-            let polls = self.watches.open().map(settle).map(Final::Repeat);
+            let idle = self.nodes.first().and_then(|node| self.watches.idle(&self.known, node));
+            let polls = self.watches.open().chain(&idle).map(settle).map(Final::Repeat);
             let kinds = [Final::OldRead, Final::Watch, Final::Read].into_iter();
             polls.chain(kinds.flat_map(|kind| self.nodes.iter().cloned().map(kind))).collect()
         });

@@ -59,7 +59,8 @@ fn the_final_phase_reads_and_watches_every_node_despite_timeouts() {
             workload.completed(0, &operation, &Outcome::Info("timeout".into()));
         } else {
             workload.completed(0, &operation, &Outcome::Ok(json!({})));
-            answered.push((operation.f, workload.node(0, &operation).unwrap().to_owned()));
+            let node = workload.node(0, &operation).unwrap().to_owned();
+            answered.extend(operation.value["stream"].is_null().then_some((operation.f, node)));
         }
     }
     assert_eq!((answered.len(), BTreeSet::from_iter(&answered).len()), (9, 6));
@@ -98,7 +99,7 @@ fn a_final_poll_is_repeated_while_it_is_pending() {
     workload.completed(0, &watch, &Outcome::Ok(json!({})));
     let mut polls = 0;
     while let Some(operation) = workload.last(0) {
-        let settles = operation.value["settle"] == true;
+        let settles = operation.value == with(watch.value.clone(), "settle", true);
         polls += u32::from(settles);
         workload.completed(0, &operation, &Outcome::Ok(json!({ "pending": settles && polls < 3 })));
     }

@@ -21,6 +21,9 @@ const TAILS: usize = 2;
 /// In some runs, this stream is read more slowly than the store writes to it.
 const SLOW: usize = 2;
 
+/// A key that no request writes.
+const IDLE: &str = "/idle";
+
 pub(super) struct Watches {
     slots: [Slot; TURNOVER.len()],
     /// Whether to request progress notifications. Off in some runs, because a bug in them would
@@ -75,6 +78,8 @@ impl Watches {
             request["stream"] = at.into();
             request["prev_kv"] = draw.chance(0.5).into();
             request["progress"] = (self.wants_progress && draw.chance(0.8)).into();
+            // Periodic notifications would hide a request that is not answered.
+            request["on_request"] = draw.chance(0.5).into();
             if self.has_slow && at == SLOW {
                 request["slow"] = true.into();
             }
@@ -101,6 +106,16 @@ impl Watches {
         slot.resume_at = slot.resume_at.max(next).max(reply["compacted"].as_u64());
     }
 
+    /// A further stream, on which only a requested progress notification can arrive.
+    pub fn idle(&self, known: &StoreView, node: &NodeId) -> Option<Json> {
+        self.wants_progress.then(|| {
+            json!({
+                "key": IDLE, "revision": known.oldest(), "node": node,
+                "stream": self.slots.len(), "progress": true, "on_request": true,
+            })
+        })
+    }
+
     /// The requests that poll the open streams.
     pub fn open(&self) -> impl Iterator<Item = &Json> {
         self.slots.iter().filter(|slot| slot.is_open).map(|slot| &slot.request)
@@ -108,7 +123,7 @@ impl Watches {
 }
 
 fn fresh(keys: Keyspace, known: &StoreView, draw: &mut Draw) -> Json {
-    let mut request = if draw.chance(0.2) { json!({ "key": "/idle" }) } else { keys.span(draw) };
+    let mut request = if draw.chance(0.2) { json!({ "key": IDLE }) } else { keys.span(draw) };
     if draw.chance(0.7) {
         // A distant revision is still in the future when a fault hits the node.
         let ahead = if draw.chance(0.15) { draw.range(20..200) } else { 0 };

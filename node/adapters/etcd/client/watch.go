@@ -39,6 +39,7 @@ type watchSpec struct {
 	PrevKV         bool `json:"prev_kv"`
 	NoPut          bool `json:"no_put"`
 	NoDelete       bool `json:"no_delete"`
+	OnRequest      bool `json:"on_request"`
 	Progress, Slow bool
 }
 
@@ -139,7 +140,8 @@ func (w *watcher) open() error {
 	}
 	key, end := w.bounds()
 	request := pb.WatchCreateRequest{
-		Key: []byte(key), RangeEnd: []byte(end), StartRevision: w.Revision, PrevKv: w.PrevKV, ProgressNotify: w.Progress,
+		Key: []byte(key), RangeEnd: []byte(end), StartRevision: w.Revision, PrevKv: w.PrevKV,
+		ProgressNotify: w.Progress && !w.OnRequest,
 	}
 	if w.NoPut {
 		request.Filters = append(request.Filters, pb.WatchCreateRequest_NOPUT)
@@ -261,7 +263,7 @@ func (w *watcher) settle() bool {
 	}
 	w.hasRequested = false
 	w.requestProgress()
-	hasBoth := func() bool { return w.hasRequested && w.hasPeriodic }
+	hasBoth := func() bool { return w.hasRequested && (w.hasPeriodic || w.OnRequest) }
 	w.receive(catchUp, hasBoth)
 	if w.idlePolls++; w.hasEvents {
 		w.idlePolls = 0
@@ -271,7 +273,7 @@ func (w *watcher) settle() bool {
 	}
 	details := Fields{"watch": w.watchSpec, "connection": w.number, "created": w.created, "revision": w.echoed}
 	Always(w.hasRequested, "an idle watch answers a progress request", details)
-	if !w.hasPeriodic && hasShortInterval(w.ctx, w.Node) {
+	if !w.hasPeriodic && !w.OnRequest && hasShortInterval(w.ctx, w.Node) {
 		Always(false, "an idle watch gets periodic progress notifications", details)
 	}
 	return true
