@@ -1,7 +1,6 @@
 """Tests of the products' client programs against canned responses. No product is needed."""
 
 import base64
-import io
 import json
 import pathlib
 import runpy
@@ -140,23 +139,6 @@ class Clients(unittest.TestCase):
                     message = {"src": "c1", "dest": "..", "body": {**request, "msg_id": 1}}
                     print(json.dumps(message), file=client.stdin, flush=True)
                     self.assertEqual(json.loads(client.stdout.readline())["body"]["code"], 10, program)
-
-    def test_nats_asks_for_no_more_replicas_than_nodes(self) -> None:
-        replicas = [load("nats", ",".join("n" * nodes))["REPLICAS"] for nodes in range(1, 8)]
-        self.assertEqual(replicas, [1, 2, 3, 4, 5, 5, 5])
-
-    def test_only_no_responders_is_a_definite_503_of_nats(self) -> None:
-        nats = load("nats", "n1")
-        nats["STREAMS"]["s0"] = 0
-        failed = b'{"error":{"code":503,"err_code":10077}}'
-        for response, code in [
-            (b"HMSG a 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", 11),
-            (b"MSG a 1 %d\r\n%s\r\n" % (len(failed), failed), 0),
-            (b'MSG a 1 44\r\n{"error":{"code":503},"stream":"s0","seq":0}\r\n', 0),
-        ]:
-            with mock.patch("socket.create_connection") as connect:
-                connect().__enter__().makefile.return_value = io.BytesIO(b"INFO {}\r\n" + response)
-                self.assertEqual(nats["answer"]("n1", {"type": "add", "key": "k", "element": 1}).get("code"), code)
 
     def test_cometbft_reads_ignore_replays_and_keep_stale_values(self) -> None:
         def read(blocks: "list[bytes]", stored: bytes) -> int:

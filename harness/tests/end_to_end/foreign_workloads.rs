@@ -205,3 +205,22 @@ fn a_maelstrom_store_is_judged_by_the_options_of_each_test() {
         }
     }
 }
+
+#[test]
+fn a_stream_loses_only_messages_that_nothing_removed() {
+    let prefix =
+        "0 publish {:value 7} -> ok {:sequence 1}; 0 publish {:value 8} -> ok {:sequence 3};";
+    let table = r#"
+        1 read {:from 1} -> ok {:messages []} | | valid | model stream
+        1 read {:from 1} -> < | | violation | lost-message
+        1 read {:from 1 :via "mirror"} -> < | | violation | unmirrored-message
+        2 delete {:sequence 1} -> info; 1 read {:from 1} -> < | | valid |
+        2 delete {:sequence 1} -> fail; 1 read {:from 1} -> < | | violation | lost-message
+        1 read {:from 1} -> <; 2 purge {} -> ok | | violation | lost-message
+        1 read {:from 1 :skip 1} -> < | | unknown | unknown field
+        1 publish {:value 9} -> ok {:sequence 2} | | violation | nonmonotonic-sequence
+        1 fence {:value 9} -> info | | unknown | time to recover
+        1 fence {:value 9} -> info; wait; 2 fence {:value 10} -> fail | | violation | unavailable-stream
+    "#;
+    expect("stream", prefix, &table.replace('<', "ok {:messages [{:sequence 3 :value 8}]}"));
+}

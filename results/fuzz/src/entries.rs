@@ -101,8 +101,8 @@ fn workload_checkers(events: &[Event]) {
     }
 }
 
-/// Asserts that the revisioned checker does not panic on any value, and cites only operations that
-/// exist.
+/// Asserts that the revisioned and stream checkers do not panic on any value, and cite only
+/// operations that exist.
 fn revisioned(events: &[Event]) {
     let mut builder = HistoryBuilder::new();
     events.iter().for_each(|event| _ = builder.push(event.clone()));
@@ -111,6 +111,9 @@ fn revisioned(events: &[Event]) {
     let budget = Budget { should_stop: &should_stop, bytes_max: CHECK_BYTES_MAX };
     if let Some(violation) = checker::revisioned::judge(&history, &budget).violation {
         assert!(violation.operations.iter().all(|at| *at < history.operations().len()));
+    }
+    for violation in checker::message_stream::judge(&history, &|_| true).violations {
+        assert!(violation.operations.iter().all(|it| history.operations().contains(it)));
     }
 }
 

@@ -59,7 +59,7 @@ func (c *connection) localRead(ctx context.Context, request localRead) (Fields, 
 type reader func(ctx context.Context, s *stream, local *replica, isFinal bool) (any, error)
 
 func (c *connection) localValue(ctx context.Context, s *stream, read reader, isFinal bool) (any, error) {
-	local, err := c.replica(s, s.text, true)
+	local, err := replicaAt(c.node, s, s.text, true)
 	if err != nil {
 		return nil, err
 	}
@@ -77,8 +77,12 @@ func (c *connection) version(group string) string {
 }
 
 func (c *connection) localMessages(ctx context.Context, s *stream, local *replica, _ bool) (any, error) {
-	messages, _, err := c.contents(ctx, s, local)
 	value := []any{Fields{"last_sequence": local.State.LastSeq}}
+	// A replica may defer the removal of messages without interest. Scans check that it has the others.
+	if s.Retention == "interest" {
+		return value, nil
+	}
+	messages, _, err := c.contents(ctx, s, local)
 	for _, it := range messages {
 		value = append(value, it)
 	}
@@ -96,7 +100,7 @@ func (o *consumer) localState(_ context.Context, s *stream, local *replica, isFi
 			state["subjects"] = it.Config.FilterSubjects
 		}
 		// A follower forgets a pending message that was removed only when it becomes the leader.
-		if isFinal && s.MaxMessages+s.MaxPerSubject+s.TTL == 0 && !s.hasRemovals.Load() && !s.hasExpiring.Load() {
+		if isFinal && s.Retention != "interest" && s.MaxMessages+s.MaxPerSubject+s.TTL == 0 && !s.hasRemovals.Load() && !s.hasExpiring.Load() {
 			state["unacknowledged"] = it.NumAckPending
 		}
 		return state, nil

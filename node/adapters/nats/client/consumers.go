@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -69,7 +70,33 @@ func (c *connection) subscribe(ctx context.Context, s *stream, request consumerR
 		until := time.Now().Add(ackWait)
 		config.PauseUntil = &until
 	}
-	return nil, c.updateConsumer(ctx, s, o, func() { o.config = config })
+	err := c.updateConsumer(ctx, s, o, func() { o.config = config })
+	if err == nil && s.Retention == "interest" && *awaitInterest {
+		err = c.awaitReplicas(ctx, s, config)
+	}
+	return nil, err
+}
+
+// awaitReplicas waits until each replica of a stream has a consumer's filter. Until then it discards the messages
+// of that consumer, which is a known defect: https://github.com/nats-io/nats-server/pull/7440.
+func (c *connection) awaitReplicas(ctx context.Context, s *stream, wanted jetstream.ConsumerConfig) error {
+	g, err := c.group(ctx, "STREAM.INFO."+s.text)
+	if err != nil {
+		return err
+	}
+	isWanted := func(it jetstream.ConsumerInfo) bool {
+		return it.Name == wanted.Durable && slices.Equal(it.Config.FilterSubjects, wanted.FilterSubjects)
+	}
+	for peers, tries := g.peers(), 0; len(peers) > 0; {
+		if local, err := replicaAt(peers[0], s, s.text, true); err == nil && slices.ContainsFunc(local.Consumers, isWanted) {
+			peers = peers[1:]
+		} else if tries++; tries > 4 {
+			return fmt.Errorf("%s does not know the consumer yet", peers[0])
+		} else {
+			time.Sleep(200 * time.Millisecond)
+		}
+	}
+	return nil
 }
 
 // updateConsumer sends the consumer's configuration, as `edit` leaves it.

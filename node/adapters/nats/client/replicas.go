@@ -71,14 +71,14 @@ type replica struct {
 
 var errNoReplica = errors.New("the node has no replica")
 
-// replica returns the node's copy of a stream or of its mirror.
-func (c *connection) replica(s *stream, name string, hasConsumers bool) (*replica, error) {
+// replicaAt returns a node's copy of a stream or of its mirror.
+func replicaAt(node string, s *stream, name string, hasConsumers bool) (*replica, error) {
 	var state struct {
 		Accounts []struct {
 			Streams []replica `json:"stream_detail"`
 		} `json:"account_details"`
 	}
-	if err := monitor(c.node, fmt.Sprint("/jsz?acc=$G&streams=true&config=true&consumers=", hasConsumers), &state); err != nil {
+	if err := monitor(node, fmt.Sprint("/jsz?acc=$G&streams=true&config=true&consumers=", hasConsumers), &state); err != nil {
 		return nil, err
 	}
 	for _, account := range state.Accounts {
@@ -126,7 +126,7 @@ func (c *connection) contents(ctx context.Context, s *stream, before *replica) (
 	if err != nil {
 		return nil, false, err
 	}
-	after, err := c.replica(s, before.Name, false)
+	after, err := replicaAt(c.node, s, before.Name, false)
 	// If the connection is still the same, so is the process.
 	isExact = err == nil && after.State.LastSeq == before.State.LastSeq && c.FlushWithContext(ctx) == nil
 	return append([]message{}, messages...), isExact, err
@@ -148,7 +148,7 @@ func (c *connection) scan(ctx context.Context, s *stream, request scan) (Fields,
 			return Fields{"replica": false}, nil
 		}
 	}
-	local, err := c.replica(s, name, false)
+	local, err := replicaAt(c.node, s, name, false)
 	if err == errNoReplica && request.Until == 0 {
 		return Fields{"replica": false}, nil
 	} else if err != nil {

@@ -155,7 +155,7 @@ func TestNoQuorumIsCountedOnceItShrinks(t *testing.T) {
 	c.elect()
 	c.broadcast(1, 1, position{1, 1}, item{entryRemovePeer, []byte(peerID("n3"))})
 	c.broadcast(1, 2, position{1, 2}, item{entryRemovePeer, []byte(peerID("n2"))})
-	c.expect("cfg commit", "ev voters", "cfg [n1 n2 n3]", "cfg [n1 n2]", "commit [n1 n2 n3]", "cfg [n1]", "commit")
+	c.expect("cfg commit", "ev voters", "cfg [n1 n2 n3]", "cfg [n1 n2]", "commit", "cfg [n1]", "commit")
 }
 
 func TestAVoteHasTheLogEndAtWhichItWasStored(t *testing.T) {

@@ -5,9 +5,13 @@ package main
 import (
 	"fmt"
 	"maps"
+	"regexp"
 )
 
 const metaGroup = "_meta_"
+
+// inMemory matches the groups whose log is not durable, such as that of a temporary consumer while it moves.
+var inMemory = regexp.MustCompile(`^[SC]-R\d+M-`)
 
 type group struct {
 	decoder    *decoder
@@ -99,6 +103,9 @@ func (g *group) candidacy(node string, term uint64) *candidacy {
 
 func (r *replica) emit(ev string, term uint64, fields Fields) {
 	g := r.group
+	if inMemory.MatchString(g.name) {
+		return
+	}
 	fields["term"], fields["group"] = term, g.name
 	if g.generation > 0 {
 		fields["group"] = fmt.Sprintf("%s#%d", g.name, g.generation+1)

@@ -1,0 +1,105 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// serve connects to a server that answers each publish with `reply`, or with "no responders" if that is empty.
+func serve(t *testing.T, reply string) (*connection, chan struct{}) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	publishes := make(chan struct{}, 10)
+	go func() {
+		peer, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer peer.Close()
+		fmt.Fprint(peer, `INFO {"headers":true,"max_payload":9999,"proto":1,"version":"2.12.0"}`+"\r\n")
+		for lines := bufio.NewScanner(peer); lines.Scan(); {
+			switch words := strings.Split(lines.Text(), " "); words[0] {
+			case "PING":
+				fmt.Fprint(peer, "PONG\r\n")
+			case "PUB", "HPUB":
+				publishes <- struct{}{}
+				if reply == "" {
+					fmt.Fprintf(peer, "HMSG %s 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", words[2])
+				} else {
+					fmt.Fprintf(peer, "MSG %s 1 %d\r\n%s\r\n", words[2], len(reply), reply)
+				}
+			}
+		}
+	}()
+	conn, err := nats.Connect(listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(conn.Close)
+	js, _ := jetstream.New(conn)
+	return &connection{Conn: conn, js: js}, publishes
+}
+
+func TestOnlyRejectionsAreDefiniteAndNothingIsResent(t *testing.T) {
+	for reply, code := range map[string]int{
+		``: Unavailable,
+		`{"error":{"code":400,"err_code":10071}}`:      PreconditionFailed,
+		`{"error":{"code":503,"err_code":10077}}`:      Indefinite,
+		`{"error":{"code":503},"stream":"s0","seq":0}`: Indefinite,
+		`{"stream":"s0","seq":0,"duplicate":true}`:     Indefinite,
+	} {
+		c, publishes := serve(t, reply)
+		_, err := c.publish(context.Background(), &stream{prefix: "s0."}, publication{Subject: "k", Value: []byte("1")})
+		refusal := &Refusal{}
+		errors.As(err, &refusal)
+		if err == nil || refusal.Code != code || len(publishes) != 1 {
+			t.Errorf("%s: code %d, %d publishes, %v", reply, refusal.Code, len(publishes), err)
+		}
+	}
+}
+
+func TestAnyDamageChangesTheValue(t *testing.T) {
+	s := &stream{}
+	payload := s.payload([]byte("123"))
+	if value := string(s.value(payload)); value != "123" {
+		t.Fatal(value)
+	}
+	for i := range payload {
+		payload[i] ^= 1
+		if value := string(s.value(payload)); !strings.Contains(value, "damaged") {
+			t.Errorf("byte %d: %s", i, value)
+		}
+		payload[i] ^= 1
+	}
+}
+
+func TestANameIsReusedOnlyIfNoRequestCanStillHitIt(t *testing.T) {
+	for outcome, successor := range map[error]string{nil: "a", Refuse(Aborted, ""): "a", context.DeadlineExceeded: "b"} {
+		var names pool
+		n := names.take("a")
+		_ = n.change(func() error { return outcome })
+		_ = n.remove(&names, func() error { return nil })
+		if n.change(func() error { return nil }) == nil || names.take("b").text != successor {
+			t.Errorf("after %v", outcome)
+		}
+	}
+}
+
+func TestGroupsHaveNoMoreReplicasThanNodes(t *testing.T) {
+	for list, replicas := range map[string]int{"a": 1, "a,b,c": 3, "a,b,c,d,e,f,g": 5} {
+		if *nodeList = list; fullReplicas() != replicas {
+			t.Errorf("%s: %d", list, fullReplicas())
+		}
+	}
+}
