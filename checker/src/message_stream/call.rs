@@ -38,6 +38,7 @@ pub(super) enum Request {
     },
     Scan {
         node: String,
+        until: Option<i64>,
         source: Source,
     },
     /// No subjects means all.
@@ -109,13 +110,31 @@ pub(super) struct Reply {
     pub pending: Option<i64>,
 }
 
+impl Reply {
+    pub fn is_drained(&self) -> bool {
+        self.pending == Some(0) && self.messages.is_empty()
+    }
+}
+
+fn has_failed(operation: &Operation) -> bool {
+    matches!(operation.outcome, Outcome::Failed(_))
+}
+
+/// From when a stream may be dropped.
+pub(super) fn dropping(operations: &[&Operation]) -> Option<Time> {
+    operations.iter().find(|it| &*it.f == "drop" && !has_failed(it)).map(|it| it.invoked.position)
+}
+
 /// Decodes a stream's operations, in the order of their invocations.
 ///
 /// Nothing is promised once the stream may have been dropped, so later replies are discarded.
 pub(super) fn parse_all<'a>(operations: &[&'a Operation]) -> Result<Vec<Call<'a>>, String> {
-    let has_failed = |it: &Operation| matches!(it.outcome, Outcome::Failed(_));
-    let drop = operations.iter().find(|it| &*it.f == "drop" && !has_failed(it));
-    let dropped = drop.map_or(Time::MAX, |it| it.invoked.position);
+    let dropped = dropping(operations).unwrap_or(Time::MAX);
+    let is_reuse =
+        |it: &&&Operation| &*it.f == "create" && it.invoked.position > dropped && !has_failed(it);
+    if let Some(again) = operations.iter().find(is_reuse) {
+        return Err(format!("line {}: its name is reused after a `drop`", again.invoked.line));
+    }
     let parse = |operation: &'a Operation| -> Result<Call<'a>, String> {
         let request = request(&operation.f, Object::of(&operation.input)?)?;
         let (reply, end) = match (&operation.outcome, operation.completed) {
@@ -174,7 +193,11 @@ fn request(f: &str, mut fields: Object) -> Result<Request, String> {
             from: it.int("from")?,
             source: source(it)?,
         },
-        "scan" => Request::Scan { node: it.text("node")?.unwrap_or_default(), source: source(it)? },
+        "scan" => Request::Scan {
+            until: it.int("until")?,
+            node: it.text("node")?.unwrap_or_default(),
+            source: source(it)?,
+        },
         "subscribe" => Request::Subscribe {
             consumer: consumer(it)?,
             subjects: it.list("subjects", "strings", |it| it.as_name().map(str::to_owned))?,
@@ -189,7 +212,7 @@ fn request(f: &str, mut fields: Object) -> Result<Request, String> {
         _ => return Err(format!("{f} is not one of {}", super::OPERATIONS.join(", "))),
     };
     // These only steer the client. Any other field might permit a removal.
-    let hints = ["limit", "until", "drain", "mirror", "bucket", "max_pending", "variant"];
+    let hints = ["limit", "drain", "mirror", "bucket", "max_pending", "variant"];
     let unknown = fields.names().find(|name| !hints.contains(name));
     unknown.map_or(Ok(request), |name| Err(format!("unknown field `{name}` of {f}")))
 }
@@ -217,6 +240,8 @@ fn reply(request: &Request, value: &Value) -> Result<Reply, String> {
             let messages: Result<_, String> =
                 it.objects("messages")?.into_iter().map(seen).collect();
             let (last, behind, pending) = (it.int("last")?, it.int("behind")?, it.int("pending")?);
+            let until = if let Request::Scan { until, .. } = request { *until } else { None };
+            let behind = behind.or(last.filter(|_| last < until));
             match it.names().find(|name| *name != "replica") {
                 Some(name) => Err(format!("unknown field `{name}` in the reply")),
                 None => {

@@ -142,11 +142,12 @@ impl<'a> Consumers<'a> {
                     return violation("wrong-selection", why, &[call]);
                 }
             }
-            if call.reply.pending == Some(0) && call.reply.messages.is_empty() {
-                drained.insert(name, (consumer, call, end));
+            if call.reply.is_drained() {
+                // Only the first and the last, since each takes a pass over the log.
+                drained.insert((name, drained.contains_key(&(name, false))), (consumer, call, end));
             }
         }
-        for (name, (consumer, fetch, end)) in drained {
+        for ((name, _), (consumer, fetch, end)) in drained {
             let mut earlier = log.messages.values().filter(|it| it.known < fetch.start);
             if let Some(it) = earlier.find(|it| consumer.awaits(it, end) && !may_remove(it, end)) {
                 let sequence = it.sequence;

@@ -8,6 +8,7 @@
 mod call;
 mod consumers;
 mod log;
+mod progress;
 mod reads;
 mod retention;
 
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 
 use crate::history::{History, Operation};
 use crate::value::Value;
-use call::{Call, Request, Source};
+use call::Call;
 use consumers::Consumers;
 use log::Log;
 use retention::Retention;
@@ -62,8 +63,8 @@ pub struct Judgement {
     pub doubt: Option<String>,
     /// The number of streams.
     pub streams: usize,
-    /// The streams that were neither dropped nor fenced, so that a loss at their end cannot show.
-    pub unfenced: usize,
+    /// The streams that were neither dropped nor scanned to their end, where a loss cannot show.
+    pub unscanned: usize,
     /// The number of messages with a known sequence number.
     pub messages: usize,
 }
@@ -114,56 +115,14 @@ fn check(
 ) -> Checked {
     let calls = call::parse_all(operations).map_err(Problem::Doubt)?;
     let log = Log::of(&calls)?;
-    let is_closed = operations.iter().any(|it| matches!(&*it.f, "fence" | "drop"));
     totals.messages += log.messages.len();
-    totals.unfenced += usize::from(!is_closed && !log.messages.is_empty());
+    totals.unscanned +=
+        usize::from(call::dropping(operations).is_none() && !progress::is_scanned(&calls));
     log.check_order()?;
     let consumers = Consumers::of(&calls)?;
     let retention = Retention::of(&calls, &log, &consumers)?;
     retention.check_publishes()?;
     reads::check(&calls, &log, &retention)?;
     consumers.check(&calls, &log, &|message, time| retention.may_remove(message, time, None))?;
-    check_progress(&calls, has_settled)
-}
-
-/// A client repeats each final operation until it is done, so the last attempt must be.
-fn check_progress(calls: &[Call<'_>], has_settled: &dyn Fn(&Operation) -> bool) -> Checked {
-    let mut last = BTreeMap::new();
-    for call in calls.iter().skip_while(|it| &*it.operation.f != "fence") {
-        let target = match &call.request {
-            Request::Publish(_) => "the stream".to_owned(),
-            Request::Scan { source: Source::Mirror, .. } => "its mirror".to_owned(),
-            Request::Scan { node, .. } => format!("its replica {node}"),
-            Request::Fetch { consumer } | Request::Ack { consumer, .. } => {
-                format!("its consumer {consumer}")
-            }
-            _ => continue,
-        };
-        last.insert(target, call);
-    }
-    for (target, call) in last {
-        let (f, reply) = (&call.operation.f, &call.reply);
-        let (anomaly, why) = match (&call.request, reply.behind, reply.pending) {
-            (Request::Fetch { .. } | Request::Ack { .. }, ..) if call.end.is_none() => {
-                ("unavailable-consumer", format!("{target} does not serve a final {f}"))
-            }
-            _ if call.end.is_none() => {
-                ("unavailable-stream", format!("{target} does not serve a final {f}"))
-            }
-            (Request::Scan { source, .. }, Some(last), _) => (
-                if *source == Source::Mirror { "lagging-mirror" } else { "lagging-replica" },
-                format!("{target} stays at sequence {last}"),
-            ),
-            (_, _, Some(pending @ 1..)) if reply.messages.is_empty() => (
-                "stuck-consumer",
-                format!("{target} reports {pending} pending messages, but delivers none"),
-            ),
-            _ => continue,
-        };
-        return match has_settled(call.operation) {
-            true => violation(anomaly, why, &[call]),
-            false => Err(Problem::Doubt(format!("{why}, but may not have had time to recover"))),
-        };
-    }
-    Ok(())
+    progress::check(&calls, has_settled)
 }

@@ -15,8 +15,8 @@ pub(super) fn check<'a>(
     retention: &Retention<'a>,
 ) -> Checked {
     // A message that one read may lack, all later ones may lack. Forgetting it keeps the time
-    // linear in the size of the replies.
-    let mut retained: FxHashMap<Scope, BTreeSet<i64>> = FxHashMap::default();
+    // linear in the size of the replies. Scans up to the tip have stricter rules, and their own set.
+    let mut retained: FxHashMap<(Scope, bool), BTreeSet<i64>> = FxHashMap::default();
     for (end, call) in call::by_end(calls) {
         let (scope, from, source) = match &call.request {
             Request::Read { subject, from, source } => (subject.as_deref(), *from, *source),
@@ -34,12 +34,24 @@ pub(super) fn check<'a>(
         let to = last.max(seen.last().map(|it| it.sequence));
         let Some((from, to)) = from.zip(to).filter(|(from, to)| from <= to) else { continue };
         let last = last.filter(|_| source == Source::Origin);
+        // A lagging replica may learn of a removal before the messages that precede it.
+        let tip = last.filter(|last| log.between(None, *last, i64::MAX).is_empty());
+        let oldest: FxHashMap<&str, i64> =
+            seen.iter().rev().map(|it| (&*it.subject, it.sequence)).collect();
         let all = || log.between(scope, 0, i64::MAX).iter().copied().collect();
         let is_skipped = |it: &i64| seen.binary_search_by_key(it, |seen| seen.sequence).is_err();
-        for sequence in retained.entry(scope).or_insert_with(all).extract_if(from..=to, is_skipped)
+        for sequence in retained
+            .entry((scope, tip.is_some()))
+            .or_insert_with(all)
+            .extract_if(from..=to, is_skipped)
         {
             let it = &log.messages[&sequence];
-            if !retention.may_remove(it, end, last) {
+            let has_older = oldest.get(&*it.publish.subject).is_some_and(|first| *first < sequence);
+            let is_explained = match tip {
+                Some(_) if has_older => retention.may_remove_alone(it, end),
+                _ => retention.may_remove(it, end, tip),
+            };
+            if !is_explained {
                 let anomaly = match (source, retention.config.policy) {
                     (Source::Mirror, _) => "unmirrored-message",
                     (_, Policy::Limits) => "lost-message",

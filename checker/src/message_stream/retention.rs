@@ -107,11 +107,9 @@ impl<'a> Retention<'a> {
         later.map_or(i64::MAX, |it| it.1 - 1)
     }
 
-    /// Whether a message may be gone by `time`, from a replica that ends at `last`, if that is
+    /// Whether a message may be gone by `time`, from a stream that ends at `last`, if that is
     /// known.
     pub fn may_remove(&self, message: &Message<'a>, time: Time, last: Option<i64>) -> bool {
-        // A lagging replica may learn of an eviction before the message that caused it.
-        let last = last.filter(|last| self.log.between(None, *last, i64::MAX).is_empty());
         let last = last.unwrap_or(i64::MAX).min(self.highest_possible(time));
         self.may_discard(message, time) || self.may_evict(message, last)
     }
@@ -127,9 +125,15 @@ impl<'a> Retention<'a> {
     }
 
     fn may_discard(&self, message: &Message<'a>, time: Time) -> bool {
+        self.possible.of(message, time).is_some() || self.may_remove_alone(message, time)
+    }
+
+    /// Whether a message may be gone while an older one of its subject remains. Purges and limits
+    /// remove the oldest first.
+    pub fn may_remove_alone(&self, message: &Message<'a>, time: Time) -> bool {
         self.config.expires
             || message.publish.expires
-            || self.possible.of(message, time).is_some()
+            || self.possible.deleted.get(&message.sequence).is_some_and(|it| it.0 < time)
             || match self.config.policy {
                 Policy::Limits => false,
                 Policy::WorkQueue => self.consumers.may_have_acknowledged(message, time),

@@ -440,7 +440,8 @@ impl Faults {
         // Write-ahead: the record is flushed before the fault is applied, so that it survives a
         // crash that the fault causes.
         let targets = plan.targets.clone();
-        let is_rival = nemesis::stall::is_rival(&pending.cause);
+        let is_rival = nemesis::stall::is_rival(&pending.cause)
+            && self.active.values().any(|it| nemesis::stall::is_stall(it.kind));
         let (params, cause) = (Json::Object(plan.params), pending.cause);
         let mut event = event_of(id, now, FaultOp::Inject, kind, targets, params, Json::Null);
         event.trigger = cause;

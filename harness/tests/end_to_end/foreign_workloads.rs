@@ -220,7 +220,11 @@ fn a_stream_loses_only_messages_that_nothing_removed() {
         1 read {:from 1 :skip 1} -> < | | unknown | unknown field
         1 publish {:value 9} -> ok {:sequence 2} | | violation | nonmonotonic-sequence
         1 fence {:value 9} -> info | | unknown | time to recover
-        1 fence {:value 9} -> info; wait; 2 fence {:value 10} -> fail | | violation | unavailable-stream
+        1 fence {:value 9} -> info; wait; 2 fence {:value 10} -> fail | | unknown | time to recover
+        1 fence {:value 9} -> ok {:sequence 4}; 1 scan {:until 4} -> ok {:last 0} | | unknown | time to recover
+        2 purge {} -> info; 1 scan {} -> ok {:last 3} | | valid |
+        2 purge {} -> info; 1 scan {} -> ok {:last 3 :messages [{:sequence 1 :value 7}]} | | violation | lost-message
+        1 drop {} -> ok; 1 create {} -> ok | | unknown | reused
     "#;
     expect("stream", prefix, &table.replace('<', "ok {:messages [{:sequence 3 :value 8}]}"));
 }

@@ -112,9 +112,9 @@ impl Mix {
         }
         if kind == Kind::Drop || view.age >= self.age_max || view.parting_scans.is_some() {
             // The replicas are scanned first, or the drop would hide their losses.
-            let scans = view.parting_scans.get_or_insert(0);
-            *scans += 1;
-            if let Some(node) = nodes.get(*scans - 1) {
+            if let Some(node) =
+                draw.pick(view.parting_scans.get_or_insert_with(|| [nodes; 3].concat()))
+            {
                 return ("scan", json!({ "node": node }));
             }
             view.stage = Stage::Deleting;

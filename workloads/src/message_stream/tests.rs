@@ -248,8 +248,8 @@ fn simulate(seed: u64, bug: &str, has_settled: bool) -> Judgement {
 fn a_correct_broker_is_never_accused() {
     let count = std::env::var("HISTORIES").map_or(100, |it| it.parse().unwrap());
     for seed in 0..count {
-        let Judgement { violations, doubt, messages, unfenced, .. } = simulate(seed, "", true);
-        assert_eq!((violations, doubt, unfenced), (vec![], None, 0), "seed {seed}");
+        let Judgement { violations, doubt, messages, unscanned, .. } = simulate(seed, "", true);
+        assert_eq!((violations, doubt, unscanned), (vec![], None, 0), "seed {seed}");
         assert!(messages > 10, "seed {seed}");
     }
 }
@@ -269,7 +269,7 @@ fn each_mistake_of_a_broker_is_found_and_named() {
 #[test]
 fn no_progress_is_undecided_until_the_system_has_settled() {
     let Judgement { violations, doubt, .. } = simulate(1, "lagging-replica", false);
-    assert!(violations.is_empty() && doubt.unwrap().contains("stays at sequence 0"));
+    assert!(violations.is_empty() && doubt.unwrap().contains("time to recover"));
 }
 
 /// Without concurrency, the checker must require exactly the messages that the broker retains.

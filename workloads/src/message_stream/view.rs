@@ -46,8 +46,8 @@ pub(super) struct StreamView {
     pub consumers: BTreeMap<String, ConsumerView>,
     /// The number of publishes and subscribes, by which it retires.
     pub age: u64,
-    /// The number of scans since it was due to be dropped.
-    pub parting_scans: Option<usize>,
+    /// Once it is due to be dropped: the nodes that are still to be scanned, once for each attempt.
+    pub parting_scans: Option<Vec<NodeId>>,
     is_fenced: bool,
     final_scans: usize,
 }
@@ -87,6 +87,11 @@ impl StreamView {
             }
             ("scan", Some(reply)) if self.is_fenced => {
                 self.final_scans += usize::from(reply["behind"].is_null());
+            }
+            ("scan", _) => {
+                let Some(due) = &mut self.parting_scans else { return };
+                let attempts = due.extract_if(.., |it| request["node"] == it.as_str());
+                attempts.take(if reply.is_some() { usize::MAX } else { 1 }).for_each(drop);
             }
             _ => self.learn_of_consumer(f, request, reply),
         }

@@ -48,11 +48,11 @@ pub fn judge(
         let quiescent = QuiescentReads::new(source, watch);
         let has_settled = |it: &Operation| is_complete && quiescent.contains(it);
         let judgement = message_stream::judge(&builder.finish(), &has_settled);
-        let unfenced = (judgement.unfenced > 0).then(|| {
-            let streams = plural(judgement.unfenced as u64, "stream");
-            format!("losses after the last read of {streams} without a `fence`")
+        let unscanned = (judgement.unscanned > 0).then(|| {
+            let streams = plural(judgement.unscanned as u64, "stream");
+            format!("losses after the last read of {streams} without a final `scan`")
         });
-        [check(&judgement)].into_iter().chain(Check::not_covered(unfenced.as_slice())).collect()
+        [check(&judgement)].into_iter().chain(Check::not_covered(unscanned.as_slice())).collect()
     };
     Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
 }

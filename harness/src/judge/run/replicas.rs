@@ -36,6 +36,9 @@ fn judge(mut comparison: Json, is_settled: bool) -> Check {
         });
         return match comparison["problem"].as_str() {
             Some(problem) => check(CheckVerdict::Unknown, problem.to_owned()),
+            None if comparison["compared"] == 0 && comparison["versioned"].as_u64() <= Some(0) => {
+                check(CheckVerdict::Skipped, "no key had replicas to compare".to_owned())
+            }
             None => check(
                 CheckVerdict::Valid,
                 format!("{} keys are the same on all nodes{earlier}", comparison["compared"]),

@@ -41,10 +41,23 @@ func acquire(ctx context.Context, node string, r lockRequest) (Fields, error) {
 		return Fields{"token": token}, nil
 	}
 	if _, err := at(node).Revoke(ctx, lease.ID); err != nil {
+		go abandon(node, lease.ID)
 		return nil, Refuse(Indefinite, "cannot leave the queue: %v", err)
 	}
 	// Not PreconditionFailed: the wait may have been for other waiters, and not for a holder.
 	return nil, Refuse(Aborted, "%v", err)
+}
+
+// abandon revokes a lease whose token no client knows. It would otherwise block its lock for good.
+func abandon(node string, lease clientv3.LeaseID) {
+	for range time.Tick(time.Second) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		_, err := at(node).Revoke(ctx, lease)
+		cancel()
+		if err == nil || is(err, rpctypes.ErrLeaseNotFound) {
+			return
+		}
+	}
 }
 
 // lock returns the fencing token: the revision that created the holder's key.

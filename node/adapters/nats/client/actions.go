@@ -180,7 +180,11 @@ func (c *connection) scaleOne(ctx context.Context, s *stream) error {
 // resizeConsumer sets a consumer's replicas; 0 means those of its stream.
 func (c *connection) resizeConsumer(ctx context.Context, s *stream, o *consumer, replicas int) error {
 	o.retire()
-	return c.updateConsumer(ctx, s, o, func() { o.config.Replicas = replicas })
+	err := c.updateConsumer(ctx, s, o, func() { o.config.Replicas = replicas })
+	if _, isDefinite := err.(*Refusal); err != nil && !isDefinite {
+		o.mayRevert.Store(true)
+	}
+	return err
 }
 
 func (c *connection) scaleConsumer(ctx context.Context, s *stream) error {

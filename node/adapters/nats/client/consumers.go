@@ -3,12 +3,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -25,6 +27,9 @@ type consumer struct {
 	// Held during an update, so that scaling writes back the latest requested filter.
 	updating sync.Mutex
 	config   jetstream.ConsumerConfig
+	// A scaling timed out, and may restore its filter at any time.
+	mayRevert  atomic.Bool
+	maxPending int
 	// The reply subject of each sequence number's latest delivery.
 	deliveries sync.Map
 }
@@ -52,7 +57,7 @@ func (c *connection) subscribe(ctx context.Context, s *stream, request consumerR
 	registry.Lock()
 	o := s.consumers[request.Consumer]
 	if o == nil {
-		o = &consumer{name: s.consumerNames.take(request.Consumer)}
+		o = &consumer{name: s.consumerNames.take(request.Consumer), maxPending: request.MaxPending}
 		s.consumers[request.Consumer] = o
 	}
 	registry.Unlock()
@@ -71,7 +76,9 @@ func (c *connection) subscribe(ctx context.Context, s *stream, request consumerR
 		config.PauseUntil = &until
 	}
 	err := c.updateConsumer(ctx, s, o, func() { o.config = config })
-	if err == nil && s.Retention == "interest" && *awaitInterest {
+	if err == nil && o.mayRevert.Load() {
+		err = errors.New("an earlier update may still take effect")
+	} else if err == nil && s.Retention == "interest" && *awaitInterest {
 		err = c.awaitReplicas(ctx, s, config)
 	}
 	return nil, err
@@ -146,7 +153,8 @@ func (c *connection) fetch(ctx context.Context, s *stream, request consumerReque
 	}
 	wait := fetchWait
 	if request.Drain {
-		wait = drainWait
+		// A batch that cannot fill would wait for the whole time.
+		wait, request.Limit = drainWait, min(request.Limit, cmp.Or(o.maxPending, request.Limit))
 	}
 	batch, err := opened.Fetch(max(request.Limit, 1), jetstream.FetchMaxWait(wait))
 	if err != nil {

@@ -116,7 +116,7 @@ func (g group) peers() []string {
 	return peers
 }
 
-// contents returns a replica's messages. `isExact` is false if it grew meanwhile.
+// contents returns a replica's messages. `isExact` is false if it changed meanwhile.
 func (c *connection) contents(ctx context.Context, s *stream, before *replica) (_ []message, isExact bool, _ error) {
 	all := selection{From: new(uint64), Limit: math.MaxInt, only: before}
 	if before.Name != s.text {
@@ -128,7 +128,8 @@ func (c *connection) contents(ctx context.Context, s *stream, before *replica) (
 	}
 	after, err := replicaAt(c.node, s, before.Name, false)
 	// If the connection is still the same, so is the process.
-	isExact = err == nil && after.State.LastSeq == before.State.LastSeq && c.FlushWithContext(ctx) == nil
+	isExact = err == nil && after.State.LastSeq == before.State.LastSeq && after.State.Msgs == before.State.Msgs &&
+		c.FlushWithContext(ctx) == nil
 	return append([]message{}, messages...), isExact, err
 }
 

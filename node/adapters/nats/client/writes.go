@@ -21,7 +21,6 @@ import (
 const (
 	wrongLastSequence = 10071
 	conditionInFlight = 10164
-	duplicateInFlight = 10158
 )
 
 type publication struct {
@@ -63,8 +62,6 @@ func (c *connection) publish(ctx context.Context, s *stream, p publication) (Fie
 		return nil, unavailable(err)
 	case hasCode(err, wrongLastSequence, conditionInFlight):
 		return nil, Refuse(PreconditionFailed, "%v", err)
-	case hasCode(err, duplicateInFlight):
-		return nil, Refuse(TxnConflict, "%v", err)
 	case err != nil:
 		return nil, err
 	case ack.Sequence == 0:
