@@ -295,3 +295,25 @@ fn only_named_variables_are_inherited_on_request() {
     assert!(log(&[("WHITEWATER_PASS_ENV", "UNSET, WANTED")]).starts_with("wanted given\n/"));
     assert!(log(&[("WHITEWATER_PASS_ENV", "")]).starts_with("given\n/"));
 }
+
+#[test]
+fn a_graceful_restart_sends_the_stop_signal() {
+    let scene = Scene::new("system-files-stop-signal");
+    let scenario =
+        script(&scene, &[r#"{ kind = "restart-graceful", at = "100ms", for = "100ms" }"#]);
+    for mode in modes(&scene) {
+        // A node with `user` runs below the supervisor.
+        for (name, keys) in [("plain", ""), ("supervised", "user = 4321")] {
+            let system = raft(&scene, &format!("stop_signal = \"SIGUSR2\"\n{keys}"));
+            let out = format!("{mode}-{name}");
+            let args =
+                format!("--system {system} {SHORT} --mode {mode} --time-limit 1s --out {out}");
+            scene.decided(&format!("run {scenario} {args}")).expect(VALID);
+            assert!(read(&scene.only_run(&out), "faults.jsonl").contains("SIGUSR2"), "{out}");
+        }
+        let system = raft(&scene, "stop_signal = \"SIGSTOP\"");
+        let refused =
+            scene.whitewater(&format!("run --system {system} --mode {mode}")).expect(USAGE);
+        assert!(refused.words().contains("not one of SIGTERM"), "{refused}");
+    }
+}
