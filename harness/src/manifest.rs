@@ -57,6 +57,13 @@ pub struct Internal {
     /// Whether the random faults include stalls, which old runs lack even with `all`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draws_stalls: bool,
+    /// Whether kills discard state by design: the system is not durable, or does not promise to
+    /// survive the power loss of this run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub kills_discard_state: bool,
+    /// Whether `status.jsonl` has the field `raft`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub samples_logs: bool,
     /// Fields of newer versions.
     #[serde(flatten)]
     unknown: Map<String, Json>,

@@ -8,6 +8,8 @@ use std::path::Path;
 
 use checker::invariants::{Sample, Samples};
 use protocol::NodeId;
+use protocol::message::RaftStatus;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
@@ -17,7 +19,7 @@ use crate::json_log::{JsonLogWriter, read_json_log};
 /// Version of the `status.jsonl` format; field `v` of every line.
 pub const STATUS_FORMAT: u32 = 1;
 
-/// One line of `status.jsonl`.
+/// The fields that every line of `status.jsonl` has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusRecord {
     /// [`STATUS_FORMAT`].
@@ -38,6 +40,25 @@ pub struct StatusRecord {
     pub applied: u64,
 }
 
+/// One line of `status.jsonl`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StatusLine {
+    /// The required fields.
+    #[serde(flatten)]
+    pub record: StatusRecord,
+    /// The state of the node's log, if it reported that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub raft: Option<RaftStatus>,
+}
+
+impl StatusLine {
+    /// A line with these fields.
+    pub fn new(record: StatusRecord, raft: Option<RaftStatus>) -> StatusLine {
+        StatusLine { record, raft }
+    }
+}
+
 /// Writes `status.jsonl`.
 pub type StatusLogWriter = JsonLogWriter<StatusRecord>;
 
@@ -46,6 +67,18 @@ pub type StatusLogWriter = JsonLogWriter<StatusRecord>;
 /// # Errors
 /// As for [`read_samples`].
 pub fn read_status_log(path: &Path) -> Result<Vec<StatusRecord>, Error> {
+    read(path)
+}
+
+/// Like [`read_status_log`], with the optional fields.
+///
+/// # Errors
+/// As for [`read_samples`].
+pub fn read_status_lines(path: &Path) -> Result<Vec<StatusLine>, Error> {
+    read(path)
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>, Error> {
     if !path.exists() {
         return Ok(Vec::new());
     }

@@ -111,6 +111,26 @@ pub fn read_traces(
     })
 }
 
+/// Calls `won` with the node, incarnation and term of each `leader` event outside named groups.
+///
+/// # Errors
+/// As for [`read_traces`].
+pub fn read_leaders(
+    run: &RunDir,
+    nodes: &[NodeId],
+    won: &mut dyn FnMut(NodeId, u32, u64),
+) -> Result<(), Error> {
+    let mut push = |item, fact: Option<&Fact>| {
+        if let TraceItem::Event(event) = item
+            && fact.is_some_and(|it| it.ev == "leader")
+        {
+            won(event.head.node, event.head.inc, event.head.term);
+        }
+    };
+    read(run, nodes, &BTreeMap::new(), &TraceEnds::unlimited(), true, &|| false, &mut push)
+        .map(drop)
+}
+
 fn read(
     run: &RunDir,
     nodes: &[NodeId],

@@ -31,6 +31,7 @@ clauses! {
     CommitQuorum: CommitSafety, "commit", "commit quorums";
     CommitTerm: CommitSafety, "commit", "commits of an older term's entries";
     HardState: Monotonicity, "hard", "the durable term and vote";
+    TermSurvives: Monotonicity, "hard", "terms across a restart";
     Indexes: Monotonicity, "start", "the commit index";
     VoteDurable: DurableBeforeSent, "hard", "the fsync before a vote";
     AckDurable: DurableBeforeSent, "synced", "the fsync before an acknowledgement";

@@ -14,6 +14,8 @@
 //!
 //! Cost: O(1) per event, and constant memory per node.
 
+mod restarts;
+
 use protocol::NodeId;
 use protocol::trace::{HardState, Start, TraceEvent, TraceKind};
 
@@ -32,6 +34,7 @@ pub(super) const EVENTS: &[&str] = &["start", "hard", "trunc", "commit", "apply"
 #[derive(Debug, Default)]
 pub(super) struct Monotonicity {
     nodes: Vec<Watermarks>,
+    restarts: restarts::Restarts,
     violations: Violations,
     faults: Gaps,
 }
@@ -129,9 +132,13 @@ impl Monotonicity {
     /// In partial traces only `hard` is checked: the other facts are just lower bounds.
     pub fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
         let ObservedFact { place, term, fact, cluster } = observed;
-        if fact.ev != "hard" || !cluster.supply.has_in_order("hard") {
+        if !cluster.supply.has_in_order("hard") {
+            return self.restarts.push(observed);
+        }
+        if fact.ev != "hard" {
             return;
         }
+        coverage.add(Clause::TermSurvives);
         coverage.add(Clause::HardState);
         if self.nodes.len() <= place.node() {
             self.nodes.resize(place.node() + 1, Watermarks::default());
@@ -385,7 +392,13 @@ impl Monotonicity {
         }
     }
 
-    pub fn finish(&mut self, cluster: &Cluster, gaps: &mut Gaps) -> Outcome {
+    pub fn finish(
+        &mut self,
+        cluster: &Cluster,
+        gaps: &mut Gaps,
+        coverage: &mut Coverage,
+    ) -> Outcome {
+        self.restarts.judge(cluster, coverage, &mut self.violations);
         for node in 0..self.nodes.len() {
             self.end_incarnation(node, cluster, gaps);
         }

@@ -5,7 +5,7 @@
 
 use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
-use protocol::message::Status;
+use protocol::message::{RaftStatus, Status};
 use results::fault_log::FaultEvent;
 use results::script::Point;
 use serde_json::Value as Json;
@@ -128,6 +128,8 @@ pub enum Event {
         /// Its incarnation when it was asked.
         incarnation: u32,
         report: Report,
+        /// The optional part of a status, which is only recorded.
+        raft: Option<RaftStatus>,
     },
     /// A node answered the workload's readiness probe, a request of this type, with
     /// `not-supported`.

@@ -404,7 +404,7 @@ impl Coordinator {
                 let workload = &mut self.workload;
                 self.clients.attempt_ended(client, msg_id, sent, &why, now, workload, out);
             }
-            Event::Polled { node, incarnation, report } => {
+            Event::Polled { node, incarnation, report, .. } => {
                 if self.nodes.polled(&node, incarnation, &report)
                     && let Phase::Recovering(wait) = &mut self.phase
                 {

@@ -14,7 +14,7 @@ use protocol::{NodeId, PROTOCOL_VERSION, error_code};
 use serde_json::Value as Json;
 
 use super::limits;
-use super::reply::Expected;
+use super::reply::{Expected, raft_status};
 use crate::coordinator::event::{Event, Report};
 use crate::system::Extensions;
 
@@ -38,6 +38,8 @@ pub struct HealthCheck {
     greeted: Option<u32>,
     /// Whether it has ever answered `status`.
     has_status: bool,
+    /// Whether its status includes `raft`, which products serve from costly diagnostics.
+    has_raft: bool,
     /// Whether `status` failed, so that the probe comes next.
     reads_next: bool,
     /// Whether it has served a read.
@@ -77,6 +79,7 @@ impl HealthCheck {
             setups: 0,
             greeted: None,
             has_status: false,
+            has_raft: false,
             reads_next: false,
             has_served: false,
             problem: String::new(),
@@ -132,8 +135,13 @@ impl HealthCheck {
             Asked::Setup => Expected::Any,
             Asked::Hello | Asked::Status => Expected::Known,
         };
-        match expected.parse(line) {
-            Ok(answer) => match self.report(incarnation, &answer.reply) {
+        let raft = if self.asked == Asked::Status { raft_status(line) } else { Ok(None) };
+        match expected.parse(line).and_then(|answer| Ok((answer, raft?))) {
+            Ok((answer, raft)) => match self.report(incarnation, &answer.reply) {
+                Some(report @ Report::Status(_)) => {
+                    self.has_raft |= raft.is_some();
+                    vec![Event::Polled { node: self.node.clone(), incarnation, report, raft }]
+                }
                 Some(report) => {
                     let asked = self.asked().to_owned();
                     let problem = || format!("answers `{asked}` with {}", said(&answer.reply));
@@ -194,7 +202,7 @@ impl HealthCheck {
             let factor = 2_u32.saturating_pow(self.setups.saturating_sub(1));
             return limits::POLL.saturating_mul(factor).min(limits::POLL_SETUP_MAX);
         }
-        if self.has_status { limits::POLL_STATUS } else { limits::POLL }
+        if self.has_status && !self.has_raft { limits::POLL_STATUS } else { limits::POLL }
     }
 
     /// The type of the last request.
@@ -282,7 +290,7 @@ impl HealthCheck {
     }
 
     pub fn polled(&self, incarnation: u32, report: Report) -> Event {
-        Event::Polled { node: self.node.clone(), incarnation, report }
+        Event::Polled { node: self.node.clone(), incarnation, report, raft: None }
     }
 }
 

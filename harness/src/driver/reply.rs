@@ -6,8 +6,8 @@
 use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::error_code;
-use protocol::message::{Body, Envelope, Reply};
-use serde::Deserialize as _;
+use protocol::message::{Body, Envelope, RaftStatus, Reply};
+use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
 /// An answer, and which request it answers.
@@ -93,6 +93,22 @@ impl Expected {
         };
         Ok(AnyAnswer { in_reply_to, reply })
     }
+}
+
+/// The field `raft` of a reply to `status`. A node may use that name for data of its own, so only an
+/// object with a `term` counts.
+///
+/// # Errors
+/// One of its fields has the wrong type.
+pub(super) fn raft_status(line: &[u8]) -> Result<Option<RaftStatus>, String> {
+    #[derive(Deserialize)]
+    struct Fields {
+        #[serde(default)]
+        raft: Json,
+    }
+    let raft = serde_json::from_slice::<Envelope<Fields>>(line).ok().map(|it| it.body.raft);
+    let raft = raft.filter(|it| it.get("term").is_some()).map(RaftStatus::deserialize);
+    raft.transpose().map_err(|error| format!("`raft`: {error}"))
 }
 
 /// An error whose code or text is not what Maelstrom has there. A code that no table names proves

@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use protocol::NodeId;
+use protocol::launch::Disk;
 use results::RunDir;
 use results::RunManifest;
 use results::manifest::{RunOutcome, Versions, WorkloadModel, file_digest};
@@ -336,6 +337,8 @@ impl Prepared {
             ..RunManifest::new(run_dir.id(), scenario, model, self.system.model.clone())
         }));
         manifest.internal.draws_stalls = self.draws(|name| name == stall::KIND.name);
+        manifest.internal.kills_discard_state = !self.system.model.durable
+            || self.disk(seed) == Disk::ForgetUnsynced && !self.promises_power_loss(seed);
         manifest.internal.keys = Some(self.system.keys());
         manifest.internal.availability = self.availability(seed);
         note_parts(&mut manifest, &parts);

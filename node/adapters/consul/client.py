@@ -19,7 +19,19 @@ def find(node, key, question):
     return (json.loads(base64.b64decode(found[0]["Value"])), found[0]["ModifyIndex"]) if found else (None, None)
 
 
+def status(node):
+    """Reports hashicorp/raft's `Stats`, which reads each index together with its term."""
+    stats = json.loads(exchange(node, 8500, "GET", "/v1/agent/self", timeout=8)[1])["Stats"]["raft"]
+    ends = [(int(stats[f"last_{part}_index"]), int(stats[f"last_{part}_term"])) for part in ("log", "snapshot")]
+    term, (last, last_term) = int(stats["term"]), max(ends)
+    # The library stores a term before it adopts it.
+    raft = {"term": term, "synced": True, "commit": int(stats["commit_index"]), "last": last, "last_term": last_term}
+    return {"role": stats["state"].lower(), "term": term, "raft": raft}
+
+
 def answer(node, request):
+    if request["type"] == "status":
+        return status(node)
     kind, key = request["type"], request["key"]
     if kind in ("read", "local-read"):
         return {"value": find(node, key, "consistent" if kind == "read" else "stale")[0]}
@@ -33,4 +45,4 @@ def answer(node, request):
     return {} if done else refusal(30, "it was written meanwhile")
 
 
-serve(answer, REGISTER)
+serve(answer, {"status": [], **REGISTER})

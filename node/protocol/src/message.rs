@@ -171,6 +171,32 @@ pub struct Status {
     pub applied: u64,
 }
 
+/// The optional field `raft` of `status_ok`: the state of the node's log, for sampled invariants.
+///
+/// It may be stale, and need not be read atomically. A value that differs from the previous one of
+/// the incarnation must have been read after it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RaftStatus {
+    /// The current term.
+    pub term: u64,
+    /// The commit index, or a lower bound of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<u64>,
+    /// The last index of the log, including its snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last: Option<u64>,
+    /// The term of the entry at `last`, read atomically with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_term: Option<u64>,
+    /// Whether `term` is on stable storage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub synced: bool,
+    /// Whether the cluster may have discarded state by design, as in a restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fresh: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

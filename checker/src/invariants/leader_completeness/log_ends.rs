@@ -22,8 +22,8 @@ type End = (Option<u64>, Option<u64>);
 pub(super) struct LogEnds {
     /// By term.
     leaders: BTreeMap<u64, BTreeMap<(NodeIndex, End), Place>>,
-    /// By term, the lowest index of its entries.
-    first_entries: BTreeMap<u64, (u64, Place)>,
+    /// By term, the lowest index of its entries, and the verb for the node that reported it.
+    first_entries: BTreeMap<u64, (u64, Place, &'static str)>,
 }
 
 impl LogEnds {
@@ -32,9 +32,12 @@ impl LogEnds {
             let key = (place.node(), (fact.last, fact.last_term));
             self.leaders.entry(term).or_default().entry(key).or_insert(place);
         }
-        for &Entry(idx, term, ..) in &fact.ents {
-            let first = self.first_entries.entry(term).or_insert((idx, place));
-            *first = (*first).min((idx, place));
+        // A log pattern cannot capture a list, so it names one entry.
+        let named = fact.idx.zip(fact.entry_term).filter(|it| fact.ev == "append" && it.0 > 0);
+        let verb = if named.is_some() { "has seen" } else { "holds" };
+        for (idx, term) in fact.ents.iter().map(|&Entry(idx, term, ..)| (idx, term)).chain(named) {
+            let first = self.first_entries.entry(term).or_insert((idx, place, verb));
+            *first = (*first).min((idx, place, verb));
         }
     }
 
@@ -71,14 +74,14 @@ impl LogEnds {
                 }
             }
         }
-        for (&term, &(idx, place)) in &self.first_entries {
+        for (&term, &(idx, place, verb)) in &self.first_entries {
             let commit = facts.committed_before(term).map(|it| it.highest);
             if let Some(commit) = commit.filter(|commit| commit.idx >= idx)
                 && !cluster.may_be_undone("append", place, term)
             {
                 let leader = self.leaders.get(&term).and_then(|it| it.keys().next()).map(|it| it.0);
                 let holder = names.name(place.node());
-                let what = format!("{holder} holds an entry of term {term} at index {idx}");
+                let what = format!("{holder} {verb} an entry of term {term} at index {idx}");
                 report(leader, term, place, what, commit);
             }
         }

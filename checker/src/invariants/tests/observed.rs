@@ -224,6 +224,14 @@ fn each_clause_of_unordered_facts_has_its_boundary() {
 
         leader-completeness | n1 0 2 commit idx=5; n2 0 3 append ents=[[?,3,'cmd','a']] | 5 | 6
 
+        leader-completeness | n1 0 2 commit idx=5; n2 0 4 append idx=? entry_term=3 | 5 | 6
+
+        monotonicity | n1 0 3 hard; n1 ? 2 hard | 1 | 0
+
+        monotonicity | n1 0 3 leader; n1 1 3 hard; n1 1 ? hard | 2 | 3
+
+        monotonicity | n1 0 3 vote FOR='n2'; n1 1 2 hard; n1 1 0 ? | step | fresh
+
         leader-completeness | n1 0 3 vote FOR='n2' last_term=1 last=? | 2 | 1
 
         state-machine-safety | n1 0 3 commit idx=5 entry_term=3;

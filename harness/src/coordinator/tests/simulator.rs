@@ -429,7 +429,7 @@ impl Simulator {
                 self.emit_trigger_events(&node);
                 let report = self.report(&node);
                 let incarnation = self.processes.get(&node).map_or(0, |p| p.incarnation);
-                self.deliver(Event::Polled { node, incarnation, report });
+                self.deliver(Event::Polled { node, incarnation, report, raft: None });
             }
             Due::Probe => {
                 self.schedule(50 * MS, Due::Probe);

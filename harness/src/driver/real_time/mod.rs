@@ -383,6 +383,7 @@ impl RealTime {
                     self.command(GuardianCommand::SetClock { node, clock });
                 }
                 Action::PrepareRestart { node, change } => {
+                    self.records.recorder.statuses.changed(&change);
                     let data = self.launcher.run_dir.node_data(&node);
                     match (self.launcher.prepare_restart(&node, &change, &data), &self.observing) {
                         (Err(why), _) => self.fail(why),

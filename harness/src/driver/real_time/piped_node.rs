@@ -203,7 +203,12 @@ impl PipedNode {
         self.next_poll = now + nanos(pause);
         match self.health.question(incarnation) {
             Question::Known(report) => {
-                events.push(Event::Polled { node: self.id.clone(), incarnation, report });
+                events.push(Event::Polled {
+                    node: self.id.clone(),
+                    incarnation,
+                    report,
+                    raft: None,
+                });
             }
             Question::Ask(request) => {
                 let (msg_id, line) = harness.request(self.identity.clone(), request);

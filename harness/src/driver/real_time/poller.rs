@@ -68,7 +68,7 @@ impl Poller {
                 for event in events {
                     let event = match event {
                         Event::Polled { node, incarnation, .. } if !is_same => {
-                            Event::Polled { node, incarnation, report: Report::Silent }
+                            Event::Polled { node, incarnation, report: Report::Silent, raft: None }
                         }
                         event => event,
                     };
@@ -93,7 +93,12 @@ impl Poller {
                 if self.program.is_some() {
                     let listens = self.route.listens();
                     let report = if listens { report } else { Report::Silent };
-                    return vec![Event::Polled { node: self.node.clone(), incarnation, report }];
+                    return vec![Event::Polled {
+                        node: self.node.clone(),
+                        incarnation,
+                        report,
+                        raft: None,
+                    }];
                 }
                 match self.connect().await {
                     Ok(fresh) => *connection = Some(fresh),
@@ -101,7 +106,7 @@ impl Poller {
                         return self.check.unreachable(incarnation, &self.refused(&error));
                     }
                 }
-                vec![Event::Polled { node: self.node.clone(), incarnation, report }]
+                vec![Event::Polled { node: self.node.clone(), incarnation, report, raft: None }]
             }
             Question::Ask(request) => match self.ask(request, connection).await {
                 Heard::Line(line) => self.check.answered(incarnation, &line),

@@ -6,3 +6,4 @@ mod marker;
 pub(super) mod recorder;
 pub(super) mod records;
 mod reserve;
+mod statuses;

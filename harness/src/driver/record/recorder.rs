@@ -12,14 +12,13 @@ use std::time::Instant;
 use checker::history::EventKind;
 use nix::errno::Errno;
 use protocol::NodeId;
-use protocol::message::Status;
+use protocol::message::{RaftStatus, Status};
 use results::assertions::{client_sdk_files, sdk_files};
 use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
 use results::history::{HistoryWriter, Process, Record};
 use results::manifest::RunOutcome;
 use results::message_log::{self, MessageLogWriter};
-use results::status_log::{STATUS_FORMAT, StatusLogWriter, StatusRecord};
 use results::suppressed_output::SuppressedOutput;
 use results::{Error, RunDir};
 use serde_json::json;
@@ -29,6 +28,7 @@ use workloads::Outcome;
 
 use super::marker::Marker;
 use super::reserve::Reserve;
+use super::statuses::Statuses;
 use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
@@ -41,9 +41,7 @@ pub struct Recorder {
     pub(in crate::driver) marks: Marker,
     history: HistoryWriter,
     faults: FaultLogWriter,
-    statuses: StatusLogWriter,
-    /// The nodes whose `status` is not recorded, because no check may believe it.
-    byzantine: Vec<NodeId>,
+    pub statuses: Statuses,
     manifest: Manifest,
     /// The manifest has changed since it was written.
     manifest_is_old: bool,
@@ -83,8 +81,7 @@ impl Recorder {
             has_failed: false,
             history: HistoryWriter::create(&run_dir.history())?,
             faults: FaultLogWriter::create(&run_dir.faults())?,
-            byzantine: manifest.byzantine.clone(),
-            statuses: StatusLogWriter::create(&run_dir.statuses())?,
+            statuses: Statuses::create(&run_dir, &manifest)?,
             run_dir,
             manifest,
             manifest_is_old: false,
@@ -163,6 +160,7 @@ impl Recorder {
     /// The record cannot be written.
     pub fn fault(&mut self, event: &FaultEvent) -> Result<(), Error> {
         self.faults.write(event)?;
+        self.statuses.fault(event);
         if event.op == FaultOp::Inject && self.manifest.times.first_fault.is_none() {
             self.manifest.times.first_fault = Some(event.time);
             self.manifest_is_old = true;
@@ -190,23 +188,14 @@ impl Recorder {
     pub fn status(
         &mut self,
         time: Nanos,
-        node: &NodeId,
-        incarnation: u32,
+        incarnation: (&NodeId, u32),
         status: &Status,
+        raft: Option<RaftStatus>,
     ) -> Result<(), Error> {
-        if self.byzantine.contains(node) {
-            return Ok(());
+        if raft.is_some() && !self.manifest.internal.samples_logs {
+            (self.manifest.internal.samples_logs, self.manifest_is_old) = (true, true);
         }
-        self.statuses.write(&StatusRecord {
-            v: STATUS_FORMAT,
-            time,
-            node: node.clone(),
-            incarnation,
-            role: status.role.clone(),
-            term: status.term,
-            commit: status.commit,
-            applied: status.applied,
-        })
+        self.statuses.write(time, incarnation, status, raft)
     }
 
     /// Notes a fact in the manifest.
@@ -258,6 +247,7 @@ impl Recorder {
     /// An incarnation of a node begins, which may write a trace.
     pub fn begin_incarnation(&mut self, node: &NodeId, incarnation: u32) {
         self.track(node, incarnation, false);
+        self.statuses.started(node, incarnation);
         let log = std::fs::metadata(self.run_dir.node_log(node));
         self.logs.entry(node.clone()).or_default().start = log.map_or(0, |log| log.len());
     }

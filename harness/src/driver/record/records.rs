@@ -72,8 +72,8 @@ impl Records {
 
     /// Records the status that a health check returned; ignores other events.
     pub fn status(&mut self, now: Nanos, event: &Event) {
-        if let Event::Polled { node, incarnation, report: Report::Status(status) } = event {
-            self.write(|recorder| recorder.status(now, node, *incarnation, status));
+        if let Event::Polled { node, incarnation, report: Report::Status(status), raft } = event {
+            self.write(|recorder| recorder.status(now, (node, *incarnation), status, *raft));
         }
     }
 

@@ -240,6 +240,7 @@ pub(super) trait Driver {
             Action::EndStall(fault) => self.end_stall(fault),
             Action::Excuse { node, incarnation } => sim.excuse(&node, incarnation),
             Action::PrepareRestart { node, change } => {
+                sim.records.recorder.statuses.changed(&change);
                 let data = sim.create_data_dir(&node);
                 let done =
                     data.and_then(|data| sim.launcher.prepare_restart(&node, &change, &data));

@@ -15,6 +15,7 @@ mod power_loss;
 pub(super) mod regression;
 pub(super) mod replicas;
 pub(super) mod run_checks;
+mod samples;
 mod sites;
 pub(super) mod traces;
 mod under_faults;

@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checker::families::raft;
-use checker::invariants::{Finding, Invariant, Outcome, Samples, Timing, Witness};
+use checker::invariants::{Finding, Invariant, Timing, Witness};
 use results::evidence::{Basis, Evidence};
 use results::observers::Observed;
 use results::trace_file::GroupFinding;
-use results::{BudgetLimits, Check, CheckVerdict, RunDir, RunVerdict, status_log, trace_file};
+use results::{BudgetLimits, Check, CheckVerdict, RunDir, RunVerdict, trace_file};
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::family::{self, of_outcome};
 use super::integrity::FileDamage;
+use super::samples;
 use crate::judge::watch::Watch;
 use crate::manifest::Manifest;
 
@@ -64,7 +65,7 @@ pub fn check(
             .map(|invariant| Check::new(invariant.name(), CheckVerdict::Unknown, error.to_string()))
             .collect(),
     };
-    add_samples(run, manifest, damage, &mut checks);
+    samples::add(run, manifest, damage, &mut checks);
     let is_undecided = |check: &&mut Check| check.verdict == CheckVerdict::Unknown;
     for check in checks.iter_mut().filter(is_undecided).filter(|_| !manifest.byzantine.is_empty()) {
         let to_do = "With Byzantine nodes, Raft's invariants can fail but not pass. Try more \
@@ -175,86 +176,6 @@ fn timing_stats(timing: &Timing, manifest: &Manifest) -> Json {
     })
 }
 
-/// Checks the `status` samples, which may show a violation that no trace does.
-fn add_samples(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
-    if manifest.status_is_a_hint {
-        return;
-    }
-    for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
-        if Samples::JUDGED.iter().any(|it| it.name() == check.name) {
-            damage.require(&run.statuses(), check);
-        }
-    }
-    // Read errors are ignored: an unreadable fault log or sample file can only remove evidence.
-    let faults = results::fault_log::read_fault_log(&run.faults());
-    let faults = faults.map(|log| log.records).unwrap_or_default();
-    let Ok(samples) = status_log::read_samples_under(&run.statuses(), &faults) else { return };
-    let samples = samples.with_several_leaders_a_term(manifest.several_leaders_a_term);
-    for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
-        if samples.count() > 0 && Samples::JUDGED.iter().any(|it| it.name() == check.name) {
-            let count = samples.count();
-            check.reason =
-                format!("{}; {count} samples of `status` show no violation", check.reason);
-            check.add_evidence(|it| (it.basis, it.samples) = (Some(Basis::Sampled), Some(count)));
-        }
-    }
-    for finding in samples.findings() {
-        let name = finding.invariant.name();
-        let found = checks.iter_mut().find(|check| check.name == name);
-        if let Some(check) = found.filter(|check| check.verdict != CheckVerdict::Violation) {
-            *check = of_samples(&finding);
-        }
-    }
-}
-
-/// The check of a finding whose witnesses are `status` samples.
-fn of_samples(finding: &Finding) -> Check {
-    let Outcome::Violation { why, events, .. } = &finding.outcome else {
-        return of_finding(finding, &[]);
-    };
-    let headline = match finding.invariant {
-        Invariant::ElectionSafety => "Several leaders of one term in `status` samples.",
-        _ => "A term or an index decreased in `status` samples.",
-    };
-    let reason = format!(
-        "{why}. The only evidence is these replies (status.jsonl), so the bug may also be in how \
-         the status is reported"
-    );
-    let check = Check::new(finding.invariant.name(), CheckVerdict::Violation, reason);
-    check.with_evidence(Evidence::of_samples(events).into()).with_headline(headline)
-}
-
 fn of_finding(finding: &Finding, story: &[Witness]) -> Check {
     of_outcome(finding.invariant.name(), &finding.outcome, story)
-}
-
-#[cfg(test)]
-mod tests {
-    use checker::invariants::Sample;
-
-    use super::*;
-
-    #[test]
-    fn a_sampled_finding_is_labelled_and_cites_no_trace_event() {
-        let mut samples = Samples::default();
-        for (node, commit) in [("n1", 9), ("n3", 9), ("n1", 9), ("n3", 8), ("n3", 8)] {
-            let node = node.into();
-            samples.push(&Sample {
-                node,
-                incarnation: 0,
-                leads: true,
-                term: 2,
-                commit,
-                applied: 0,
-            });
-        }
-        let checks: Vec<Check> = samples.findings().iter().map(of_samples).collect();
-        let nodes = Vec::from_iter(checks.iter().map(|it| Evidence::of(it).nodes));
-        assert_eq!(json!(nodes), json!([["n1", "n3"], ["n3"]]));
-        assert!(checks[0].reason.contains("n1 and n3 each say that they lead term 2"));
-        for check in checks {
-            assert!(check.headline().unwrap().contains("`status` samples"), "{check:?}");
-            assert_eq!(Evidence::of(&check).places, []);
-        }
-    }
 }

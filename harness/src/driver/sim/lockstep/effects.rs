@@ -480,7 +480,12 @@ impl Lockstep {
         let node = &self.nodes[at];
         if node.paused && node.stops == stops {
             let (id, incarnation) = (node.id.clone(), node.incarnation);
-            self.dispatch(Event::Polled { node: id, incarnation, report: Report::Silent });
+            self.dispatch(Event::Polled {
+                node: id,
+                incarnation,
+                report: Report::Silent,
+                raft: None,
+            });
         }
     }
 }

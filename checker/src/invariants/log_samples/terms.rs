@@ -1,0 +1,66 @@
+//! A restart does not lose a term in which the node led or voted.
+//!
+//! A node syncs its term before its vote counts, so the winner of a term has synced it. Samples do
+//! not show votes, and a reported term may not be synced yet. It counts only with `synced`, which
+//! then covers every vote up to that term.
+//!
+//! A later incarnation cannot report a stale term of an earlier one, but it may answer while it
+//! loads its state. Term 0 is therefore ignored, and another term needs two consecutive samples.
+//!
+//! Not covered: the vote itself, and a term that the node learns again before it is sampled twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::NodeId;
+
+use super::{Sample, SampledResult};
+use crate::invariants::finding::{Focus, Invariant, Outcome, Witness};
+
+#[derive(Debug, Default)]
+pub(super) struct Terms(BTreeMap<NodeId, BTreeMap<u32, Incarnation>>);
+
+#[derive(Debug, Default)]
+struct Incarnation {
+    /// The first term that two samples confirm.
+    first: Option<(u64, Witness)>,
+    /// The highest term that it reported as synced.
+    synced: u64,
+    /// The highest term that it won.
+    won: u64,
+}
+
+impl Terms {
+    pub fn push(&mut self, sample: &Sample, previous: Option<&Sample>, won: &BTreeSet<u64>) {
+        let node = self.0.entry(sample.node.clone()).or_default();
+        let (it, term) = (node.entry(sample.incarnation).or_default(), sample.status.term);
+        it.won = won.last().copied().unwrap_or(0);
+        if sample.status.synced {
+            it.synced = it.synced.max(term);
+        }
+        if it.first.is_none() && previous.is_some_and(|it| (1..=term).contains(&it.status.term)) {
+            it.first = Some((term, sample.witness(format!("says that its term is {term}"))));
+        }
+    }
+
+    pub fn judge(&self, is_shared: impl Fn(u64) -> bool, result: &mut SampledResult) {
+        for (node, incarnations) in &self.0 {
+            let mut durable = (0, "");
+            for (incarnation, it) in incarnations {
+                if let (Some((term, witness)), (before @ 1.., how)) = (&it.first, durable) {
+                    result.compared += 1;
+                    if *term < before {
+                        let why = format!(
+                            "{node} begins incarnation {incarnation} in term {term}, though it had \
+                             {how} term {before}"
+                        );
+                        let (events, focus) = (vec![witness.clone()], Focus::term(before));
+                        let outcome = Outcome::Violation { why, events, focus };
+                        result.report(Invariant::Monotonicity, outcome);
+                    }
+                }
+                let won = if is_shared(it.won) { it.won } else { 0 };
+                durable = durable.max((it.synced, "synced")).max((won, "won"));
+            }
+        }
+    }
+}

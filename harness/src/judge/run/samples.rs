@@ -1,0 +1,157 @@
+//! The invariants, judged on `status` samples. These can show a violation, but never its absence.
+
+use std::collections::BTreeMap;
+
+use checker::invariants::{Finding, Invariant, LogSamples, Outcome, SampledResult, Samples};
+use results::evidence::{Basis, Evidence};
+use results::status_log::{self, StatusLine};
+use results::{Check, CheckVerdict, Error, RunDir, trace_file};
+
+use super::family::of_outcome;
+use super::integrity::FileDamage;
+use crate::host::words::plural;
+use crate::manifest::Manifest;
+
+/// Adds the findings of the samples to the checks of the traces.
+pub fn add(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
+    if !manifest.status_is_a_hint {
+        add_roles(run, manifest, damage, checks);
+    }
+    let is_plain_raft = manifest.byzantine.is_empty() && !manifest.several_leaders_a_term;
+    if manifest.internal.samples_logs && is_plain_raft {
+        add_logs(run, manifest, damage, checks);
+    }
+}
+
+/// Checks the field `raft`.
+fn add_logs(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
+    // A lost line may have been `fresh`.
+    let results = match damage.of_file(&run.statuses()) {
+        Some(why) => Err(why.to_owned()),
+        None => judge_logs(run, manifest).map_err(|error| error.to_string()),
+    };
+    let rules = [(Invariant::LeaderCompleteness, "election"), (Invariant::Monotonicity, "restart")];
+    for (at, (invariant, unit)) in rules.into_iter().enumerate() {
+        let Some(check) = checks.iter_mut().find(|it| it.name == invariant.name()) else {
+            continue;
+        };
+        match (check.verdict, results.as_ref().map(|it| &it[at])) {
+            (CheckVerdict::Violation, _) => {}
+            (_, Ok(SampledResult { violation: Some(found), .. })) => *check = of_samples(found),
+            (CheckVerdict::Skipped, Ok(SampledResult { compared, .. })) => {
+                let found = match *compared {
+                    0 => format!("cover no {unit}"),
+                    count => format!("show no violation in {}", plural(count, unit)),
+                };
+                check.reason = format!("{}; samples of `raft` {found}", check.reason);
+                check.add_evidence(|it| it.basis = Some(Basis::Sampled));
+            }
+            (CheckVerdict::Skipped, Err(why)) => {
+                *check = Check::new(invariant.name(), CheckVerdict::Unknown, why);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn judge_logs(run: &RunDir, manifest: &Manifest) -> Result<[SampledResult; 2], Error> {
+    let lines = status_log::read_status_lines(&run.statuses())?;
+    let mut samples = LogSamples::default();
+    let mut won = |node, incarnation, term| samples.won(node, incarnation, term);
+    trace_file::read_leaders(run, &manifest.nodes, &mut won)?;
+    // As for Election Safety, a leader must report its term twice.
+    let mut claims = BTreeMap::new();
+    for it in lines.iter().map(|line| &line.record).filter(|it| it.role == "leader") {
+        let claim = (it.incarnation, it.term);
+        if !manifest.status_is_a_hint && claims.insert(&it.node, claim) == Some(claim) {
+            won(it.node.clone(), it.incarnation, it.term);
+        }
+    }
+    let mut counts = BTreeMap::new();
+    for StatusLine { record, raft, .. } in lines {
+        let seq = *counts.entry(record.node.clone()).and_modify(|it| *it += 1).or_insert(0);
+        if let Some(raft) = raft {
+            samples.push(record.node, record.incarnation, seq, raft);
+        }
+    }
+    Ok(samples.finish())
+}
+
+/// Checks the role, term and indexes that every sample has.
+fn add_roles(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
+    for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
+        if Samples::JUDGED.iter().any(|it| it.name() == check.name) {
+            damage.require(&run.statuses(), check);
+        }
+    }
+    // Read errors are ignored: an unreadable fault log or sample file can only remove evidence.
+    let faults = results::fault_log::read_fault_log(&run.faults());
+    let faults = faults.map(|log| log.records).unwrap_or_default();
+    let Ok(samples) = status_log::read_samples_under(&run.statuses(), &faults) else { return };
+    let samples = samples.with_several_leaders_a_term(manifest.several_leaders_a_term);
+    for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
+        if samples.count() > 0 && Samples::JUDGED.iter().any(|it| it.name() == check.name) {
+            let count = samples.count();
+            check.reason =
+                format!("{}; {count} samples of `status` show no violation", check.reason);
+            check.add_evidence(|it| (it.basis, it.samples) = (Some(Basis::Sampled), Some(count)));
+        }
+    }
+    for finding in samples.findings() {
+        let name = finding.invariant.name();
+        let found = checks.iter_mut().find(|check| check.name == name);
+        if let Some(check) = found.filter(|check| check.verdict != CheckVerdict::Violation) {
+            *check = of_samples(&finding);
+        }
+    }
+}
+
+/// The check of a finding whose witnesses are `status` samples.
+fn of_samples(finding: &Finding) -> Check {
+    let Outcome::Violation { why, events, .. } = &finding.outcome else {
+        return of_outcome(finding.invariant.name(), &finding.outcome, &[]);
+    };
+    let headline = match finding.invariant {
+        Invariant::ElectionSafety => "Several leaders of one term in `status` samples.",
+        Invariant::LeaderCompleteness => "A leader lacks a committed entry in `status` samples.",
+        _ => "A term or an index decreased in `status` samples.",
+    };
+    let reason = format!(
+        "{why}. The only evidence is these replies (status.jsonl), so the bug may also be in how \
+         the status is reported"
+    );
+    let check = Check::new(finding.invariant.name(), CheckVerdict::Violation, reason);
+    check.with_evidence(Evidence::of_samples(events).into()).with_headline(headline)
+}
+
+#[cfg(test)]
+mod tests {
+    use checker::invariants::Sample;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_sampled_finding_is_labelled_and_cites_no_trace_event() {
+        let mut samples = Samples::default();
+        for (node, commit) in [("n1", 9), ("n3", 9), ("n1", 9), ("n3", 8), ("n3", 8)] {
+            let node = node.into();
+            samples.push(&Sample {
+                node,
+                incarnation: 0,
+                leads: true,
+                term: 2,
+                commit,
+                applied: 0,
+            });
+        }
+        let checks: Vec<Check> = samples.findings().iter().map(of_samples).collect();
+        let nodes = Vec::from_iter(checks.iter().map(|it| Evidence::of(it).nodes));
+        assert_eq!(json!(nodes), json!([["n1", "n3"], ["n3"]]));
+        assert!(checks[0].reason.contains("n1 and n3 each say that they lead term 2"));
+        for check in checks {
+            assert!(check.headline().unwrap().contains("`status` samples"), "{check:?}");
+            assert_eq!(Evidence::of(&check).places, []);
+        }
+    }
+}
