@@ -1,5 +1,6 @@
 //! Finds a recorded run's inputs on this machine, and reports what is missing or differs.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use results::scenario::Overrides;
@@ -48,7 +49,17 @@ pub fn locate(
 /// Reports the programs of a built system that are missing or differ from the recorded ones.
 pub fn compare_programs(manifest: &Manifest, prepared: &Prepared, frontend: &dyn Frontend) {
     let Some(recorded) = manifest.internal.inputs.clone() else { return };
-    for (name, now) in &prepared.snapshot().inputs.programs {
+    let programs = &prepared.snapshot().inputs.programs;
+    let only_in = |a: &BTreeMap<String, _>, b: &BTreeMap<String, _>| {
+        a.keys().find(|name| !b.contains_key(*name)).cloned()
+    };
+    if let Some(then) = only_in(&recorded.programs, programs)
+        && let Some(now) = only_in(programs, &recorded.programs)
+    {
+        frontend
+            .note(&format!("the system now runs {now:?}, not {then:?}: the replay may diverge"));
+    }
+    for (name, now) in programs {
         match (recorded.programs.get(name), now) {
             (Some(Some(_)), None) => frontend.note(&format!("program {name} is missing")),
             (Some(Some(then)), Some(now)) if then != now => frontend.note(&differs(name)),
