@@ -2,8 +2,9 @@
 //!
 //! A node that offers them receives `hello` once per incarnation, then `status` periodically. Other
 //! nodes receive the workload's readiness probe until it succeeds, and then count as ready while
-//! they run. A client program that offers `setup` first receives it once per node. Plain Maelstrom
-//! nodes receive only the probe, because many exit on an unknown message type.
+//! they run. If a client program offers them, it first receives `after_start` once per incarnation,
+//! and `setup` once per node. Plain Maelstrom nodes receive only the probe, because many exit on an
+//! unknown message type.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use protocol::any::{AnyReply, AnyRequest};
 use protocol::lockstep::quoted;
 use protocol::message::{Reply, Request};
 use protocol::{NodeId, PROTOCOL_VERSION, error_code};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::limits;
 use super::reply::{Expected, raft_status};
@@ -34,6 +35,8 @@ pub struct HealthCheck {
     is_set_up: bool,
     /// How often `setup` was sent.
     setups: u32,
+    /// The last incarnation for which `after_start` succeeded.
+    started: Option<u32>,
     /// The incarnation that was greeted last.
     greeted: Option<u32>,
     /// Whether it has ever answered `status`.
@@ -52,6 +55,7 @@ pub struct HealthCheck {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Asked {
+    AfterStart,
     Setup,
     Hello,
     Status,
@@ -77,6 +81,7 @@ impl HealthCheck {
             asked: Asked::Probe,
             is_set_up: !extensions.setup,
             setups: 0,
+            started: None,
             greeted: None,
             has_status: false,
             has_raft: false,
@@ -102,6 +107,11 @@ impl HealthCheck {
 
     /// The next request for this incarnation.
     pub fn question(&mut self, incarnation: u32) -> Question {
+        if self.extensions.after_start && self.started != Some(incarnation) {
+            self.asked = Asked::AfterStart;
+            let fields = json!({ "incarnation": incarnation });
+            return Question::Ask(AnyRequest::new("after_start", fields));
+        }
         if self.has_served {
             return Question::Known(Report::NoStatus { serves: true });
         }
@@ -121,7 +131,7 @@ impl HealthCheck {
             return Question::Known(Report::NoStatus { serves: true });
         }
         Question::Ask(match self.asked {
-            Asked::Setup => unreachable!("it was asked above"),
+            Asked::AfterStart | Asked::Setup => unreachable!("it was asked above"),
             Asked::Hello => Request::Hello { version: PROTOCOL_VERSION }.into(),
             Asked::Status => Request::Status {}.into(),
             Asked::Probe => self.probe.clone(),
@@ -132,7 +142,7 @@ impl HealthCheck {
     pub fn answered(&mut self, incarnation: u32, line: &[u8]) -> Vec<Event> {
         let expected = match self.asked {
             Asked::Probe => Expected::of(&self.probe),
-            Asked::Setup => Expected::Any,
+            Asked::AfterStart | Asked::Setup => Expected::Any,
             Asked::Hello | Asked::Status => Expected::Known,
         };
         let raft = if self.asked == Asked::Status { raft_status(line) } else { Ok(None) };
@@ -198,6 +208,9 @@ impl HealthCheck {
 
     /// The pause before the next check in real time. A failing `setup` backs off exponentially.
     pub fn pause(&self) -> Duration {
+        if self.asked == Asked::AfterStart {
+            return limits::POLL;
+        }
         if !self.is_set_up {
             let factor = 2_u32.saturating_pow(self.setups.saturating_sub(1));
             return limits::POLL.saturating_mul(factor).min(limits::POLL_SETUP_MAX);
@@ -208,6 +221,7 @@ impl HealthCheck {
     /// The type of the last request.
     pub fn asked(&self) -> &str {
         match self.asked {
+            Asked::AfterStart => "after_start",
             Asked::Setup => "setup",
             Asked::Hello => "hello",
             Asked::Status => "status",
@@ -222,7 +236,11 @@ impl HealthCheck {
                 self.is_set_up = true;
                 None
             }
-            (Asked::Setup, Known(_)) => Some(Report::Silent),
+            (Asked::AfterStart, AnyReply::Other(_)) => {
+                self.started = Some(incarnation);
+                None
+            }
+            (Asked::AfterStart | Asked::Setup, Known(_)) => Some(Report::Silent),
             (Asked::Hello, reply) => {
                 self.greeted = Some(incarnation);
                 match reply {
@@ -315,7 +333,7 @@ mod tests {
 
     #[test]
     fn a_failing_setup_backs_off_until_it_succeeds() {
-        let extensions = Extensions { hello: false, status: true, setup: true };
+        let extensions = Extensions { status: true, setup: true, ..Extensions::NONE };
         let probe = AnyRequest::new("read", Json::Null);
         let mut check = HealthCheck::new("n1".into(), extensions, probe).with_status();
         let mut pause_after = |body: &str| {
@@ -425,6 +443,23 @@ mod tests {
         assert_eq!(answer(&mut check, 1, r#""type":"setup_ok""#), None);
         for incarnation in [1, 2] {
             assert_eq!(check.question(incarnation), Question::Ask(Request::Status {}.into()));
+        }
+    }
+
+    #[test]
+    fn each_incarnation_is_silent_until_after_start_succeeds() {
+        let mut check = check(Extensions { after_start: true, ..Extensions::NONE });
+        for incarnation in [0, 1] {
+            let hook = AnyRequest::new("after_start", json!({ "incarnation": incarnation }));
+            let done = r#""type":"after_start_ok""#;
+            for (reply, report) in [(&*error(11), Some(Report::Silent)), (done, None)] {
+                assert_eq!(check.question(incarnation), Question::Ask(hook.clone()));
+                assert_eq!(answer(&mut check, incarnation, reply), report);
+            }
+            if check.question(incarnation) == Question::Ask(read()) {
+                answer(&mut check, incarnation, &error(20));
+            }
+            assert!(matches!(check.question(incarnation), Question::Known(_)));
         }
     }
 

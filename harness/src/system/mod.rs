@@ -232,11 +232,14 @@ pub struct Extensions {
     pub status: bool,
     /// `setup`, for client programs alone: prepares the system, and tells when a node is ready.
     pub setup: bool,
+    /// `after_start`, for client programs alone: unseals or joins a node.
+    pub after_start: bool,
 }
 
 impl Extensions {
     /// Maelstrom's messages alone.
-    pub const NONE: Extensions = Extensions { hello: false, status: false, setup: false };
+    pub const NONE: Extensions =
+        Extensions { hello: false, status: false, setup: false, after_start: false };
 }
 
 /// The names of so many nodes of a system.
@@ -550,14 +553,19 @@ impl System {
     pub fn extensions(&self) -> Extensions {
         if let Some(client) = &self.client {
             let (status, setup) = (client.offers("status"), client.offers("setup"));
-            return Extensions { hello: false, status, setup };
+            let after_start = client.offers("after-start");
+            return Extensions { hello: false, status, setup, after_start };
         }
         if self.features.is_some() {
             let offers = |feature| self.offers(None, feature);
-            return Extensions { hello: offers("hello"), status: offers("status"), setup: false };
+            return Extensions {
+                hello: offers("hello"),
+                status: offers("status"),
+                ..Extensions::NONE
+            };
         }
         let is_plain = self.only_mode() == Some(Mode::Stdio) && self.describe.is_empty();
-        Extensions { hello: !is_plain, status: !is_plain, setup: false }
+        Extensions { hello: !is_plain, status: !is_plain, ..Extensions::NONE }
     }
 
     /// What clients call their keys: unless the system file says it, plain Maelstrom nodes get integers, as
