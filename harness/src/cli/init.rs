@@ -16,11 +16,11 @@ use crate::system::kit;
 pub struct Arguments {
     /// The directory to write [default: my-raft, or my-product].
     directory: Option<PathBuf>,
-    /// The language of the node skeleton.
+    /// The language of the node skeleton or client program.
     #[arg(long, value_enum, default_value = "python")]
     lang: Language,
-    /// Write a client program for an unmodified server, in Python, instead of a node.
-    #[arg(long, conflicts_with = "lang")]
+    /// Write a client program for an unmodified server, in Python or Go, instead of a node.
+    #[arg(long)]
     product: bool,
     /// The CI job to write.
     #[arg(long, value_enum, default_value = "github")]
@@ -47,7 +47,11 @@ enum Ci {
 /// Writes the kit and prints the next steps; returns the exit code.
 pub fn main(arguments: &Arguments) -> u8 {
     let (files, default) = match arguments.lang {
-        _ if arguments.product => (kit::PRODUCT, "my-product"),
+        Language::Python if arguments.product => (kit::PRODUCT, "my-product"),
+        Language::Go if arguments.product => (kit::GO_PRODUCT, "my-product"),
+        Language::Rust if arguments.product => {
+            return usage_error(&"--product needs --lang python or --lang go");
+        }
         Language::Rust => (kit::RUST, "my-raft"),
         Language::Go => (kit::GO, "my-raft"),
         Language::Python => (kit::PYTHON, "my-raft"),

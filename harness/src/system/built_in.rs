@@ -45,4 +45,5 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = systems! {
 pub const GO_KIT: &[File] = files_in!("kits/go");
 pub const PYTHON_KIT: &[File] = files_in!("kits/python");
 pub const RUST_KIT: &[File] = files_in!("kits/rust");
+pub const GO_PRODUCT_KIT: &[File] = files_in!("kits/product-go");
 pub const PRODUCT_KIT: &[File] = files_in!("kits/product");

@@ -1,0 +1,1 @@
+../../adapters/build-module.sh

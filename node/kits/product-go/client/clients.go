@@ -1,0 +1,1 @@
+../../../adapters/clients.go
