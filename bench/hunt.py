@@ -26,6 +26,7 @@ SYSTEMS = {
     "btcd": LOCKSTEP,
     "rabbitmq": LOCKSTEP,
     "kafka@4.4.0": LOCKSTEP,
+    "vault": LOCKSTEP,
     "mongodb": LOCKSTEP,
     "dqlite": LOCKSTEP,
     "postgres": LOCKSTEP,

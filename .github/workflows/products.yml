@@ -31,6 +31,8 @@ jobs:
           sudo systemctl stop rabbitmq-server postgresql
           "$CONDA/bin/conda" create -y -p "$RUNNER_TEMP/mongodb" --override-channels -c conda-forge mongodb
           sudo ln -s "$RUNNER_TEMP/mongodb" /opt/mongodb
+          "$CONDA/bin/conda" create -y -p "$RUNNER_TEMP/vault" --override-channels -c conda-forge vault=1.21.4
+          sudo ln -s "$RUNNER_TEMP/vault" /opt/vault
       - run: .ci/products ${{ matrix.part }}
       # upload-artifact rejects file names with a colon, and dqlite names a directory IP:PORT.
       - if: failure()

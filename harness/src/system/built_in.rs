@@ -27,6 +27,7 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = systems! {
     "nats" in "adapters/nats",
     "zookeeper" in "adapters/zookeeper",
     "consul" in "adapters/consul",
+    "vault" in "adapters/vault",
     "cometbft" in "adapters/cometbft",
     "btcd" in "adapters/btcd",
     "rabbitmq" in "adapters/rabbitmq",
