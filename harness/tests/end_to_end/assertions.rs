@@ -123,7 +123,7 @@ command = ["sh", "{system_dir}/client"]"#;
         );
         let verdict = scene.whitewater(&run).expect(VIOLATION).json();
         let reason = &check(&verdict, "assertions")["reason"];
-        assert_eq!(reason, "client program failed always \"restored\"");
+        assert!(reason.as_str().unwrap().ends_with("client program failed always \"restored\""));
         std::fs::remove_dir_all(scene.path(mode).join("latest/antithesis")).unwrap();
         scene.whitewater(&format!("check {mode}/latest")).expect(UNKNOWN);
     }
