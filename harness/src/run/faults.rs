@@ -298,6 +298,13 @@ pub fn check_fault(
             "fault {name} needs version {since} or later, without --binary and --upgrade-to"
         )));
     }
+    if let Some(tool) = action.as_ref().and_then(|it| system.action.get(it)?.tool.as_ref())
+        && !system.has_built(tool)
+    {
+        return Err(UsageError(format!(
+            "fault {name} needs {tool}, which was not built (--rebuild)"
+        )));
+    }
     if let Some(rules) = &system.membership
         && (kind.needs == Some(Need::Membership)
             || action.is_some_and(|it| rules.recoveries.contains(&it)))

@@ -39,6 +39,9 @@ pub struct Action {
     /// The first version that supports it. It then needs all nodes to run the system's own build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
+    /// A file in `{cache_dir}` that it needs, and that `build` may fail to provide.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tool: Option<String>,
 }
 
 impl Client {

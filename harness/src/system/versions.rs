@@ -24,6 +24,11 @@ impl System {
         self.version.as_ref().is_some_and(|version| release(since) <= release(version))
     }
 
+    /// Whether the build of its version has left this file in `{cache_dir}`.
+    pub fn has_built(&self, file: &str) -> bool {
+        self.version.iter().any(|it| super::cache::folder(&self.name, it).join(file).exists())
+    }
+
     /// The system at the version from `NAME@VERSION`, or else at its own, with `env_since` applied.
     pub(super) fn at_version(
         mut self,
