@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -17,9 +18,10 @@ import (
 
 type connection struct {
 	*nats.Conn
-	node    string
-	js      jetstream.JetStream
-	handles sync.Map // The library's streams, consumers and buckets, each of which costs a request.
+	node     string
+	js       jetstream.JetStream
+	handles  sync.Map     // The library's streams, consumers and buckets, each of which costs a request.
+	unserved atomic.Int64 // Final scans that the node's replica did not answer.
 }
 
 type endpoint struct {

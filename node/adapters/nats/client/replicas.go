@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -159,6 +160,10 @@ func (c *connection) scan(ctx context.Context, s *stream, request scan) (Fields,
 		return Fields{"behind": local.State.LastSeq}, nil
 	}
 	messages, isExact, err := c.contents(ctx, s, local)
+	// Only a leader must serve direct gets. After a scale-up, a follower of 2.12 never does.
+	if errors.Is(err, nats.ErrNoResponders) && request.Until > 0 && c.unserved.Add(1)%20 == 0 {
+		c.stepDown("STREAM.LEADER.STEPDOWN."+name, c.node)
+	}
 	switch {
 	case err != nil:
 		return nil, unavailable(err)
