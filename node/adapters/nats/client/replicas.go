@@ -160,7 +160,7 @@ func (c *connection) scan(ctx context.Context, s *stream, request scan) (Fields,
 		return Fields{"behind": local.State.LastSeq}, nil
 	}
 	messages, isExact, err := c.contents(ctx, s, local)
-	// Only a leader must serve direct gets. After a scale-up, a follower of 2.12 never does.
+	// Only a leader must serve direct gets. Some followers never begin to.
 	if errors.Is(err, nats.ErrNoResponders) && request.Until > 0 && c.unserved.Add(1)%20 == 0 {
 		c.stepDown("STREAM.LEADER.STEPDOWN."+name, c.node)
 	}
