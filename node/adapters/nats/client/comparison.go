@@ -76,13 +76,13 @@ func (c *connection) version(group string) string {
 	return fmt.Sprintf("index %d of %s in term %d", state.Applied, group, state.Term)
 }
 
-func (c *connection) localMessages(ctx context.Context, s *stream, local *replica, _ bool) (any, error) {
+func (c *connection) localMessages(ctx context.Context, s *stream, local *replica, isFinal bool) (any, error) {
 	value := []any{Fields{"last_sequence": local.State.LastSeq}}
 	// A replica may defer the removal of messages without interest. Scans check that it has the others.
 	if s.Retention == "interest" {
 		return value, nil
 	}
-	messages, _, err := c.contents(ctx, s, local)
+	messages, _, err := c.contents(ctx, s, local, isFinal)
 	for _, it := range messages {
 		value = append(value, it)
 	}

@@ -43,6 +43,13 @@ type selection struct {
 
 func (s *stream) filter(wanted selection) string { return s.prefix + cmp.Or(wanted.Subject, ">") }
 
+func (s *stream) source(wanted selection) string {
+	if wanted.Via == "mirror" {
+		return s.mirrorName()
+	}
+	return s.text
+}
+
 func (c *connection) read(ctx context.Context, s *stream, wanted selection) (Fields, error) {
 	read := c.readDirect
 	switch {
@@ -81,7 +88,7 @@ func (c *connection) readAtLeader(ctx context.Context, s *stream, wanted selecti
 				Data    []byte
 			}
 		}
-		err := c.api(ctx, "STREAM.MSG.GET."+s.text, s.next(wanted, found), &reply)
+		err := c.api(ctx, "STREAM.MSG.GET."+s.source(wanted), s.next(wanted, found), &reply)
 		if hasCode(err, jetstream.JSErrCodeMessageNotFound) {
 			break
 		} else if err != nil {
@@ -94,10 +101,7 @@ func (c *connection) readAtLeader(ctx context.Context, s *stream, wanted selecti
 
 // readDirect reads the node's own replica: the routes do not carry direct gets.
 func (c *connection) readDirect(ctx context.Context, s *stream, wanted selection) (found []message, _ error) {
-	source := s.text
-	if wanted.Via == "mirror" {
-		source = s.mirrorName()
-	}
+	source := s.source(wanted)
 	inbox, err := c.SubscribeSync(c.NewInbox())
 	if err != nil {
 		return nil, err

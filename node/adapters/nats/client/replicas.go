@@ -118,12 +118,20 @@ func (g group) peers() []string {
 }
 
 // contents returns a replica's messages. `isExact` is false if it changed meanwhile.
-func (c *connection) contents(ctx context.Context, s *stream, before *replica) (_ []message, isExact bool, _ error) {
+func (c *connection) contents(ctx context.Context, s *stream, before *replica, isFinal bool) (_ []message, isExact bool, _ error) {
 	all := selection{From: new(uint64), Limit: math.MaxInt, only: before}
 	if before.Name != s.text {
 		all.Via = "mirror"
 	}
 	messages, err := c.readDirect(ctx, s, all)
+	// Some replicas never begin to serve direct gets. That is no violation, since others normally answer instead.
+	if errors.Is(err, nats.ErrNoResponders) && isFinal {
+		if g, _ := c.group(ctx, "STREAM.INFO."+before.Name); g.Cluster.Leader == c.node {
+			messages, err = c.readAtLeader(ctx, s, all)
+		} else if c.unserved.Add(1)%15 == 0 {
+			c.stepDown("STREAM.LEADER.STEPDOWN."+before.Name, c.node)
+		}
+	}
 	if err != nil {
 		return nil, false, err
 	}
@@ -159,11 +167,7 @@ func (c *connection) scan(ctx context.Context, s *stream, request scan) (Fields,
 		time.Sleep(drainWait)
 		return Fields{"behind": local.State.LastSeq}, nil
 	}
-	messages, isExact, err := c.contents(ctx, s, local)
-	// Only a leader must serve direct gets. Some followers never begin to.
-	if errors.Is(err, nats.ErrNoResponders) && request.Until > 0 && c.unserved.Add(1)%20 == 0 {
-		c.stepDown("STREAM.LEADER.STEPDOWN."+name, c.node)
-	}
+	messages, isExact, err := c.contents(ctx, s, local, request.Until > 0)
 	switch {
 	case err != nil:
 		return nil, unavailable(err)

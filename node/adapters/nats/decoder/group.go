@@ -13,6 +13,10 @@ const metaGroup = "_meta_"
 // inMemory matches the groups whose log is not durable, such as that of a temporary consumer while it moves.
 var inMemory = regexp.MustCompile(`^[SC]-R\d+M-`)
 
+// soleReplica matches an assignment of the meta log that leaves a group one peer. That peer runs without Raft. Older
+// servers give a later scale-up the same name and a new log, while a lagging replica may still use the old one.
+var soleReplica = regexp.MustCompile(`"group":\{"name":"([^"]+)","peers":\["[^"]+"\]`)
+
 type group struct {
 	decoder    *decoder
 	name       string
@@ -103,7 +107,7 @@ func (g *group) candidacy(node string, term uint64) *candidacy {
 
 func (r *replica) emit(ev string, term uint64, fields Fields) {
 	g := r.group
-	if inMemory.MatchString(g.name) {
+	if inMemory.MatchString(g.name) || g.decoder.dissolved[g.name] {
 		return
 	}
 	fields["term"], fields["group"] = term, g.name
@@ -284,6 +288,11 @@ func (r *replica) configure(c *candidacy, ae *appendEntry) error {
 		case entryAddPeer, entryRemovePeer:
 			maps.Copy(members, g.members)
 		default:
+			if g.name == metaGroup {
+				if found := soleReplica.FindSubmatch(item.data); found != nil && g.decoder.groups[string(found[1])] != nil {
+					g.decoder.dissolved[string(found[1])] = true
+				}
+			}
 			continue
 		}
 		for _, id := range state.known {

@@ -17,18 +17,20 @@ type decoder struct {
 	disks             map[string]disk   // By node.
 	starts            map[string]int    // By node.
 	damaged           map[string]bool   // Nodes whose files a fault corrupted.
+	dissolved         map[string]bool   // Groups that were scaled to one replica.
 	out               *Outputs          // The answer to the current record.
 }
 
 func newDecoder() *decoder {
 	return &decoder{
-		nodes:   map[string]string{},
-		routes:  map[direction]*route{},
-		inboxes: map[string]inbox{},
-		groups:  map[string]*group{},
-		starts:  map[string]int{},
-		damaged: map[string]bool{},
-		disks:   map[string]disk{},
+		nodes:     map[string]string{},
+		routes:    map[direction]*route{},
+		inboxes:   map[string]inbox{},
+		groups:    map[string]*group{},
+		starts:    map[string]int{},
+		damaged:   map[string]bool{},
+		dissolved: map[string]bool{},
+		disks:     map[string]disk{},
 	}
 }
 
@@ -66,6 +68,7 @@ func (d *decoder) init(record *Record) {
 	events := map[string]string{"leader": "durable", "vote": "durable", "append": "early", "commit": "early", "cfg": "early"}
 	notCovered := map[string]string{
 		"commit-safety":        "commits that no append entry announces, and quorums while their size changes",
+		"leader-completeness":  "a group after it was scaled to one replica, as in all invariants",
 		"state-machine-safety": "how committed entries are applied to streams",
 	}
 	if d.traced {
