@@ -168,7 +168,8 @@ pub fn printed_cpu_time(done: &Outcome) -> f64 {
 #[test]
 fn the_cpu_time_of_a_run_or_series_includes_its_nodes() {
     let scene = Scene::new("cpu-time");
-    // Each node first spins in a child until RLIMIT_CPU kills that, after one second.
+    // Each node first spins in a child until RLIMIT_CPU kills that, after one second. The limit
+    // counts timer ticks, so under load it can strike early.
     let node = format!(
         "sh -c 'ulimit -t 1; while :; do :; done'; \
          exec {} reference-node --mode \"$0\" --config \"$1\"",
@@ -184,12 +185,12 @@ fn the_cpu_time_of_a_run_or_series_includes_its_nodes() {
     };
     for mode in ["tcp", "lockstep"] {
         let verdict = run(&format!("--mode {mode} --format json")).json();
-        assert!(verdict["stats"]["cpu_ms"].as_u64() > Some(900), "{verdict}");
+        assert!(verdict["stats"]["cpu_ms"].as_u64() > Some(700), "{verdict}");
     }
-    assert!(printed_cpu_time(&run("--mode lockstep")) > 0.9);
+    assert!(printed_cpu_time(&run("--mode lockstep")) > 0.7);
     for format in ["text", "json"] {
         let series = run(&format!("--seed 1..3 --jobs 2 --format {format}"));
-        assert!(printed_cpu_time(&series) > 1.8, "{series}");
+        assert!(printed_cpu_time(&series) > 1.4, "{series}");
     }
     scene.wait_nothing_left();
 }

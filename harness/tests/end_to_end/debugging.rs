@@ -33,8 +33,8 @@ fn follow_the_page(scene: &Scene) {
             continue;
         }
         let line = line
-            .replace("..26.", "..2.")
-            .replace(" 26.", " 2.")
+            .replace("..24.", "..2.")
+            .replace(" 24.", " 2.")
             .replace("snap/db>", ".wal>")
             .replace("/member/snap", "");
         let outcome = start(scene, &line).finish().expect(VALID);
