@@ -29,6 +29,9 @@ fn main() -> ExitCode {
     if let Some(code) = whitewater::programs::http_client::run_if_asked() {
         return code;
     }
+    if let Some(code) = whitewater::programs::runner::run_if_asked() {
+        return code;
+    }
     if let Some(code) = whitewater::programs::line_client::run_if_asked() {
         return code;
     }

@@ -64,12 +64,27 @@ pub struct Internal {
     /// Whether `status.jsonl` has the field `raft`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub samples_logs: bool,
+    /// Present if the workload consists of test commands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commands: Option<CommandResults>,
+    #[serde(default, skip_serializing_if = "HistoryModel::is_inferred")]
+    pub history_model: HistoryModel,
+    /// Whether a node sent data to these commands under faults; absent if that cannot be told.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes_replied: Option<bool>,
     /// Fields of newer versions.
     #[serde(flatten)]
     unknown: Map<String, Json>,
 }
 
 impl Manifest {
+    /// The nodes, followed by the client program if its log has the output of test commands.
+    pub fn logging(&self) -> Vec<NodeId> {
+        let runner =
+            self.internal.commands.as_ref().map(|_| results::assertions::CLIENT_PROGRAM.into());
+        self.nodes.iter().cloned().chain(runner).collect()
+    }
+
     pub fn new(public: RunManifest) -> Manifest {
         Manifest { public, internal: Internal::default() }
     }
@@ -109,6 +124,49 @@ impl Deref for Manifest {
 impl DerefMut for Manifest {
     fn deref_mut(&mut self) -> &mut RunManifest {
         &mut self.public
+    }
+}
+
+/// The outcomes of a run's test commands.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct CommandResults {
+    /// By name.
+    pub invocations: BTreeMap<String, u64>,
+    /// Whether any of them had an outcome that would be a violation.
+    pub can_fail: bool,
+    /// The drivers and `anytime_` commands that succeeded, or ran until the harness stopped them.
+    pub worked: u64,
+    /// Those that ended after a fault had taken effect.
+    pub worked_under_faults: u64,
+    /// The invocations that died of a signal.
+    pub killed: u64,
+    /// The first few of each command and status.
+    pub failures: Vec<CommandFailure>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CommandFailure {
+    pub time: u64,
+    pub name: String,
+    pub invocation: u32,
+    pub status: String,
+    /// `valid` if the failure is tolerated.
+    pub verdict: CheckVerdict,
+    pub log_tail: Vec<String>,
+}
+
+/// The flags of `check` for the history that test commands write.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HistoryModel {
+    pub model: Option<String>,
+    pub init: Option<String>,
+    pub consistency: Option<String>,
+}
+
+impl HistoryModel {
+    pub fn is_inferred(&self) -> bool {
+        *self == HistoryModel::default()
     }
 }
 

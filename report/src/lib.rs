@@ -70,8 +70,26 @@ pub fn of_run_until(
     next: &[Command],
     should_stop: &ShouldStop,
 ) -> Result<String, Error> {
+    of_run_with_histories(run, verdict, &[], next, should_stop)
+}
+
+/// Like [`of_run_until`], and embeds the pages of histories that the run's test commands wrote: up
+/// to three, violations first.
+///
+/// # Errors
+/// As for [`of_run`] and [`of_history`].
+pub fn of_run_with_histories(
+    run: &RunDir,
+    verdict: &RunVerdict,
+    histories: &[(HistorySource, RunVerdict)],
+    next: &[Command],
+    should_stop: &ShouldStop,
+) -> Result<String, Error> {
     let manifest = RunManifest::read(&run.manifest())?;
-    Ok(page::of_run(run, &manifest, verdict, next, should_stop))
+    let mut histories = Vec::from_iter(histories);
+    histories.sort_by_key(|(_, verdict)| verdict.verdict != results::Overall::Violation);
+    let pages = histories.iter().take(3).map(|it| page::of_history(&it.0, &it.1, should_stop));
+    Ok(page::of_run(run, &manifest, verdict, pages.collect::<Result<_, _>>()?, next, should_stop))
 }
 
 /// Renders the page of a standalone history.

@@ -190,6 +190,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::QuietMachine,
     },
     Meaning {
+        name: "commands",
+        question: "whether the test commands passed",
+        expected: "no test command fails in a way that counts as a violation",
+        violated: "Test failure: a test command reported a violation.",
+        remedy: Remedy::WholeRun,
+    },
+    Meaning {
         name: "assertions",
         question: "whether the assertions held",
         expected: "no `always` assertion fails, and no `unreachable` one is reached",

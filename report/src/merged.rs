@@ -21,6 +21,8 @@ pub fn section(run: &RunDir, manifest: &RunManifest, finding_time: u64, check: &
     let clock = RunTimes::read(run);
     let times = finding_time.saturating_sub(BEFORE_NS)..=finding_time.saturating_add(AFTER_NS);
     let mut filter = Filter::new(&manifest.nodes, times);
+    // Test commands log and run there.
+    filter.nodes.push(results::assertions::CLIENT_PROGRAM.into());
     // The sequence diagram shows the trace events.
     filter.kinds.retain(|kind| *kind != Kind::Trace);
     let mut entries = merged::entries(run, &clock, &filter).enumerate().peekable();

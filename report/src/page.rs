@@ -60,12 +60,15 @@ pub struct Page<'a> {
     by_position: bool,
     /// Whether a budget or a signal stopped the reading of the records.
     is_partial: bool,
+    /// The pages of the histories that test commands wrote.
+    embedded: Vec<String>,
 }
 
 pub fn of_run(
     run: &RunDir,
     manifest: &RunManifest,
     verdict: &RunVerdict,
+    embedded: Vec<String>,
     next: &[Command],
     should_stop: &ShouldStop,
 ) -> String {
@@ -98,6 +101,7 @@ pub fn of_run(
         finding_time: None,
         missing: Missing::of_run(run, is_running(verdict)),
         next,
+        embedded,
         records,
         findings,
         group: group.as_deref(),
@@ -147,6 +151,7 @@ pub fn of_history(
         finding_time: None,
         missing: Missing::default(),
         next: &[],
+        embedded: Vec::new(),
         records: Vec::new(),
         findings: violations(verdict).collect(),
         by_position,
@@ -194,8 +199,12 @@ impl Page<'_> {
         // The CSP nonce is a hash of the page's data. Text injected into that data cannot predict
         // the nonce, so it cannot run a script.
         let nonce = blake3::hash(format!("{}{packed}", data.0).as_bytes()).to_hex();
+        // An embedded page inherits this policy. Its own precedes all of its data.
+        let inner =
+            self.embedded.iter().filter_map(|it| it.split_once("script-src")?.1.split(';').next());
+        let inner: String = inner.collect();
         let policy = format!(
-            "default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'nonce-{nonce}'; base-uri 'none'; form-action 'none'"
+            "default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'nonce-{nonce}'{inner}; base-uri 'none'; form-action 'none'"
         );
         html! {
             (DOCTYPE)
@@ -212,6 +221,12 @@ impl Page<'_> {
                     main {
                         (self.top())
                         (self.findings())
+                        @for page in &self.embedded {
+                            section {
+                                h2 { "The commands' history" }
+                                iframe title="history" srcdoc=(page) style="width:100%;height:85vh" {}
+                            }
+                        }
                         (self.caveats())
                         (self.gst())
                         @if let (Some((run, manifest)), Some(finding_time)) = (self.run, self.finding_time) {

@@ -27,10 +27,15 @@ pub fn sdk_files(node_dir: &Path, incarnation: u32) -> [PathBuf; 2] {
     ["local", "sdk"].map(|name| node_dir.join(format!("{SDK_DIR}/{incarnation}/{name}.jsonl")))
 }
 
-/// The client program's [`sdk_files`] that are not empty. They are in the run directory.
+/// The client program's [`sdk_files`] that are not empty. They are in the run directory, where
+/// each invocation of a test command counts as an incarnation.
 pub fn client_sdk_files(run: &RunDir) -> Vec<PathBuf> {
     let is_used = |path: &PathBuf| compressed::find(path).metadata().is_ok_and(|it| it.len() > 0);
-    sdk_files(run.path(), 0).into_iter().filter(is_used).collect()
+    let entries = std::fs::read_dir(run.path().join(SDK_DIR)).into_iter().flatten().flatten();
+    let mut numbers: Vec<u32> =
+        entries.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect();
+    numbers.sort_unstable();
+    numbers.into_iter().flat_map(|it| sdk_files(run.path(), it)).filter(is_used).collect()
 }
 
 /// The condition that an assertion imposes.

@@ -220,6 +220,9 @@ impl RunDir {
 
     /// A node's `log`: standard output and error of all its incarnations.
     pub fn node_log(&self, node: &NodeId) -> PathBuf {
+        if node.as_str() == crate::assertions::CLIENT_PROGRAM {
+            return self.client_log();
+        }
         self.node_dir(node).join("log")
     }
 

@@ -125,7 +125,8 @@ fn logs(arguments: &Arguments) -> Result<(), String> {
 }
 
 fn nodes(arguments: &Arguments, manifest: &Manifest) -> Result<Vec<NodeId>, String> {
-    let mut names: Vec<&str> = manifest.nodes.iter().map(NodeId::as_str).collect();
+    let logging = manifest.logging();
+    let mut names: Vec<&str> = logging.iter().map(NodeId::as_str).collect();
     if let Some(name) = arguments.node.iter().find(|name| !names.contains(&name.as_str())) {
         return Err(format!("unknown node `{name}`: this run has {}", names.join(", ")));
     }

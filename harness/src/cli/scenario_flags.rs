@@ -117,6 +117,11 @@ pub struct ScenarioFlags {
     /// Client workload [default: the system file's, else register].
     #[arg(long, help_heading = "Workload")]
     workload: Option<String>,
+    /// Run ordinary programs as the workload: an executable, a directory of Antithesis test
+    /// commands, or a TOML file with `[commands]`.
+    #[arg(long, value_name = "PATH", value_parser = existing, conflicts_with = "workload")]
+    #[arg(help_heading = "Workload")]
+    commands: Option<String>,
     /// Isolation level to check transactions against [default: the one the system declares].
     #[arg(long, value_name = "LEVEL", help_heading = "Workload")]
     consistency: Option<String>,
@@ -208,7 +213,7 @@ impl ScenarioFlags {
         update!(PartialSettings {
             system: self.system.clone().or_else(|| self.node.clone()),
             nodes: self.nodes,
-            workload: self.workload.clone(),
+            workload: self.workload.clone().or_else(|| self.commands.clone()),
             consistency: self.consistency.clone(),
             clients: self.clients,
             rate: self.rate,
@@ -251,6 +256,12 @@ pub fn option(text: &str) -> Result<(String, Json), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
     Ok((name.to_owned(), value))
+}
+
+/// A path in a form that cannot be taken for a built-in name.
+fn existing(path: &str) -> std::io::Result<String> {
+    std::fs::metadata(path)?;
+    Ok(if path.contains('/') { path.to_owned() } else { format!("./{path}") })
 }
 
 fn variable(text: &str) -> Result<(String, String), String> {

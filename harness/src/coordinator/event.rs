@@ -342,6 +342,8 @@ pub enum Note {
     Untested(&'static str),
     /// A scripted trigger that the run depends on never fired. Holds a sentence.
     Unfired(String),
+    /// The outcomes of test commands so far.
+    Commands(crate::manifest::CommandResults),
     /// The cluster serves; the workload begins.
     WorkloadBegan,
     /// A node exited by itself.

@@ -11,6 +11,7 @@ mod aim;
 mod answers;
 mod client;
 mod clients;
+mod commands;
 pub mod event;
 mod faults;
 mod host_load;
@@ -53,6 +54,7 @@ use crate::nemesis::stall::{Stalls, is_stall};
 use crate::system::model;
 use aim::Aim;
 use clients::Clients;
+pub use commands::Selection;
 use event::{Action, Armed, Culprit, Ending, Event, Invoke, Nanos, Note, nanos};
 use faults::{Faults, Setup};
 use host_load::HostLoad;
@@ -85,6 +87,7 @@ pub struct Coordinator {
     workload: Generators,
     nodes: Nodes,
     clients: Clients,
+    commands: Option<commands::Scheduler>,
     aim: Option<Aim>,
     faults: Faults,
     /// All nodes, in the order of their hosts.
@@ -151,6 +154,7 @@ impl Coordinator {
             is_named: plan.names_stalls,
         });
         Coordinator {
+            commands: commands::Scheduler::new(&plan),
             hosts: plan.nodes.clone(),
             watches: Vec::new(),
             host_load: probes_faults.then(|| HostLoad::new(&plan.timing)),
@@ -226,10 +230,11 @@ impl Coordinator {
     pub fn branch(&mut self, now: Nanos, branch: Branch) {
         self.clients.reseed(branch.seed);
         self.workload.reseed(branch.seed);
+        self.commands.iter_mut().for_each(|it| it.reseed(branch.seed));
         self.heal_at = branch.heal_at.map_or(self.heal_at, |at| nanos(at.0));
         let now = match &mut self.phase {
             // The schedule's clock is at 0 until the workload begins.
-            Phase::Starting { .. } => 0,
+            Phase::Starting { .. } | Phase::Preparing => 0,
             Phase::Running { until } => {
                 *until = self.heal_at.min(*until);
                 now
@@ -283,13 +288,17 @@ impl Coordinator {
         matches!(self.phase, Phase::Stopping { .. } | Phase::Finished)
     }
 
+    fn totals(&self) -> Totals {
+        self.commands.as_ref().map_or(self.clients.totals(), |it| it.totals)
+    }
+
     /// The current state, for the progress display.
     pub fn snapshot(&self) -> Snapshot {
         let view = self.nodes.view();
         let is_starting = matches!(self.phase, Phase::Starting { .. });
         Snapshot {
             phase: self.phase.name(),
-            totals: self.clients.totals(),
+            totals: self.totals(),
             leader: self.nodes.leader().map(|at| view[at].id.clone()),
             has_status: self.nodes.have_status(),
             nodes_awake: view.iter().filter(|node| node.up && !node.paused).count(),
@@ -389,6 +398,16 @@ impl Coordinator {
                 self.faults.operator.attempt_ended(now, msg_id, sent, &why);
             }
             Event::Answered { client, msg_id, reply } => {
+                let is_stopping = self.is_stopping();
+                if let Some(commands) = self.commands.as_mut().filter(|_| !is_stopping) {
+                    return commands.answered(
+                        now,
+                        client,
+                        &reply,
+                        self.faults.starvation.has_effect(),
+                        out,
+                    );
+                }
                 let workload = &mut self.workload;
                 let (served, breach) =
                     self.clients.answered(client, msg_id, &reply, now, workload, out);
@@ -564,7 +583,7 @@ impl Coordinator {
             "it died of a SIGKILL that the harness did not send (out of memory?)".to_owned()
         });
         let excuse = excuse.or(foreign_kill);
-        if let Phase::Starting { .. } = self.phase {
+        if let Phase::Starting { .. } | Phase::Preparing = self.phase {
             let ending = match excuse {
                 Some(excuse) => Ending::HarnessFailed(format!(
                     "node {node} ended ({described}) before it ever served: {excuse}"

@@ -10,7 +10,7 @@ use protocol::message::Status;
 use super::Coordinator;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
-use super::nodes::Node;
+use super::nodes::{Node, Process};
 use super::recovery::RecoveryWait;
 use super::replicas::Replicas;
 use super::support::Support;
@@ -19,6 +19,8 @@ use crate::host::guardian::NodeSignal;
 pub(super) enum Phase {
     /// Nodes start and elect a leader.
     Starting { until: Nanos },
+    /// Test commands prepare the system.
+    Preparing,
     /// Workload and faults.
     Running { until: Nanos },
     /// The fault phase is over. Faults without an effect so far are extended briefly.
@@ -46,6 +48,7 @@ impl Phase {
     pub fn name(&self) -> &'static str {
         match self {
             Phase::Starting { .. } => "starting",
+            Phase::Preparing => "preparing",
             Phase::Running { .. } | Phase::Closing => "running",
             Phase::Healing { .. } => "healing",
             Phase::Recovering(_) => "recovering",
@@ -72,7 +75,7 @@ impl Coordinator {
             Phase::FinalReads { until } => Some(*until).filter(|until| *until > now),
             Phase::Recovering(wait) => Some(wait.until(now)),
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
-            Phase::Closing | Phase::Draining | Phase::Finished => None,
+            Phase::Preparing | Phase::Closing | Phase::Draining | Phase::Finished => None,
         };
         let faults = match self.phase {
             Phase::Running { .. } | Phase::Closing => self.faults.next_wakeup(),
@@ -83,7 +86,9 @@ impl Coordinator {
             self.is_operator_active().then(|| self.faults.operator.next_wakeup()).flatten();
         let clients = match self.phase {
             Phase::Stopping { .. } | Phase::Finished => None,
-            _ => self.clients.next_wakeup(),
+            _ => {
+                self.commands.as_ref().map_or(self.clients.next_wakeup(), |it| it.next_wakeup(now))
+            }
         };
         let arming = self.clients.next_arming().filter(|_| faults_may_act);
         let replicas = self.replicas.as_ref().filter(|_| !self.is_stopping());
@@ -128,7 +133,7 @@ impl Coordinator {
                 _ => false,
             };
             if faults_act {
-                self.faults.starvation.count(self.clients.totals());
+                self.faults.starvation.count(self.totals());
                 self.faults.advance(now, &mut self.nodes, out);
                 if self.faults.take_rush() {
                     self.clients.rush();
@@ -161,6 +166,10 @@ impl Coordinator {
                 }
                 self.clients.advance(now, &mut self.workload, out);
                 self.compare_versions(now, out);
+                self.commands.iter_mut().for_each(|it| it.advance(now, out));
+                if let Some(ending) = self.commands.as_mut().and_then(|it| it.ending.take()) {
+                    self.stop(now, ending, out);
+                }
                 if let Some(why) = self.workload.failure() {
                     self.stop(now, Ending::HarnessFailed(why), out);
                 }
@@ -181,18 +190,22 @@ impl Coordinator {
 
     /// The next phase, if the current one is over. Emits the actions of the transition.
     fn next_phase(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
-        let members = || self.faults.operator.membership_problem();
+        let members = || match self.commands {
+            Some(_) => self.unready_node(),
+            None => self.faults.operator.membership_problem(),
+        };
+        let are_commands_idle = self.commands.as_ref().is_none_or(|it| it.is_idle(now));
         match &self.phase {
             Phase::Starting { until } => {
                 if let Some(why) = self.version_mismatch() {
                     return Some(self.begin_stop(now, Ending::NeverServed(why), out));
                 }
                 if self.serves() {
-                    out.push(Action::Note(Note::WorkloadBegan));
-                    self.faults.begin(now);
-                    self.clients.begin(now);
-                    let until = now.saturating_add(self.time_limit).min(self.heal_at);
-                    return Some(Phase::Running { until });
+                    let Some(commands) = &mut self.commands else {
+                        return Some(self.begin_workload(now, out));
+                    };
+                    commands.prepare(now, self.nodes.have_status());
+                    return Some(Phase::Preparing);
                 }
                 (now >= *until).then(|| {
                     let breach = self.breach.as_ref();
@@ -205,6 +218,7 @@ impl Coordinator {
                     self.begin_stop(now, Ending::NeverServed(why), out)
                 })
             }
+            Phase::Preparing => are_commands_idle.then(|| self.begin_workload(now, out)),
             Phase::Running { until } => (now >= *until).then(|| {
                 self.faults.close(now, out);
                 out.extend(self.clients.disarm().map(|why| Action::Note(Note::Unfired(why))));
@@ -230,6 +244,10 @@ impl Coordinator {
                     let wait =
                         wait.with_progress(self.family.progress).with_forwarding(self.forwards);
                     let wait = wait.at_least(self.confirmation.map_or(0, |it| nanos(it.quiet())));
+                    if let Some(commands) = &mut self.commands {
+                        commands.healed();
+                        return Some(Phase::Recovering(wait.without_clients()));
+                    }
                     // A script needs no read-only phase: only reads follow it.
                     let has_read_only_phase = self.clients.begin_read_only();
                     return Some(Phase::Recovering(if has_read_only_phase {
@@ -249,14 +267,16 @@ impl Coordinator {
             }
             Phase::Recovering(wait) => {
                 let answers = self.clients.answers();
-                wait.is_over(now, &self.nodes, members(), answers).then(|| {
-                    let recovery = wait.end(now, &self.nodes, members(), self.clients.answers());
+                let members = members();
+                wait.is_over(now, &self.nodes, members.clone(), answers).then(|| {
+                    self.commands.iter_mut().for_each(|it| it.finish(now));
+                    let recovery = wait.end(now, &self.nodes, members, self.clients.answers());
                     out.push(Action::Note(Note::Recovery(recovery)));
                     self.clients.drain(now, limits::FINAL_READS);
                     Phase::Draining
                 })
             }
-            Phase::Draining => self.clients.is_idle().then(|| {
+            Phase::Draining => (self.clients.is_idle() && are_commands_idle).then(|| {
                 let time = self.confirmation.map_or(0, |it| nanos(it.time()));
                 Phase::Settling { until: now.saturating_add(time.min(self.recovery_limit)) }
             }),
@@ -314,6 +334,24 @@ impl Coordinator {
             }
             Phase::Finished => None,
         }
+    }
+
+    fn begin_workload(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
+        out.push(Action::Note(Note::WorkloadBegan));
+        self.faults.begin(now);
+        match &mut self.commands {
+            Some(commands) => commands.drive(now),
+            None => self.clients.begin(now),
+        }
+        Phase::Running { until: now.saturating_add(self.time_limit).min(self.heal_at) }
+    }
+
+    /// A running node that has not passed its health check since its start.
+    fn unready_node(&self) -> Option<String> {
+        let mut running =
+            self.nodes.correct().filter(|it| it.process != Process::None && !it.is_damaged());
+        let node = running.find(|it| it.report == Report::Silent)?;
+        Some(format!("{} does not answer its health check: it {}", node.id, node.problem))
     }
 
     fn finish(&self, ending: Ending, out: &mut Vec<Action>) -> Phase {
@@ -422,6 +460,9 @@ impl Coordinator {
 
     fn begin_stop(&mut self, now: Nanos, ending: Ending, out: &mut Vec<Action>) -> Phase {
         let orderly = ending == Ending::Completed;
+        out.extend(
+            self.commands.as_ref().map(|it| Action::Note(Note::Commands(it.results.clone()))),
+        );
         let support = self.support.as_ref().filter(|_| orderly);
         out.extend(support.and_then(Support::untested).map(|f| Action::Note(Note::Untested(f))));
         self.ending = support.and_then(|it| it.error(true)).map_or(ending, Ending::Unsupported);

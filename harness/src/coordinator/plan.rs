@@ -97,12 +97,15 @@ pub struct Plan {
     /// The keys to compare beside the workload's.
     pub replica_keys: Vec<serde_json::Value>,
     pub workload: Generators,
+    /// They replace the operations of `workload`.
+    pub commands: Option<super::Selection>,
 }
 
 impl Plan {
-    /// The number of request senders: the clients, the operator, and one for versioned reads.
+    /// The number of request senders: the clients, the operator, and one for versioned reads
+    /// or for killing commands.
     pub fn senders(&self) -> usize {
-        self.clients + 1 + usize::from(self.has_versioned_reads)
+        self.clients + 1 + usize::from(self.has_versioned_reads || self.commands.is_some())
     }
 
     /// Whether a fault is a disaster recovery. It is no rival for a stall, which it would outlast.

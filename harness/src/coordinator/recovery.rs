@@ -107,6 +107,12 @@ impl RecoveryWait {
         RecoveryWait { earliest_end: self.since.saturating_add(time.min(self.limit)), ..self }
     }
 
+    /// Requires no served operations.
+    #[must_use]
+    pub fn without_clients(self) -> RecoveryWait {
+        RecoveryWait { served: SERVED_MIN, ..self }
+    }
+
     /// Begins the wait with a read-only phase.
     #[must_use]
     pub fn with_read_only_phase(self) -> RecoveryWait {

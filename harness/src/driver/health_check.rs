@@ -201,6 +201,11 @@ impl HealthCheck {
         self.events(incarnation, Report::Silent, || problem.to_owned())
     }
 
+    /// Whether `after_start` has succeeded for this incarnation.
+    pub fn has_started(&self, incarnation: u32) -> bool {
+        self.started == Some(incarnation)
+    }
+
     /// Whether the node has ever answered `status`.
     pub fn has_status(&self) -> bool {
         self.has_status

@@ -3,7 +3,7 @@
 //! `real_time` uses the machine's clock; [`sim`] holds the two virtual-time drivers. All three
 //! share node launching, health checks and [`record`].
 
-mod antithesis;
+mod client_launch;
 mod client_program;
 pub(crate) mod data_dir;
 mod drive_error;

@@ -10,7 +10,6 @@ use protocol::launch::{LAUNCH_FORMAT, Lockstep, NodeConfig, Timing};
 use results::{RunDir, write_atomically};
 use tracer::mounts::NamedPaths;
 
-use super::client_program::CLIENT_PROGRAM;
 use super::health_check::HealthCheck;
 use super::initialization::{self, InitState};
 use super::{data_dir, limits};
@@ -20,7 +19,7 @@ use crate::host::guardian::StartNode;
 use crate::host::supervisor::{self, DIRECTORY, EXIT_CAUSE, INIT_LOG, INITIALIZED, SPEC};
 use crate::net::Addresses;
 use crate::net::{Ports, netns};
-use crate::programs::{http_client, line_client};
+
 use crate::system::options::Values;
 use crate::system::{
     Byzantine, MAIN_PROCESS, NodeSpec, Places, Restart, RestartData, System, SystemError, Upgrade,
@@ -233,59 +232,6 @@ impl Launcher {
         }
     }
 
-    /// The command of the program that speaks with nodes for the clients.
-    ///
-    /// # Errors
-    /// A placeholder that does not exist.
-    pub fn client_command(&self) -> Result<Vec<String>, PrepareError> {
-        let client = self.system.client.as_ref();
-        if let Some(http) = client.and_then(|client| client.http.as_ref()) {
-            let port = self.system.ports.number(Ports::CLIENT).unwrap_or_default().to_string();
-            let http = serde_json::to_string(http).expect("exchanges are JSON");
-            let program = fill("{whitewater}", &self.places)?;
-            return Ok(vec![program, http_client::SUBCOMMAND.to_owned(), port, http]);
-        }
-        if client.is_none() {
-            let port = self.system.ports.on_own_host(Ports::CLIENT).to_string();
-            let program = fill("{whitewater}", &self.places)?;
-            return Ok(vec![program, line_client::SUBCOMMAND.to_owned(), port]);
-        }
-        let command = client.map(|client| &client.command[..]);
-        Ok(self.client_places()?.fill_all(command.unwrap_or_default())?)
-    }
-
-    /// Whether that program is the system's own, and so may report assertions.
-    pub fn has_own_client(&self) -> bool {
-        self.system.client.as_ref().is_some_and(|client| client.http.is_none())
-    }
-
-    /// Creates the files for that program's assertions, and returns its environment. It sees their
-    /// directory in `folder`.
-    ///
-    /// # Errors
-    /// `PrepareError`.
-    pub fn prepare_client(&self, folder: &Path) -> Result<BTreeMap<String, String>, PrepareError> {
-        let mut env = self.system.client_env(&self.client_places()?)?;
-        if self.has_own_client() {
-            super::antithesis::prepare(self.run_dir.path(), folder, 0, &mut env)?;
-        }
-        Ok(env)
-    }
-
-    fn client_places(&self) -> Result<Places, SystemError> {
-        let mut places = self.places.clone();
-        for (name, value) in &self.options {
-            places.set_option(name, value);
-        }
-        self.system.set_node_places(
-            &mut places,
-            &CLIENT_PROGRAM.into(),
-            &self.nodes,
-            &self.byzantine,
-        )?;
-        Ok(places)
-    }
-
     /// The system file's `outside_paths`, filled in for every node.
     pub fn outside_paths(&self) -> BTreeSet<PathBuf> {
         let mut paths = BTreeSet::new();
@@ -389,7 +335,7 @@ impl Launcher {
             stop_signal: self.system.stop_signal(&places)?,
         };
         if self.system.antithesis {
-            super::antithesis::prepare(&node_dir, &start.cwd, incarnation, &mut start.env)?;
+            crate::host::antithesis::prepare(&node_dir, &start.cwd, incarnation, &mut start.env)?;
         }
         Ok(start)
     }
@@ -429,14 +375,6 @@ impl Launcher {
         main: Vec<String>,
         places: &Places,
     ) -> Result<supervisor::Spec, SystemError> {
-        // The supervisor runs in the node's directory, but programs are relative to ours.
-        let anchored = |mut argv: Vec<String>| {
-            if let Some(path) = std::path::absolute(&argv[0]).ok().filter(|_| argv[0].contains('/'))
-            {
-                argv[0] = path.display().to_string();
-            }
-            argv
-        };
         let (name, command) = (MAIN_PROCESS.to_owned(), anchored(main));
         let mut processes = vec![supervisor::Process { name, command, env: BTreeMap::new() }];
         for (name, process) in &spec.processes {
@@ -475,6 +413,14 @@ impl Launcher {
     }
 }
 
+/// A command for another working directory: programs are relative to ours.
+pub(super) fn anchored(mut argv: Vec<String>) -> Vec<String> {
+    if let Some(path) = std::path::absolute(&argv[0]).ok().filter(|_| argv[0].contains('/')) {
+        argv[0] = path.display().to_string();
+    }
+    argv
+}
+
 /// Writes the supervisor's files for an incarnation. It creates none itself, because power loss
 /// could undo that.
 fn prepare_supervisor(node_dir: &Path, spec: &supervisor::Spec) -> Result<(), results::Error> {
@@ -489,7 +435,7 @@ fn prepare_supervisor(node_dir: &Path, spec: &supervisor::Spec) -> Result<(), re
 }
 
 /// Writes a file atomically, and creates its parent directories.
-fn write_file(path: &Path, content: &[u8]) -> Result<(), results::Error> {
+pub(super) fn write_file(path: &Path, content: &[u8]) -> Result<(), results::Error> {
     let parent = path.parent().unwrap_or(Path::new("."));
     std::fs::create_dir_all(parent).map_err(|source| results::Error::Io {
         doing: "create",

@@ -1,5 +1,6 @@
 //! The machine that the harness runs on: process supervision, capability probes, files and logs.
 
+pub(crate) mod antithesis;
 pub(crate) mod command;
 pub(crate) mod crash_log;
 pub mod doctor;

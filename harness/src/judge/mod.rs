@@ -24,6 +24,7 @@ pub use history::durability::DURABILITY;
 pub use history::file::history_file;
 pub use history::init::Init;
 pub use run::availability::AVAILABILITY;
+pub use run::commands::histories as command_histories;
 pub use run::outside_files::{Access, OutsideFile};
 pub use run::parts::{Part, file as history_part, note as note_parts, note_answer};
 pub use run::regression::REGRESSION;

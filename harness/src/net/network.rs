@@ -400,6 +400,13 @@ impl Network {
         self.shared.senders.has_sent(node, incarnation)
     }
 
+    /// The number of segments that nodes have sent to the client program.
+    pub fn replies_to_program(&self) -> u64 {
+        let links =
+            self.shared.links.values().filter(|it| Some(&it.link.to) == self.program.as_ref());
+        links.map(|it| it.messages.load(std::sync::atomic::Ordering::Relaxed)).sum()
+    }
+
     /// Ends all connections, stops all tasks and waits until they are gone.
     pub async fn shutdown(mut self) {
         self.stop();

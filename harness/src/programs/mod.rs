@@ -9,6 +9,7 @@ mod generator;
 pub mod http_client;
 pub mod line_client;
 pub(crate) mod request_loop;
+pub mod runner;
 
 use std::path::Path;
 

@@ -9,8 +9,16 @@ use serde_json::{Value as Json, json};
 
 /// Answers until the input ends. `answer` gets the node's name and the whole message, and gives the body of the answer.
 pub fn serve(answer: impl Fn(&str, &Json) -> Json + Send + Sync + 'static) {
+    serve_lines(std::io::stdin().lines().map_while(Result::ok), answer);
+}
+
+/// The same for these requests.
+pub fn serve_lines(
+    lines: impl Iterator<Item = String>,
+    answer: impl Fn(&str, &Json) -> Json + Send + Sync + 'static,
+) {
     let (answer, output) = (Arc::new(answer), Arc::new(Mutex::new(std::io::stdout())));
-    for line in std::io::stdin().lines().map_while(Result::ok) {
+    for line in lines {
         let (answer, output) = (Arc::clone(&answer), Arc::clone(&output));
         std::thread::spawn(move || {
             let Ok(message) = serde_json::from_str::<Json>(&line) else { return };

@@ -19,8 +19,8 @@ use super::faults::clock_errors_max;
 use super::inputs::{self, Snapshot};
 use super::wall_limit::WallLimit;
 use super::{Prepared, Repeatable};
-use crate::coordinator::Plan;
 use crate::coordinator::event::Ending;
+use crate::coordinator::{Plan, Selection};
 use crate::driver::sim::lockstep::{Lockstep, LockstepSetup};
 use crate::driver::storage;
 use crate::driver::{Launcher, RealTime, RealTransport, Recorder, Setup, Watcher};
@@ -87,6 +87,8 @@ impl Prepared {
             Backend::ProtocolLockstep | Backend::TracedLockstep => None,
         };
         let mut longer = self.recovery_limit().saturating_sub(scenario.recovery_limit.0);
+        longer =
+            plan.commands.iter().map(Selection::extra_time).fold(longer, Duration::saturating_add);
         if backend == Backend::TracedLockstep {
             // A cluster of JVMs runs slower than real time even on an idle machine.
             longer = longer.saturating_add(scenario.time_limit.0.saturating_mul(TRACED_SLOWDOWN));
@@ -275,6 +277,7 @@ impl Prepared {
                 .iter()
                 .flat_map(|it| it.replica_keys.clone())
                 .collect(),
+            commands: self.system.commands.as_ref().map(|it| Selection::draw(it, seed)),
             has_local_reads: offers("local-read"),
             has_versioned_reads: offers("versioned-read"),
             workload,
@@ -341,6 +344,12 @@ impl Prepared {
             || self.disk(seed) == Disk::ForgetUnsynced && !self.promises_power_loss(seed);
         manifest.internal.keys = Some(self.system.keys());
         manifest.internal.availability = self.availability(seed);
+        if let Some(commands) = &self.system.commands {
+            manifest.internal.commands = Some(Default::default());
+            manifest.internal.history_model = commands.history.clone();
+            // The system's client program shares the commands' links.
+            manifest.internal.nodes_replied = commands.client.is_none().then_some(false);
+        }
         note_parts(&mut manifest, &parts);
         manifest
     }
@@ -395,6 +404,12 @@ impl Prepared {
                 snapshot.add_bundle(name, "{dir}/");
                 commands.extend([own.generator, own.checker]);
             }
+        }
+        if let Some(tests) = &self.system.commands {
+            if Path::new(&self.scenario.workload).is_file() {
+                snapshot.add_bundle(&self.scenario.workload, "{dir}/");
+            }
+            commands.extend(tests.templates.iter().flatten().map(|it| it.argv.clone()));
         }
         // The manifest's `binaries` covers these.
         let covered = [std::env::current_exe().ok(), self.binary().map(PathBuf::from)];

@@ -30,6 +30,7 @@ use crate::judge::{self, JudgeError};
 use crate::manifest::Manifest;
 pub use crate::system::Backend;
 use crate::system::System;
+use crate::system::test_commands::{self, TestCommands};
 pub use drive::FileStamps;
 pub(crate) use hooks::Hooks;
 pub use prepared::Prepared;
@@ -75,6 +76,8 @@ pub fn resolve(scenario: PartialSettings) -> Result<Settings, results::Error> {
     let system = System::load(&name).ok();
     let PartialSettings { op_timeout, time_limit, .. } = scenario;
     let defaults = system.as_ref().and_then(|system| system.scenario(&name));
+    let has_commands = system.as_ref().is_some_and(|it| it.commands.is_some());
+    let defaults = with_commands(defaults, scenario.workload.as_deref(), has_commands);
     let mut scenario = match defaults {
         Some(mut defaults) => {
             defaults.workload =
@@ -146,6 +149,24 @@ fn completed(scenario: PartialSettings, defaults: PartialSettings) -> PartialSet
         mark: scenario.mark,
         ..defaults.overlaid_by(scenario)
     })
+}
+
+/// Adds the defaults of test commands to those of a system file. An invocation costs far more than a
+/// request, so they replace the load of a file that has no commands.
+fn with_commands(
+    own: Option<PartialSettings>,
+    workload: Option<&str>,
+    has_commands: bool,
+) -> Option<PartialSettings> {
+    let workload = workload.or(own.as_ref().and_then(|it| it.workload.as_deref()));
+    if !workload.map_or(has_commands, TestCommands::is_workload) {
+        return own;
+    }
+    let workload = Some(workload.unwrap_or(test_commands::WORKLOAD).to_owned());
+    let mut load = update!(PartialSettings { workload, ..PartialSettings::default() });
+    (load.clients, load.rate, load.min_ok) = (Some(4), Some(4.0), Some(1));
+    let own = own.unwrap_or_default();
+    Some(if has_commands { completed(own, load) } else { completed(load, own) })
 }
 
 /// What scenarios in lockstep leave open for products: they take seconds to start and to elect a leader, and a request

@@ -57,7 +57,18 @@ pub fn render(
     should_stop: &ShouldStop,
 ) -> Result<String, String> {
     let of_soak = with_thresholds(verdict);
-    let page = report::of_run_until(run, of_soak.as_ref().unwrap_or(verdict), next, should_stop);
+    let manifest = crate::manifest::Manifest::read(&run.manifest()).ok();
+    // The verdict names a history that cannot be judged.
+    let histories =
+        manifest.and_then(|it| judge::command_histories(run, &it, judge::Options::default()).ok());
+    let verdict = of_soak.as_ref().unwrap_or(verdict);
+    let page = report::of_run_with_histories(
+        run,
+        verdict,
+        &histories.unwrap_or_default(),
+        next,
+        should_stop,
+    );
     page.map_err(|error| format!("cannot generate the report: {error}"))
 }
 

@@ -30,6 +30,7 @@ use crate::nemesis::moments::{self, Moment};
 use crate::nemesis::{self, Assumption, FaultKind, Need, mitm};
 use crate::net::Delivery;
 use crate::system::options::{Draws, Values};
+use crate::system::test_commands::TestCommands;
 use crate::system::{self, Backend, ElectionTimeouts, Options, Places, System, SystemError};
 
 /// A scenario whose system is built and whose every name is known.
@@ -95,6 +96,7 @@ impl Prepared {
             .of_system(&scenario.system, &system)
             .map_err(|e| usage(&e))?;
         system.apply(&scenario.overrides(), &mut places).map_err(UsageError)?;
+        system.select_commands(&scenario.workload, &mut places).map_err(UsageError)?;
         system.check_requirements(&places).map_err(|e| usage(&e))?;
         check_roles(&scenario, &system)?;
         let workloads = Workloads::new(&scenario, &system)?;
@@ -163,7 +165,7 @@ impl Prepared {
         }
         if !self.has_overrides_of(&scenario) {
             return Err(UsageError(
-                "the system was prepared with another `binary` or `env`".into(),
+                "the system was prepared with another `binary`, `env` or other commands".into(),
             ));
         }
         check_mode(scenario.mode, &self.system)?;
@@ -246,6 +248,11 @@ impl Prepared {
     /// Whether `other` overrides the system file in the same way. Byzantine nodes do not affect
     /// how the system is prepared.
     pub fn has_overrides_of(&self, other: &Settings) -> bool {
+        if other.workload != self.scenario.workload
+            && (self.system.commands.is_some() || TestCommands::is_workload(&other.workload))
+        {
+            return false;
+        }
         let (own, mut other) = (self.scenario.overrides(), other.overrides());
         (other.byzantine, other.twins) = (own.byzantine.clone(), own.twins);
         own == other

@@ -17,6 +17,7 @@ use super::UsageError;
 use crate::judge::{CheckerChoice, Init, Part, history_part, note_answer};
 use crate::manifest::Manifest;
 use crate::programs::{self, OwnWorkload, ProgramGenerator};
+use crate::system::test_commands::{self, TestCommands};
 use crate::system::{Promises, Reads, System};
 
 /// The workloads of a run.
@@ -34,6 +35,8 @@ enum Chosen {
     Known(&'static Entry),
     /// A user's own.
     Own(OwnWorkload),
+    /// The system's test commands.
+    Commands,
 }
 
 impl Chosen {
@@ -41,6 +44,7 @@ impl Chosen {
         match self {
             Chosen::Known(entry) => entry.description.name,
             Chosen::Own(own) => &own.name,
+            Chosen::Commands => test_commands::WORKLOAD,
         }
     }
 
@@ -52,7 +56,7 @@ impl Chosen {
     fn entry(&self) -> Option<&'static Entry> {
         match self {
             Chosen::Known(entry) => Some(entry),
-            Chosen::Own(_) => None,
+            Chosen::Own(_) | Chosen::Commands => None,
         }
     }
 }
@@ -101,7 +105,17 @@ impl Workloads {
     /// A sentence for the user.
     pub fn new(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> {
         let mut all: Vec<Chosen> = Vec::new();
-        for name in scenario.workload.split(',').map(str::trim) {
+        if let Some(commands) = &system.commands {
+            commands.history.rules().map_err(UsageError)?;
+            check_commands(scenario)?;
+            all.push(Chosen::Commands);
+        }
+        for name in
+            scenario.workload.split(',').map(str::trim).filter(|_| system.commands.is_none())
+        {
+            if TestCommands::is_workload(name) {
+                return Err(UsageError("test commands must be the only workload".to_owned()));
+            }
             let chosen = match OwnWorkload::is_path(name) {
                 true => Chosen::Own(own(name)?),
                 false => Chosen::Known(known(name, system)?),
@@ -167,6 +181,7 @@ impl Workloads {
             let part = match (common.begin(&entries, at), chosen) {
                 (Some(part), _) => part,
                 (None, Chosen::Known(_)) => unreachable!("it is in the catalogue"),
+                (None, Chosen::Commands) => Box::new(programs::runner::NoOperations),
                 (None, Chosen::Own(own)) => {
                     let settings = common.settings_of(at, entries.len());
                     Box::new(ProgramGenerator::begin(own, &settings, nodes)?)
@@ -260,10 +275,22 @@ fn check_init(scenario: &Settings, all: &[Chosen], promises: &Promises) -> Resul
             }
             Chosen::Known(entry) => Some(entry.description.model),
             Chosen::Own(own) => own.model.as_deref(),
+            Chosen::Commands => None,
         };
         let refusal = || format!("the checker of workload `{}` takes no --init", chosen.name());
         init.check(model.ok_or_else(refusal)?.parse()?)
     })
+}
+
+/// Refuses the settings that test commands would ignore.
+fn check_commands(scenario: &Settings) -> Result<(), UsageError> {
+    let ignored = [
+        (!scenario.op.is_empty(), "`[[op]]`"),
+        (scenario.availability == Some(true), "--availability"),
+        (!scenario.consistency.is_empty(), "--consistency: set `commands.history.consistency`"),
+    ];
+    let refuse = |(_, key)| Err(UsageError(format!("test commands take no {key}")));
+    ignored.into_iter().find(|it| it.0).map_or(Ok(()), refuse)
 }
 
 /// A user's own workload.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::http::Http;
 
 /// Such a program.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Client {
     /// Starts it: program and arguments, with placeholders.

@@ -27,6 +27,7 @@ mod roles;
 mod sites;
 mod stamp;
 mod templates;
+pub mod test_commands;
 mod timing;
 mod upgrade;
 mod user;
@@ -67,6 +68,10 @@ pub use templates::{FileTemplate, Join, file_path};
 pub use timing::ElectionTimeouts;
 pub use upgrade::Upgrade;
 pub use user::User;
+
+/// The system file of a plain Maelstrom node, without its name and command.
+const MAELSTROM_NODE: &str = "name = ''\nmodes = ['stdio']\nmaelstrom = true\n\
+    model = { family = 'none', durable = false, retry_safe = false, peer_delivery = 'lossy' }";
 
 /// A system file.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -165,6 +170,9 @@ pub struct System {
     /// Speaks with the nodes for clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<Client>,
+    /// Ordinary programs as the workload.
+    #[serde(default)]
+    pub commands: Option<test_commands::TestCommands>,
     /// What operators do with it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub action: BTreeMap<String, Action>,
@@ -344,59 +352,7 @@ impl System {
         System {
             name,
             command: vec![format!("{{system_dir}}/{file}")],
-            init: Commands::default(),
-            processes: BTreeMap::new(),
-            roles: Roles::default(),
-            user: None,
-            requires: BTreeMap::new(),
-            path: Vec::new(),
-            build: Vec::new(),
-            build_limit: half_an_hour(),
-            describe: Vec::new(),
-            modes: vec![Mode::Stdio.to_string()],
-            peer_framing: Framing::default(),
-            env: BTreeMap::new(),
-            env_since: BTreeMap::new(),
-            features: None,
-            trace_events: Vec::new(),
-            keys: None,
-            options: BTreeMap::new(),
-            timing: None,
-            maelstrom: true,
-            terms: Terms::default(),
-            ports: Ports::default(),
-            client: None,
-            action: BTreeMap::new(),
-            alarms: Vec::new(),
-            known_bug: Vec::new(),
-            transient_errors: Vec::new(),
-            stop_signal: None,
-            defaults: None,
-            version: None,
-            builds: String::new(),
-            build_inputs: Vec::new(),
-            binary: String::new(),
-            antithesis: false,
-            scenario_env: BTreeMap::new(),
-            upgrade: None,
-            files: BTreeMap::new(),
-            outside_paths: Vec::new(),
-            join: BTreeMap::new(),
-            observer: observer::Observers::default(),
-            membership: None,
-            restart: BTreeMap::new(),
-            sites: Sites::default(),
-            promises: Promises::default(),
-            model: SystemModel {
-                family: "none".to_owned(),
-                durable: false,
-                retry_safe: false,
-                forwards: true,
-                peer_delivery: PeerDelivery::Lossy,
-                clock_bound: None,
-                notices_damage: false,
-                tolerates: "(n-1)/2".to_owned(),
-            },
+            ..toml::from_str(MAELSTROM_NODE).expect("it is a system file")
         }
     }
 
@@ -405,10 +361,7 @@ impl System {
     /// # Errors
     /// [`SystemError::Malformed`] with line and column.
     pub fn parse(text: &str, origin: &str) -> Result<System, SystemError> {
-        let system: System = toml::from_str(text).map_err(|error| {
-            let (line, column) = error.span().map_or((1, 1), |span| position(text, span.start));
-            SystemError::Malformed(format!("{origin}:{line}:{column}: {}", error.message()))
-        })?;
+        let system: System = parse_toml(text, origin).map_err(SystemError::Malformed)?;
         if system.command.is_empty() && system.roles.is_empty() {
             return Err(SystemError::Malformed(format!(
                 "{origin}: `command` is empty or missing: give the program and its arguments, such as \
@@ -449,12 +402,6 @@ impl System {
             }
             Some(client) if client.command.is_empty() == client.http.is_none() => {
                 Some("`client` has either a `command` or a table `http`")
-            }
-            None if !system.ports.is_empty() && system.ports.number(Ports::CLIENT).is_none() => {
-                Some(
-                    "`ports` has none called `client`: name the one where nodes take the requests of PROTOCOL.md, or give a \
-                 `client` program that speaks their own protocol",
-                )
             }
             Some(client)
                 if client.http.is_some() && system.ports.number(Ports::CLIENT).is_none() =>
@@ -587,6 +534,14 @@ impl System {
             _ => None,
         }
     }
+}
+
+/// Parses TOML. An error begins with `origin`, line and column.
+fn parse_toml<T: serde::de::DeserializeOwned>(text: &str, origin: &str) -> Result<T, String> {
+    toml::from_str(text).map_err(|error| {
+        let (line, column) = error.span().map_or((1, 1), |span| position(text, span.start));
+        format!("{origin}:{line}:{column}: {}", error.message())
+    })
 }
 
 /// Line and column, both from 1, of a byte offset.

@@ -53,6 +53,7 @@ impl Places {
         let bin_dir = bin_dir.to_owned();
         places.set("whitewater", program.display().to_string());
         places.set("bin_dir", bin_dir.display().to_string());
+        places.set("brace", "{");
         if let Some(tree) = SourceTree::find(&bin_dir, manifest_dir) {
             let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
             places.set("cargo", cargo);
@@ -203,7 +204,18 @@ impl System {
             self.filled_files(&spec, &places)?;
         }
         places.values.retain(|name, _| !NODE_PLACES.contains(&name.as_str()) && name != "role");
-        self.client_env(&places).map(drop)
+        self.client_env(&places)?;
+        if let Some(commands) = &self.commands {
+            places.set("history", "");
+            commands
+                .templates
+                .iter()
+                .flatten()
+                .try_for_each(|it| places.fill_all(&it.argv).map(drop))?;
+            places.set("node", "");
+            places.fill_all(&commands.ready)?;
+        }
+        Ok(())
     }
 
     /// # Errors

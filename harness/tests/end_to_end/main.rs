@@ -59,6 +59,8 @@ mod stdio;
 mod stores;
 mod system_files;
 #[cfg(target_arch = "x86_64")]
+mod test_commands;
+#[cfg(target_arch = "x86_64")]
 mod traced_go;
 mod tradeoff;
 mod transactions;

@@ -191,6 +191,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         upgrade_hook: None,
         retry_safe: false,
         replica_keys: Vec::new(),
+        commands: None,
         has_local_reads: false,
         has_versioned_reads: false,
         timing: Timing::default(),

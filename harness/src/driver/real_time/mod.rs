@@ -31,7 +31,7 @@ use super::record::records::Records;
 use super::supervised::Control;
 use super::{Recorder, Watcher, limits};
 use crate::coordinator::end_of_log;
-use crate::coordinator::event::{Action, Ending, Event, Nanos};
+use crate::coordinator::event::{Action, Ending, Event, Nanos, Note};
 use crate::coordinator::{Coordinator, Plan, Snapshot};
 use crate::host::guardian::{
     Guardian, GuardianCommand, GuardianError, GuardianEvent, NodeNetwork, StartNode,
@@ -428,6 +428,13 @@ impl RealTime {
                 Action::Note(note) => {
                     if note == *self.coordinator.probes_from() {
                         self.start_probing();
+                    }
+                    if let (Note::WorkloadBegan | Note::Healed, Transport::Tcp(tcp)) =
+                        (&note, &mut self.transport)
+                        && tcp.take_has_replied()
+                        && note == Note::Healed
+                    {
+                        self.records.recorder.node_replied();
                     }
                     self.records.write(|r| r.note(now, note));
                 }

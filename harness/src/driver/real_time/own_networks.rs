@@ -8,6 +8,7 @@ use protocol::NodeId;
 use tokio::sync::mpsc;
 
 use crate::coordinator::event::Event;
+use crate::driver::client_launch::ClientStart;
 use crate::driver::client_program::{CLIENT_PROGRAM, ClientProgram};
 use crate::driver::drive_error::DriveError;
 use crate::driver::node_files::Launcher;
@@ -77,17 +78,19 @@ pub(super) fn start_program(
     namespace: &Arc<NetNamespace>,
     events: &mpsc::Sender<Event>,
 ) -> Result<Arc<ClientProgram>, DriveError> {
-    let argv = launcher.client_command().map_err(|error| DriveError::Client(error.to_string()))?;
+    let client = launcher.prepare_client(launcher.run_dir.path());
+    let ClientStart { argv, env, .. } =
+        client.map_err(|error| DriveError::Client(error.to_string()))?;
     let failed = |error: std::io::Error| DriveError::Client(error.to_string());
     let (node_input, input) = std::io::pipe().map_err(failed)?;
     let (output, node_output) = std::io::pipe().map_err(failed)?;
-    let env = launcher.prepare_client(launcher.run_dir.path());
+
     let start = StartNode {
         node: CLIENT_PROGRAM.into(),
         incarnation: 0,
         program: argv[0].clone().into(),
         args: argv[1..].to_vec(),
-        env: env.map_err(|error| DriveError::Client(error.to_string()))?,
+        env,
         cwd: launcher.run_dir.path().to_owned(),
         log_path: launcher.run_dir.client_log(),
         is_piped: true,

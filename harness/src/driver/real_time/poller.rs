@@ -91,7 +91,7 @@ impl Poller {
                 // Reconnect: an idle connection may be stale.
                 *connection = None;
                 if self.program.is_some() {
-                    let listens = self.route.listens();
+                    let listens = self.route.listens() || self.check.has_started(incarnation);
                     let report = if listens { report } else { Report::Silent };
                     return vec![Event::Polled {
                         node: self.node.clone(),

@@ -31,6 +31,8 @@ pub(super) enum Transport {
 pub(super) struct Connections {
     pub(super) network: Arc<Network>,
     pub(super) clients: Vec<(mpsc::Sender<Command>, JoinHandle<()>)>,
+    /// The latest [`Network::replies_to_program`].
+    replies: u64,
     /// The incarnation that runs, for pollers.
     incarnations: BTreeMap<NodeId, Arc<AtomicU32>>,
 }
@@ -73,7 +75,12 @@ impl Connections {
             };
             tokio::spawn(poller.run(Arc::clone(incarnation)));
         }
-        Ok(Connections { network, clients, incarnations })
+        Ok(Connections { network, clients, replies: 0, incarnations })
+    }
+
+    /// Whether a node has sent data to the client program since the previous call.
+    pub(super) fn take_has_replied(&mut self) -> bool {
+        std::mem::replace(&mut self.replies, self.network.replies_to_program()) < self.replies
     }
 
     /// A process is about to be started.

@@ -77,7 +77,7 @@ impl Recorder {
             checkpoints: CheckpointWriter::create(&run_dir.checkpoints())?,
             traces: BTreeMap::new(),
             logs: BTreeMap::new(),
-            marks: Marker::create(&run_dir, &manifest.nodes)?,
+            marks: Marker::create(&run_dir, &manifest.logging())?,
             has_failed: false,
             history: HistoryWriter::create(&run_dir.history())?,
             faults: FaultLogWriter::create(&run_dir.faults())?,
@@ -87,6 +87,11 @@ impl Recorder {
             manifest_is_old: false,
             messages: None,
         })
+    }
+
+    /// Notes that a node sent data to the client program under faults.
+    pub fn node_replied(&mut self) {
+        self.manifest.internal.nodes_replied.iter_mut().for_each(|it| *it = true);
     }
 
     /// Starts the message log; messages are to be sent to the channel returned.
@@ -221,6 +226,7 @@ impl Recorder {
                 manifest.breaches.push(results::manifest::Breach { time, node, what });
             }
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
+            Note::Commands(results) => manifest.internal.commands = Some(results),
             Note::Unfired(why) => manifest.unsupported_triggers.push(why),
             Note::Untested(f) => {
                 manifest.untested = vec![f.to_string()];

@@ -155,7 +155,7 @@ fn spawn(command: &mut Command) -> Result<Child, ExitCause> {
     spawned.map_err(cannot(&format!("execute {}", command.get_program().display())))
 }
 
-fn exit_status(status: std::process::ExitStatus) -> ExitStatus {
+pub(crate) fn exit_status(status: std::process::ExitStatus) -> ExitStatus {
     match status.signal() {
         Some(signal) => ExitStatus::Signal { signal, core: status.core_dumped() },
         None => ExitStatus::Code { code: status.code().unwrap_or_default() },

@@ -3,6 +3,7 @@
 pub(super) mod alarms;
 pub(super) mod assertions;
 pub(super) mod availability;
+pub(super) mod commands;
 mod confidentiality;
 mod family;
 mod gst;
@@ -151,7 +152,8 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.extend(regression::check(&manifest.scenario, &faults, idle));
     checks.push(run_checks::node_contract(&manifest));
     checks.push(damage.add_to(run_checks::completed(&manifest)));
-    if let Some(mut vacuity) = vacuity {
+    if let Some(vacuity) = vacuity {
+        let mut vacuity = commands::vacuity(&manifest, fault_times.is_some(), vacuity);
         damage.require(&run.history(), &mut vacuity);
         damage.require(&run.faults(), &mut vacuity);
         checks.push(vacuity);
@@ -220,12 +222,19 @@ fn judge_histories(
     for (at, part) in parts.into_iter().enumerate() {
         let source = parts::source(run, manifest, at, count)?;
         let watch = || Watch::start(limits, options.at_once);
-        if part.model == programs::MODEL {
+        if part.model == programs::MODEL || manifest.internal.commands.is_some() {
             let mut counting = events::Counting;
             let reader = HistoryReader::open_source(&source, &watch().for_reader());
             let (tally, extent) = events::each(&source, reader, origin, &watch(), &mut counting)?;
-            let checks = vec![parts::of_program(run, manifest, &part.workload)];
             let (failures, stats) = (Vec::new(), tally.stats());
+            let (checks, tally) = match &manifest.internal.commands {
+                Some(results) => {
+                    let mut checks = commands::history_checks(run, manifest, options);
+                    checks.push(commands::exits(results));
+                    (checks, commands::activity(results, tally))
+                }
+                None => (vec![parts::of_program(run, manifest, &part.workload)], tally),
+            };
             judged.push((part.workload, HistoryJudged { checks, failures, tally, extent, stats }));
             continue;
         }

@@ -213,7 +213,7 @@ pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
     HistoryJudged { checks, failures, stats: all, tally, extent }
 }
 
-fn severity(verdict: CheckVerdict) -> u8 {
+pub fn severity(verdict: CheckVerdict) -> u8 {
     match verdict {
         CheckVerdict::Skipped => 0,
         CheckVerdict::Valid => 1,

@@ -243,7 +243,9 @@ pub fn liveness(manifest: &Manifest) -> Check {
     };
     let waited_s = recovery.waited_ns as f64 / 1e9;
     if recovery.unmet.is_empty() {
-        let reason = format!("progress {waited_s:.2} s after the last heal");
+        let what =
+            if manifest.internal.commands.is_some() { "all nodes were ready" } else { "progress" };
+        let reason = format!("{what} {waited_s:.2} s after the last heal");
         return Check::new(LIVENESS, CheckVerdict::Valid, reason);
     }
     let unmet = recovery.unmet.join("; ");

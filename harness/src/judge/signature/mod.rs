@@ -20,6 +20,7 @@ use results::{Check, CheckVerdict, RunVerdict};
 use serde::{Deserialize, Serialize};
 
 use super::run::assertions::ASSERTIONS;
+use super::run::commands::COMMANDS;
 use super::run::replicas::{self, REPLICAS};
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{AVAILABILITY, CheckerChoice, LIVENESS, REGRESSION};
@@ -37,6 +38,7 @@ const CHECKS: &[&str] = &[
     LIVENESS,
     ASSERTIONS,
     AVAILABILITY,
+    COMMANDS,
     "confidentiality",
     "durability",
     REPLICAS,
@@ -137,6 +139,9 @@ impl Signature {
                 .collect(),
             ASSERTIONS => (evidence().failures.iter())
                 .map(|failure| Signature::new(name, text::of(&failure.message)))
+                .collect(),
+            COMMANDS => (evidence().records().iter())
+                .map(|it| Signature::new(name, format!("{}, {}", it.message, it.status)))
                 .collect(),
             REPLICAS => replicas::parts(check).map(|part| Signature::new(name, part)).collect(),
             _ if is_built_in(name) => {

@@ -119,7 +119,7 @@ impl Locator<'_> {
         let mut missing = format!("the {role} {name:?} is missing: {remedy}");
         let Some(at) = self.bundles.iter().position(|it| it.name == name && !it.files.is_empty())
         else {
-            self.problems.extend((!Path::new(name).is_file()).then_some(missing));
+            self.problems.extend((!Path::new(name).exists()).then_some(missing));
             return name.to_owned();
         };
         let bundle = &self.bundles[at];

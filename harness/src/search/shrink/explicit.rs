@@ -95,6 +95,10 @@ struct Line {
 /// reads are omitted: the harness adds them to every run.
 fn operations(run: &RunDir, manifest: &Manifest) -> Result<Vec<(usize, ScriptedOp)>, Error> {
     let ready_ns = manifest.times.ready.unwrap_or(0);
+    if manifest.internal.commands.is_some() {
+        // Test commands cannot be scripted.
+        return Ok(Vec::new());
+    }
     let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);
     let path = run.history();
     let text = std::fs::read_to_string(&path).map_err(|source| Error::Io {

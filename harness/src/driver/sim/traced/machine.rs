@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 use protocol::launch::Disk;
-use results::assertions::SDK_DIR;
+
 use results::power_loss::DiskModel;
 use results::script::Point;
 use tokio::sync::mpsc;
@@ -427,6 +427,9 @@ impl Traced {
             && !bytes.is_empty()
         {
             self.record_payload(from, bytes);
+            if to == self.nodes.len() && from != to && self.sim.coordinator.is_under_faults() {
+                self.sim.records.recorder.node_replied();
+            }
         }
         if from == to {
             self.sim.schedule(
@@ -585,20 +588,19 @@ fn start_client(
     host: usize,
 ) -> Result<ClientProgram, DriveError> {
     let failed = |why: &dyn std::fmt::Display| DriveError::Client(why.to_string());
-    let command = launcher.client_command().map_err(|error| failed(&error))?;
+    let start = launcher.prepare_client("/".as_ref()).map_err(|error| failed(&error))?;
     let (input, ours) = std::io::pipe().map_err(|error| failed(&error))?;
     let (printed, output) = std::io::pipe().map_err(|error| failed(&error))?;
     let log = open_log(&launcher.run_dir.client_log()).map_err(|error| failed(&error))?;
     let mut folders = Vec::new();
-    if launcher.has_own_client() {
-        let seen_as = Path::new("/").join(SDK_DIR);
+    for name in start.directories {
+        let seen_as = Path::new("/").join(name);
         machine.allow_outside(seen_as.clone());
-        folders.push((launcher.run_dir.path().join(SDK_DIR), seen_as));
+        folders.push((launcher.run_dir.path().join(name), seen_as));
     }
-    let env = launcher.prepare_client("/".as_ref()).map_err(|error| failed(&error))?;
     let program = Program {
-        command,
-        environment: environment(&env),
+        command: start.argv,
+        environment: environment(&start.env),
         directory: "/".into(),
         folders,
         descriptors: [input.into(), output.into(), log.into()],

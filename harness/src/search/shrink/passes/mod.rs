@@ -37,6 +37,7 @@ const PASSES: &[(Scope, Pass)] = &[
     (Scope::Deterministic, workload::remove_operations),
     (Scope::Both, cluster::remove_nodes),
     (Scope::Statistical, workload::reduce_load),
+    (Scope::Both, workload::reduce_commands),
     (Scope::Both, faults::simplify_faults),
     (Scope::Deterministic, cluster::reset_options),
     (Scope::Both, faults::remove_links),

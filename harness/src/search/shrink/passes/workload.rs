@@ -42,6 +42,20 @@ pub fn remove_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     with(&ddmin_nonempty(shrinker, best.op.clone(), with))
 }
 
+/// Runs fewer test commands at once, and starts them less often.
+pub fn reduce_commands(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    if !crate::system::test_commands::TestCommands::is_workload(&best.workload) {
+        return best;
+    }
+    shrinker.report("removing clients", &best);
+    let (clients, rate) =
+        (best.clients.div_ceil(2), best.rate.map(|it| (it / 2.0).max(it.min(1.0))));
+    let with = |(clients, rate)| update!(Settings { clients, rate, ..best.clone() });
+    let candidates = [(1, rate), (clients, best.rate), (best.clients, rate)].map(with);
+    let candidates = candidates.into_iter().filter(|it| *it != best).collect();
+    shrinker.improve(best, candidates)
+}
+
 /// Gives a generated workload fewer clients, a lower rate and a single key.
 pub fn reduce_load(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing clients", &best);

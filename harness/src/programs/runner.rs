@@ -1,0 +1,337 @@
+//! The client program of a run with test commands. It starts and kills them on request, and tells
+//! when a node is ready. The coordinator decides when they run.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::{self, BufRead as _, BufReader, PipeReader, Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitCode, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use nix::poll::{PollFd, PollFlags, poll};
+use protocol::any::{AnyReply, AnyRequest};
+use protocol::error_code;
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+use workloads::generator::{Generator, ModelRef};
+use workloads::{Operation, Outcome, ReplyOutcome};
+
+use super::request_loop::{refusal, serve_lines};
+use crate::host::guardian::ExitStatus;
+use crate::host::{antithesis, supervisor};
+use crate::system::test_commands::WORKLOAD;
+
+/// The hidden subcommand. Its argument is the path of the [`Spec`].
+pub const SUBCOMMAND: &str = "__commands";
+/// In the run directory: the commands' working directory.
+pub const DIRECTORY: &str = "commands";
+/// In that directory: the file or directory to which commands may write a history.
+pub const HISTORY: &str = "history";
+/// In that directory: the [`Spec`], as JSON.
+pub const SPEC: &str = ".runner.json";
+
+/// Longer lines of output are split.
+const LINE_BYTES_MAX: usize = 16 << 10;
+/// The output that is quoted for a failed command.
+const TAIL_LINES: usize = 20;
+const TAIL_LINE_CHARS: usize = 300;
+/// How soon an exit is noticed if a background process keeps the output open.
+const EXIT_POLL_MS: u16 = 250;
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// `commands.ready` is killed after this many [`EXIT_POLL_MS`] without output.
+const READY_POLLS: usize = 40;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Spec {
+    /// By name.
+    pub commands: BTreeMap<String, Vec<String>>,
+    pub env: BTreeMap<String, String>,
+    pub cwd: PathBuf,
+    /// Contains the directory of the SDK's output.
+    pub records: PathBuf,
+    pub nodes: BTreeMap<String, Readiness>,
+    /// The system's own client program, and the types of the requests that it does not get.
+    pub client: Option<(Vec<String>, Vec<String>)>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Readiness {
+    /// One of them accepts a connection, or there are none.
+    Ports(Vec<u16>),
+    Command(Vec<String>),
+}
+
+/// The requests that the runner serves.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Request {
+    /// Answered with [`Exited`].
+    RunCommand {
+        name: String,
+        invocation: u32,
+    },
+    KillCommands {
+        invocations: Vec<u32>,
+    },
+    Ping,
+    AfterStart,
+}
+
+impl Request {
+    pub const OWN_TYPES: [&str; 3] = ["run_command", "kill_commands", "ping"];
+}
+
+impl From<Request> for AnyRequest {
+    fn from(request: Request) -> AnyRequest {
+        let mut fields = json!(request);
+        let kind = fields.as_object_mut().and_then(|it| it.remove("type")).unwrap_or_default();
+        AnyRequest::new(kind.as_str().unwrap_or_default(), fields)
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Exited {
+    pub status: ExitStatus,
+    /// The end of its output.
+    pub tail: Vec<String>,
+}
+
+/// Runs the runner if `argv[1]` selects it.
+pub fn run_if_asked() -> Option<ExitCode> {
+    let mut args = std::env::args_os().skip(1);
+    if args.next()? != SUBCOMMAND {
+        return None;
+    }
+    let served = serve(args.next()?.as_ref()).inspect_err(|error| eprintln!("whitewater: {error}"));
+    Some(served.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+}
+
+fn serve(path: &Path) -> io::Result<()> {
+    let mut spec: Spec = serde_json::from_slice(&std::fs::read(path)?)?;
+    let mut client = None;
+    if let Some((argv, own)) = spec.client.take() {
+        let mut command = Command::new(&argv[0]);
+        let mut child =
+            spawn(command.args(&argv[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        client = child.stdin.take().map(|input| (input, own));
+        std::thread::spawn(move || {
+            let replies = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+            let _ = replies.map_while(Result::ok).try_for_each(|it| writeln!(io::stdout(), "{it}"));
+            std::process::exit(child.wait().ok().and_then(|it| it.code()).unwrap_or(1));
+        });
+    }
+    let is_own = |line: &String| {
+        let Some((input, own)) = &mut client else { return true };
+        let message: Json = serde_json::from_str(line).unwrap_or_default();
+        own.iter().any(|it| message["body"]["type"] == **it) || writeln!(input, "{line}").is_err()
+    };
+    let runner = Runner { spec, state: Mutex::default() };
+    let lines = io::stdin().lines().map_while(Result::ok).filter(is_own);
+    serve_lines(lines, move |node, message| match runner.answer(node, &message["body"]) {
+        Ok(exited) => json!({ "type": "ok", "exited": exited }),
+        Err(error) => refusal(error_code::TEMPORARILY_UNAVAILABLE, &error.to_string()),
+    });
+    Ok(())
+}
+
+struct Runner {
+    spec: Spec,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The process groups of running invocations.
+    groups: BTreeMap<u32, Pid>,
+    /// A kill can overtake the start of its invocation.
+    killed: BTreeSet<u32>,
+}
+
+impl State {
+    fn kill(&self) {
+        for group in self.killed.iter().filter_map(|it| self.groups.get(it)) {
+            let _ = kill_process_group(*group, Signal::KILL);
+        }
+    }
+}
+
+impl Runner {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn answer(&self, node: &str, body: &Json) -> io::Result<Option<Exited>> {
+        match Request::deserialize(body)? {
+            Request::RunCommand { name, invocation } => {
+                return self.run(&name, invocation).map(Some);
+            }
+            Request::KillCommands { invocations } => {
+                let mut state = self.state();
+                state.killed.extend(invocations);
+                state.kill();
+            }
+            Request::AfterStart => self.check(node)?,
+            Request::Ping => {}
+        }
+        Ok(None)
+    }
+
+    /// Fails unless the node is ready.
+    fn check(&self, node: &str) -> io::Result<()> {
+        let problem = match &self.spec.nodes[node] {
+            Readiness::Ports(ports) => {
+                let mut all = ports.iter().flat_map(|it| (node, *it).to_socket_addrs()).flatten();
+                let listens =
+                    all.any(|it| TcpStream::connect_timeout(&it, CONNECT_TIMEOUT).is_ok());
+                (!listens && !ports.is_empty()).then(|| format!("nothing listens on {ports:?}"))
+            }
+            Readiness::Command(argv) => {
+                let (child, output) = self.start(argv, &BTreeMap::new())?;
+                let Exited { status, tail } =
+                    follow(child, Output::new(output, None), READY_POLLS)?;
+                let said = tail.last().map_or("", String::as_str);
+                (status != ExitStatus::Code { code: 0 })
+                    .then(|| format!("`ready`: {status}: {said}"))
+            }
+        };
+        problem.map_or(Ok(()), |why| Err(io::Error::other(why)))
+    }
+
+    fn start(
+        &self,
+        argv: &[String],
+        env: &BTreeMap<String, String>,
+    ) -> io::Result<(Child, PipeReader)> {
+        let (output, writer) = io::pipe()?;
+        let mut command = Command::new(&argv[0]);
+        command.args(&argv[1..]).envs(&self.spec.env).envs(env).current_dir(&self.spec.cwd);
+        command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0);
+        Ok((spawn(&mut command)?, output))
+    }
+
+    fn run(&self, name: &str, invocation: u32) -> io::Result<Exited> {
+        // The SDKs truncate their file, so each invocation has its own.
+        let mut env = BTreeMap::from([("WHITEWATER_INVOCATION".into(), invocation.to_string())]);
+        let records = &self.spec.records;
+        antithesis::prepare(records, records, invocation, &mut env).map_err(io::Error::other)?;
+        let (child, output) = self.start(&self.spec.commands[name], &env)?;
+        self.state().groups.insert(invocation, Pid::from_child(&child));
+        self.state().kill();
+        let output = Output::new(output, Some(format!("{name}#{invocation}")));
+        let exited = follow(child, output, usize::MAX);
+        self.state().groups.remove(&invocation);
+        exited
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the runner process has no traced runs")]
+fn spawn(command: &mut Command) -> io::Result<Child> {
+    command.spawn().map_err(|error| {
+        let program = Path::new(command.get_program());
+        let hint = if program.is_file() { "; check its `#!` line and line endings" } else { "" };
+        io::Error::other(format!("cannot execute {}: {error}{hint}", program.display()))
+    })
+}
+
+/// Logs a child's output until it exits. It is killed after `idle_max` polls without output.
+fn follow(mut child: Child, mut output: Output, idle_max: usize) -> io::Result<Exited> {
+    let mut idle = 0;
+    while output.is_open && child.try_wait()?.is_none() {
+        idle += usize::from(!output.read(EXIT_POLL_MS));
+        if idle == idle_max {
+            let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+        }
+    }
+    let status = supervisor::exit_status(child.wait()?);
+    // One read empties the pipe, and the next finds its end.
+    let _ = output.read(0) && output.read(0);
+    let tail = std::mem::take(&mut output.tail).into();
+    if output.is_open {
+        std::thread::spawn(move || {
+            while output.is_open {
+                output.read(u16::MAX);
+            }
+        });
+    }
+    Ok(Exited { status, tail })
+}
+
+/// The stdout and stderr of a command.
+struct Output {
+    pipe: PipeReader,
+    is_open: bool,
+    /// Precedes its lines in the log. Without one, nothing is logged.
+    label: Option<String>,
+    partial: Vec<u8>,
+    tail: VecDeque<String>,
+}
+
+impl Output {
+    fn new(pipe: PipeReader, label: Option<String>) -> Output {
+        Output { pipe, is_open: true, label, partial: Vec::new(), tail: VecDeque::new() }
+    }
+
+    /// Returns whether there was data.
+    fn read(&mut self, timeout_ms: u16) -> bool {
+        let mut fds = [PollFd::new(self.pipe.as_fd(), PollFlags::POLLIN)];
+        if !self.is_open || poll(&mut fds, timeout_ms) != Ok(1) {
+            return false;
+        }
+        let mut buffer = vec![0; 64 << 10];
+        let length = self.pipe.read(&mut buffer).unwrap_or(0);
+        self.is_open = length > 0;
+        self.partial.extend(&buffer[..length]);
+        let end = match self.is_open && self.partial.len() < LINE_BYTES_MAX + length {
+            true => memchr::memrchr(b'\n', &self.partial).map_or(0, |at| at + 1),
+            false => self.partial.len(),
+        };
+        let mut log = String::new();
+        for line in String::from_utf8_lossy(self.partial.drain(..end).as_slice()).lines() {
+            log.extend(self.label.as_ref().map(|label| format!("{label}: {line}\n")));
+            self.tail.push_back(line.chars().take(TAIL_LINE_CHARS).collect());
+        }
+        self.tail.drain(..self.tail.len().saturating_sub(TAIL_LINES));
+        // The harness notices a full disk by its own records.
+        let _ = io::stderr().write_all(log.as_bytes());
+        self.is_open
+    }
+}
+
+/// The generator of a run with commands. Its clients stay idle, so only its probe is sent.
+pub struct NoOperations;
+
+impl Generator for NoOperations {
+    fn judged_by(&self) -> ModelRef {
+        ModelRef::model(WORKLOAD)
+    }
+
+    fn probe(&self) -> AnyRequest {
+        Request::Ping.into()
+    }
+
+    fn next(&mut self, _: usize) -> Operation {
+        Operation { f: "ping", key: None, value: Json::Null }
+    }
+
+    fn request(&self, _: usize, _: &Operation) -> AnyRequest {
+        self.probe()
+    }
+
+    fn interpret(&self, _: usize, _: &Operation, _: &AnyReply) -> ReplyOutcome {
+        ReplyOutcome::Done(Outcome::Ok(Json::Null))
+    }
+
+    fn completed(&mut self, _: usize, _: &Operation, _: &Outcome) {}
+
+    fn last(&mut self, _: usize) -> Option<Operation> {
+        None
+    }
+
+    fn look(&self, _: &Operation) -> Option<Operation> {
+        None
+    }
+}

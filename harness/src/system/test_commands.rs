@@ -1,0 +1,320 @@
+//! Ordinary programs as the workload: the table `[commands]`, and directories of Antithesis test
+//! commands.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use results::Span;
+use serde::Deserialize;
+
+use super::{Client, Commands, Places, System, fill, is_program};
+use crate::manifest::HistoryModel;
+use crate::net::{Ports, Protocol};
+
+/// The workload of a system file's own `[commands]`.
+pub const WORKLOAD: &str = "commands";
+
+/// The features of a client program that are independent of its workloads.
+const KEPT_FEATURES: [&str; 5] = ["setup", "after-start", "status", "transfer", "upgrade"];
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// When a command runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Each of these runs before the faults.
+    Before,
+    /// One of these runs before the faults.
+    First,
+    Parallel,
+    /// Excludes other drivers while it runs.
+    Serial,
+    /// Runs once, as the only driver of its run.
+    Singleton,
+    Anytime,
+    /// One `Eventually` or `Finally` command ends a run. This kind kills the drivers first.
+    Eventually,
+    Finally,
+    /// Each of these runs after the last heal.
+    After,
+}
+
+/// From <https://antithesis.com/docs/product/test_templates/test_composer_reference/>.
+const PREFIXES: [(&str, Kind); 7] = [
+    ("first_", Kind::First),
+    ("parallel_driver_", Kind::Parallel),
+    ("serial_driver_", Kind::Serial),
+    ("singleton_driver_", Kind::Singleton),
+    ("anytime_", Kind::Anytime),
+    ("eventually_", Kind::Eventually),
+    ("finally_", Kind::Finally),
+];
+
+impl Kind {
+    pub fn is_driver(self) -> bool {
+        matches!(self, Kind::Parallel | Kind::Serial | Kind::Singleton)
+    }
+
+    pub fn runs_under_faults(self) -> bool {
+        self.is_driver() || self == Kind::Anytime
+    }
+
+    /// The `f` of its invocations in the run's history.
+    pub fn phase(self) -> &'static str {
+        match self {
+            Kind::Before | Kind::First => "before",
+            Kind::Eventually | Kind::Finally | Kind::After => "after",
+            _ => "during",
+        }
+    }
+}
+
+/// An outcome that is a violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "toml::Value")]
+pub enum Violation {
+    Code(i32),
+    Nonzero,
+    Hang,
+}
+
+impl TryFrom<toml::Value> for Violation {
+    type Error = String;
+
+    fn try_from(value: toml::Value) -> Result<Violation, String> {
+        match (value.as_integer(), value.as_str()) {
+            (Some(code @ 1..=255), _) => Ok(Violation::Code(code as i32)),
+            (_, Some("nonzero")) => Ok(Violation::Nonzero),
+            (_, Some("hang")) => Ok(Violation::Hang),
+            _ => Err("expected an exit code from 1 to 255, \"nonzero\" or \"hang\"".to_owned()),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Violations {
+    before: Vec<Violation>,
+    during: Option<Vec<Violation>>,
+    after: Option<Vec<Violation>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TestCommand {
+    /// Distinct within a run, and the same on every machine.
+    pub name: String,
+    pub kind: Kind,
+    /// With placeholders.
+    pub argv: Vec<String>,
+    pub violations: Vec<Violation>,
+}
+
+/// The table `[commands]`.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TestCommands {
+    before: Commands,
+    during: Commands,
+    after: Commands,
+    /// An Antithesis test template, or a directory of templates.
+    directory: Option<String>,
+    violations: Violations,
+    timeout: Option<Span>,
+    /// Exits with 0 if the node `{node}` is ready.
+    pub ready: Vec<String>,
+    pub env: BTreeMap<String, String>,
+    pub history: HistoryModel,
+    /// The commands of each template. A run uses one template.
+    #[serde(skip)]
+    pub templates: Vec<Vec<TestCommand>>,
+    /// The system's own client program, which still serves the health checks.
+    #[serde(skip)]
+    pub client: Option<Client>,
+}
+
+/// A workload file with commands.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    commands: TestCommands,
+}
+
+/// Text that no placeholder changes.
+fn literal(path: &Path) -> String {
+    path.display().to_string().replace('{', "{brace}")
+}
+
+impl TestCommands {
+    /// Whether a scenario's `workload` selects commands.
+    pub fn is_workload(name: &str) -> bool {
+        let (path, is_path) = (Path::new(name), name.contains('/') || name.ends_with(".toml"));
+        let table = || toml::from_str::<toml::Table>(&std::fs::read_to_string(path).ok()?).ok();
+        name == WORKLOAD
+            || is_path
+                && match path.is_file().then(table).flatten() {
+                    Some(table) if !table.is_empty() => table.contains_key(WORKLOAD),
+                    _ => path.exists() && !name.ends_with(".toml"),
+                }
+    }
+
+    /// How long a command may run without faults.
+    pub fn timeout(&self) -> Duration {
+        self.timeout.map_or(TIMEOUT, |it| it.0)
+    }
+
+    /// The commands at a path. A directory or program keeps the other keys of `own`.
+    fn load(name: &str, own: TestCommands, places: &mut Places) -> Result<TestCommands, String> {
+        let path = std::path::absolute(name).map_err(|error| format!("{name}: {error}"))?;
+        if path.is_dir() {
+            let directory = Some(literal(&path));
+            return Ok(TestCommands { directory, during: Commands::default(), ..own });
+        }
+        if !name.ends_with(".toml") {
+            let during = Commands(vec![vec![literal(executable(&path)?)]]);
+            return Ok(TestCommands { directory: None, during, ..own });
+        }
+        places.set("dir", path.parent().unwrap_or(&path).display().to_string());
+        let text = std::fs::read_to_string(&path).map_err(|error| format!("{name}: {error}"))?;
+        super::parse_toml::<File>(&text, name).map(|file| file.commands)
+    }
+
+    fn command(&self, name: String, kind: Kind, argv: Vec<String>, strict: bool) -> TestCommand {
+        let given = match kind {
+            Kind::Before | Kind::First => Some(self.violations.before.clone()),
+            _ if kind.runs_under_faults() => self.violations.during.clone(),
+            _ => self.violations.after.clone(),
+        };
+        let default = || Vec::from_iter(strict.then_some(Violation::Nonzero));
+        TestCommand { name, kind, argv, violations: given.unwrap_or_else(default) }
+    }
+
+    /// The commands of `before`, `during` and `after`.
+    fn listed(&self) -> Result<Vec<TestCommand>, String> {
+        let mut all: Vec<TestCommand> = Vec::new();
+        let lists = [&self.before, &self.during, &self.after];
+        for (list, kind) in lists.into_iter().zip([Kind::Before, Kind::Parallel, Kind::After]) {
+            for (number, argv) in (1..).zip(&list.0) {
+                if argv.is_empty() {
+                    return Err(format!("`commands.{}` has an empty command", kind.phase()));
+                }
+                // A script says more than its interpreter.
+                let is_file = |it: &&String| it.contains("dir}/") && !it.contains(' ');
+                let program = argv.iter().take(2).find(is_file).unwrap_or(&argv[0]);
+                let mut name = program.rsplit('/').next().unwrap_or_default().to_owned();
+                if all.iter().any(|it| it.name == name) {
+                    name = format!("{name}-{}-{number}", kind.phase());
+                }
+                all.push(self.command(name, kind, argv.clone(), kind == Kind::After));
+            }
+        }
+        Ok(all)
+    }
+
+    /// The template in a directory or, if `may_descend`, those in its subdirectories.
+    fn read(&self, dir: &Path, may_descend: bool) -> Result<Vec<Vec<TestCommand>>, String> {
+        let names = std::fs::read_dir(dir).and_then(|entries| {
+            entries.map(|it| Ok(it?.file_name().to_string_lossy().into_owned())).collect()
+        });
+        let mut names: Vec<String> =
+            names.map_err(|error| format!("cannot read {}: {error}", dir.display()))?;
+        names.retain(|it| !it.starts_with("helper_") && !it.starts_with('.') && !it.ends_with('~'));
+        names.sort();
+        let (mut own, mut below) = (Vec::new(), Vec::new());
+        for name in names {
+            let path = dir.join(&name);
+            if path.is_dir() {
+                below.extend(may_descend.then_some(path));
+            } else if let Some((_, kind)) = PREFIXES.iter().find(|it| name.starts_with(it.0)) {
+                own.push(self.command(name, *kind, vec![literal(executable(&path)?)], true));
+            }
+        }
+        if !own.is_empty() {
+            return Ok(vec![own]);
+        }
+        Ok(below.iter().map(|it| self.read(it, false)).collect::<Result<Vec<_>, _>>()?.concat())
+    }
+
+    fn find_templates(&mut self, places: &Places) -> Result<(), String> {
+        let mut templates = vec![Vec::new()];
+        if let Some(directory) = &self.directory {
+            let directory = fill(directory, places).map_err(|error| error.to_string())?;
+            let path = std::path::absolute(&directory).map_err(|error| error.to_string())?;
+            templates = self.read(&path, true)?;
+            if templates.is_empty() {
+                let prefixes = PREFIXES.map(|it| it.0).join(", ");
+                return Err(format!(
+                    "{directory} has no test command: names begin with {prefixes}"
+                ));
+            }
+        }
+        for template in &mut templates {
+            template.splice(..0, self.listed()?);
+            if !template.iter().any(|it| it.kind.runs_under_faults()) {
+                let why = "no command would run under faults: add `commands.during`, or a driver \
+                           or `anytime_` command to each template";
+                return Err(why.to_owned());
+            }
+        }
+        self.templates = templates;
+        Ok(())
+    }
+}
+
+fn executable(path: &Path) -> Result<&Path, String> {
+    let why = || format!("the test command {} is not executable (chmod +x)", path.display());
+    is_program(path).then_some(path).ok_or_else(why)
+}
+
+impl System {
+    /// Sets `commands` to those that the workload selects, if any. Their runner then is the client
+    /// program. Actions and membership changes are dropped, because they may discard data that only
+    /// the system's own workloads account for.
+    ///
+    /// # Errors
+    /// The commands are invalid, or the workload has no way to reach the nodes.
+    pub fn select_commands(&mut self, workload: &str, places: &mut Places) -> Result<(), String> {
+        let (own, name) = (self.commands.take(), &self.name);
+        let has_client_port = self.ports.number(Ports::CLIENT).is_some();
+        if !TestCommands::is_workload(workload) {
+            if self.client.is_none() && !self.ports.is_empty() && !has_client_port {
+                return Err(format!(
+                    "system {name} has no `client` program, and `ports` has none called `client` for \
+                     the requests of PROTOCOL.md: add one, or run your own tests with --commands PATH"
+                ));
+            }
+            return Ok(());
+        }
+        let mut commands = match workload {
+            WORKLOAD => own.ok_or_else(|| {
+                format!("system {name} has no `[commands]`: name your tests with --commands PATH")
+            })?,
+            path => TestCommands::load(path, own.unwrap_or_default(), places)?,
+        };
+        if self.ports.is_empty() {
+            return Err(format!("commands need the `ports` of system {name}, to reach its nodes"));
+        }
+        commands.find_templates(places)?;
+        commands.client = self.client.take().filter(|it| it.http.is_none());
+        let mut client = commands.client.clone().unwrap_or_default();
+        client.features.retain(|it| KEPT_FEATURES.contains(&it.as_str()));
+        client.features.push("after-start".to_owned());
+        // The commands do not know how such an option changes the client protocol.
+        for (name, option) in &mut self.options {
+            let place = format!("{{options.{name}}}");
+            if client.command.iter().chain(client.env.values()).any(|it| it.contains(&place)) {
+                option.draw.clear();
+            }
+        }
+        self.action.clear();
+        (self.client, self.commands, self.membership) = (Some(client), Some(commands), None);
+        Ok(())
+    }
+
+    /// The TCP ports of which a ready node listens on at least one.
+    pub fn ready_ports(&self, has_clients: bool) -> Vec<u16> {
+        let tcp = Vec::from_iter(self.ports.of(Protocol::Tcp));
+        let client = self.ports.number(Ports::CLIENT).filter(|it| has_clients && tcp.contains(it));
+        client.map_or(tcp, |port| vec![port])
+    }
+}
