@@ -140,7 +140,7 @@ pub struct CommandResults {
     pub worked_under_faults: u64,
     /// The invocations that died of a signal.
     pub killed: u64,
-    /// The first few of each command and status.
+    /// The first of each command and status.
     pub failures: Vec<CommandFailure>,
 }
 
@@ -159,6 +159,9 @@ pub struct CommandFailure {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryModel {
+    /// Whether a run without that history is undecided. The other keys imply it.
+    #[serde(default)]
+    pub required: bool,
     pub model: Option<String>,
     pub init: Option<String>,
     pub consistency: Option<String>,

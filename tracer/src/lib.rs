@@ -69,7 +69,7 @@ pub use disk_fault::{DiskEffect, DiskFault};
 pub use namespaces::unshare_as_allowed;
 // Shared with the harness, which isolates untraced nodes.
 #[doc(hidden)]
-pub use namespaces::{mounts, netlink};
+pub use namespaces::{mounts, netlink, rootfs};
 pub use site_watch::SiteWatch;
 pub use skew::{ClockError, Skew};
 pub use time::{EPOCH_NS, Nanos};

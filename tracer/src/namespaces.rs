@@ -2,6 +2,7 @@
 
 pub mod mounts;
 pub mod netlink;
+pub mod rootfs;
 
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, unshare};

@@ -22,6 +22,10 @@ pub struct Arguments {
     /// Write a client program for an unmodified server, in Python or Go, instead of a node.
     #[arg(long)]
     product: bool,
+    /// Print the system file that is equivalent to a Compose file, and write nothing.
+    #[arg(long, value_name = "FILE", value_parser = super::scenario_flags::compose)]
+    #[arg(conflicts_with_all = ["directory", "lang", "product", "ci", "format"])]
+    compose: Option<String>,
     /// The CI job to write.
     #[arg(long, value_enum, default_value = "github")]
     ci: Ci,
@@ -44,8 +48,22 @@ enum Ci {
     None,
 }
 
+fn print_translation(file: &str) -> u8 {
+    let system = match crate::system::System::load(file) {
+        Ok(system) => system,
+        Err(error) => return usage_error(&error),
+    };
+    let mut page = output::results_page();
+    system.compose.iter().flat_map(|it| it.text.lines()).for_each(|line| page.line(line));
+    output::print(page);
+    exit_code::VALID
+}
+
 /// Writes the kit and prints the next steps; returns the exit code.
 pub fn main(arguments: &Arguments) -> u8 {
+    if let Some(file) = &arguments.compose {
+        return print_translation(file);
+    }
     let (files, default) = match arguments.lang {
         Language::Python if arguments.product => (kit::PRODUCT, "my-product"),
         Language::Go if arguments.product => (kit::GO_PRODUCT, "my-product"),

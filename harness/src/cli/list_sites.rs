@@ -84,16 +84,27 @@ fn of_system(name: &str, binary: Option<&str>) -> Result<(Sites, BTreeSet<PathBu
     let places = Places::of_this_binary().map_err(|e| text(&e))?;
     let mut places = places.of_system(name, &system).map_err(|e| text(&e))?;
     system.apply(&Overrides::new(binary.map(str::to_owned), BTreeMap::new()), &mut places)?;
+    system.open_images(&places)?;
     system.check_requirements(&places).map_err(|e| text(&e))?;
     system::build(&system, &places, &mut |_| ()).map_err(|e| text(&e))?;
     let mut words =
         Vec::from_iter(system.node_commands().into_iter().filter_map(|it| it.into_iter().next()));
     // A script may start the product.
+    words.extend(
+        system
+            .all_roles()
+            .filter(|it| it.image.is_some())
+            .filter_map(|it| it.args.first().cloned()),
+    );
     if binary.is_none() {
         words.push(if system.binary.is_empty() { &system.builds } else { &system.binary }.clone());
     }
     let programs = words.iter().filter_map(|word| {
-        system.find_program(&system::fill(word, &places).ok()?, &places)?.canonicalize().ok()
+        let name = system::fill(word, &places).ok()?;
+        match system.has_images() {
+            true => system.all_roles().find_map(|it| it.container.as_ref()?.program(&name)),
+            false => system.find_program(&name, &places)?.canonicalize().ok(),
+        }
     });
     let programs: BTreeSet<PathBuf> = programs.filter(|it| it.is_file()).collect();
     if programs.is_empty() {

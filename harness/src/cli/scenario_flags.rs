@@ -71,6 +71,10 @@ pub struct ScenarioFlags {
     /// Test a Maelstrom node executable instead of a system.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "system", help_heading = "System")]
     node: Option<String>,
+    /// Test the services of a Compose file.
+    #[arg(long, value_name = "FILE", value_parser = compose, conflicts_with_all = ["system", "node"])]
+    #[arg(help_heading = "System")]
+    compose: Option<String>,
     #[command(flatten)]
     pub overrides: OverrideFlags,
     /// Cluster size [default: the system file's, else 5].
@@ -211,7 +215,11 @@ impl ScenarioFlags {
     /// Like [`PartialSettingsFlags::scenario`], without `--init`.
     pub fn without_init(&self) -> PartialSettings {
         update!(PartialSettings {
-            system: self.system.clone().or_else(|| self.node.clone()),
+            system: self
+                .system
+                .clone()
+                .or_else(|| self.compose.clone())
+                .or_else(|| self.node.clone()),
             nodes: self.nodes,
             workload: self.workload.clone().or_else(|| self.commands.clone()),
             consistency: self.consistency.clone(),
@@ -256,6 +264,12 @@ pub fn option(text: &str) -> Result<(String, Json), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let value = serde_json::from_str(value).unwrap_or_else(|_| value.into());
     Ok((name.to_owned(), value))
+}
+
+pub fn compose(path: &str) -> Result<String, &'static str> {
+    crate::system::is_compose(path.as_ref())
+        .then(|| path.to_owned())
+        .ok_or("expected a .yml or .yaml file")
 }
 
 /// A path in a form that cannot be taken for a built-in name.

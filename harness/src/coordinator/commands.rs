@@ -26,8 +26,6 @@ use crate::system::test_commands::{Kind, TestCommand, TestCommands, Violation};
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 /// Nodes that only listen on their ports get this many election timeouts to elect a leader.
 const SETTLE_ELECTIONS: u64 = 5;
-/// The failures that are recorded, of each command and status.
-const FAILURES_KEPT: usize = 3;
 
 /// The commands of one run.
 #[derive(Clone, Debug)]
@@ -333,8 +331,7 @@ impl Scheduler {
             self.queue.retain(|it| it.kind == Kind::Eventually);
         }
         let failures = &mut self.results.failures;
-        let alike = failures.iter().filter(|it| it.name == command.name && it.status == described);
-        if alike.count() < FAILURES_KEPT {
+        if !failures.iter().any(|it| it.name == command.name && it.status == described) {
             let (name, status) = (command.name, described);
             failures.push(CommandFailure {
                 time: now,

@@ -138,7 +138,8 @@ impl Coordinator {
     pub fn new(plan: Plan) -> Self {
         let replicas = plan.replicas();
         let probes_faults = plan.availability.is_some() && !plan.is_deterministic;
-        let members = plan.byzantine.members(&plan.nodes).to_vec();
+        let members =
+            plan.byzantine.members(&plan.nodes[..plan.nodes.len() - plan.spared]).to_vec();
         // Checks of progress during faults need a steady load.
         let has_lulls = plan.heuristics.has(Heuristic::Lulls)
             && plan.availability.is_none()
@@ -176,6 +177,7 @@ impl Coordinator {
             timing: plan.timing,
             nodes: Nodes::new(&plan.nodes)
                 .with_byzantine(plan.byzantine, model::byzantine_quorum(plan.family, members.len()))
+                .with_spared(plan.spared)
                 .with_clients_at(&plan.client_nodes)
                 .with_processes(plan.processes),
             faults: Faults::new(Setup {

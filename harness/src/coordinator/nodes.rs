@@ -25,6 +25,8 @@ pub struct Nodes {
     pub quorum: Option<usize>,
     /// The current or last leader, and its predecessor.
     leaders: (Option<usize>, Option<usize>),
+    /// So many nodes, the last ones, get no faults.
+    pub spared: usize,
     /// How many processes were started.
     starts: u64,
 }
@@ -123,6 +125,7 @@ impl Nodes {
             quorum: None,
             leaders: (None, None),
             starts: 0,
+            spared: 0,
         }
     }
 

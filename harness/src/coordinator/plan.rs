@@ -29,6 +29,8 @@ pub struct Plan {
     pub processes: BTreeMap<NodeId, Vec<String>>,
     /// The nodes that serve client requests.
     pub client_nodes: Vec<NodeId>,
+    /// So many nodes, the last ones, get no faults.
+    pub spared: usize,
     /// Seed of every random choice.
     pub seed: u64,
     /// Number of clients.

@@ -5,15 +5,18 @@ use std::path::Path;
 
 use protocol::NodeId;
 use results::assertions::{CLIENT_PROGRAM, SDK_DIR};
+use tracer::rootfs::{Access, Rootfs};
 
-use super::node_files::{Launcher, PrepareError, anchored, write_file};
+use super::container::{complete_env, own_command};
+use super::node_files::{Launcher, PrepareError, anchored, prepare_supervisor, write_file};
 use crate::coordinator::Selection;
-use crate::host::antithesis;
+use crate::host::supervisor::container::{READY, RECORDS};
+use crate::host::{antithesis, supervisor};
 use crate::net::Ports;
 use crate::programs::runner::{self, Readiness, Request};
 use crate::programs::{http_client, line_client};
 use crate::system::test_commands::TestCommands;
-use crate::system::{Places, fill};
+use crate::system::{MAIN_PROCESS, Places, fill};
 
 /// A client program that is ready to start.
 pub struct ClientStart {
@@ -21,6 +24,8 @@ pub struct ClientStart {
     pub env: BTreeMap<String, String>,
     /// The subdirectories of the run directory to which it writes.
     pub directories: Vec<&'static str>,
+
+    pub rootfs: Option<Rootfs>,
 }
 
 impl Launcher {
@@ -50,19 +55,60 @@ impl Launcher {
                 places.fill_all(command)?
             }
         };
+        let mut rootfs = None;
         if let Some(commands) = &self.system.commands {
-            let spec = self.runner_spec(commands, argv, folder, places)?;
+            let run = self.run_dir.path();
+            let container =
+                commands.container.as_ref().and_then(|it| Some((it, it.container.as_ref()?)));
+            let folder = if container.is_some() { RECORDS.as_ref() } else { folder };
+            let mut spec = self.runner_spec(commands, argv, folder, places.clone())?;
             let path = Path::new(runner::DIRECTORY).join(runner::SPEC);
-            let text = serde_json::to_vec_pretty(&spec).expect("a spec is JSON");
-            write_file(&self.run_dir.path().join(&path), &text)?;
             argv = vec![
                 whitewater,
                 runner::SUBCOMMAND.into(),
-                folder.join(path).display().to_string(),
+                folder.join(&path).display().to_string(),
             ];
             directories.push(runner::DIRECTORY);
+            if let Some((role, container)) = container {
+                let mounts = directories
+                    .drain(..)
+                    .map(|it| (Access::Records, run.join(it), folder.join(it)));
+                let rootfs = rootfs.insert(self.rootfs(None, container, mounts.collect())?);
+                env = places.fill_env(&role.env);
+                spec.env.extend(complete_env(&mut env, container, rootfs));
+                spec.cwd.clone_from(&container.workdir);
+                spec.entrypoint = places.fill_all(
+                    &[role.command.clone().unwrap_or_default(), role.args.clone()].concat(),
+                )?;
+                let command = own_command(runner::SUBCOMMAND, &folder.join(&path));
+                let supervision = supervisor::Spec {
+                    user: Some(container.user),
+                    init: Vec::new(),
+                    processes: vec![supervisor::Process {
+                        name: MAIN_PROCESS.into(),
+                        command,
+                        env: BTreeMap::new(),
+                    }],
+                    is_traced: self.scratch.is_some(),
+                    container: Some(self.lifecycle((role, container), Vec::new(), &places)?),
+                    stop_signal: Default::default(),
+                };
+                prepare_supervisor(&run.join(runner::DIRECTORY), &supervision)?;
+                argv = self.enter_command(
+                    rootfs,
+                    &folder.join(runner::DIRECTORY).join(supervisor::DIRECTORY),
+                    &env,
+                )?;
+            } else if self.system.has_images() {
+                write_file(&run.join(READY).join("clients"), b"")?;
+                directories.push(READY);
+            }
+            write_file(
+                &run.join(path),
+                &serde_json::to_vec_pretty(&spec).expect("a spec is JSON"),
+            )?;
         }
-        Ok(ClientStart { argv, env, directories })
+        Ok(ClientStart { argv, env, directories, rootfs })
     }
 
     fn runner_spec(
@@ -72,6 +118,7 @@ impl Launcher {
         folder: &Path,
         mut places: Places,
     ) -> Result<runner::Spec, PrepareError> {
+        let anchored = |argv| if commands.container.is_some() { argv } else { anchored(argv) };
         let cwd = folder.join(runner::DIRECTORY);
         let history = cwd.join(runner::HISTORY).display().to_string();
         places.set("history", &history);
@@ -87,7 +134,13 @@ impl Launcher {
         for node in &self.nodes {
             places.set("node", node.as_str());
             let readiness = match commands.ready.is_empty() || !serving.contains(node) {
-                true => Readiness::Ports(self.system.ready_ports(serving.contains(node))),
+                true => match self.container(node) {
+                    Some((role, it)) if role.job || !it.healthcheck.is_empty() => {
+                        Readiness::Container(Vec::new())
+                    }
+                    Some((_, it)) => Readiness::Container(it.tcp_ports.clone()),
+                    None => Readiness::Ports(self.system.ready_ports(serving.contains(node))),
+                },
                 false => Readiness::Command(anchored(places.fill_all(&commands.ready)?)),
             };
             spec.nodes.insert(node.to_string(), readiness);

@@ -98,6 +98,12 @@ impl HealthCheck {
         HealthCheck { has_clients: false, is_set_up: true, ..self }
     }
 
+    /// For a node that is no server, and is never restarted.
+    #[must_use]
+    pub fn for_job(self) -> HealthCheck {
+        HealthCheck { extensions: Extensions::NONE, started: Some(0), ..self.without_clients() }
+    }
+
     /// Assumes that a ready node answers `status`.
     #[must_use]
     pub fn with_status(mut self) -> HealthCheck {

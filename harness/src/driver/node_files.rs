@@ -10,6 +10,7 @@ use protocol::launch::{LAUNCH_FORMAT, Lockstep, NodeConfig, Timing};
 use results::{RunDir, write_atomically};
 use tracer::mounts::NamedPaths;
 
+use super::container::{NODE_FOLDER, complete_env};
 use super::health_check::HealthCheck;
 use super::initialization::{self, InitState};
 use super::{data_dir, limits};
@@ -30,6 +31,8 @@ use crate::system::{
 pub struct Launcher {
     /// Where the run is recorded.
     pub run_dir: RunDir,
+    /// In lockstep, holds the nodes' data directories.
+    pub scratch: Option<PathBuf>,
     /// The system under test.
     pub system: System,
     /// The nodes that no longer start with the plain `command`.
@@ -87,6 +90,15 @@ impl Launcher {
         incarnation: u32,
         addresses: &Addresses,
     ) -> Result<StartNode, PrepareError> {
+        if self.container(node).is_some() {
+            let start = self.prepare_on_host(
+                node,
+                incarnation,
+                NODE_FOLDER.as_ref(),
+                &self.storage(Some(node)),
+            )?;
+            return Ok(StartNode { cwd: self.run_dir.node_dir(node), ..start });
+        }
         let own = addresses.node(node).expect("every node of the run has addresses");
         let peers = addresses.peers(node);
         let config = NodeConfig {
@@ -159,7 +171,7 @@ impl Launcher {
         let config = NodeConfig {
             trace: config.trace.map(seen),
             // Its clocks begin there.
-            epoch_ns: self.begins_ns,
+            epoch_ns: if self.scratch.is_some() { self.begins_ns } else { self.epoch_ns },
             client_addr: address(node, Ports::CLIENT),
             peer_addr: address(node, Ports::PEER),
             peers: peers.map(|peer| (peer.clone(), address(peer, Ports::PEER))).collect(),
@@ -251,7 +263,13 @@ impl Launcher {
         let check = HealthCheck::new(node.clone(), self.system.extensions(), probe.clone());
         let has_clients =
             self.system.client_nodes(&self.nodes).contains(node) && !self.byzantine.contains(node);
-        if has_clients { check } else { check.without_clients() }
+        if self.container(node).is_some_and(|it| it.0.job) && self.system.commands.is_none() {
+            check.for_job()
+        } else if has_clients {
+            check
+        } else {
+            check.without_clients()
+        }
     }
 
     pub fn start(&self, config: &NodeConfig, mode: &str) -> Result<StartNode, PrepareError> {
@@ -286,7 +304,9 @@ impl Launcher {
         if is_initialized {
             spec.init.clear();
         }
-        let data = traced_data.unwrap_or(&config.data_dir);
+        let container = self.container(node).zip(self.node_rootfs(node)?);
+        let inner_data = container.as_ref().map(|_| self.storage(Some(node)).join("data"));
+        let data = inner_data.as_deref().or(traced_data).unwrap_or(&config.data_dir);
         let mut texts = self.write_files(&spec, &places, [&node_dir, data], is_initialized)?;
         let (mut argv, mut env) = (places.fill_all(&spec.command)?, places.fill_env(&spec.env));
         if let Some(restart) = self.restarts.get(node) {
@@ -295,25 +315,48 @@ impl Launcher {
             env.extend(places.fill_env(&restart.env));
         }
         env.extend(self.system.scenario_env.clone());
-        system.extend_path(&mut env, &places);
-        let user = system.user.as_ref().map(|user| user.account()).transpose();
-        let user = user.map_err(SystemError::Malformed)?;
-        if let Some(name) = user.as_ref().and_then(|user| user.name.as_ref()) {
-            for variable in ["USER", "LOGNAME"] {
-                env.entry(variable.to_owned()).or_insert_with(|| name.clone());
-            }
+        let mut stop_signal = self.system.stop_signal(&places)?;
+        if self.system.antithesis {
+            crate::host::antithesis::prepare(&node_dir, folder, incarnation, &mut env)?;
         }
-        if user.is_some() || !spec.init.is_empty() || !spec.processes.is_empty() {
-            let user = user.map(|user| (user.uid, user.gid));
-            let supervision = self.supervision(&spec, argv, &places)?;
-            let commands =
-                supervision.processes.iter().map(|it| &it.command).chain(&supervision.init);
-            let values = supervision.processes.iter().flat_map(|it| it.env.values());
-            texts.extend(commands.flatten().chain(values).cloned());
-            let is_traced = traced_data.is_some();
-            prepare_supervisor(&node_dir, &supervisor::Spec { user, is_traced, ..supervision })?;
-            let directory = folder.join(supervisor::DIRECTORY).display().to_string();
-            argv = vec![fill("{whitewater}", &places)?, supervisor::SUBCOMMAND.into(), directory];
+        if let Some(((role, container), rootfs)) = container {
+            let of_image =
+                container.image.stop_signal.as_ref().filter(|_| system.stop_signal.is_none());
+            stop_signal = of_image.and_then(|it| it.parse().ok()).unwrap_or(stop_signal);
+            let mut supervision = self.supervision(&spec, argv, &places, |argv| argv)?;
+            let of_loader = complete_env(&mut env, container, &rootfs);
+            supervision.processes.iter_mut().for_each(|it| it.env.extend(of_loader.clone()));
+            let signals = vec![node.to_string(), format!("{node}.{incarnation}")];
+            supervision.container = Some(self.lifecycle((role, container), signals, &places)?);
+            (supervision.user, supervision.is_traced) =
+                (Some(container.user), self.scratch.is_some());
+            prepare_supervisor(&node_dir, &supervisor::Spec { stop_signal, ..supervision })?;
+            argv = self.enter_command(&rootfs, &folder.join(DIRECTORY), &env)?;
+        } else {
+            system.extend_path(&mut env, &places);
+            let user = system.user.as_ref().map(|user| user.account()).transpose();
+            let user = user.map_err(SystemError::Malformed)?;
+            if let Some(name) = user.as_ref().and_then(|user| user.name.as_ref()) {
+                for variable in ["USER", "LOGNAME"] {
+                    env.entry(variable.to_owned()).or_insert_with(|| name.clone());
+                }
+            }
+            if user.is_some() || !spec.init.is_empty() || !spec.processes.is_empty() {
+                let user = user.map(|user| (user.uid, user.gid));
+                let supervision = self.supervision(&spec, argv, &places, anchored)?;
+                let commands =
+                    supervision.processes.iter().map(|it| &it.command).chain(&supervision.init);
+                let values = supervision.processes.iter().flat_map(|it| it.env.values());
+                texts.extend(commands.flatten().chain(values).cloned());
+                let is_traced = traced_data.is_some();
+                prepare_supervisor(
+                    &node_dir,
+                    &supervisor::Spec { user, is_traced, ..supervision },
+                )?;
+                let directory = folder.join(supervisor::DIRECTORY).display().to_string();
+                argv =
+                    vec![fill("{whitewater}", &places)?, supervisor::SUBCOMMAND.into(), directory];
+            }
         }
         // A private `/dev/shm` keeps only the entries that the command or environment names.
         let kept = NamedPaths::new(texts).in_shm();
@@ -321,7 +364,7 @@ impl Launcher {
             let kept: Vec<_> = kept.iter().map(|path| path.to_string_lossy()).collect();
             env.insert("WHITEWATER_KEPT_PATHS".to_owned(), kept.join(":"));
         }
-        let mut start = StartNode {
+        Ok(StartNode {
             node: node.clone(),
             incarnation,
             program: argv[0].clone().into(),
@@ -332,12 +375,8 @@ impl Launcher {
             is_piped: false,
             network: None,
             sets_clocks: self.sets_clocks,
-            stop_signal: self.system.stop_signal(&places)?,
-        };
-        if self.system.antithesis {
-            crate::host::antithesis::prepare(&node_dir, &start.cwd, incarnation, &mut start.env)?;
-        }
-        Ok(start)
+            stop_signal,
+        })
     }
 
     /// Writes `[files]`, after clearing the remains of an interrupted `init`. Returns their texts.
@@ -374,6 +413,7 @@ impl Launcher {
         spec: &NodeSpec,
         main: Vec<String>,
         places: &Places,
+        anchored: fn(Vec<String>) -> Vec<String>,
     ) -> Result<supervisor::Spec, SystemError> {
         let (name, command) = (MAIN_PROCESS.to_owned(), anchored(main));
         let mut processes = vec![supervisor::Process { name, command, env: BTreeMap::new() }];
@@ -394,6 +434,7 @@ impl Launcher {
             init,
             processes,
             is_traced: false,
+            container: None,
             stop_signal: self.system.stop_signal(places)?,
         })
     }
@@ -423,7 +464,10 @@ pub(super) fn anchored(mut argv: Vec<String>) -> Vec<String> {
 
 /// Writes the supervisor's files for an incarnation. It creates none itself, because power loss
 /// could undo that.
-fn prepare_supervisor(node_dir: &Path, spec: &supervisor::Spec) -> Result<(), results::Error> {
+pub(super) fn prepare_supervisor(
+    node_dir: &Path,
+    spec: &supervisor::Spec,
+) -> Result<(), results::Error> {
     let write = |name, content: &[u8]| write_file(&node_dir.join(DIRECTORY).join(name), content);
     write(SPEC, &serde_json::to_vec_pretty(spec).expect("a spec is JSON"))?;
     write(EXIT_CAUSE, b"")?;

@@ -50,7 +50,7 @@ pub use client_link::{
 pub use counters::FaultCounters;
 pub use effect::{DelayShape, Delivery, Effect, FaultId, Link, TcpEffect};
 pub use network::{Namespaces, NetError, Network, NetworkConfig, Placement};
-pub use ports::{Ports, Protocol};
+pub use ports::{Port, Ports, Protocol};
 pub use record::{MessageFate, MessageRecord, message_kind};
 pub use route::DirectRoute;
 pub use router::{Arrival, Decision, Endpoint, Latency, Payload, Router, RouterConfig};

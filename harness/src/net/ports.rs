@@ -35,6 +35,18 @@ impl Ports {
         self.0.is_empty()
     }
 
+    /// Adds a port under a generated name, unless it is declared.
+    pub fn add(&mut self, port: &Port) {
+        for &protocol in &port.protocols {
+            if !self.of(protocol).any(|it| it == port.number) {
+                self.0.insert(
+                    format!("{protocol:?}-{}", port.number),
+                    Port { number: port.number, protocols: vec![protocol] },
+                );
+            }
+        }
+    }
+
     /// The port of this name.
     pub fn number(&self, name: &str) -> Option<u16> {
         self.0.get(name).map(|port| port.number)

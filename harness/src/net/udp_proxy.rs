@@ -50,7 +50,7 @@ impl std::fmt::Debug for UdpProxy {
 }
 
 impl UdpProxy {
-    /// Starts proxying these ports between all nodes.
+    /// Starts proxying these ports between all nodes, and others once a node binds them.
     pub(super) fn begin(
         shared: &Arc<Shared>,
         namespaces: &BTreeMap<NodeId, Arc<NetNamespace>>,
@@ -65,15 +65,25 @@ impl UdpProxy {
         });
         for owner in namespaces.keys() {
             for peer in namespaces.keys().filter(|peer| *peer != owner) {
-                for port in udp_proxy.ports.clone() {
-                    let key = (owner.clone(), peer.clone(), port);
-                    let proxy = Arc::clone(&udp_proxy);
-                    udp_proxy.spawn(async move {
-                        if let Err(error) = proxy.socket(&key).await {
-                            tracing::warn!(?key, %error, "cannot open a UDP proxy socket");
+                let (proxy, mut bound) =
+                    (Arc::clone(&udp_proxy), namespaces[peer].udp_ports.subscribe());
+                let (owner, peer) = (owner.clone(), peer.clone());
+                udp_proxy.spawn(async move {
+                    loop {
+                        let ports = Vec::from_iter(
+                            proxy.ports.iter().chain(&*bound.borrow_and_update()).copied(),
+                        );
+                        for port in ports {
+                            let key = (owner.clone(), peer.clone(), port);
+                            if let Err(error) = proxy.socket(&key).await {
+                                tracing::warn!(?key, %error, "cannot open a UDP proxy socket");
+                            }
                         }
-                    });
-                }
+                        if bound.changed().await.is_err() {
+                            return;
+                        }
+                    }
+                });
             }
         }
         udp_proxy
@@ -133,7 +143,12 @@ impl UdpProxy {
                 Ok(Ok(received)) => received,
                 // An ICMP error: the destination of an earlier datagram does not listen.
                 Ok(Err(_)) => continue,
-                Err(_) if self.ports.contains(port) => continue,
+                Err(_)
+                    if self.ports.contains(port)
+                        || self.namespaces[peer].udp_ports.borrow().contains(port) =>
+                {
+                    continue;
+                }
                 Err(_) => break,
             };
             let incarnation = self.shared.senders.current(owner);

@@ -9,11 +9,12 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, poll};
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::error_code;
+use results::assertions::sdk_files;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -22,6 +23,7 @@ use workloads::{Operation, Outcome, ReplyOutcome};
 
 use super::request_loop::{refusal, serve_lines};
 use crate::host::guardian::ExitStatus;
+use crate::host::supervisor::container::{HEALTH_LOG, READY};
 use crate::host::{antithesis, supervisor};
 use crate::system::test_commands::WORKLOAD;
 
@@ -44,6 +46,8 @@ const EXIT_POLL_MS: u16 = 250;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// `commands.ready` is killed after this many [`EXIT_POLL_MS`] without output.
 const READY_POLLS: usize = 40;
+/// The wait for a sign of readiness that may never come: an exposed port, or `setup_complete`.
+const GRACE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Spec {
@@ -51,6 +55,8 @@ pub struct Spec {
     pub commands: BTreeMap<String, Vec<String>>,
     pub env: BTreeMap<String, String>,
     pub cwd: PathBuf,
+    /// The main command of the tests' image. It runs beside them, as invocation 0.
+    pub entrypoint: Vec<String>,
     /// Contains the directory of the SDK's output.
     pub records: PathBuf,
     pub nodes: BTreeMap<String, Readiness>,
@@ -63,6 +69,8 @@ pub enum Readiness {
     /// One of them accepts a connection, or there are none.
     Ports(Vec<u16>),
     Command(Vec<String>),
+    /// Its supervisor says so, and one of these ports is open or [`GRACE`] has passed.
+    Container(Vec<u16>),
 }
 
 /// The requests that the runner serves.
@@ -78,7 +86,9 @@ pub enum Request {
         invocations: Vec<u32>,
     },
     Ping,
-    AfterStart,
+    AfterStart {
+        incarnation: u32,
+    },
 }
 
 impl Request {
@@ -129,7 +139,17 @@ fn serve(path: &Path) -> io::Result<()> {
         let message: Json = serde_json::from_str(line).unwrap_or_default();
         own.iter().any(|it| message["body"]["type"] == **it) || writeln!(input, "{line}").is_err()
     };
-    let runner = Runner { spec, state: Mutex::default() };
+    let runner: &Runner = Box::leak(Box::new(Runner { spec, state: Mutex::default() }));
+    if !runner.spec.entrypoint.is_empty() {
+        std::thread::spawn(|| {
+            let exit = match runner.run("entrypoint", &runner.spec.entrypoint, 0) {
+                Ok(Exited { status: ExitStatus::Code { code: 0 }, .. }) => Ok(()),
+                Ok(Exited { status, .. }) => Err(format!("{status}; see client.log")),
+                Err(error) => Err(error.to_string()),
+            };
+            runner.state().entrypoint = Some(exit);
+        });
+    }
     let lines = io::stdin().lines().map_while(Result::ok).filter(is_own);
     serve_lines(lines, move |node, message| match runner.answer(node, &message["body"]) {
         Ok(exited) => json!({ "type": "ok", "exited": exited }),
@@ -149,6 +169,9 @@ struct State {
     groups: BTreeMap<u32, Pid>,
     /// A kill can overtake the start of its invocation.
     killed: BTreeSet<u32>,
+    waits: BTreeMap<String, Instant>,
+    /// How the entrypoint has ended.
+    entrypoint: Option<Result<(), String>>,
 }
 
 impl State {
@@ -167,28 +190,62 @@ impl Runner {
     fn answer(&self, node: &str, body: &Json) -> io::Result<Option<Exited>> {
         match Request::deserialize(body)? {
             Request::RunCommand { name, invocation } => {
-                return self.run(&name, invocation).map(Some);
+                return self.run(&name, &self.spec.commands[&name], invocation).map(Some);
             }
             Request::KillCommands { invocations } => {
                 let mut state = self.state();
                 state.killed.extend(invocations);
                 state.kill();
             }
-            Request::AfterStart => self.check(node)?,
+            Request::AfterStart { incarnation: 0 } => {
+                self.check(node, 0).and_then(|()| self.check_entrypoint())?
+            }
+            Request::AfterStart { incarnation } => self.check(node, incarnation)?,
             Request::Ping => {}
         }
         Ok(None)
     }
 
-    /// Fails unless the node is ready.
-    fn check(&self, node: &str) -> io::Result<()> {
-        let problem = match &self.spec.nodes[node] {
-            Readiness::Ports(ports) => {
-                let mut all = ports.iter().flat_map(|it| (node, *it).to_socket_addrs()).flatten();
-                let listens =
-                    all.any(|it| TcpStream::connect_timeout(&it, CONNECT_TIMEOUT).is_ok());
-                (!listens && !ports.is_empty()).then(|| format!("nothing listens on {ports:?}"))
+    /// Whether [`GRACE`] has passed since the first call with this key.
+    fn has_waited(&self, key: &str) -> bool {
+        self.state().waits.entry(key.to_owned()).or_insert_with(Instant::now).elapsed() > GRACE
+    }
+
+    /// Fails while the entrypoint prepares the test, or if it has failed.
+    fn check_entrypoint(&self) -> io::Result<()> {
+        let has_signal =
+            |path| std::fs::read_to_string(path).is_ok_and(|it| it.contains("antithesis_setup"));
+        let exit = self.state().entrypoint.clone();
+        if self.spec.entrypoint.is_empty()
+            || sdk_files(&self.spec.records, 0).into_iter().any(has_signal)
+        {
+            return Ok(());
+        }
+        match exit {
+            Some(exit) => {
+                exit.map_err(|why| io::Error::other(format!("the tests' entrypoint failed: {why}")))
             }
+            None if self.has_waited("entrypoint") => Ok(()),
+            None => Err(io::Error::other("the tests' entrypoint has not signalled setup_complete")),
+        }
+    }
+
+    /// Fails unless this incarnation of the node is ready.
+    fn check(&self, node: &str, incarnation: u32) -> io::Result<()> {
+        let closed = |ports: &[u16]| {
+            let mut all = ports.iter().flat_map(|it| (node, *it).to_socket_addrs()).flatten();
+            let listens = all.any(|it| TcpStream::connect_timeout(&it, CONNECT_TIMEOUT).is_ok());
+            (!listens && !ports.is_empty()).then(|| format!("nothing listens on {ports:?}"))
+        };
+        let marker = format!("{node}.{incarnation}");
+        let problem = match &self.spec.nodes[node] {
+            Readiness::Ports(ports) => closed(ports),
+            Readiness::Container(_) if !self.spec.records.join(READY).join(&marker).exists() => {
+                Some(format!(
+                    "`depends_on`, its job or its health check is pending (nodes/{node}/supervisor/{HEALTH_LOG})"
+                ))
+            }
+            Readiness::Container(ports) => closed(ports).filter(|_| !self.has_waited(&marker)),
             Readiness::Command(argv) => {
                 let (child, output) = self.start(argv, &BTreeMap::new())?;
                 let Exited { status, tail } =
@@ -213,12 +270,12 @@ impl Runner {
         Ok((spawn(&mut command)?, output))
     }
 
-    fn run(&self, name: &str, invocation: u32) -> io::Result<Exited> {
+    fn run(&self, name: &str, argv: &[String], invocation: u32) -> io::Result<Exited> {
         // The SDKs truncate their file, so each invocation has its own.
         let mut env = BTreeMap::from([("WHITEWATER_INVOCATION".into(), invocation.to_string())]);
         let records = &self.spec.records;
         antithesis::prepare(records, records, invocation, &mut env).map_err(io::Error::other)?;
-        let (child, output) = self.start(&self.spec.commands[name], &env)?;
+        let (child, output) = self.start(argv, &env)?;
         self.state().groups.insert(invocation, Pid::from_child(&child));
         self.state().kill();
         let output = Output::new(output, Some(format!("{name}#{invocation}")));

@@ -166,6 +166,7 @@ impl Prepared {
             run_dir: run_dir.clone(),
             system: self.system.clone(),
             restarts: BTreeMap::new(),
+            scratch: None,
             upgraded: Default::default(),
             init_states: BTreeMap::new(),
             nodes: self.nodes(),
@@ -234,6 +235,7 @@ impl Prepared {
                 .map(|it| (it.clone(), self.system.process_names(it, &nodes)))
                 .collect(),
             client_nodes: self.client_nodes(seed),
+            spared: self.system.spared(&nodes),
             byzantine,
             nodes,
             seed,
@@ -358,7 +360,8 @@ impl Prepared {
     /// the files that its command names.
     pub fn system_version(&self) -> String {
         let digests = self.system_files().into_iter().filter_map(|path| file_digest(&path).ok());
-        let digests: Vec<String> = digests.collect();
+        let digests: Vec<String> =
+            digests.chain(self.system.image_digests().into_values().flatten()).collect();
         let version = self.describe.as_ref().map(|describe| describe.version.as_str());
         let digest = match digests.as_slice() {
             [] => None,
@@ -389,9 +392,21 @@ impl Prepared {
         let mut snapshot = Snapshot::default();
         let (name, _) = system::split_version(self.system_name());
         if !system::built_in_names().contains(&name) {
-            snapshot.add_bundle(name, "{system_dir}/");
+            let compose = self.system.compose.as_ref();
+            snapshot.add_translated(
+                name,
+                "{system_dir}/",
+                compose.map(|it| (&*it.text, &*it.files)),
+            );
+            // Interpolation depends on the environment.
+            let digest = compose.map(|it| blake3::hash(it.text.as_bytes()).to_hex().to_string());
+            snapshot
+                .inputs
+                .programs
+                .extend(digest.map(|it| ("the interpolated Compose file".to_owned(), Some(it))));
         }
-        let mut commands = self.system.node_commands();
+        snapshot.inputs.programs.extend(self.system.image_digests());
+        let mut commands = self.host_commands();
         commands.extend(self.system.client.iter().map(|it| it.command.clone()));
         if self.scenario.binary.is_none() {
             // The product behind a wrapper script.
@@ -409,7 +424,14 @@ impl Prepared {
             if Path::new(&self.scenario.workload).is_file() {
                 snapshot.add_bundle(&self.scenario.workload, "{dir}/");
             }
-            commands.extend(tests.templates.iter().flatten().map(|it| it.argv.clone()));
+            commands.extend(
+                tests
+                    .templates
+                    .iter()
+                    .flatten()
+                    .filter(|_| tests.container.is_none())
+                    .map(|it| it.argv.clone()),
+            );
         }
         // The manifest's `binaries` covers these.
         let covered = [std::env::current_exe().ok(), self.binary().map(PathBuf::from)];
@@ -422,10 +444,20 @@ impl Prepared {
         snapshot
     }
 
+    /// The nodes' commands, unless the digests of images cover them.
+    fn host_commands(&self) -> Vec<Vec<String>> {
+        let are_in_images =
+            self.system.has_images() && self.system.all_roles().all(|it| it.image.is_some());
+        if are_in_images { Vec::new() } else { self.system.node_commands() }
+    }
+
     fn system_files(&self) -> Vec<PathBuf> {
         let own = Path::new(self.system_name());
-        let own = own.extension().is_some_and(|ending| ending == "toml").then(|| own.to_owned());
-        let commands = self.system.node_commands();
+        let own = own
+            .extension()
+            .is_some_and(|ending| ending == "toml" || system::is_compose(own))
+            .then(|| own.to_owned());
+        let commands = self.host_commands();
         let parts =
             commands.iter().flat_map(|it| it.iter().enumerate()).filter_map(|(at, part)| {
                 let part = system::fill(part, &self.places).ok()?;
@@ -451,7 +483,8 @@ impl Prepared {
         if let Ok(exe) = std::env::current_exe() {
             programs.push(("whitewater", exe));
         }
-        let name = system::fill(&self.system.node_commands()[0][0], &self.places).ok();
+        let name =
+            self.host_commands().first().and_then(|it| system::fill(&it[0], &self.places).ok());
         if let Some(name) = self.scenario.binary.clone().or(name) {
             programs.push(("node", self.program(&name)));
         }

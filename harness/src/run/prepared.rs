@@ -96,6 +96,10 @@ impl Prepared {
             .of_system(&scenario.system, &system)
             .map_err(|e| usage(&e))?;
         system.apply(&scenario.overrides(), &mut places).map_err(UsageError)?;
+        if system.has_images() && scenario.upgrade_to.is_some() {
+            return Err(usage(&"--upgrade-to does not support images").into());
+        }
+        system.open_images(&places).map_err(UsageError)?;
         system.select_commands(&scenario.workload, &mut places).map_err(UsageError)?;
         system.check_requirements(&places).map_err(|e| usage(&e))?;
         check_roles(&scenario, &system)?;
@@ -351,6 +355,15 @@ impl Prepared {
         }
         warnings.extend(faults::unsupported_triggers(scenario, system, describe.as_ref()));
         warnings.extend(self.idle_byzantine());
+        if let Some(compose) = &system.compose {
+            let nodes = self.nodes();
+            let services = nodes
+                .iter()
+                .filter_map(|it| Some(format!("{it} is {}", system.roles.of(it, &nodes)?.0)));
+            warnings.push(Vec::from_iter(services).join(", "));
+            warnings
+                .extend(compose.notes.iter().filter(|it| !it.starts_with("first run")).cloned());
+        }
         if self.scenario.disk_model.is_some()
             && (!self.backend().is_traced() || scenario.disk == Disk::Real)
         {
@@ -364,7 +377,7 @@ impl Prepared {
 
     /// Whether each node runs in real time in a network namespace.
     pub fn has_own_networks(&self) -> bool {
-        self.backend() == Backend::RealTimeTcp && !self.system.ports.is_empty()
+        self.backend() == Backend::RealTimeTcp && self.system.has_networks()
     }
 
     /// The options that the system's nodes have.

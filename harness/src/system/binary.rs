@@ -27,6 +27,9 @@ impl System {
     }
 
     pub(super) fn use_binary(&mut self, path: &str, places: &mut Places) -> Result<(), String> {
+        if self.has_images() {
+            return Err("the nodes run in images: mount your build as a volume".to_owned());
+        }
         let file = std::fs::metadata(path).map_err(|error| error.to_string())?;
         self.mark_binary()?;
         let commands = self.node_commands();

@@ -11,9 +11,12 @@ mod built_in;
 mod byzantine;
 pub(crate) mod cache;
 mod client;
+mod compose;
+mod container;
 mod describe;
 mod error;
 mod http;
+mod image;
 pub(crate) mod kit;
 mod known_bug;
 mod membership;
@@ -55,6 +58,7 @@ pub use build::{build, build_client, build_decoder, force_rebuilds};
 use built_in::{BUILT_IN, File};
 pub use byzantine::Byzantine;
 pub use client::{Action, Client};
+pub use container::{Container, Volume, is_compose, recall_images};
 pub use error::SystemError;
 pub use http::{Exchange, Http};
 pub use known_bug::KnownBug;
@@ -62,7 +66,7 @@ pub use membership::{Membership, Restart, RestartData};
 pub use options::Options;
 pub use placeholder::{Places, fill};
 pub use promises::{Promises, Reads};
-pub use roles::{Commands, MAIN_PROCESS, NodeSpec, Process, Roles};
+pub use roles::{Commands, MAIN_PROCESS, NodeSpec, Process, Role, Roles};
 pub use sites::Sites;
 pub use templates::{FileTemplate, Join, file_path};
 pub use timing::ElectionTimeouts;
@@ -82,6 +86,12 @@ pub struct System {
     /// Starts a node: program and arguments, with placeholders (see [`fill`]).
     #[serde(default)]
     pub command: Vec<String>,
+    /// The container image of the nodes.
+    #[serde(default)]
+    pub image: Option<String>,
+    /// Present if the file is the translation of a Compose file.
+    #[serde(skip)]
+    pub compose: Option<compose::Translation>,
     /// Prepares a node's data directory.
     #[serde(default, skip_serializing_if = "Commands::is_empty")]
     pub init: Commands,
@@ -327,6 +337,9 @@ impl System {
             return System::parse(text, &format!("built-in system {name}"));
         }
         let path = Path::new(name_or_path);
+        if is_compose(path) {
+            return System::of_compose(path);
+        }
         if !path.exists() && !name_or_path.contains('/') && !name_or_path.ends_with(".toml") {
             return Err(SystemError::Unknown {
                 name: name_or_path.to_owned(),
@@ -362,7 +375,7 @@ impl System {
     /// [`SystemError::Malformed`] with line and column.
     pub fn parse(text: &str, origin: &str) -> Result<System, SystemError> {
         let system: System = parse_toml(text, origin).map_err(SystemError::Malformed)?;
-        if system.command.is_empty() && system.roles.is_empty() {
+        if system.command.is_empty() && system.roles.is_empty() && system.image.is_none() {
             return Err(SystemError::Malformed(format!(
                 "{origin}: `command` is empty or missing: give the program and its arguments, such as \
                  [\"./my-node\", \"--config\", \"{{config}}\"]"
@@ -380,6 +393,7 @@ impl System {
             .validate_membership()
             .and_then(|()| system.validate_promises())
             .and_then(|()| system.validate_roles())
+            .and_then(|()| system.validate_containers())
             .and_then(|()| system.validate_requirements())
             .and_then(|()| system.trace_events.iter().try_for_each(|it| observer::check_event(it)))
             .map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
@@ -397,7 +411,7 @@ impl System {
                 "`outside_paths` are absolute paths without `*`, such as \"/var/cache/db\" or \
                  \"{system_dir}/shared\"; a directory covers all files below it",
             ),
-            Some(_) if system.ports.is_empty() => {
+            Some(_) if !system.has_networks() => {
                 Some("`client` needs `ports`, the ports that nodes listen on")
             }
             Some(client) if client.command.is_empty() == client.http.is_none() => {

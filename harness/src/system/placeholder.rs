@@ -153,6 +153,11 @@ impl Places {
     }
 }
 
+/// Text that [`fill`] does not change.
+pub(super) fn literal(text: impl std::fmt::Display) -> String {
+    text.to_string().replace('{', "{brace}")
+}
+
 fn option_text(value: &Json) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
@@ -187,7 +192,7 @@ impl System {
     /// # Errors
     /// The first mistake.
     pub fn check_launch(&self, places: &Places, options: &Options) -> Result<(), SystemError> {
-        if let Some(user) = &self.user {
+        if let Some(user) = self.user.as_ref().filter(|_| !self.has_images()) {
             user.account().map_err(SystemError::Malformed)?;
         }
         let mut places = places.with_a_node(self, options);

@@ -64,6 +64,31 @@ pub struct Role {
     pub processes: BTreeMap<String, Process>,
     /// Whether its nodes serve client requests; by default they do.
     pub clients: Option<bool>,
+    /// Whether its nodes get no faults.
+    pub spared: bool,
+    /// The keys below need an image.
+    pub image: Option<String>,
+    pub user: Option<super::User>,
+    pub workdir: Option<String>,
+    /// The first is the hostname.
+    pub hostnames: Vec<String>,
+    pub volumes: Vec<super::Volume>,
+    /// Empty to disable the image's.
+    pub healthcheck: Option<Vec<String>>,
+    /// The roles that must be healthy, or have completed, before its command starts.
+    pub depends_on: Vec<String>,
+    pub expose: Vec<crate::net::Port>,
+    /// Whether its command runs once, and exits with 0.
+    pub job: bool,
+    /// Set by [`System::open_images`].
+    #[serde(skip)]
+    pub container: Option<super::Container>,
+}
+
+impl Role {
+    pub fn is_spared(&self) -> bool {
+        self.spared || self.job
+    }
 }
 
 /// Roles by name, in file order.
@@ -101,7 +126,7 @@ impl Roles {
     }
 
     /// The name and settings of a node's role.
-    pub(super) fn of(&self, node: &NodeId, nodes: &[NodeId]) -> Option<&(String, Role)> {
+    pub fn of(&self, node: &NodeId, nodes: &[NodeId]) -> Option<&(String, Role)> {
         let remaining = (nodes.len() as u32).saturating_sub(self.counted());
         let assigned = self.0.iter().flat_map(|named| {
             std::iter::repeat_n(named, named.1.count.unwrap_or(remaining) as usize)
@@ -146,6 +171,15 @@ impl System {
         }
     }
 
+    pub fn role(&self, node: &NodeId, nodes: &[NodeId]) -> Option<&Role> {
+        self.roles.of(node, nodes).map(|(_, role)| role)
+    }
+
+    /// How many of these nodes get no faults. They come last.
+    pub fn spared(&self, nodes: &[NodeId]) -> usize {
+        nodes.iter().filter(|it| self.role(it, nodes).is_some_and(Role::is_spared)).count()
+    }
+
     /// The launch settings of one of these nodes.
     pub fn node_spec(&self, node: &NodeId, nodes: &[NodeId]) -> NodeSpec {
         self.spec(self.roles.of(node, nodes).map_or(&Role::default(), |(_, role)| role))
@@ -165,7 +199,7 @@ impl System {
     }
 
     /// The words, variables, files and directories with which nodes start, unfilled.
-    pub(super) fn launch_texts(&self) -> Vec<String> {
+    pub fn launch_texts(&self) -> Vec<String> {
         let mut texts = self.path.clone();
         for spec in self.node_specs() {
             let of_processes = spec.processes.values().flat_map(|process| process.env.values());
@@ -191,7 +225,9 @@ impl System {
     /// The nodes that serve client requests.
     pub fn client_nodes(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let serves = |node: &&NodeId| {
-            self.roles.of(node, nodes).is_none_or(|(_, role)| role.clients != Some(false))
+            self.roles
+                .of(node, nodes)
+                .is_none_or(|(_, role)| role.clients.unwrap_or(!role.is_spared()))
         };
         nodes.iter().filter(serves).cloned().collect()
     }
@@ -231,7 +267,10 @@ impl System {
             if role.count == Some(0) {
                 return Err(format!("`roles.{name}.count` must be at least 1"));
             }
-            if role.command.as_ref().unwrap_or(&self.command).is_empty() {
+            if role.command.as_ref().unwrap_or(&self.command).is_empty()
+                && role.image.is_none()
+                && self.image.is_none()
+            {
                 return Err(format!("role `{name}` needs a `command`, its own or a top-level one"));
             }
         }

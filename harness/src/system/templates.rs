@@ -88,9 +88,9 @@ impl System {
         byzantine: &Byzantine,
     ) -> Result<(), SystemError> {
         let number = |of: &NodeId| nodes.iter().position(|one| one == of).map_or(0, |at| at + 1);
-        let ip = |of: &NodeId| match self.ports.is_empty() {
-            true => String::new(),
-            false => netns::address(number(of)).to_string(),
+        let ip = |of: &NodeId| match self.has_networks() {
+            false => String::new(),
+            true => netns::address(number(of)).to_string(),
         };
         places.set("ip", ip(node));
         places.set("number", number(node).to_string());

@@ -8,7 +8,8 @@ use std::time::Duration;
 use results::Span;
 use serde::Deserialize;
 
-use super::{Client, Commands, Places, System, fill, is_program};
+use super::placeholder::literal;
+use super::{Client, Commands, Places, Role, System, fill, is_program};
 use crate::manifest::HistoryModel;
 use crate::net::{Ports, Protocol};
 
@@ -125,6 +126,8 @@ pub struct TestCommands {
     pub ready: Vec<String>,
     pub env: BTreeMap<String, String>,
     pub history: HistoryModel,
+    /// The image in which the commands run.
+    pub container: Option<Role>,
     /// The commands of each template. A run uses one template.
     #[serde(skip)]
     pub templates: Vec<Vec<TestCommand>>,
@@ -138,11 +141,6 @@ pub struct TestCommands {
 #[serde(deny_unknown_fields)]
 struct File {
     commands: TestCommands,
-}
-
-/// Text that no placeholder changes.
-fn literal(path: &Path) -> String {
-    path.display().to_string().replace('{', "{brace}")
 }
 
 impl TestCommands {
@@ -166,12 +164,17 @@ impl TestCommands {
     /// The commands at a path. A directory or program keeps the other keys of `own`.
     fn load(name: &str, own: TestCommands, places: &mut Places) -> Result<TestCommands, String> {
         let path = std::path::absolute(name).map_err(|error| format!("{name}: {error}"))?;
+        // The path is one of the host.
+        let own = TestCommands { container: None, ..own };
         if path.is_dir() {
-            let directory = Some(literal(&path));
+            let directory = Some(literal(path.display()));
             return Ok(TestCommands { directory, during: Commands::default(), ..own });
         }
         if !name.ends_with(".toml") {
-            let during = Commands(vec![vec![literal(executable(&path)?)]]);
+            if !is_program(&path) {
+                return Err(not_executable(&path));
+            }
+            let during = Commands(vec![vec![literal(path.display())]]);
             return Ok(TestCommands { directory: None, during, ..own });
         }
         places.set("dir", path.parent().unwrap_or(&path).display().to_string());
@@ -213,20 +216,32 @@ impl TestCommands {
 
     /// The template in a directory or, if `may_descend`, those in its subdirectories.
     fn read(&self, dir: &Path, may_descend: bool) -> Result<Vec<Vec<TestCommand>>, String> {
-        let names = std::fs::read_dir(dir).and_then(|entries| {
-            entries.map(|it| Ok(it?.file_name().to_string_lossy().into_owned())).collect()
-        });
-        let mut names: Vec<String> =
-            names.map_err(|error| format!("cannot read {}: {error}", dir.display()))?;
+        let container = self.container.as_ref().and_then(|it| it.container.as_ref());
+        let on_host = |path: &Path| {
+            container.map_or(path.to_owned(), |it| it.host_path(path).unwrap_or_default())
+        };
+        let mounted = |path: &Path| container.map(|it| it.mount_points(path)).unwrap_or_default();
+        let mut names = mounted(dir);
+        match std::fs::read_dir(on_host(dir)).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+            Ok(entries) => {
+                names.extend(entries.iter().map(|it| it.file_name().display().to_string()))
+            }
+            Err(_) if !names.is_empty() => {}
+            Err(error) => return Err(format!("cannot read {}: {error}", dir.display())),
+        }
         names.retain(|it| !it.starts_with("helper_") && !it.starts_with('.') && !it.ends_with('~'));
         names.sort();
+        names.dedup();
         let (mut own, mut below) = (Vec::new(), Vec::new());
         for name in names {
             let path = dir.join(&name);
-            if path.is_dir() {
+            if on_host(&path).is_dir() || !mounted(&path).is_empty() {
                 below.extend(may_descend.then_some(path));
             } else if let Some((_, kind)) = PREFIXES.iter().find(|it| name.starts_with(it.0)) {
-                own.push(self.command(name, *kind, vec![literal(executable(&path)?)], true));
+                if !is_program(&on_host(&path)) {
+                    return Err(not_executable(&path));
+                }
+                own.push(self.command(name, *kind, vec![literal(path.display())], true));
             }
         }
         if !own.is_empty() {
@@ -261,9 +276,8 @@ impl TestCommands {
     }
 }
 
-fn executable(path: &Path) -> Result<&Path, String> {
-    let why = || format!("the test command {} is not executable (chmod +x)", path.display());
-    is_program(path).then_some(path).ok_or_else(why)
+fn not_executable(path: &Path) -> String {
+    format!("the test command {} is not executable (chmod +x)", path.display())
 }
 
 impl System {
@@ -277,7 +291,7 @@ impl System {
         let (own, name) = (self.commands.take(), &self.name);
         let has_client_port = self.ports.number(Ports::CLIENT).is_some();
         if !TestCommands::is_workload(workload) {
-            if self.client.is_none() && !self.ports.is_empty() && !has_client_port {
+            if self.client.is_none() && self.has_networks() && !has_client_port {
                 return Err(format!(
                     "system {name} has no `client` program, and `ports` has none called `client` for \
                      the requests of PROTOCOL.md: add one, or run your own tests with --commands PATH"
@@ -291,11 +305,16 @@ impl System {
             })?,
             path => TestCommands::load(path, own.unwrap_or_default(), places)?,
         };
-        if self.ports.is_empty() {
+        if !self.has_networks() {
             return Err(format!("commands need the `ports` of system {name}, to reach its nodes"));
         }
+        commands.container.iter_mut().try_for_each(|it| it.open_image(places))?;
         commands.find_templates(places)?;
-        commands.client = self.client.take().filter(|it| it.http.is_none());
+        let words = commands.templates.iter().flatten().flat_map(|it| &it.argv);
+        let names_history = words.chain(commands.env.values()).any(|it| it.contains("{history}"));
+        commands.history.required |= names_history;
+        commands.client =
+            self.client.take().filter(|it| it.http.is_none() && commands.container.is_none());
         let mut client = commands.client.clone().unwrap_or_default();
         client.features.retain(|it| KEPT_FEATURES.contains(&it.as_str()));
         client.features.push("after-start".to_owned());

@@ -41,6 +41,7 @@ pub(crate) struct Breakpoints {
     images: FxHashMap<Inode, usize>,
     /// By image.
     files: Vec<File>,
+    readings: Vec<Arc<Image>>,
     /// Caches the executable mappings of those files.
     mappings: FxHashMap<ProcessIndex, Vec<(Mapping, usize)>>,
 }
@@ -48,7 +49,9 @@ pub(crate) struct Breakpoints {
 /// The runs of a soak share their readings.
 fn read(file: &File, path: &Path, scope: &Scope) -> Reading {
     // The caller's executable runs in hosts only as a supervisor or a wrapper.
-    if File::open("/proc/self/exe").and_then(|own| inode_of(&own)).ok() == inode_of(file).ok() {
+    if File::open("/proc/self/exe").and_then(|own| inode_of(&own)).ok() == inode_of(file).ok()
+        || path.starts_with(crate::rootfs::OWN_PROGRAMS)
+    {
         return Err(None);
     }
     static CACHE: FileCache<Mutex<Vec<(Scope, Reading)>>> = FileCache::new();
@@ -115,9 +118,14 @@ impl Breakpoints {
         };
         let memory = Memory::of(thread.id)?;
         if !self.images.contains_key(&mapping.inode) {
-            // A duplicate would share the tracee's file locks, and keep them.
-            self.files.push(File::open(proc_path(file))?);
-            self.images.insert(mapping.inode, self.table.add(image));
+            // A file of a container image has another inode in each mount.
+            let known = self.readings.iter().position(|it| Arc::ptr_eq(it, &image));
+            if known.is_none() {
+                // A duplicate would share the tracee's file locks, and keep them.
+                self.files.push(File::open(proc_path(file))?);
+                self.readings.push(Arc::clone(&image));
+            }
+            self.images.insert(mapping.inode, known.unwrap_or_else(|| self.table.add(image)));
         }
         let image = self.images[&mapping.inode];
         let offsets = self.table.needed(image, Census::AfterStartup(thread.host));

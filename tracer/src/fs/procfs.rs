@@ -157,6 +157,7 @@ pub(crate) fn mounted_devices(process: &str) -> Vec<u64> {
 /// sources of bind mounts.
 pub(crate) fn mounts(text: &str, inodes: &mut Inodes) -> Option<String> {
     let ids: Vec<&str> = text.lines().filter_map(|line| line.split(' ').next()).collect();
+    let is_image = text.contains("lowerdir=lower,upperdir=upper,");
     // The root's parent is outside the namespace.
     let number = |id: &str| ids.iter().position(|known| *known == id).map_or(0, |at| at + 1);
     let mut normalize = String::new();
@@ -166,6 +167,10 @@ pub(crate) fn mounts(text: &str, inodes: &mut Inodes) -> Option<String> {
         let device = inodes.device(parse_device(device)?);
         let device = format!("{}:{}", libc::major(device), libc::minor(device));
         let root = if rest.contains(" - cgroup") { root } else { "/" };
+        // In an image, the real options would show the host's users and file systems.
+        let is_bound = is_image && !rest.starts_with("/ ") && !rest.starts_with("/proc");
+        let point = rest.split(' ').next()?;
+        let rest = if is_bound { &format!("{point} rw - tmpfs tmpfs rw") } else { rest };
         let _ = writeln!(normalize, "{} {} {device} {root} {rest}", number(id), number(parent));
     }
     Some(normalize)

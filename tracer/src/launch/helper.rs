@@ -27,6 +27,7 @@ use crate::launch::seccomp::install_filter;
 use crate::launch::spawn::lock_for_spawn;
 use crate::launch::{open_files, root};
 use crate::namespaces::mounts::NamedPaths;
+use crate::namespaces::rootfs::Rootfs;
 use crate::namespaces::unshare_as_allowed;
 use crate::network::interface;
 use crate::network::udp;
@@ -57,12 +58,14 @@ pub(crate) struct Launched {
     pub(crate) udp_injector: Option<UdpInjector>,
 }
 
-/// Launches a program, with the machine's `folder` and its host's `root` directory.
+/// Launches a program, with the machine's `folder` and its host's `root` directory. An `image`
+/// replaces that root and the program's folders.
 pub(crate) fn launch(
     hostname: &str,
     address: IpAddr,
     folder: &Path,
     root: &Path,
+    image: Option<&Rootfs>,
     program: Program,
 ) -> Result<Launched, TraceError> {
     let name = program.command.first().cloned().unwrap_or_default();
@@ -76,8 +79,10 @@ pub(crate) fn launch(
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
     helper.arg(open_files::raise().to_string());
     helper.arg(if program.datagrams { DATAGRAMS } else { ABSENT });
+    let root = if image.is_some() { ABSENT.as_ref() } else { root };
     helper.arg(address.to_string()).arg(hostname).arg(folder).arg(root).arg(&program.directory);
-    for (from, to) in &program.folders {
+    helper.args(image.iter().flat_map(|it| it.to_args()));
+    for (from, to) in program.folders.iter().filter(|_| image.is_none()) {
         helper.arg(from).arg(to);
     }
     helper.arg(COMMAND).args(&program.command).env_clear().envs(&program.environment);
@@ -195,7 +200,7 @@ struct HelperArgs<'a> {
     machine: &'a CString,
     root: &'a CString,
     directory: &'a CString,
-    /// Bind mounts: alternating sources and targets.
+    /// Bind mounts: alternating sources and targets. If `root` is [`ABSENT`], a [`Rootfs`].
     folders: &'a [CString],
 }
 
@@ -278,16 +283,24 @@ fn set_up_namespaces(
     fn path(argument: &CString) -> &Path {
         OsStr::from_bytes(argument.as_bytes()).as_ref()
     }
-    let words =
-        command.iter().chain([args.directory]).chain(args.folders.iter().skip(1).step_by(2));
-    let words = words.map(|word| path(word).into());
-    let named = NamedPaths::new(words.chain(std::env::vars_os().map(|(_, value)| value)));
-    let folders = args.folders.chunks_exact(2).map(|pair| (path(&pair[0]), path(&pair[1])));
-    root::enter(path(args.root), path(args.machine), &folders.collect::<Vec<_>>(), &named)?;
-    chdir(&**args.directory)
-        .map_err(|errno| format!("cannot change to the working directory: {}", errno.desc()))?;
-    sethostname(path(args.host))
-        .map_err(|errno| format!("cannot set the hostname: {}", errno.desc()))?;
+    if args.root.as_bytes() == ABSENT.as_bytes() {
+        let mut words = args.folders.iter().map(|it| it.to_string_lossy().into_owned());
+        root::enter_image(
+            Rootfs::from_args(&mut words).ok_or("invalid image")?,
+            path(args.machine),
+        )?;
+    } else {
+        let words =
+            command.iter().chain([args.directory]).chain(args.folders.iter().skip(1).step_by(2));
+        let words = words.map(|word| path(word).into());
+        let named = NamedPaths::new(words.chain(std::env::vars_os().map(|(_, value)| value)));
+        let folders = args.folders.chunks_exact(2).map(|pair| (path(&pair[0]), path(&pair[1])));
+        root::enter(path(args.root), path(args.machine), &folders.collect::<Vec<_>>(), &named)?;
+        chdir(&**args.directory)
+            .map_err(|errno| format!("cannot change to the working directory: {}", errno.desc()))?;
+        sethostname(path(args.host))
+            .map_err(|errno| format!("cannot set the hostname: {}", errno.desc()))?;
+    }
     let address = args.address.to_string_lossy().parse().map_err(|_| "invalid address")?;
     interface::set_up(address, routes_udp)
         .map_err(|error| format!("cannot set up the network interfaces: {error}"))

@@ -12,7 +12,10 @@ use std::path::Path;
 
 use nix::mount::{MsFlags, mount};
 
-use crate::namespaces::mounts::{NamedPaths, Source, entries, make_private, mount_private_shm};
+use crate::namespaces::mounts::{
+    NEW_ROOT, NamedPaths, Source, entries, failed, make_private, mount_private_shm,
+};
+use crate::namespaces::rootfs::{Access, Rootfs};
 
 /// Where tracees see the machine's folder, with its sockets and the shared page.
 pub(crate) const MACHINE: &str = "/.whitewater/machine";
@@ -21,8 +24,6 @@ pub(crate) const HOSTS: &str = "hosts";
 /// Where tracees see the real `/tmp`.
 pub(crate) const REAL_TMP: &str = "/.whitewater/tmp";
 const TMP: &str = "/tmp";
-/// The top mount on `/`. A process keeps its old root until chroot(2), but `..` crosses mounts.
-const NEW_ROOT: &str = "/..";
 
 /// Changes the root of this mount namespace to `root`, and mounts `folders` (source, target).
 pub(super) fn enter(
@@ -31,10 +32,7 @@ pub(super) fn enter(
     folders: &[(&Path, &Path)],
     named: &NamedPaths,
 ) -> Result<(), String> {
-    make_private().map_err(failed("make mounts private"))?;
-    // Fails where /proc is partly masked, as in containers; it then shows the outer PIDs.
-    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    let _ = mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>);
+    mount_proc()?;
     let hosts = machine.join(HOSTS);
     let own = [(machine, Path::new(MACHINE)), (&hosts, Path::new("/etc/hosts"))];
     let mut mounts = Vec::new();
@@ -57,8 +55,20 @@ pub(super) fn enter(
     Ok(())
 }
 
-fn failed(what: impl std::fmt::Display) -> impl FnOnce(io::Error) -> String {
-    move |error| format!("cannot {what}: {error}")
+/// Changes the root of this mount namespace to an image.
+pub(super) fn enter_image(mut rootfs: Rootfs, machine: &Path) -> Result<(), String> {
+    mount_proc()?;
+    rootfs.mounts.push((Access::Records, machine.to_owned(), MACHINE.into()));
+    rootfs.mounts.push((Access::Records, machine.join(HOSTS), "/etc/hosts".into()));
+    rootfs.enter()
+}
+
+fn mount_proc() -> Result<(), String> {
+    make_private().map_err(failed("make mounts private"))?;
+    // Fails where /proc is partly masked, as in containers; it then shows the outer PIDs.
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    let _ = mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>);
+    Ok(())
 }
 
 /// Unlike pivot_root(2), this also works on an initramfs. The new root is the top mount on `/`, so

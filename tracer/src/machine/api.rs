@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 use crate::clock::host::HostClock;
 use crate::disk_fault::DiskFault;
 use crate::error::TraceError;
-use crate::fs::directory::{inode_of, open_dir_in, root_of};
+use crate::fs::directory::{inode_of, open_path_in, root_of};
 use crate::fs::disk::{Disk, mount_of};
 use crate::fs::faults::DiskFaultHit;
 use crate::fs::loss::PowerLoss;
@@ -27,6 +27,7 @@ use crate::launch::helper::launch;
 use crate::launch::spawn::block_spawns;
 use crate::launch::{open_files, root};
 use crate::machine::slice::run_thread;
+use crate::namespaces::rootfs::{Access, Rootfs};
 use crate::network::packet::{ConnectionId, Packet, PacketKind, Side};
 use crate::network::udp::Datagram;
 use crate::process::instance::Instance;
@@ -126,7 +127,32 @@ impl Machine {
     ///
     /// # Errors
     /// It cannot be started or traced.
-    pub fn start(&mut self, host: usize, mut program: Program) -> Result<ProcessId, TraceError> {
+    pub fn start(&mut self, host: usize, program: Program) -> Result<ProcessId, TraceError> {
+        self.start_in(host, program, None)
+    }
+
+    /// Replaces `/etc/hosts` for all hosts.
+    #[doc(hidden)]
+    pub fn set_hosts_file(&mut self, text: &str) -> std::io::Result<()> {
+        std::fs::write(self.folder.join(root::HOSTS), text)
+    }
+
+    /// Like [`Machine::start`]. An image replaces the program's folders and directory.
+    #[doc(hidden)]
+    pub fn start_in(
+        &mut self,
+        host: usize,
+        mut program: Program,
+        image: Option<&Rootfs>,
+    ) -> Result<ProcessId, TraceError> {
+        if let Some(image) = image {
+            let stored = image
+                .mounts
+                .iter()
+                .filter(|it| it.0 == Access::Storage)
+                .map(|it| (it.1.clone(), it.2.clone()));
+            program.folders = stored.chain([(image.layer.clone(), "/".into())]).collect();
+        }
         let printed = program.printed.take();
         if let Some(printed) = &printed {
             let set = fcntl(printed, FcntlArg::F_SETFL(OFlag::O_NONBLOCK));
@@ -142,7 +168,8 @@ impl Machine {
         let own: Vec<PathBuf> = program.folders.iter().map(|(_, seen)| seen.clone()).collect();
         let streams = program.descriptors.iter().filter_map(|it| inode_of(it).ok()).collect();
         let root = self.roots.join(host.to_string());
-        let launched = launch(hostname, *address, &self.folder, &root, program)?;
+        let launched = launch(hostname, *address, &self.folder, &root, image, program)?;
+        let storage = image.map(|_| open_folders(launched.program, &own)).transpose()?;
         let inherited = mounted_devices("self");
         for device in mounted_devices(&launched.program.to_string()) {
             if !inherited.contains(&device) {
@@ -170,6 +197,8 @@ impl Machine {
             disk,
             random,
         ));
+        self.kernel.programs[id].image_mounts =
+            storage.map(|it| it.iter().filter_map(mount_of).collect());
         self.kernel.programs[id].traces_mappings = forgets || self.kernel.watch.is_some();
         let process = self.kernel.processes.add(Process::new(launched.program, host, id, None));
         let at = self.kernel.add_thread(launched.program, process);
@@ -566,7 +595,10 @@ impl Drop for Machine {
 /// Opens these directories of a new process.
 fn open_folders(process: Pid, folders: &[PathBuf]) -> Result<Vec<OwnedFd>, TraceError> {
     let folders = root_of(process).and_then(|root| {
-        folders.iter().map(|folder| open_dir_in(&root, folder)).collect::<std::io::Result<Vec<_>>>()
+        folders
+            .iter()
+            .map(|folder| open_path_in(&root, folder, true))
+            .collect::<std::io::Result<Vec<_>>>()
     });
     folders.map_err(|error| TraceError::own("open the program's directories", &error))
 }

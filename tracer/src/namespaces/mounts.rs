@@ -12,6 +12,12 @@ use nix::sys::stat::Mode;
 
 const SHM: &str = "/dev/shm";
 const NONE: Option<&str> = None;
+/// The top mount on `/`. A process keeps its old root until chroot(2), but `..` crosses mounts.
+pub(crate) const NEW_ROOT: &str = "/..";
+
+pub(crate) fn failed(what: impl std::fmt::Display) -> impl FnOnce(io::Error) -> String {
+    move |error| format!("cannot {what}: {error}")
+}
 
 /// The paths in a program's arguments and environment.
 #[derive(Debug)]

@@ -26,6 +26,8 @@ pub(crate) struct Instance {
     power_loss: Option<PowerLoss>,
     /// Whether its shared file mappings go to the `mmap` handler.
     pub(crate) traces_mappings: bool,
+    /// If it runs in an image: the mounts of its layer and its volumes.
+    pub(crate) image_mounts: Option<Vec<u64>>,
     random: Random,
 }
 
@@ -48,6 +50,7 @@ impl Instance {
             disk,
             power_loss: None,
             traces_mappings: false,
+            image_mounts: None,
             random,
         }
     }

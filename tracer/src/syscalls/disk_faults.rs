@@ -10,6 +10,7 @@ use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::disk_fault::DiskEffect;
 use crate::error::TraceError;
 use crate::fs::directory::{Inode, inode_of};
+use crate::fs::disk::mount_of;
 use crate::fs::faults::{Operation, short_length};
 use crate::fs::file::proc_path;
 use crate::fs::unsynced::PAGE;
@@ -91,6 +92,10 @@ pub(super) fn decide(
 ) -> Outcome {
     let Ok(path) = std::fs::read_link(proc_path(&file.fd)) else { return Outcome::Proceed };
     let (host, program) = (kernel.scheduler[at].host, kernel.process(at).program);
+    let is_stored = |mounts: &Vec<u64>| mount_of(&file.fd).is_some_and(|it| mounts.contains(&it));
+    if !kernel.programs[program].image_mounts.as_ref().is_none_or(is_stored) {
+        return Outcome::Proceed;
+    }
     match kernel.disk_faults.decide(host, program, &path, operation) {
         None => Outcome::Proceed,
         Some(DiskEffect::Stall) => Outcome::Stall,

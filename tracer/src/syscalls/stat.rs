@@ -72,6 +72,10 @@ pub(super) fn sys_stat(
     Ok(Action::Done)
 }
 
+fn is_in_image(kernel: &Kernel, at: usize) -> bool {
+    kernel.programs[kernel.process(at).program].image_mounts.is_some()
+}
+
 /// Returns the real inode.
 fn virtualize(
     kernel: &mut Kernel,
@@ -95,6 +99,9 @@ fn virtualize(
     let now = kernel.file_time(at);
     let real = is_stored.then_some(Times { access, modify, change, birth });
     let Times { access, modify, change, birth } = *kernel.inodes.times(inode, real, now);
+    // These times of an image's file say when it was unpacked.
+    let is_unpacked = is_in_image(kernel, at) && real.is_some_and(|it| it.change == change);
+    let (change, birth) = if is_unpacked { (modify, modify) } else { (change, birth) };
     // `struct stat` has no birth time: its ctime is written last.
     for (at, (seconds, nanos)) in
         layout.times.into_iter().zip([access, modify, change, birth]).rev()
@@ -148,19 +155,28 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
     let dir = kernel.process(at).dup_fd(r.arg(0)).and_then(|it| inode_of(&it).ok());
     // A record has `d_ino`, `d_off` and `d_reclen`, then `d_type` in the newer call.
     let name_at = if r.number() == libc::SYS_getdents64 { 19 } else { 18 };
-    let (mut visible, mut names) = (Vec::new(), Vec::new());
+    let (mut visible, mut names, mut records) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(&[low, high]) = rest.get(16..18)
         && let length = usize::from(u16::from_le_bytes([low, high]))
         && length > name_at
         && let Some(record) = rest.split_off(..length)
     {
         let name = record[name_at..].split(|byte| *byte == 0).next().unwrap_or_default();
+        records.push((name, record));
+    }
+    // `d_off` belongs to the position, so that a seek to the last one continues the listing.
+    let offsets = Vec::from_iter(records.iter().map(|(_, record)| &record[8..16]));
+    if is_in_image(kernel, at) {
+        // The order of a directory depends on the file system that holds the image.
+        records.sort_unstable();
+    }
+    for ((name, record), offset) in records.into_iter().zip(offsets) {
         let hides =
             |(dir, prefix): &(PathBuf, String)| *dir == path && name.starts_with(prefix.as_bytes());
         if !kernel.hidden.iter().any(hides) {
             let number =
                 kernel.inodes.identify_entry(dir.unwrap_or_default(), name, word(record, 0));
-            visible.extend(number.to_le_bytes().iter().chain(&record[8..]));
+            visible.extend(number.to_le_bytes().iter().chain(offset).chain(&record[16..]));
             names.extend(name);
             let inode = (dir.unwrap_or_default().0, word(record, 0));
             kernel

@@ -15,6 +15,7 @@ impl Faults {
         views: &[NodeView],
         nodes: &Nodes,
     ) -> Result<Plan, Skip> {
+        let views = &views[..views.len() - nodes.spared];
         let PendingFault { id, kind, targets, params, .. } = pending;
         let (members, heuristics) = (nodes.byzantine.members(views), self.source.heuristics);
         let preferred = targets.first().or(pending.actor.as_ref());

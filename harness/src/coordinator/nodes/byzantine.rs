@@ -17,6 +17,10 @@ impl Nodes {
         Nodes { byzantine, quorum, ..self }
     }
 
+    pub fn with_spared(self, spared: usize) -> Self {
+        Nodes { spared, ..self }
+    }
+
     /// The nodes that must follow the protocol.
     pub fn correct(&self) -> impl Iterator<Item = &Node> {
         self.iter().filter(|node| !self.byzantine.contains(&node.id))
@@ -25,11 +29,11 @@ impl Nodes {
     /// The index of a node, or for a twin that of its original.
     pub fn member(&self, id: &NodeId) -> Option<usize> {
         let identity = self.byzantine.identity(id);
-        self.iter().position(|node| node.id == *identity)
+        self.iter().take(self.members()).position(|node| node.id == *identity)
     }
 
     pub(super) fn members(&self) -> usize {
-        self.byzantine.members(&self.nodes).len()
+        self.byzantine.members(&self.nodes).len() - self.spared
     }
 
     /// The maximum number of members that can fail while a quorum remains.

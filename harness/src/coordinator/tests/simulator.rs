@@ -192,6 +192,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         retry_safe: false,
         replica_keys: Vec::new(),
         commands: None,
+        spared: 0,
         has_local_reads: false,
         has_versioned_reads: false,
         timing: Timing::default(),

@@ -1,6 +1,5 @@
 //! Gives each node of a run a network of its own, and the clients' program one, too.
 
-use std::fmt::Write as _;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -25,7 +24,7 @@ pub(super) async fn open(
     launcher: &Launcher,
     nodes: &[NodeId],
 ) -> Result<Namespaces, DriveError> {
-    let hosts = hosts(nodes);
+    let hosts = launcher.system.hosts_file(nodes);
     let path = launcher.run_dir.hosts();
     std::fs::write(&path, hosts).map_err(DriveError::Scratch)?;
     let log = launcher.run_dir.path().join("harness.log");
@@ -56,16 +55,6 @@ pub(super) async fn open(
         None => None,
     };
     Ok(Namespaces { nodes: by_node, clients, ports: launcher.system.ports.clone() })
-}
-
-/// The content of `/etc/hosts` in every network namespace.
-fn hosts(nodes: &[NodeId]) -> String {
-    let mut hosts = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
-    for (number, node) in (1..).zip(nodes) {
-        let _ = writeln!(hosts, "{} {node}", netns::address(number));
-    }
-    let _ = writeln!(hosts, "{} clients", netns::CLIENTS);
-    hosts
 }
 
 /// Starts the program that speaks with the nodes for all clients.

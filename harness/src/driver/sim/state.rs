@@ -159,6 +159,7 @@ impl<T> Sim<T> {
         scratch_name: &str,
     ) -> Result<Self, DriveError> {
         let scratch = Scratch::new_unless(scratch_name, storage::is_nearly_full);
+        let scratch = scratch.map_err(DriveError::Scratch)?;
         let Launcher { observe, run_dir, nodes, .. } = &setup.launcher;
         let mut timers = TimerQueue::new();
         for branch in setup.branches {
@@ -167,7 +168,7 @@ impl<T> Sim<T> {
         Ok(Sim {
             observer: observe.as_ref().map(|it| Observer::start(it, run_dir, nodes)).transpose()?,
             coordinator: Coordinator::new(setup.plan),
-            launcher: setup.launcher,
+            launcher: Launcher { scratch: Some(scratch.path().to_owned()), ..setup.launcher },
             records: Records::new(setup.recorder),
             now: 0,
             timers,
@@ -176,7 +177,7 @@ impl<T> Sim<T> {
             transcript: setup.transcript,
             disk: setup.disk,
             power_losses: BTreeMap::new(),
-            scratch: scratch.map_err(DriveError::Scratch)?,
+            scratch,
             is_ending: false,
             ending: None,
             stats: Stats::default(),

@@ -1,9 +1,10 @@
-//! The supervisor: the first process of a node that has `user`, `init` or `processes`.
+//! The supervisor: the first process of a node that has `image`, `user`, `init` or `processes`.
 //!
 //! It is the harness's own binary, single-threaded, and runs inside the node's namespaces; in
 //! lockstep it is traced like the product. It switches the user, runs `init`, and execs the main
 //! command. Only a node with several processes keeps it as their parent.
 
+pub mod container;
 mod processes;
 
 use std::collections::BTreeMap;
@@ -46,6 +47,8 @@ pub struct Spec {
     pub processes: Vec<Process>,
     /// Whether the node runs under the tracer.
     pub is_traced: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<container::Lifecycle>,
     #[serde(default)]
     pub stop_signal: super::stop_signal::StopSignal,
 }
@@ -68,14 +71,20 @@ pub enum ExitCause {
     Init { command: String, status: ExitStatus },
     /// A process exited unprompted.
     Process { name: String, status: ExitStatus },
-    /// All processes exited after SIGTERM, the main one with this status.
+    /// All processes exited after SIGTERM, the main one with this status; or a job failed.
     Terminated(ExitStatus),
 }
 
 /// Runs the supervisor if `argv[1]` selects it. Call this before starting any thread.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    if arguments.next()? != SUBCOMMAND {
+    let subcommand = arguments.next()?;
+    if subcommand == container::SUBCOMMAND {
+        let Err(why) = container::enter(arguments.map(|it| it.to_string_lossy().into_owned()));
+        eprintln!("whitewater: {why}");
+        return Some(ExitCode::from(126));
+    }
+    if subcommand != SUBCOMMAND {
         return None;
     }
     let directory = PathBuf::from(arguments.next()?);
@@ -104,9 +113,11 @@ fn run(directory: &Path) -> Result<std::convert::Infallible, ExitCause> {
     if let Some((uid, gid)) = spec.user {
         switch_user(uid, gid).map_err(cannot("create a user namespace for `user`"))?;
     }
+    spec.container.iter().try_for_each(container::Lifecycle::prepare)?;
     if !spec.init.is_empty() {
         initialize(&spec, directory)?;
     }
+    spec.container.iter().try_for_each(|it| it.begin(&spec.processes[0], directory))?;
     let [main] = &spec.processes[..] else { return processes::supervise(&spec) };
     let error = command(&main.command).envs(&main.env).exec();
     Err(cannot(&format!("execute {}", main.command[0]))(error))
@@ -127,8 +138,13 @@ fn initialize(spec: &Spec, directory: &Path) -> Result<(), ExitCause> {
     let log = log.map_err(cannot("open the log of `init`"))?;
     let output = || log.try_clone().map_err(cannot("duplicate a descriptor"));
     for argv in &spec.init {
-        let mut child =
-            spawn(command(argv).stdin(Stdio::null()).stdout(output()?).stderr(output()?))?;
+        let mut child = spawn(
+            command(argv)
+                .envs(&spec.processes[0].env)
+                .stdin(Stdio::null())
+                .stdout(output()?)
+                .stderr(output()?),
+        )?;
         let status = child.wait().map_err(cannot("wait for `init`"))?;
         if !status.success() {
             let command = argv.iter().map(|it| quoted(it)).collect::<Vec<_>>().join(" ");

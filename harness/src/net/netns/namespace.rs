@@ -25,6 +25,9 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between sock_diag queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const UDP_POLL_TICKS: u64 = 10;
+/// The default of `ip_local_port_range`.
+const EPHEMERAL_PORT_MIN: u16 = 32_768;
 
 /// A node's namespaces could not be created.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +62,8 @@ pub struct NetNamespace {
     namespace: OwnedFd,
     /// The ports on which the node listens.
     ports: watch::Sender<BTreeSet<u16>>,
+    /// The UDP ports that the node has ever bound, without ephemeral ones.
+    pub(crate) udp_ports: watch::Sender<BTreeSet<u16>>,
     /// Ports are polled only while the node runs.
     is_running: Mutex<bool>,
 }
@@ -131,6 +136,7 @@ impl PendingNamespace {
             holder: Arc::new(AsyncMutex::new(holder)),
             namespace,
             ports: watch::Sender::default(),
+            udp_ports: watch::Sender::default(),
             is_running: Mutex::new(false),
         });
         tokio::spawn(poll_ports(Arc::downgrade(&netns), SockDiag::new(sock_diag)));
@@ -247,11 +253,16 @@ async fn receive(holder: &UnixStream) -> Result<Vec<OwnedFd>, (io::Error, String
 async fn poll_ports(netns: std::sync::Weak<NetNamespace>, sock_diag: SockDiag) {
     let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
+    for tick in 0_u64.. {
         ticks.tick().await;
         let Some(netns) = netns.upgrade() else { return };
         if !netns.is_running() {
             continue;
+        }
+        if tick % UDP_POLL_TICKS == 0 {
+            for port in sock_diag.udp_ports().range(..EPHEMERAL_PORT_MIN) {
+                netns.udp_ports.send_if_modified(|it| it.insert(*port));
+            }
         }
         match sock_diag.ports() {
             Ok(now) => {

@@ -11,6 +11,7 @@ use nix::libc;
 use tracer::netlink::{self, Payload};
 
 /// From net/tcp_states.h.
+const TCP_CLOSE: u32 = 7;
 const TCP_LISTEN: u32 = 10;
 /// From linux/sock_diag.h.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
@@ -33,10 +34,19 @@ impl SockDiag {
     /// # Errors
     /// The kernel lacks sock_diag support.
     pub fn ports(&self) -> io::Result<BTreeSet<u16>> {
+        self.dump(libc::IPPROTO_TCP, TCP_LISTEN)
+    }
+
+    /// The ports of unconnected UDP sockets; none if the kernel lacks udp_diag.
+    pub(super) fn udp_ports(&self) -> BTreeSet<u16> {
+        self.dump(libc::IPPROTO_UDP, TCP_CLOSE).unwrap_or_default()
+    }
+
+    fn dump(&self, protocol: i32, state: u32) -> io::Result<BTreeSet<u16>> {
         let mut ports = BTreeSet::new();
         for family in [libc::AF_INET, libc::AF_INET6] {
-            let mut request = vec![family as u8, libc::IPPROTO_TCP as u8, 0, 0];
-            request.extend((1_u32 << TCP_LISTEN).to_ne_bytes());
+            let mut request = vec![family as u8, protocol as u8, 0, 0];
+            request.extend((1_u32 << state).to_ne_bytes());
             request.resize(REQUEST_BYTES, 0);
             let dump = libc::NLM_F_DUMP as u16;
             for Payload(reply) in

@@ -36,6 +36,16 @@ pub struct Snapshot {
 impl Snapshot {
     /// Adds a file, those that it names after `prefix`, and their imports.
     pub fn add_bundle(&mut self, name: &str, prefix: &str) {
+        self.add_translated(name, prefix, None);
+    }
+
+    /// The same for a file that stands for this TOML text, and that includes these files.
+    pub fn add_translated(
+        &mut self,
+        name: &str,
+        prefix: &str,
+        translated: Option<(&str, &[PathBuf])>,
+    ) {
         let Ok(main) = Path::new(name).canonicalize() else { return };
         let (Some(base), Ok(main_file)) = (main.parent(), main.metadata()) else { return };
         let (mut root, first_copy) = (base.to_owned(), self.copies.len());
@@ -66,8 +76,11 @@ impl Snapshot {
             files.push(Input { path: path.display().to_string(), digest, executable, omitted });
             let Ok(text) = content else { continue };
             if path == main
-                && let Ok(table) = toml::from_str(&text)
+                && let Ok(table) = toml::from_str(translated.map_or(&text, |it| it.0))
             {
+                let included =
+                    translated.iter().flat_map(|it| it.1).filter_map(|it| it.canonicalize().ok());
+                queue.extend(included.map(|it| (it, None)));
                 let named = references::named(&toml::Value::Table(table), prefix);
                 queue.extend(named.iter().map(|it| (base.join(it), None)));
             } else {

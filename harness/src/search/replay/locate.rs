@@ -23,6 +23,7 @@ pub fn locate(
     overrides: &Overrides,
     frontend: &dyn Frontend,
 ) -> Result<Settings, UsageError> {
+    manifest.internal.inputs.iter().for_each(|it| crate::system::recall_images(&it.programs));
     let bundles = manifest.internal.inputs.clone().unwrap_or_default().bundles;
     let mut locator = Locator {
         run: run.path().canonicalize().map_err(usage)?,

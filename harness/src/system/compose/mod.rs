@@ -30,8 +30,7 @@ const TEST_DIR: &str = "/opt/antithesis/test/v1";
 const SIDE_FILE: &str = "whitewater.toml";
 
 /// The system file that is equivalent to a Compose file.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Translation {
     /// TOML, with the notes as comments.
     pub text: String,

@@ -25,7 +25,7 @@ use manifest::Manifest;
 use tree::Tree;
 
 /// An unpacked image and its configuration.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
     /// `sha256:` and the hash of the configuration, which is equal for all forms of an image.
     pub digest: String,

@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, fstatfs};
+
 /// Device, inode, size and mtime.
 type FileVersion = [u64; 5];
 
@@ -23,7 +25,11 @@ impl<T> FileCache<T> {
     ) -> io::Result<Arc<T>> {
         let metadata = file.metadata()?;
         let time = [metadata.mtime(), metadata.mtime_nsec()].map(i64::cast_unsigned);
-        let version = [metadata.dev(), metadata.ino(), metadata.size(), time[0], time[1]];
+        // Each mount of an image has another device.
+        let is_overlay =
+            fstatfs(file).is_ok_and(|it| it.filesystem_type() == OVERLAYFS_SUPER_MAGIC);
+        let device = if is_overlay { 0 } else { metadata.dev() };
+        let version = [device, metadata.ino(), metadata.size(), time[0], time[1]];
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = known.get(&version) {
             return Ok(Arc::clone(found));

@@ -189,8 +189,10 @@ impl Driver for Traced {
         if node_dir.join(supervisor::DIRECTORY).join(supervisor::SPEC).exists() {
             self.machine.exempt_from_power_loss(folder.join(supervisor::DIRECTORY));
         }
+        let rootfs = self.sim.launcher.node_rootfs(id).map_err(|error| error.to_string())?;
+        let (decoded, _) = self.sim.launcher.decoded_dir(id);
         if let Some(observer) = self.sim.observer() {
-            observer.read_files(id, &data);
+            observer.read_files(id, &decoded);
         }
         let mut folders = vec![(node_dir, folder.to_owned()), (data, folder.join("data"))];
         if self.sim.launcher.system.antithesis {
@@ -201,7 +203,7 @@ impl Driver for Traced {
         let program = start.program.to_string_lossy().into_owned();
         let program = Program {
             command: [program].into_iter().chain(start.args).collect(),
-            environment: environment(&start.env),
+            environment: if rootfs.is_some() { start.env } else { environment(&start.env) },
             directory: start.cwd,
             folders,
             descriptors,
@@ -211,7 +213,7 @@ impl Driver for Traced {
         };
         let program = self
             .machine
-            .start(at, program)
+            .start_in(at, program, rootfs.as_ref())
             .map_err(|error| format!("{error}; {}", end_of_log(&log_tail(&start.log_path))))?;
         let node = &mut self.nodes[at];
         node.incarnation = incarnation;

@@ -15,7 +15,12 @@ impl Traced {
     pub(super) fn add_disk_fault(&mut self, node: &NodeId, id: FaultId, fault: DiskFault) {
         let Some(at) = self.sim.index(node) else { return };
         self.sim.mark_output(node, self.nodes[at].incarnation);
-        self.machine.add_disk_fault(id.0, at, Path::new(FOLDER).join("data"), fault);
+        let dir = if self.sim.launcher.container(node).is_some() {
+            "/".into()
+        } else {
+            Path::new(FOLDER).join("data")
+        };
+        self.machine.add_disk_fault(id.0, at, dir, fault);
     }
 
     /// Must precede the other events of a time slice, which may heal the fault.

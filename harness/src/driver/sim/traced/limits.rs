@@ -1,6 +1,7 @@
 //! Limits of the driver for unmodified programs, named.
 
 use crate::coordinator::event::Nanos;
+pub use crate::driver::container::NODE_FOLDER as FOLDER;
 
 /// Interval of health checks. Each costs a client request, and the status only guides faults.
 pub const HEALTH_INTERVAL: Nanos = 1_000_000_000;
@@ -19,6 +20,3 @@ pub const CLIENTS_MAX: usize = 100_000;
 
 /// While a trace trigger is armed, trace files are polled at least this often.
 pub const TRACE_POLL: Nanos = 1_000_000;
-
-/// Where a node sees its own folder. It would hide a real directory of this name.
-pub const FOLDER: &str = "/whitewater-node";

@@ -188,7 +188,11 @@ impl Traced {
         let roots = Scratch::new_unless("roots", |_| true).map_err(DriveError::Scratch)?;
         machine.keep_roots_in(roots.path().to_owned());
         machine.begin_at(launcher.begins_ns);
-        machine.find_sites(launcher.system.sites.scope(sites.named.clone()), launcher.nodes.len());
+        machine
+            .set_hosts_file(&launcher.system.hosts_file(&launcher.nodes))
+            .map_err(DriveError::Scratch)?;
+        let targets = launcher.nodes.len() - launcher.system.spared(&launcher.nodes);
+        machine.find_sites(launcher.system.sites.scope(sites.named.clone()), targets);
         for path in launcher.outside_paths() {
             outside::spellings(&path).for_each(|path| machine.allow_outside(path));
         }
@@ -203,7 +207,7 @@ impl Traced {
             machine.delay_syncs();
         }
         if let Some(settings) = &launcher.observe {
-            watch_files(&mut machine, settings);
+            watch_files(&mut machine, settings, launcher.decoded_dir(&launcher.nodes[0]).1);
         }
         let links = RouterConfig {
             nodes: names,
@@ -576,9 +580,9 @@ impl Traced {
     }
 }
 
-/// Whether the system file has ports for datagrams.
+/// Whether the system file has ports for datagrams. Images need not declare theirs.
 pub(super) fn uses_udp(launcher: &Launcher) -> bool {
-    launcher.system.ports.of(Protocol::Udp).next().is_some()
+    launcher.system.ports.of(Protocol::Udp).next().is_some() || launcher.system.has_images()
 }
 
 /// Starts the program that speaks with nodes for clients, on the last host.
@@ -600,7 +604,7 @@ fn start_client(
     }
     let program = Program {
         command: start.argv,
-        environment: environment(&start.env),
+        environment: if start.rootfs.is_some() { start.env } else { environment(&start.env) },
         directory: "/".into(),
         folders,
         descriptors: [input.into(), output.into(), log.into()],
@@ -608,7 +612,7 @@ fn start_client(
         datagrams: uses_udp(launcher),
         printed: Some(printed),
     };
-    let id = machine.start(host, program).map_err(|error| {
+    let id = machine.start_in(host, program, start.rootfs.as_ref()).map_err(|error| {
         let log = log_tail(&launcher.run_dir.client_log());
         failed(&format!("{error}; {}", end_of_log(&log)))
     })?;
@@ -634,7 +638,7 @@ pub(super) fn environment(own: &BTreeMap<String, String>) -> BTreeMap<String, St
 
 /// Watches the decoder's files in programs that start from now on, and hides the observers' traces,
 /// which appear in a node's directory whenever they are flushed.
-fn watch_files(machine: &mut Machine, settings: &Settings) {
+fn watch_files(machine: &mut Machine, settings: &Settings, dir: PathBuf) {
     for prefix in ["trace.", "groups"] {
         machine.hide_entries(limits::FOLDER.into(), prefix);
     }
@@ -645,5 +649,5 @@ fn watch_files(machine: &mut Machine, settings: &Settings) {
     let filter = move |path: &Path| {
         *known.entry(path.to_owned()).or_insert_with(|| files.0.is_match(&path.to_string_lossy()))
     };
-    machine.watch_files(Path::new(limits::FOLDER).join("data"), Box::new(filter));
+    machine.watch_files(dir, Box::new(filter));
 }

@@ -1,0 +1,268 @@
+//! Lays out a container's files, and starts the supervisor inside its image.
+//!
+//! A node's directory `data` holds `layer`, `volumes` and `data` (its `{data_dir}`), so faults that
+//! damage or replace it reach all three. A shared volume lies with the first node that can write it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+
+use protocol::NodeId;
+use tracer::rootfs::{Access, OWN_PROGRAMS, Rootfs};
+
+use super::node_files::{Launcher, PrepareError};
+use crate::host::supervisor::container::{self, Lifecycle, READY, RECORDS};
+use crate::programs::runner;
+use crate::system::{Container, Places, Role, Volume};
+
+/// Where a traced node, or one in an image, sees its own directory. It would hide a real directory
+/// of this name.
+pub const NODE_FOLDER: &str = "/whitewater-node";
+
+/// Each run copies a volume's initial content.
+const VOLUME_BYTES_MAX: u64 = 1 << 30;
+
+/// This executable's dynamic loader and libraries, as ldd(1) lists them; none if it is static.
+static LIBRARIES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
+    let mut ldd = Command::new("/proc/self/exe");
+    ldd.arg("--version").env("LD_TRACE_LOADED_OBJECTS", "1").stdout(Stdio::piped());
+    let output = tracer::spawn(&mut ldd).and_then(|it| it.wait_with_output());
+    let text =
+        output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default();
+    text.lines().filter_map(|it| Some(it.get(it.find('/')?..it.rfind(" (")?)?.into())).collect()
+});
+
+fn in_image(file: &Path) -> PathBuf {
+    Path::new(OWN_PROGRAMS).join(file.file_name().unwrap_or_default())
+}
+
+/// The command that runs a hidden subcommand of this executable in any image.
+pub(super) fn own_command(subcommand: &str, argument: &Path) -> Vec<String> {
+    let mut files = LIBRARIES.iter().map(|it| in_image(it).display().to_string());
+    let loader = files.find(|it| it.contains("/ld-"));
+    let loader =
+        loader.into_iter().flat_map(|it| [it, "--library-path".into(), OWN_PROGRAMS.into()]);
+    let program = format!("{OWN_PROGRAMS}/whitewater");
+    loader.chain([program, subcommand.to_owned(), argument.display().to_string()]).collect()
+}
+
+/// Adds the image's variables to `env`, and takes out those of the dynamic loader, which must not
+/// reach our own programs.
+pub(super) fn complete_env(
+    env: &mut BTreeMap<String, String>,
+    container: &Container,
+    rootfs: &Rootfs,
+) -> BTreeMap<String, String> {
+    for (name, value) in
+        container.env.clone().into_iter().chain([("HOSTNAME".into(), rootfs.hostname.clone())])
+    {
+        env.entry(name).or_insert(value);
+    }
+    env.extract_if(.., |name, _| name.starts_with("LD_")).collect()
+}
+
+impl Launcher {
+    /// A node's role and image, if it has an image.
+    pub(super) fn container(&self, node: &NodeId) -> Option<(&Role, &Container)> {
+        let role = self.system.role(node, &self.nodes)?;
+        Some((role, role.container.as_ref()?))
+    }
+
+    /// The real directory `data` of a node, or that of the test commands.
+    pub(super) fn storage(&self, node: Option<&NodeId>) -> PathBuf {
+        match (node, &self.scratch) {
+            (Some(node), Some(scratch)) => scratch.join(node.as_str()),
+            (Some(node), None) => self.run_dir.node_data(node),
+            (None, _) => self.run_dir.path().join(runner::DIRECTORY),
+        }
+    }
+
+    fn volume_path(&self, node: Option<&NodeId>, volume: &Volume) -> PathBuf {
+        let Some(name) = &volume.name else {
+            let storage = self.storage(node);
+            let parent = if volume.read_only {
+                storage.with_extension("ro")
+            } else {
+                storage.join("volumes")
+            };
+            return parent.join(volume.target.replace('%', "%%").replace('/', "%"));
+        };
+        let writes = |it: &Volume| it.name == volume.name && !it.read_only;
+        let owns =
+            |it: &&NodeId| self.container(it).is_some_and(|it| it.1.volumes.iter().any(writes));
+        self.storage(self.nodes.iter().find(owns)).join("volumes").join(name)
+    }
+
+    /// The directory whose files a decoder gets: its real path, and the node's view. In an image
+    /// that is the first writable volume, unless the system file uses `{data_dir}`.
+    #[cfg(target_arch = "x86_64")]
+    pub(super) fn decoded_dir(&self, node: &NodeId) -> (PathBuf, PathBuf) {
+        let (storage, seen) = (self.storage(Some(node)), Path::new(NODE_FOLDER).join("data"));
+        let Some((_, container)) = self.container(node) else { return (storage, seen) };
+        let has_data_dir = self.system.launch_texts().iter().any(|it| it.contains("{data_dir}"));
+        let is_file = |it: &Volume| it.source.as_ref().is_some_and(|it| Path::new(it).is_file());
+        match container
+            .volumes
+            .iter()
+            .find(|it| !(it.read_only || it.tmpfs || is_file(it) || has_data_dir))
+        {
+            Some(volume) => (self.volume_path(Some(node), volume), volume.target.clone().into()),
+            None => (storage.join("data"), seen),
+        }
+    }
+
+    /// The file system of a node, if it has an image.
+    pub(super) fn node_rootfs(&self, node: &NodeId) -> Result<Option<Rootfs>, PrepareError> {
+        let Some((_, container)) = self.container(node) else { return Ok(None) };
+        let own = (Access::Records, self.run_dir.node_dir(node), NODE_FOLDER.into());
+        let data = (
+            Access::Storage,
+            self.storage(Some(node)).join("data"),
+            Path::new(NODE_FOLDER).join("data"),
+        );
+        self.rootfs(Some(node), container, vec![own, data]).map(Some)
+    }
+
+    /// Creates the missing volumes of a node or of the test commands. `mounts` are the run's own.
+    pub(super) fn rootfs(
+        &self,
+        node: Option<&NodeId>,
+        container: &Container,
+        mut mounts: Vec<(Access, PathBuf, PathBuf)>,
+    ) -> Result<Rootfs, PrepareError> {
+        let failed =
+            |doing, path: PathBuf| move |source| results::Error::Io { doing, path, source };
+        mounts.push((
+            Access::Records,
+            self.run_dir.path().join(READY),
+            Path::new(RECORDS).join(READY),
+        ));
+        for (_, path, _) in &mounts {
+            fs::create_dir_all(path).map_err(failed("create", path.clone()))?;
+        }
+        let own = crate::system::fill("{whitewater}", &self.places)?;
+        mounts.push((Access::ReadOnly, own.into(), in_image("whitewater".as_ref())));
+        mounts.extend(LIBRARIES.iter().map(|it| (Access::ReadOnly, it.clone(), in_image(it))));
+        if self.scratch.is_none() {
+            // In lockstep the machine's sysfs would make runs differ between machines.
+            mounts.push((Access::Records, "/sys".into(), "/sys".into()));
+            mounts.push((Access::Records, self.run_dir.hosts(), "/etc/hosts".into()));
+        }
+        for volume in &container.volumes {
+            let (path, target) = (self.volume_path(node, volume), PathBuf::from(&volume.target));
+            if volume.tmpfs && volume.name.is_none() {
+                mounts.push((Access::Memory, path, target));
+                continue;
+            }
+            let source = volume
+                .source
+                .clone()
+                .map(PathBuf::from)
+                .or_else(|| container.image.resolve(&target));
+            let is_empty = volume.source.is_none()
+                && fs::read_dir(&path).is_ok_and(|mut it| it.next().is_none());
+            if is_empty || !path.exists() {
+                let filled = self.fill_volume(source.as_deref(), &path);
+                filled.map_err(failed("copy a volume from", source.unwrap_or(target.clone())))?;
+            }
+            mounts.push((
+                if volume.read_only { Access::ReadOnly } else { Access::Storage },
+                path,
+                target,
+            ));
+        }
+        mounts.sort_by(|one, other| one.2.cmp(&other.2));
+        let of_commands =
+            self.scratch.as_ref().filter(|_| node.is_none()).map(|it| it.join("clients"));
+        Ok(Rootfs {
+            image: container.image.root.clone(),
+            layer: of_commands.unwrap_or_else(|| self.storage(node)).join("layer"),
+            hostname: self.system.hostnames(node, &self.nodes).swap_remove(0),
+            mounts,
+        })
+    }
+
+    fn fill_volume(&self, source: Option<&Path>, to: &Path) -> io::Result<()> {
+        fs::create_dir_all(to.parent().unwrap_or(to))?;
+        match source.map(fs::canonicalize) {
+            Some(Ok(from)) => {
+                copy(&from, to, &self.run_dir.path().canonicalize()?, &mut { VOLUME_BYTES_MAX })
+            }
+            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => fs::create_dir_all(to)
+                .and_then(|()| fs::set_permissions(to, Permissions::from_mode(0o755))),
+        }
+    }
+
+    /// The supervisor's instructions. `signals` name the container once it is ready.
+    pub(super) fn lifecycle(
+        &self,
+        (role, container): (&Role, &Container),
+        signals: Vec<String>,
+        places: &Places,
+    ) -> Result<Lifecycle, PrepareError> {
+        let is_awaited = |node: &&NodeId| {
+            self.system
+                .roles
+                .of(node, &self.nodes)
+                .is_some_and(|it| role.depends_on.contains(&it.0))
+        };
+        Ok(Lifecycle {
+            workdir: container.workdir.clone(),
+            awaits: self.nodes.iter().filter(is_awaited).map(NodeId::to_string).collect(),
+            healthcheck: if signals.is_empty() {
+                Vec::new()
+            } else {
+                places.fill_all(&container.healthcheck)?
+            },
+            signals,
+            is_job: role.job,
+        })
+    }
+
+    /// The command that starts the supervisor, whose directory the container sees at this path.
+    pub(super) fn enter_command(
+        &self,
+        rootfs: &Rootfs,
+        directory: &Path,
+        env: &BTreeMap<String, String>,
+    ) -> Result<Vec<String>, PrepareError> {
+        let supervisor = own_command(crate::host::supervisor::SUBCOMMAND, directory);
+        if self.scratch.is_some() {
+            return Ok(supervisor);
+        }
+        let enter =
+            vec![crate::system::fill("{whitewater}", &self.places)?, container::SUBCOMMAND.into()];
+        let names = Vec::from_iter(env.keys().cloned()).join("=");
+        Ok([enter, rootfs.to_args(), vec![names], supervisor].concat())
+    }
+}
+
+/// Copies a tree in sorted order, without `.git` and the directories that lead to `run`.
+fn copy(from: &Path, to: &Path, run: &Path, bytes_left: &mut u64) -> io::Result<()> {
+    let file = from.symlink_metadata()?;
+    let too_large = || io::Error::other("it has over 1 GiB; put the files into the image");
+    *bytes_left = bytes_left.checked_sub(file.len().max(4096)).ok_or_else(too_large)?;
+    if file.is_symlink() {
+        return symlink(fs::read_link(from)?, to);
+    } else if file.is_file() {
+        fs::copy(from, to)?;
+    } else if file.is_dir() {
+        fs::create_dir_all(to)?;
+        let mut names =
+            fs::read_dir(from)?.map(|it| Ok(it?.file_name())).collect::<io::Result<Vec<_>>>()?;
+        names.sort();
+        for name in names.iter().filter(|it| *it != ".git" && !run.starts_with(from.join(it))) {
+            copy(&from.join(name), &to.join(name), run, bytes_left)?;
+        }
+    } else {
+        return Ok(());
+    }
+    // The mode must not depend on the umask of a checkout, nor prevent the removal.
+    let owner = if file.is_dir() { 0o700 } else { 0o600 };
+    fs::set_permissions(to, Permissions::from_mode(file.mode() & 0o755 | owner))
+}

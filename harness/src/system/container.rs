@@ -1,0 +1,285 @@
+//! Roles that run in an image: merges the image's configuration with the system file.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use protocol::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::image::{self, Image};
+use super::placeholder::literal;
+use super::roles::Role;
+use super::{Places, System, SystemError, User, cache, compose, fill};
+use crate::net::{Port, Protocol, netns};
+
+/// Precedes an image's reference in the names of a run's programs.
+const PROGRAM_PREFIX: &str = "image ";
+
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// A directory or file that is mounted into a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Volume {
+    pub target: String,
+    /// Containers share the volumes of one name.
+    pub name: Option<String>,
+    /// The host path of its initial content.
+    pub source: Option<String>,
+    #[serde(default)]
+    pub read_only: bool,
+    #[serde(default)]
+    pub tmpfs: bool,
+}
+
+/// A role's image, with the settings that follow from it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Container {
+    pub image: Image,
+    pub user: (u32, u32),
+    /// Below the system file's `env`.
+    pub env: BTreeMap<String, String>,
+    pub workdir: PathBuf,
+    /// With placeholders.
+    pub healthcheck: Vec<String>,
+    /// Without placeholders.
+    pub volumes: Vec<Volume>,
+    pub tcp_ports: Vec<u16>,
+}
+
+impl Container {
+    /// The host path of a path's initial content.
+    pub fn host_path(&self, path: &Path) -> Option<PathBuf> {
+        let below = |it: &Volume| Some((it.source.clone()?, path.strip_prefix(&it.target).ok()?));
+        match self.volumes.iter().filter_map(below).min_by_key(|it| it.1.as_os_str().len()) {
+            Some((source, rest)) => Some(Path::new(&source).join(rest).components().collect()),
+            None => self.image.resolve(path),
+        }
+    }
+
+    /// The entries of a directory that lead to volumes.
+    pub fn mount_points(&self, dir: &Path) -> Vec<String> {
+        let below =
+            self.volumes.iter().filter_map(|it| Path::new(&it.target).strip_prefix(dir).ok());
+        below.filter_map(|it| Some(it.iter().next()?.display().to_string())).collect()
+    }
+
+    /// The host path of a program, searched as by execvp(3).
+    pub fn program(&self, name: &str) -> Option<PathBuf> {
+        let dirs = self.env["PATH"].split(':').map(Path::new).chain([&*self.workdir]);
+        dirs.filter_map(|it| self.host_path(&it.join(name))).find(|it| super::is_program(it))
+    }
+}
+
+/// By reference: the digests of a run that is replayed, and the images that this process has opened.
+static RECORDED: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+static OPENED: Mutex<BTreeMap<String, Result<Image, String>>> = Mutex::new(BTreeMap::new());
+
+/// Lets the cache stand in for the images among a recorded run's programs, if they are gone.
+pub fn recall_images(programs: &BTreeMap<String, Option<String>>) {
+    let images = programs.iter().filter_map(|(name, digest)| {
+        Some((name.strip_prefix(PROGRAM_PREFIX)?.to_owned(), digest.clone()?))
+    });
+    let digests = images.filter(|it| it.1.starts_with("sha256:"));
+    RECORDED.lock().unwrap_or_else(PoisonError::into_inner).extend(digests);
+}
+
+fn open(reference: &str, places: &Places) -> Result<Image, String> {
+    let filled = fill(reference, places).map_err(|error| error.to_string())?;
+    let store = cache::folder("images", "1");
+    let mut opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
+    opened.entry(filled).or_insert_with_key(|it| image::open(it, &store)).clone().or_else(|why| {
+        let recorded = RECORDED.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(digest) = recorded.get(reference) else { return Err(why) };
+        image::open(digest, &store).map_err(|_| format!("{why}; the run used {digest}"))
+    })
+}
+
+pub fn is_compose(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "yml" || it == "yaml")
+}
+
+impl System {
+    /// The system of a Compose file.
+    pub(super) fn of_compose(path: &Path) -> Result<System, SystemError> {
+        let (mut places, file) = (Places::default(), path.canonicalize().unwrap_or_default());
+        places.set("system_dir", file.parent().unwrap_or(path).display().to_string());
+        places.set("brace", "{");
+        // A missing image is reported when the system is prepared.
+        let has_tests = |reference: &str| {
+            open(reference, &places)
+                .is_ok_and(|it| it.resolve("/opt/antithesis/test/v1".as_ref()).is_some())
+        };
+        let translation = compose::translate(path, &|name| std::env::var(name).ok(), &has_tests);
+        let translation = translation.map_err(SystemError::Malformed)?;
+        let system =
+            System::parse(&translation.text, &format!("the translation of {}", path.display()))?;
+        Ok(System { compose: Some(translation), ..system })
+    }
+
+    /// The nodes' roles, and that of the test commands.
+    pub fn all_roles(&self) -> impl Iterator<Item = &Role> {
+        let of_commands = self.commands.iter().flat_map(|it| &it.container);
+        self.roles.0.iter().map(|it| &it.1).chain(of_commands)
+    }
+
+    pub fn has_images(&self) -> bool {
+        self.image.is_some() || self.roles.0.iter().any(|it| it.1.image.is_some())
+    }
+
+    /// Whether each node has a network namespace.
+    pub fn has_networks(&self) -> bool {
+        !self.ports.is_empty() || self.has_images()
+    }
+
+    /// The digests of the images, by their names among a run's programs.
+    pub fn image_digests(&self) -> BTreeMap<String, Option<String>> {
+        let digest = |role: &Role| {
+            let name = format!("{PROGRAM_PREFIX}{}", role.image.as_ref()?);
+            Some((name, Some(role.container.as_ref()?.image.digest.clone())))
+        };
+        self.all_roles().filter_map(digest).collect()
+    }
+
+    /// Unpacks the nodes' images, and completes their roles.
+    ///
+    /// # Errors
+    /// An image cannot be opened, or does not fit its role.
+    pub fn open_images(&mut self, places: &Places) -> Result<(), String> {
+        if self.image.is_some() && self.roles.is_empty() {
+            self.roles.0.push(("node".to_owned(), Role::default()));
+        }
+        let notes = self.compose.iter().flat_map(|it| &it.notes);
+        let builds = String::from_iter(
+            notes.filter(|it| it.starts_with("first run")).map(|it| format!("\n{it}")),
+        );
+        for (name, role) in &mut self.roles.0 {
+            role.image = role.image.take().or_else(|| self.image.clone());
+            if role.image.is_some() {
+                role.user = role.user.take().or_else(|| self.user.clone());
+                role.command =
+                    role.command.take().or(Some(self.command.clone()).filter(|it| !it.is_empty()));
+                role.open_image(places).map_err(|why| format!("{name}: {why}{builds}"))?;
+                if role.command.iter().flatten().chain(&role.args).next().is_none() {
+                    return Err(format!(
+                        "{name}: its image has no entrypoint, so it needs a `command`"
+                    ));
+                }
+                role.expose.iter().for_each(|port| self.ports.add(port));
+            }
+        }
+        Ok(())
+    }
+
+    /// The names of a node or of the clients' host, the hostname first.
+    pub fn hostnames(&self, node: Option<&NodeId>, nodes: &[NodeId]) -> Vec<String> {
+        let name = |it| self.roles.of(it, nodes).map(|role| &role.0);
+        let before = nodes.iter().take_while(|it| Some(*it) != node);
+        let replica = before.filter(|it| name(it) == node.and_then(name)).count() + 1;
+        let role = match node {
+            Some(node) => self.role(node, nodes),
+            None => self.commands.as_ref().and_then(|it| it.container.as_ref()),
+        };
+        let own = role.into_iter().flat_map(|it| &it.hostnames);
+        let own = own.map(|it| it.replace("{replica}", &replica.to_string()));
+        own.chain([node.map_or("clients", NodeId::as_str).to_owned()]).collect()
+    }
+
+    /// The content of `/etc/hosts` on every host of a run. A given name hides an equal node id.
+    pub fn hosts_file(&self, nodes: &[NodeId]) -> String {
+        let hosts = (1..).zip(nodes).map(|(number, node)| (netns::address(number), Some(node)));
+        let lines = hosts.chain([(netns::CLIENTS, None)]).map(|(address, node)| {
+            let mut names = self.hostnames(node, nodes);
+            names.pop_if(|id| self.all_roles().any(|role| role.hostnames.contains(id)));
+            format!("{address} {}\n", names.join(" "))
+        });
+        format!("127.0.0.1 localhost\n::1 localhost\n{}", String::from_iter(lines))
+    }
+
+    pub(super) fn validate_containers(&self) -> Result<(), String> {
+        let roles = &self.roles.0;
+        if !roles.is_sorted_by_key(|it| it.1.is_spared())
+            || roles.first().is_some_and(|it| it.1.is_spared())
+        {
+            return Err("spared roles and jobs must follow all others, and at least one".to_owned());
+        }
+        if self.has_images() && self.modes != ["tcp"] {
+            return Err("`image` needs `modes = [\"tcp\"]`".to_owned());
+        }
+        let has_image = |role: &Role| role.image.is_some() || self.image.is_some();
+        let is_name = |it: &String| {
+            !it.is_empty()
+                && !it.starts_with('.')
+                && !it.contains(|it: char| it == '/' || it.is_whitespace())
+        };
+        for role in self.all_roles() {
+            let mut names =
+                role.hostnames.iter().chain(role.volumes.iter().flat_map(|it| &it.name));
+            if let Some(name) = names.find(|it| !is_name(it)) {
+                return Err(format!("{name:?} is not a valid name of a host or volume"));
+            }
+            let is_known =
+                |name: &&String| roles.iter().any(|it| it.0 == **name && has_image(&it.1));
+            if let Some(name) = role.depends_on.iter().find(|it| !is_known(it)) {
+                return Err(format!("`depends_on`: `{name}` is no role with an image"));
+            }
+            let lists = role.volumes.len()
+                + role.depends_on.len()
+                + role.expose.len()
+                + role.hostnames.len();
+            let has_keys =
+                role.user.is_some() || role.workdir.is_some() || role.healthcheck.is_some();
+            if !has_image(role) && (lists > 0 || has_keys || role.job) {
+                return Err(
+                    "a role has keys of a container, such as `volumes`, but no `image`".to_owned()
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Role {
+    pub(super) fn open_image(&mut self, places: &Places) -> Result<(), String> {
+        let filled = |text: &String| fill(text, places).map_err(|error| error.to_string());
+        let literals = |words: &[String]| Vec::from_iter(words.iter().map(literal));
+        let mut image = open(self.image.as_ref().ok_or("`image` is missing")?, places)?;
+        if self.command.is_none() && self.args.is_empty() {
+            self.args = literals(&image.cmd);
+        }
+        image.entrypoint = self.command.get_or_insert_with(|| literals(&image.entrypoint)).clone();
+        image.cmd.clone_from(&self.args);
+        let user = self.user.as_ref().map(|user| match user {
+            User::Uid(uid) => uid.to_string(),
+            User::Name(name) => name.clone(),
+        });
+        let (uid, gid, home) = image.account(user.as_deref())?;
+        let mut env = BTreeMap::from([("PATH".into(), DEFAULT_PATH.into()), ("HOME".into(), home)]);
+        env.extend(image.env.clone());
+        let mut volumes = self.volumes.clone();
+        for volume in &mut volumes {
+            volume.target = Path::new("/").join(filled(&volume.target)?).display().to_string();
+            volume.source = volume.source.as_ref().map(filled).transpose()?;
+        }
+        for target in image.volumes.iter().map(|it| Path::new("/").join(it)) {
+            if volumes.iter().all(|it| Path::new(&it.target) != target) {
+                volumes.push(Volume { target: target.display().to_string(), ..Volume::default() });
+            }
+        }
+        let port = |it: &String| Port::deserialize(serde_json::Value::from(it.as_str())).ok();
+        self.expose.extend(image.ports.iter().filter_map(port));
+        let tcp = self.expose.iter().filter(|it| it.protocols.contains(&Protocol::Tcp));
+        let workdir = self.workdir.as_ref().map(filled).transpose()?;
+        self.container = Some(Container {
+            user: (uid, gid),
+            workdir: Path::new("/").join(workdir.as_ref().unwrap_or(&image.workdir)),
+            healthcheck: self.healthcheck.clone().unwrap_or_else(|| literals(&image.healthcheck)),
+            tcp_ports: tcp.map(|it| it.number).collect(),
+            env,
+            volumes,
+            image,
+        });
+        Ok(())
+    }
+}
