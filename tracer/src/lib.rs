@@ -15,6 +15,36 @@
 //! A thread that blocks in the real kernel is killed after [`limits::SLICE_MAX`] and reported.
 //!
 //! The tracer is implemented for x86-64 only; see [`check_architecture`].
+//!
+//! # Example
+//!
+//! This sleeps for a virtual hour, and prints the same date and random bytes in every run.
+//!
+//! ```no_run
+//! # #[cfg(not(target_arch = "x86_64"))] fn main() {}
+//! # #[cfg(target_arch = "x86_64")]
+//! fn main() -> Result<std::process::ExitCode, Box<dyn std::error::Error>> {
+//!     use whitewater_tracer::{Courier, Exit, Host, Machine, Output, Program};
+//!
+//!     // The tracer starts programs through this executable.
+//!     if let Some(code) = whitewater_tracer::run_if_asked() {
+//!         return Ok(code);
+//!     }
+//!     let (seed, folder) = (7, tempfile::tempdir()?);
+//!     let host = Host { name: "n1".into(), address: [10, 0, 0, 1].into() };
+//!     let mut machine = Machine::new(seed, vec![host], folder.path())?;
+//!     let program = Program::builder(["sh", "-c", "sleep 3600; date; od -N8 /dev/urandom"])?
+//!         .envs([("PATH", "/usr/bin:/bin")])
+//!         .stdout(machine.output_pipe(|bytes| print!("{}", String::from_utf8_lossy(bytes)))?)
+//!         .build();
+//!     let id = machine.start(0, program)?;
+//!
+//!     // A courier delivers all packets, including those on the loopback interface.
+//!     let outputs = Courier::new(0).run(&mut machine, 7_200_000_000_000)?;
+//!     assert_eq!(outputs, [Output::Exited(id, Exit::Code(0))]);
+//!     Ok(std::process::ExitCode::SUCCESS)
+//! }
+//! ```
 
 mod disk_fault;
 pub mod inspect;
@@ -87,6 +117,7 @@ pub use {
     machine::{api::Machine, courier::Courier},
     network::packet::{ConnectionId, Packet, PacketKind, Side},
     network::udp::Datagram,
+    process::builder::ProgramBuilder,
     process::program::{Exit, Host, Output, ProcessId, Program},
 };
 

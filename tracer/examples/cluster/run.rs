@@ -1,6 +1,5 @@
 //! The example itself, which needs the tracer.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::Ipv4Addr;
 use std::process::ExitCode;
@@ -42,16 +41,8 @@ fn run(seed: &str, seconds: &str, programs: &[String]) -> Result<(), Box<dyn std
     let mut started = Vec::new();
     for (number, command) in programs.into_iter().enumerate() {
         let log = File::create(format!("n{}.log", number + 1))?;
-        let program = Program {
-            command: command.to_vec(),
-            environment: std::env::vars().collect::<BTreeMap<String, String>>(),
-            directory: std::env::current_dir()?,
-            folders: Vec::new(),
-            forgets: false,
-            datagrams: false,
-            printed: None,
-            descriptors: [File::open("/dev/null")?.into(), log.try_clone()?.into(), log.into()],
-        };
+        let program = Program::builder(command)?.envs(std::env::vars());
+        let program = program.stdout(log.try_clone()?).stderr(log).build();
         started.push(machine.start(number, program)?);
     }
     let mut kill = std::env::var("KILL").ok().and_then(|kill| {

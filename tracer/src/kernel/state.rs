@@ -26,6 +26,7 @@ use crate::limits;
 use crate::network::tcp::Network;
 use crate::patching::patcher::Patcher;
 use crate::process::instance::Instance;
+use crate::process::pipes::Pipes;
 use crate::process::program::{Host, Output};
 use crate::process::table::{Process, ProcessTable};
 use crate::random::Random;
@@ -55,6 +56,7 @@ pub(crate) struct Kernel {
     pub(crate) digest: Digest,
     pub(crate) watchdog: Watchdog,
     pub(crate) outputs: Vec<Output>,
+    pub(crate) pipes: Pipes,
     pub(crate) watch: Option<Watch>,
     /// Recorded on request.
     pub(crate) crash_points: Option<Vec<CrashPoint>>,
@@ -98,6 +100,7 @@ impl Kernel {
             digest: Digest::new(),
             watchdog: Watchdog::new()?,
             outputs: Vec::new(),
+            pipes: Pipes::default(),
             watch: None,
             crash_points: None,
             in_flight: InFlight::default(),

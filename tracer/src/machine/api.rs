@@ -480,6 +480,7 @@ impl Machine {
     ) -> Result<Vec<Output>, TraceError> {
         let _guard = block_spawns();
         let mut has_run = vec![false; self.kernel.hosts.len()];
+        self.kernel.scheduler.is_quiescent = false;
         loop {
             if self.is_frozen() {
                 return Ok(Vec::new());
@@ -546,6 +547,7 @@ impl Machine {
             match deadlines.into_iter().flatten().min().filter(|at| *at < until) {
                 Some(at) => self.kernel.scheduler.idle_until(at),
                 None => {
+                    self.kernel.scheduler.is_quiescent = deadlines.iter().all(Option::is_none);
                     self.kernel.scheduler.idle_until(until);
                     return Ok(Vec::new());
                 }
@@ -554,6 +556,8 @@ impl Machine {
     }
 
     fn read_stdout(&mut self) {
+        self.kernel.pipes.drain();
+        self.kernel.pipes.fill();
         for (id, program) in self.kernel.programs.iter_mut().enumerate() {
             let bytes = program.take_stdout();
             if !bytes.is_empty() {

@@ -37,7 +37,8 @@ impl Courier {
         self.sent
     }
 
-    /// Runs the machine until `until`, or until it has output other than network traffic.
+    /// Runs the machine until `until`, or until it has output other than network traffic, hits a
+    /// watched site, or freezes.
     ///
     /// # Errors
     /// As for [`Machine::run`].
@@ -72,6 +73,9 @@ impl Courier {
                         .map_err(|error| TraceError::own("deliver a datagram", &error))?,
                     None => {}
                 }
+            }
+            if machine.is_frozen() || machine.kernel.breakpoints.table.hit.is_some() {
+                break;
             }
         }
         Ok(outputs)

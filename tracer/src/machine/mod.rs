@@ -1,6 +1,7 @@
 //! The top layer: the public interface and the run loop.
 
 pub(crate) mod api;
+mod commands;
 pub(crate) mod courier;
 mod sites;
 mod slice;

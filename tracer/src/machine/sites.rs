@@ -53,6 +53,14 @@ impl Machine {
         self.kernel.breakpoints.table.stall(id, host)
     }
 
+    /// Freezes the machine at that hit, ahead of the moment of [`Machine::inspect`], which it requires.
+    pub fn freeze_at(&mut self, site: &Site) {
+        let Kernel { inspected, scheduler, .. } = &mut self.kernel;
+        if let (Some((_, log)), Some(thread)) = (inspected, scheduler.current()) {
+            log.stop(thread, scheduler.now(), site.name.clone());
+        }
+    }
+
     /// Lets a stalled thread continue.
     pub fn end_stall(&mut self, id: u32) {
         if let Some(thread) = self.kernel.breakpoints.table.release(id) {

@@ -72,6 +72,13 @@ impl Policy {
         Policy { rule, random, lowest: 1 << 32 }
     }
 
+    /// Keeps delays below `most`, or below twice the minimum.
+    pub(crate) fn limit_delays(&mut self, most: Nanos) {
+        if let Strategy::Delay(_, longest) = &mut self.rule {
+            *longest = (most / 2).clamp(DELAY_NS_MIN, *longest);
+        }
+    }
+
     /// The CPU count reported to tracees. With one CPU many runtimes avoid parallelism.
     pub(crate) fn processors(&self) -> u32 {
         if self.rule == Strategy::RunUntilBlocked { 1 } else { 4 }

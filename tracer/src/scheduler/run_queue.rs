@@ -30,6 +30,8 @@ pub(crate) struct Scheduler {
     busy_since: u64,
     /// A thread may be waiting for a [`Condition::Release`].
     pub(super) has_contenders: bool,
+    /// No thread is runnable, and no timer is pending.
+    pub(crate) is_quiescent: bool,
     threads_started: u32,
     waits: u64,
     calls: u64,
@@ -45,12 +47,20 @@ impl Scheduler {
         self.policy.reseed(seed);
     }
 
+    pub(crate) fn limit_delays(&mut self, most: Nanos) {
+        self.policy.limit_delays(most);
+    }
+
     pub(crate) fn now(&self) -> Nanos {
         self.now
     }
 
     pub(crate) fn advance_to(&mut self, time: Nanos) {
         self.now = self.now.max(time);
+    }
+
+    pub(crate) fn current(&self) -> Option<Pid> {
+        self.current
     }
 
     pub(crate) fn calls(&self) -> u64 {

@@ -88,6 +88,11 @@ impl SyscallLog {
         }
     }
 
+    /// Records a hit that is neither a syscall nor a signal.
+    pub(crate) fn stop(&mut self, thread: Pid, now: Nanos, text: String) {
+        self.hit = Some(Hit { tid: thread.as_raw(), line: self.line(thread, now, text) });
+    }
+
     fn check(&mut self, thread: Pid, line: &Line) {
         let Request { at, before, .. } = &self.request;
         if line.time >= *at && before.as_ref().is_some_and(|text| line.text.contains(text)) {

@@ -83,6 +83,7 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
         // It fails with ESPIPE, or reads from a device that does not block.
         _ if offset(&r).is_some() => Ok(Action::Passthrough),
         _ => {
+            kernel.pipes.before_read((file.st_dev, file.st_ino));
             if let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Recv) {
                 return Ok(next);
             }

@@ -62,7 +62,8 @@ pub(super) fn sys_write(
     }
     match kind {
         SFlag::S_IFREG => return files::change_file(kernel, at, r),
-        SFlag::S_IFIFO | SFlag::S_IFSOCK => {}
+        SFlag::S_IFIFO => kernel.pipes.drain(),
+        SFlag::S_IFSOCK => {}
         _ => return Ok(Action::Passthrough),
     }
     // A write that has made progress returns its count, and leaves the error to the next.
@@ -175,6 +176,10 @@ pub(super) fn sys_splice(
     let Some(output) = kernel.process(at).dup_fd(to) else { return Ok(Action::Passthrough) };
     let input = from.and_then(|from| kernel.process(at).dup_fd(from));
     input.iter().for_each(|input| files::record_read(kernel, at, input));
+    if let Some(pipe) = input.as_ref().and_then(|it| fstat(it).ok()) {
+        kernel.pipes.before_read((pipe.st_dev, pipe.st_ino));
+    }
+    kernel.pipes.drain();
     if let Some(input) = &input
         && let Some(next) = pending_error(kernel, at, input, Timeout::Recv)
     {

@@ -1,0 +1,44 @@
+//! The public interface for commands that run to their end: streams, delays and deadlocks.
+
+use std::io::{self, PipeReader, PipeWriter};
+
+use super::api::Machine;
+use crate::time::Nanos;
+
+impl Machine {
+    /// Creates a pipe for a program's stdout or stderr. The sinks of all such pipes receive their
+    /// data in the order of the writes, and may block without affecting the run.
+    ///
+    /// # Errors
+    /// As for pipe(2).
+    pub fn output_pipe(
+        &mut self,
+        sink: impl FnMut(&[u8]) + Send + Sync + 'static,
+    ) -> io::Result<PipeWriter> {
+        self.kernel.pipes.add_output(Box::new(sink))
+    }
+
+    /// Creates a pipe for a program's stdin. The first read calls `source` for all of its data,
+    /// while virtual time stands still.
+    ///
+    /// # Errors
+    /// As for pipe(2).
+    pub fn input_pipe(
+        &mut self,
+        source: impl FnOnce() -> Vec<u8> + Send + Sync + 'static,
+    ) -> io::Result<PipeReader> {
+        self.kernel.pipes.add_input(Box::new(source))
+    }
+
+    /// Keeps the scheduler's random delays below `most`, or 100 µs if that is more. It is for
+    /// programs with short timeouts.
+    pub fn limit_delays(&mut self, most: Nanos) {
+        self.kernel.scheduler.limit_delays(most);
+    }
+
+    /// Whether the latest [`Machine::run`] ended with no runnable thread and no timer. That is a
+    /// deadlock, unless the caller holds a packet, a stall or a pause.
+    pub fn is_quiescent(&self) -> bool {
+        self.kernel.scheduler.is_quiescent
+    }
+}
