@@ -16,6 +16,8 @@ mod conform;
 pub mod coordinator;
 pub mod debug;
 pub mod driver;
+#[cfg(target_arch = "x86_64")]
+mod exec;
 pub mod host;
 mod judge;
 pub mod manifest;

@@ -22,7 +22,7 @@ use crate::search::frontend::usage;
 use crate::search::replay::{Difference, Replay};
 
 /// An exit is recorded at most this long after it happened.
-const EXIT_DELAY_NS: u64 = 10_000_000;
+pub(super) const EXIT_DELAY_NS: u64 = 10_000_000;
 
 /// Flags of `debug`.
 #[derive(Args)]
@@ -85,7 +85,7 @@ impl Arguments {
 }
 
 /// A duration. Seconds need no unit, and are exact to the nanosecond.
-fn time(text: &str) -> Result<u64, String> {
+pub(super) fn time(text: &str) -> Result<u64, String> {
     match text.strip_suffix('s').unwrap_or(text).parse::<f64>() {
         Ok(seconds) if seconds >= 0.0 => Ok((seconds * 1e9).round() as u64),
         _ => {
@@ -102,7 +102,7 @@ fn interval(text: &str) -> Result<Range<u64>, String> {
         .ok_or_else(|| "FROM must be before TO".to_owned())
 }
 
-fn seconds(ns: u64) -> String {
+pub(super) fn seconds(ns: u64) -> String {
     format!("{}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000)
 }
 
@@ -198,13 +198,15 @@ fn check(arguments: &Arguments) -> Result<(), UsageError> {
             return Err(usage("--core must name a regular file in an existing directory"));
         }
     }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    if (arguments.uses_gdb() || arguments.core.is_some())
-        && !std::env::split_paths(&path).any(|dir| dir.join("gdb").is_file())
-    {
+    if (arguments.uses_gdb() || arguments.core.is_some()) && !has_gdb() {
         return Err(usage("gdb is not in PATH: install it, or use --pid with another debugger"));
     }
     Ok(())
+}
+
+pub(super) fn has_gdb() -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|dir| dir.join("gdb").is_file())
 }
 
 fn node_index(
@@ -302,7 +304,9 @@ fn inspect(
         report["executable"] = json!(executable.to_string_lossy());
     }
     let command = match (pid, arguments.exec.as_deref()) {
-        (Some(pid), _) if arguments.uses_gdb() => Some(tools::gdb(frozen, pid, &arguments.ex)?),
+        (Some(pid), _) if arguments.uses_gdb() => {
+            Some(tools::gdb(frozen.run_dir.path(), &frozen.node, pid, &arguments.ex)?)
+        }
         (_, Some(line)) => Some(tools::shell(frozen, node, Some(line))?),
         _ if is_json || arguments.needs_process() || arguments.syscalls.is_some() => None,
         _ => {

@@ -172,6 +172,27 @@ pub fn debug() -> String {
     )
 }
 
+pub fn exec() -> String {
+    help(
+        &[
+            (
+                "whitewater exec --seed 1..1000 --until failure -- ./raft.test",
+                "find a seed with which a test fails (docs/guide/flaky-tests.md)",
+            ),
+            ("whitewater exec --seed 7 --repeat 2 -- ./raft.test", "check that a seed repeats"),
+            ("whitewater exec --seed 7 --site raft.go:120 -- ./raft.test", "gdb at a line"),
+        ],
+        &[
+            ("  0", "all seeds passed"),
+            ("  N", "the exit code of the first seed that failed, or 128 plus its signal"),
+            ("124", "that seed deadlocked, or reached --time-limit"),
+            ("  2", "usage error, or the command cannot be started"),
+            ("  3", "interrupted, a seed did not repeat, or gdb's moment never came"),
+            ("  4", "harness failure: whitewater itself failed"),
+        ],
+    )
+}
+
 pub fn merge() -> String {
     help(&[("whitewater soak merge shards/", "all soaks below this folder")], SOAK_CODES)
 }

@@ -7,6 +7,7 @@ mod diff;
 mod doctor;
 #[cfg(test)]
 mod documented;
+mod exec;
 mod explain;
 mod export;
 mod help;
@@ -90,6 +91,8 @@ enum Test {
     Run(Box<run::Arguments>),
     /// Test for hours, resumably, and group the failures in a summary.
     Soak(Box<soak::Arguments>),
+    /// Run any command deterministically, such as a flaky test.
+    Exec(Box<exec::Arguments>),
     /// Check recorded runs and history files (JSON Lines or EDN).
     Check(check::Arguments),
     /// Check a system against the node contract or the Raft test suite.
@@ -153,6 +156,7 @@ impl Command {
             Self::Test(Test::Init(it)) => Ok(init::main(&it)),
             Self::Test(Test::Run(it)) => run::main(&it),
             Self::Test(Test::Soak(it)) => soak::main(&it),
+            Self::Test(Test::Exec(it)) => exec::main(&it),
             Self::Test(Test::Check(it)) => Ok(check::main(&it)),
             Self::Test(Test::Conform(it)) => conform::main(&it),
             Self::Test(Test::List(it)) => Ok(list::main(&it)),

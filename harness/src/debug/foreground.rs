@@ -31,7 +31,7 @@ extern "C" fn on_signal(signal: libc::c_int) {
 }
 
 /// Makes terminating signals set a flag, or restores their default action.
-pub(super) fn catch_signals(catch: bool) {
+pub fn catch_signals(catch: bool) {
     let handler = if catch { SigHandler::Handler(on_signal) } else { SigHandler::SigDfl };
     for signal in SIGNALS {
         // SAFETY: the handler only writes atomics.

@@ -20,7 +20,7 @@ fn threads(pid: i32) -> Vec<i32> {
     tasks.filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok()).collect()
 }
 
-pub(super) fn wait_until_stopped(node: &Stopped) -> anyhow::Result<()> {
+pub fn wait_until_stopped(node: &Stopped) -> anyhow::Result<()> {
     let began = Instant::now();
     for thread in node.processes.iter().copied().flat_map(threads) {
         while Process::read(thread).is_some_and(|it| matches!(it.state, 'R' | 'S' | 't')) {
@@ -63,9 +63,9 @@ pub fn shell(frozen: &Frozen, node: &NodeId, line: Option<&str>) -> anyhow::Resu
     Ok(command)
 }
 
-/// gdb, attached to `pid`. With `commands` it runs in batch mode.
-pub fn gdb(frozen: &Frozen, pid: i32, commands: &[String]) -> anyhow::Result<Command> {
-    let script = frozen.run_dir.path().join("goroutines.gdb");
+/// gdb, attached to `pid`. With `commands` it runs in batch mode. Its script goes to `dir`.
+pub fn gdb(dir: &Path, node: &Stopped, pid: i32, commands: &[String]) -> anyhow::Result<Command> {
+    let script = dir.join("goroutines.gdb");
     std::fs::write(&script, include_str!("goroutines.gdb"))
         .with_context(|| format!("cannot write {}", script.display()))?;
     let mut gdb = foreground::command("gdb");
@@ -73,7 +73,7 @@ pub fn gdb(frozen: &Frozen, pid: i32, commands: &[String]) -> anyhow::Result<Com
     // By default gdb enters the node's mount namespace, which needs CAP_SYS_ADMIN.
     gdb.args(["-iex", "set sysroot /", "-iex", "set print thread-events off"]);
     gdb.arg("-ix").arg(script).arg(executable(pid)).args(["-p", &pid.to_string()]);
-    if let Some(hit) = &frozen.node.hit
+    if let Some(hit) = &node.hit
         && let Some(index @ 1..) = threads(pid).iter().position(|tid| *tid == hit.tid)
     {
         gdb.args(["-ex", &format!("thread {}", index + 1)]);
@@ -88,7 +88,8 @@ pub fn core(frozen: &Frozen, pid: i32, path: &Path) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new()
         .prefix("partial-core-")
         .tempdir_in(path.parent().unwrap_or(&path))?;
-    let mut gdb = gdb(frozen, pid, &["generate-core-file core".to_owned()])?;
+    let mut gdb =
+        gdb(frozen.run_dir.path(), &frozen.node, pid, &["generate-core-file core".to_owned()])?;
     gdb.current_dir(dir.path()).env("LC_ALL", "C");
     let (code, output) = foreground::capture(gdb)?;
     // gdb only warns of write errors.

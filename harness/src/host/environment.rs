@@ -11,11 +11,17 @@ pub const BASIC: [&str; 5] = ["PATH", "HOME", "JAVA_HOME", "LD_LIBRARY_PATH", "L
 /// A command whose output may end up in a run directory.
 pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
-    if let Some(listed) = std::env::var_os(PASS_VARIABLE) {
-        let listed = listed.to_string_lossy();
-        let listed = listed.split(|it: char| it == ',' || it.is_whitespace());
-        let names = listed.chain(BASIC).chain(["TMPDIR"]);
-        command.env_clear().envs(names.filter_map(|name| Some((name, std::env::var_os(name)?))));
+    if std::env::var_os(PASS_VARIABLE).is_some() {
+        let passed = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed));
+        command.env_clear().envs(passed);
     }
     command
+}
+
+/// Whether [`PASS_VARIABLE`] lets programs inherit this variable.
+pub fn is_passed(name: &str) -> bool {
+    let Some(listed) = std::env::var_os(PASS_VARIABLE) else { return true };
+    let listed = listed.to_string_lossy();
+    let listed = listed.split(|it: char| it == ',' || it.is_whitespace());
+    listed.chain(BASIC).chain(["TMPDIR"]).any(|it| it == name)
 }

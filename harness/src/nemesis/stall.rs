@@ -51,7 +51,7 @@ const SYNC_SHARE: f64 = 0.6;
 const PATIENCE_INTERVALS: u32 = 4;
 /// A stall lasts between this part of the shorter timeout, and this multiple of the election timeout.
 const LENGTH_DIVISOR: u32 = 8;
-const LENGTH_FACTOR: u32 = 3;
+pub const LENGTH_FACTOR: u32 = 3;
 const BURST_COUNT: std::ops::Range<u64> = 0..4;
 /// The earliest rival comes after this part of the stall.
 const DELAY_DIVISOR: u32 = 256;

@@ -42,6 +42,11 @@ pub type FileStamps = Vec<Option<(u64, SystemTime)>>;
 
 const DAY_NS: u64 = 24 * 60 * 60 * 1_000_000_000;
 
+/// CLOCK_REALTIME at the start of a traced run on this date.
+pub fn begins_ns(date: results::Date) -> u64 {
+    u64::from(date.days()) * DAY_NS + tracer::EPOCH_NS % DAY_NS
+}
+
 impl Prepared {
     #[expect(clippy::too_many_arguments, reason = "the parts of one run")]
     pub(super) async fn drive(
@@ -176,7 +181,7 @@ impl Prepared {
             seed,
             // In virtual time nothing may depend on when the run really began.
             epoch_ns: if backend.is_deterministic() { 0 } else { epoch_ns },
-            begins_ns: u64::from(scenario.date.days()) * DAY_NS + tracer::EPOCH_NS % DAY_NS,
+            begins_ns: begins_ns(scenario.date),
             bugs: scenario.bug.clone(),
             options: self.options(seed),
             trace: scenario.trace && !self.system.is_observed() && may_trace,

@@ -31,7 +31,7 @@ use crate::manifest::Manifest;
 pub use crate::system::Backend;
 use crate::system::System;
 use crate::system::test_commands::{self, TestCommands};
-pub use drive::FileStamps;
+pub use drive::{FileStamps, begins_ns};
 pub(crate) use hooks::Hooks;
 pub use prepared::Prepared;
 

@@ -54,6 +54,7 @@ const LAYERS: &[&str] = &[
     "search",
     "browse",
     "debug",
+    "exec",
     "conform",
     "cli",
 ];

@@ -10,7 +10,7 @@ pub mod freeze;
 mod health;
 mod limits;
 pub mod lockstep;
-mod processor;
+pub(crate) mod processor;
 mod state;
 mod timers;
 #[cfg(target_arch = "x86_64")]

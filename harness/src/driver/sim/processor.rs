@@ -17,7 +17,7 @@ const THIS_THREAD: Pid = Pid::from_raw(0);
 
 /// Pins the calling thread and its future children to one CPU. Must be dropped on the same thread.
 #[derive(Debug)]
-pub(in crate::driver) struct CpuPin {
+pub(crate) struct CpuPin {
     processor: usize,
     before: CpuSet,
 }
@@ -25,7 +25,7 @@ pub(in crate::driver) struct CpuPin {
 impl CpuPin {
     /// Picks the CPU with the fewest runs, preferring the current one. `None` if affinity cannot be
     /// set, which only costs speed.
-    pub(in crate::driver) fn take() -> Option<CpuPin> {
+    pub(crate) fn take() -> Option<CpuPin> {
         let before = sched_getaffinity(THIS_THREAD).ok()?;
         let current = sched_getcpu().ok();
         let mut in_use = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);

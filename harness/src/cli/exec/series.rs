@@ -1,0 +1,142 @@
+//! Runs a range of seeds, and reports them in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use results::exit_code;
+
+use super::seed::{self, Outcome, Ran};
+use super::{Arguments, gdb};
+use crate::cli::terminal::Terminal;
+use crate::cli::{failed, output, runtime};
+use crate::exec::{End, Setup, inputs};
+use crate::host::machine;
+use crate::search::executor::{self, Strategy};
+use crate::search::interrupts::Interrupts;
+
+/// Seeds per job that may start while an earlier one runs. Their output waits in memory.
+const AHEAD_PER_JOB: u64 = 4;
+/// Distinct notes of a range. Each seed may name another file.
+const NOTES_MAX: usize = 10;
+/// The stalls that are listed for a failure.
+const LAST_STALLS: usize = 5;
+
+struct Series<'a> {
+    arguments: &'a Arguments,
+    interrupts: &'a Interrupts,
+    /// Seeds that have not started.
+    seeds: Range<u64>,
+    /// The next seed to report, and the results that wait for it.
+    due: u64,
+    early: BTreeMap<u64, Outcome>,
+    notes: BTreeSet<String>,
+    passed: u64,
+    failed: u64,
+    /// The first seed that failed, or else the latest.
+    chosen: Option<(u64, Ran)>,
+    /// The exit code of an error that ended the series.
+    error: Option<u8>,
+}
+
+pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    let setup = Setup {
+        command: &arguments.command,
+        time_limit: arguments.time_limit.0,
+        max_stall: arguments.max_stall.0,
+        begins_ns: arguments.date.map_or(tracer::EPOCH_NS, crate::run::begins_ns),
+        keeps_journal: arguments.repeat > 1,
+    };
+    let random = machine::entropy() % 1_000_000_000;
+    let seeds = arguments.seed.as_ref().map_or(random..random + 1, |it| it.0.clone());
+    let (first, count, runtime) = (seeds.start, seeds.end - seeds.start, runtime()?);
+    let interrupts = &Interrupts::listen(runtime.handle(), &Terminal);
+    if count == 1 && arguments.repeat == 1 && arguments.names_moment() {
+        return gdb::attach(arguments, &setup, first, None, interrupts);
+    }
+    let (early, notes, passed, failed, chosen, error) = Default::default();
+    let due = first;
+    let mut series =
+        Series { arguments, interrupts, seeds, due, early, notes, passed, failed, chosen, error };
+    let is_live = !arguments.quiet && (count == 1 || arguments.jobs == 1);
+    executor::execute(&mut series, arguments.jobs as usize, |seed| {
+        let is_cancelled = || !is_wanted(interrupts, seed);
+        (seed, seed::run(&setup, (seed, arguments.repeat), is_live, &is_cancelled))
+    });
+    let Series { passed, failed, chosen, error, .. } = series;
+    if count > 1 {
+        output::print_progress(&format!("{passed} of {count} seeds passed, and {failed} failed"));
+    }
+    let debugs = arguments.uses_gdb() && !interrupts.came() && (failed > 0 || count == 1);
+    match chosen {
+        Some((seed, ran)) if debugs => gdb::attach(arguments, &setup, seed, Some(&ran), interrupts),
+        Some((seed, ran)) if failed > 0 => {
+            if matches!(inputs::STDIN.get(), Some(Ok(data)) if !data.is_empty()) {
+                output::print_note("the seed repeats only with the same stdin");
+            }
+            output::print_command(&format!("repeat: {}", arguments.line(seed, "")));
+            output::print_command(&format!("debug:  {}", arguments.line(seed, " --gdb")));
+            Ok(ran.status().0)
+        }
+        _ if passed == count => Ok(exit_code::VALID),
+        _ => Ok(error.unwrap_or(exit_code::UNKNOWN)),
+    }
+}
+
+fn is_wanted(interrupts: &Interrupts, seed: u64) -> bool {
+    !interrupts.came() && interrupts.is_wanted(seed) && output::lost().is_none()
+}
+
+impl Strategy for Series<'_> {
+    type Job = u64;
+    type Output = (u64, Outcome);
+
+    fn next(&mut self) -> Option<u64> {
+        let is_near = self.seeds.start - self.due < u64::from(self.arguments.jobs) * AHEAD_PER_JOB;
+        (is_near && is_wanted(self.interrupts, self.seeds.start)).then(|| self.seeds.next())?
+    }
+
+    fn observe(&mut self, (seed, outcome): Self::Output) {
+        let stops = self.arguments.until.is_some() || self.arguments.uses_gdb();
+        if outcome.1.as_ref().map_or(true, |ran| stops && ran.has_failed()) {
+            self.interrupts.end_runs_from(seed + 1);
+        }
+        self.early.insert(seed, outcome);
+        while self.interrupts.is_wanted(self.due)
+            && let Some(outcome) = self.early.remove(&self.due)
+        {
+            self.report(self.due, outcome);
+            self.due += 1;
+        }
+    }
+}
+
+impl Series<'_> {
+    fn report(&mut self, seed: u64, (printed, ran): Outcome) {
+        let has_failed = ran.as_ref().map_or(true, Ran::has_failed);
+        if has_failed || !self.arguments.quiet {
+            printed.print();
+        }
+        let ran = match ran {
+            Ok(ran) => ran,
+            Err(error) => {
+                self.error = Some(failed(error.context(format!("seed {seed}"))));
+                return;
+            }
+        };
+        for note in &ran.notes {
+            if (has_failed || self.notes.len() < NOTES_MAX) && self.notes.insert(note.clone()) {
+                output::print_note(note);
+            }
+        }
+        let shown = if has_failed { LAST_STALLS } else { 0 };
+        ran.print(seed, if self.arguments.verbose { usize::MAX } else { shown });
+        match &ran.divergence {
+            Some(why) => output::print_error(&format!("seed {seed} does not repeat: {why}")),
+            None => self.passed += u64::from(!has_failed && ran.end != End::Cancelled),
+        }
+        if self.failed == 0 && ran.end != End::Cancelled {
+            self.chosen = Some((seed, ran));
+        }
+        self.failed += u64::from(has_failed);
+    }
+}

@@ -1,0 +1,38 @@
+//! The environment and the stdin of a command, which are the same for all seeds.
+
+use std::io::{IsTerminal as _, Read as _};
+use std::sync::OnceLock;
+
+use crate::host::environment;
+
+/// An empty directory. `/tmp` is private too, but shows the existing entries of the real one.
+pub(super) const TMPDIR: &str = "/tmpdir";
+/// Shells change these between two commands, which would move the program's stack and heap.
+const VOLATILE: [&str; 6] = ["_", "OLDPWD", "SHLVL", "COLUMNS", "LINES", "WHITEWATER_LOG"];
+const STDIN_MIB_MAX: usize = 64;
+
+/// Set once a command has read its stdin.
+pub static STDIN: OnceLock<Result<Vec<u8>, String>> = OnceLock::new();
+
+pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
+    let inherited = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter(|(name, _)| environment::is_passed(name) && !VOLATILE.contains(&name.as_str()));
+    // A run that writes Python's bytecode cache differs from the next, which reads it.
+    let own = [("TMPDIR", TMPDIR), ("PYTHONDONTWRITEBYTECODE", "1")];
+    inherited.chain(own.map(|(name, value)| (name.to_owned(), value.to_owned())))
+}
+
+/// All of the harness's stdin, unless that is a terminal. Errors stay in [`STDIN`].
+pub(super) fn stdin() -> Vec<u8> {
+    let read = || {
+        let (stdin, mut data, most) = (std::io::stdin(), Vec::new(), STDIN_MIB_MAX << 20);
+        if !stdin.is_terminal() {
+            let read = stdin.take(most as u64 + 1).read_to_end(&mut data);
+            read.map_err(|error| format!("cannot read stdin: {error}"))?;
+        }
+        let fits = data.len() <= most;
+        fits.then_some(data).ok_or_else(|| format!("stdin has more than {STDIN_MIB_MAX} MiB"))
+    };
+    STDIN.get_or_init(read).clone().unwrap_or_default()
+}
