@@ -91,10 +91,10 @@ enum Test {
     Run(Box<run::Arguments>),
     /// Test for hours, resumably, and group the failures in a summary.
     Soak(Box<soak::Arguments>),
-    /// Run any command deterministically, such as a flaky test.
-    Exec(Box<exec::Arguments>),
     /// Check recorded runs and history files (JSON Lines or EDN).
     Check(check::Arguments),
+    /// Run any command deterministically, such as a flaky test.
+    Exec(Box<exec::Arguments>),
     /// Check a system against the node contract or the Raft test suite.
     Conform(Box<conform::Arguments>),
     /// List systems, workloads, faults, invariants, models or bugs.

@@ -158,7 +158,7 @@ impl Execution {
             digests.extend((is_active && !machine.is_frozen()).then(|| machine.digest()));
             return Ok(match outputs[..] {
                 // Ctrl-C may also have ended the writer of stdin.
-                _ if is_cancelled() => break,
+                _ if inputs::STDIN.get().is_some() && is_cancelled() => break,
                 [.., Output::Exited(_, exit)] => End::Exited(exit),
                 _ if machine.is_frozen() => End::Frozen,
                 _ if machine.is_quiescent() && held.is_empty() => End::Deadlock,

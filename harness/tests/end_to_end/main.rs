@@ -26,6 +26,8 @@ mod detection;
 mod documentation;
 mod ended_early;
 mod etcd_reports;
+#[cfg(target_arch = "x86_64")]
+mod exec;
 mod false_passes;
 mod foreign_workloads;
 mod formats;

@@ -66,8 +66,10 @@ pub fn attach(
         return Ok(exit_code::UNKNOWN);
     }
     let (processes, hit) = machine.release()?;
-    let place = hit.as_ref().map(|hit| format!(", before {}", hit.line.text)).unwrap_or_default();
-    output::print_progress(&format!("frozen at {at}s{place}"));
+    output::print_progress(&match &hit {
+        Some(hit) => format!("frozen at {}s, before {}", seconds(hit.line.time), hit.line.text),
+        None => format!("frozen at {at}s"),
+    });
     let stopped = Stopped { processes, main: Vec::new(), hit };
     tools::wait_until_stopped(&stopped)?;
     let pid = tools::main_process(&stopped).context("the command has no process")?;

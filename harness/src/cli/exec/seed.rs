@@ -34,11 +34,13 @@ pub struct Printed {
     held: VecDeque<(bool, Vec<u8>)>,
     bytes: usize,
     dropped: usize,
+    is_mid_line: bool,
 }
 
 impl Printed {
     fn add(&mut self, is_live: bool, is_stderr: bool, bytes: &[u8]) {
         self.hash.update(bytes);
+        self.is_mid_line = !bytes.ends_with(b"\n");
         if is_live {
             return pass_on(is_stderr, bytes);
         }
@@ -54,6 +56,9 @@ impl Printed {
             output::print_note(&format!("the first {} bytes of output are omitted", self.dropped));
         }
         self.held.iter().for_each(|(is_stderr, bytes)| pass_on(*is_stderr, bytes));
+        if self.is_mid_line {
+            pass_on(true, b"\n");
+        }
     }
 }
 
@@ -79,7 +84,7 @@ fn run_once(setup: &Setup, seed: u64, is_live: bool, is_cancelled: &dyn Fn() -> 
     });
     let ran = setup.start(seed, None, &sink).and_then(|mut it| {
         let (end, mut notes) = (it.run(is_cancelled)?, it.caveats());
-        let why = it.why_no_sites().filter(|_| !setup.max_stall.is_zero());
+        let why = it.why_no_sites().filter(|_| !setup.max_stall.is_zero() && end != End::Cancelled);
         notes.extend(why.map(|why| format!("no stalls: {why}")));
         let (time, journal) = (it.machine.now(), it.machine.take_journal());
         let (digests, stalls) = (it.digests, it.stalls);
