@@ -64,7 +64,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     }
     let replay = Replay::open(
         &arguments.run,
-        arguments.flags.scenario.system.as_deref(),
+        arguments.flags.scenario.system_file(),
         &arguments.flags.scenario.overrides.get(),
         &Terminal,
     )?;

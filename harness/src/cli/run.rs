@@ -82,7 +82,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         (None, scenario) if arguments.corpus => (arguments.corpus_dir.as_path(), scenario),
         (None, scenario) => return run_scenario(arguments, scenario),
     };
-    let system = arguments.flags.system.as_deref();
+    let system = arguments.flags.system_file();
     let times = Some(arguments.repeat).filter(|times| *times > 1);
     let code = regressions::main(
         folder,

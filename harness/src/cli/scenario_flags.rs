@@ -207,6 +207,11 @@ pub struct ScenarioFlags {
 }
 
 impl ScenarioFlags {
+    /// The value of `--system` or `--compose`.
+    pub fn system_file(&self) -> Option<&str> {
+        self.system.as_deref().or(self.compose.as_deref())
+    }
+
     /// The flags as a scenario; the seed is not part of it.
     pub fn scenario(&self) -> PartialSettings {
         update!(PartialSettings { init: self.init.clone(), ..self.without_init() })

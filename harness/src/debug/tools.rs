@@ -41,9 +41,18 @@ pub fn main_process(node: &Stopped) -> Option<i32> {
     })
 }
 
+/// The root directory of a process that runs in an image.
+fn image_root(pid: i32) -> Option<String> {
+    let root = format!("/proc/{pid}/root");
+    Path::new(&format!("{root}{}", tracer::rootfs::OWN_PROGRAMS)).exists().then_some(root)
+}
+
 pub fn executable(pid: i32) -> PathBuf {
     let link = PathBuf::from(format!("/proc/{pid}/exe"));
-    std::fs::read_link(&link).ok().filter(|path| path.exists()).unwrap_or(link)
+    std::fs::read_link(&link)
+        .ok()
+        .filter(|path| path.exists() && image_root(pid).is_none())
+        .unwrap_or(link)
 }
 
 /// A shell in a copy of the node's directory. The frozen node may hold locks on the originals.
@@ -71,7 +80,8 @@ pub fn gdb(dir: &Path, node: &Stopped, pid: i32, commands: &[String]) -> anyhow:
     let mut gdb = foreground::command("gdb");
     gdb.arg(if commands.is_empty() { "-quiet" } else { "-batch" });
     // By default gdb enters the node's mount namespace, which needs CAP_SYS_ADMIN.
-    gdb.args(["-iex", "set sysroot /", "-iex", "set print thread-events off"]);
+    let sysroot = format!("set sysroot {}", image_root(pid).as_deref().unwrap_or("/"));
+    gdb.args(["-iex", &sysroot, "-iex", "set print thread-events off"]);
     gdb.arg("-ix").arg(script).arg(executable(pid)).args(["-p", &pid.to_string()]);
     if let Some(hit) = &node.hit
         && let Some(index @ 1..) = threads(pid).iter().position(|tid| *tid == hit.tid)

@@ -263,6 +263,9 @@ fn exec_in_namespaces(
         std::process::exit(0);
     }
     on_child_exit(SigHandler::SigDfl)?;
+    // Rust's runtime ignores SIGPIPE, and execve would pass that on.
+    // SAFETY: the action is no handler.
+    unsafe { signal(Signal::SIGPIPE, SigHandler::SigDfl) }.map_err(failed("reset SIGPIPE"))?;
     // SAFETY: the call only makes rdtsc raise SIGSEGV in this thread.
     let done = unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };
     Errno::result(done).map_err(failed("trap rdtsc"))?;
