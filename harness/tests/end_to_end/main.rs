@@ -19,6 +19,8 @@ mod checking;
 mod clocks;
 mod command_line;
 mod compatibility;
+#[cfg(target_arch = "x86_64")]
+mod compose;
 mod conformance;
 #[cfg(target_arch = "x86_64")]
 mod debugging;

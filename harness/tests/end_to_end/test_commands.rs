@@ -9,7 +9,7 @@ use crate::own_networks::{allows_with, raft};
 use crate::scene::{Scene, check};
 
 /// Succeeds if a node answers a request.
-const ASK: &str = r#"exec 3<>/dev/tcp/n1/7001
+pub const ASK: &str = r#"exec 3<>/dev/tcp/n1/7001
 echo '{"src":"c9","dest":"n1","body":{"type":"status","msg_id":1}}' >&3
 read -r reply <&3"#;
 

@@ -337,6 +337,9 @@ impl RealTime {
             Transport::Stdio(_) => None,
         };
         match address {
+            _ if self.launcher.system.client.is_some() => {
+                format!("{node} must serve on its own address")
+            }
             Some(address) => {
                 format!("{node} must listen on {} (`client_addr` in its node.json)", address.client)
             }
