@@ -220,6 +220,12 @@ impl Machine {
         self.kernel.in_flight.speed_seed = Some(self.seed);
     }
 
+    /// Lets a thread that loops on `poll` or `select` with a zero timeout sleep until a descriptor
+    /// is ready, for at most 10 ms at a time. Such a loop otherwise runs far slower than real time.
+    pub fn throttle_busy_polling(&mut self) {
+        self.kernel.scheduler.throttles_polling = true;
+    }
+
     /// Lets power loss go beyond ext4 and XFS, for programs that start from now on.
     pub fn assume_only_posix(&mut self) {
         self.is_posix = true;

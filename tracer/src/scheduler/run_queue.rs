@@ -32,6 +32,7 @@ pub(crate) struct Scheduler {
     pub(super) has_contenders: bool,
     /// No thread is runnable, and no timer is pending.
     pub(crate) is_quiescent: bool,
+    pub(crate) throttles_polling: bool,
     threads_started: u32,
     waits: u64,
     calls: u64,
@@ -200,6 +201,7 @@ impl Scheduler {
 
     pub(crate) fn count_calls(&mut self, at: usize, calls: u64) {
         self.calls += calls;
+        self.threads[at].polling.calls += calls;
         self.threads[at].spinning = SpinState::default();
     }
 

@@ -55,6 +55,23 @@ impl SpinState {
     }
 }
 
+/// Detects a thread whose only syscalls are polls with a zero timeout.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BusyPolling {
+    /// Syscalls since the latest such poll.
+    pub(super) calls: u64,
+    streak: u64,
+}
+
+impl BusyPolling {
+    /// Counts such a poll. Returns the time for which it may block, with linear backoff.
+    pub(crate) fn poll(&mut self) -> Option<Nanos> {
+        self.streak = if std::mem::take(&mut self.calls) == 1 { self.streak + 1 } else { 0 };
+        let excess = self.streak.checked_sub(limits::BUSY_POLLS)?;
+        Some(((excess + 1) * limits::SPIN_NS).min(limits::TURN_NS))
+    }
+}
+
 /// A cycle of register states.
 #[derive(Clone, Debug)]
 pub(crate) struct Loop {

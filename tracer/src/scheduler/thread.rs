@@ -11,7 +11,7 @@ use crate::clock::host::ClockKind;
 use crate::error::TraceError;
 use crate::fs::directory::Inode;
 use crate::process::table::ProcessIndex;
-use crate::scheduler::spin::SpinState;
+use crate::scheduler::spin::{BusyPolling, SpinState};
 use crate::time::Nanos;
 use crate::tracee;
 use crate::tracee::Until;
@@ -51,6 +51,7 @@ pub(crate) struct Thread {
     /// It was last resumed for a single step.
     pub(crate) is_stepping: bool,
     pub(super) spinning: SpinState,
+    pub(crate) polling: BusyPolling,
     /// The time slice for which a polled descriptor is known to be ready.
     pub(crate) ready_in: Option<u64>,
     /// It called `exit`, as opposed to `exit_group`.
@@ -137,6 +138,7 @@ impl Thread {
             at_syscall_entry: false,
             is_stepping: false,
             spinning: SpinState::default(),
+            polling: BusyPolling::default(),
             ready_in: None,
             is_exiting: false,
         }

@@ -38,7 +38,7 @@ pub(super) fn sys_poll(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     if let WaitLimit::None = timeout {
         // Advance time, so that polling loops terminate.
         kernel.scheduler.advance_to(kernel.scheduler.now() + limits::CLOCK_READ_NS);
-        return Ok(Action::Passthrough);
+        return Ok(throttle(kernel, at, &r).unwrap_or(Action::Passthrough));
     }
     let deadline: Option<Nanos> = match (kernel.scheduler[at].deadline, timeout) {
         (None, WaitLimit::For(nanos)) => Some(relative_deadline(kernel, at, nanos)),
@@ -70,6 +70,18 @@ pub(super) fn sys_poll(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
         call if is_epoll(call) || (call == libc::SYS_poll && is_ready) => Ok(Action::Passthrough),
         _ => poll_now(kernel, at, r, deadline),
     }
+}
+
+/// Delays a poll with a zero timeout, if its thread is busy-polling. Trampolines handle epoll.
+fn throttle(kernel: &mut Kernel, at: usize, r: &Registers) -> Option<Action> {
+    if !kernel.scheduler.throttles_polling || is_epoll(r.number()) {
+        return None;
+    }
+    let thread = &mut kernel.scheduler[at];
+    // A deadline marks the retry after the delay.
+    let delay = thread.polling.poll().filter(|_| thread.deadline.is_none())?;
+    let idle = polled_descriptors(kernel, at, r).filter(|it| !any_ready(it))?;
+    Some(Action::Block(Some(kernel.scheduler.now() + delay), Condition::Descriptors(idle)))
 }
 
 /// The pending signals that a thread blocks.
