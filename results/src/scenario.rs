@@ -9,6 +9,7 @@ mod branch;
 mod byzantine;
 mod choices;
 pub(crate) mod compat;
+mod maelstrom;
 mod overrides;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ pub use byzantine::ByzantineNodes;
 pub use choices::{Draws, Mark, Mode, TimingKeys};
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::{Resolved, Scenario};
+pub use maelstrom::{LatencyDist, Topology};
 pub use overrides::Overrides;
 
 pub use crate::toml_file::parse_toml;
@@ -209,6 +211,16 @@ scenario_keys! {
         variants: Option<u32>,
         /// Changes to the default heuristics, in order: `NAME` or `no-NAME`.
         heuristics: Option<Vec<String>>,
+        /// Arguments that are appended to the nodes' command.
+        args: Option<Vec<String>>,
+        /// The mean added latency of stdio messages, except those from and to clients.
+        latency: Option<Span>,
+        /// The distribution of `latency`. Default: `constant`.
+        latency_dist: Option<LatencyDist>,
+        /// The topology of the `broadcast` workload. Default: `grid`.
+        topology: Option<Topology>,
+        /// The fraction of operations that must succeed. Clients then do not retry.
+        min_ok_fraction: Option<f64>,
     }
 }
 
@@ -275,6 +287,7 @@ impl PartialSettings {
         let mut settings = self.with_mode_defaults().fill_in();
         // `rate = inf` removes a default rate.
         settings.rate = settings.rate.filter(|rate| *rate != f64::INFINITY);
+        settings.args.take_if(|args| args.is_empty());
         settings.check()?;
         Ok(settings)
     }
@@ -343,6 +356,9 @@ impl Settings {
         {
             let wanted = "a number of operations per second above 0";
             return Err(Error::setting(&format!("rate = {rate}"), wanted));
+        }
+        if let Some(fraction) = self.min_ok_fraction.filter(|it| !(0.0..=1.0).contains(it)) {
+            return Err(Error::setting(&format!("min_ok_fraction = {fraction}"), "from 0 to 1"));
         }
         let Timing { election_timeout_ms_min: min, election_timeout_ms_max: max, heartbeat_ms } =
             self.timing;

@@ -74,6 +74,11 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
         ("rollback", json!(scenario.rollback.then_some(true))),
         ("variants", json!(scenario.variants)),
         ("heuristics", json!(scenario.heuristics.as_ref().filter(|it| !it.is_empty()))),
+        ("args", json!(scenario.args)),
+        ("latency", json!(scenario.latency)),
+        ("latency_dist", json!(scenario.latency_dist)),
+        ("topology", json!(scenario.topology)),
+        ("min_ok_fraction", json!(scenario.min_ok_fraction)),
         ("mark", json!(scenario.mark)),
     ] {
         line(&mut out, key, &value);

@@ -3,8 +3,8 @@
 //! The two structs were released without `#[non_exhaustive]`, so they cannot gain fields. They
 //! store 13 newer keys in `options` instead, under reserved names such as `@binary` and
 //! `@env.NAME`. Format 1 of `run.json` and of a soak's files has the same layout, so [`Settings`]
-//! is stored as a [`Resolved`] with today's scripts ([`Stored`]). The lists below are frozen: store a
-//! new key as a field of its own, next to a flattened [`Stored`].
+//! is stored as a [`Resolved`] with today's scripts ([`Stored`]). The lists below are frozen: add a
+//! new key to `later_keys!`.
 
 #![expect(deprecated, reason = "defines the deprecated items")]
 #![expect(missing_docs, reason = "the successors document the fields and methods")]
@@ -19,8 +19,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
 use super::{
-    Branch, ByzantineNodes, Draws, Mark, Mode, Overrides, PartialSettings, Settings, TimingKeys,
-    is_set,
+    Branch, ByzantineNodes, Draws, LatencyDist, Mark, Mode, Overrides, PartialSettings, Settings,
+    TimingKeys, Topology, is_set,
 };
 use crate::power_loss::DiskModel;
 use crate::script::{Expect, Expectation, FaultScript, OpScript, ScriptedFault, ScriptedOp};
@@ -115,7 +115,8 @@ macro_rules! released_keys {
                     $($reserved: take(&mut options, concat!("@", stringify!($reserved))),)*
                     env: take_env(&mut options),
                     expect: old.expect.map(|it| Expectation::new(it.violation, None)),
-                    $($key,)* seed, rate, wall_limit, timing, options, fault, op, mark
+                    $($key,)* seed, rate, wall_limit, timing, options, fault, op, mark,
+                    ..$new::default()
                 }
             }
         }
@@ -168,18 +169,46 @@ fn check_reserved(options: &Options) -> Result<(), Error> {
     }
 }
 
-impl Serialize for Settings {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        Stored::from(self.clone()).serialize(to)
-    }
+/// Stores the keys that the released structs lack, each only if it is set.
+macro_rules! later_keys {
+    ($($key:ident: $ty:ty,)*) => {
+        #[derive(Serialize, Deserialize)]
+        struct WithLaterKeys {
+            #[serde(flatten)]
+            stored: Stored,
+            $(#[serde(skip_serializing_if = "Option::is_none")] $key: Option<$ty>,)*
+        }
+
+        impl Serialize for Settings {
+            fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                let mut all = self.clone();
+                WithLaterKeys { $($key: all.$key.take(),)* stored: all.into() }.serialize(to)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for Settings {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
+                let WithLaterKeys { stored, $($key,)* } = WithLaterKeys::deserialize(from)?;
+                let settings = Settings { $($key,)* ..stored.into() };
+                check_reserved(&settings.options).map_err(D::Error::custom)?;
+                Ok(settings)
+            }
+        }
+
+        /// Converts to a [`Scenario`] and back, and keeps the keys that it cannot hold.
+        fn round_trip(keys: PartialSettings) -> PartialSettings {
+            let PartialSettings { expect, fault, op, $($key,)* .. } = keys.clone();
+            PartialSettings { expect, fault, op, $($key,)* ..Scenario::from(keys).into() }
+        }
+    };
 }
 
-impl<'de> Deserialize<'de> for Settings {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
-        let settings = Settings::from(Stored::deserialize(from)?);
-        check_reserved(&settings.options).map_err(D::Error::custom)?;
-        Ok(settings)
-    }
+later_keys! {
+    args: Vec<String>,
+    latency: Span,
+    latency_dist: LatencyDist,
+    topology: Topology,
+    min_ok_fraction: f64,
 }
 
 impl PartialSettings {
@@ -189,8 +218,7 @@ impl PartialSettings {
     /// # Errors
     /// [`Error::Setting`] if such a value has the wrong type.
     pub fn without_reserved_options(self) -> Result<PartialSettings, Error> {
-        let PartialSettings { expect, fault, op, .. } = self.clone();
-        let keys = PartialSettings { expect, fault, op, ..Scenario::from(self).into() };
+        let keys = round_trip(self);
         check_reserved(&keys.options).map(|()| keys)
     }
 }

@@ -12,6 +12,8 @@ use crate::power_loss::DiskModel;
 pub struct Overrides {
     /// The path of the user's own build of the system.
     pub binary: Option<String>,
+    /// Arguments that are appended to the nodes' command.
+    pub args: Option<Vec<String>>,
     /// Additional environment variables of the nodes.
     pub env: BTreeMap<String, String>,
     /// The states that power loss can leave in traced lockstep.
@@ -63,6 +65,7 @@ impl Settings {
     pub fn overrides(&self) -> Overrides {
         Overrides {
             binary: self.binary.clone(),
+            args: self.args.clone(),
             env: self.env.clone(),
             disk_model: self.disk_model,
             upgrade_to: self.upgrade_to.clone(),
@@ -79,6 +82,7 @@ impl Settings {
     pub fn apply(&mut self, overrides: &Overrides) {
         let over = overrides.clone();
         self.binary = over.binary.or(self.binary.take());
+        self.args = over.args.or(self.args.take());
         self.env.extend(over.env);
         self.disk_model = over.disk_model.or(self.disk_model);
         self.upgrade_to = over.upgrade_to.or(self.upgrade_to.take());
