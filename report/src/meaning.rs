@@ -190,6 +190,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::QuietMachine,
     },
     Meaning {
+        name: "ok-fraction",
+        question: "whether enough operations succeeded",
+        expected: "the fraction of successful operations is at least `min_ok_fraction`",
+        violated: "Unavailable: too many operations failed or timed out.",
+        remedy: Remedy::WholeRun,
+    },
+    Meaning {
         name: "commands",
         question: "whether the test commands passed",
         expected: "no test command fails in a way that counts as a violation",

@@ -37,6 +37,7 @@ fn defaults() -> String {
          file. Most built-in products set their own cluster size and rate there.\n  \
          \"Traced\" means an unmodified binary in lockstep. Systems that declare long\n  \
          election timeouts or block intervals get longer faults, and may run longer.\n  \
+         Traced stdio nodes have their own (docs/reference/workloads.md#maelstrom).\n  \
          Each run records its effective settings in run.json.\n\n"
     )
 }
@@ -58,6 +59,22 @@ const SOAK_CODES: &[(&str, &str)] = &[
     ("3", "undecided: too many undecided runs, or fewer decided ones than --min-runs"),
     ("4", "harness failure: whitewater itself failed, or the disk is full"),
 ];
+
+pub fn maelstrom() -> String {
+    help(
+        &[
+            (
+                "whitewater maelstrom test -w echo --bin ./echo.py --time-limit 10",
+                "in real time, as in Maelstrom",
+            ),
+            (
+                "whitewater maelstrom test --bin ./raft.py --nemesis partition --mode lockstep",
+                "deterministically, in virtual time",
+            ),
+        ],
+        VERDICT_CODES,
+    )
+}
 
 pub fn program() -> String {
     help(

@@ -17,6 +17,7 @@ mod list;
 #[cfg(target_arch = "x86_64")]
 mod list_sites;
 mod logs;
+mod maelstrom;
 mod manual;
 mod outcomes;
 mod output;
@@ -97,6 +98,9 @@ enum Test {
     Exec(Box<exec::Arguments>),
     /// Check a system against the node contract or the Raft test suite.
     Conform(Box<conform::Arguments>),
+    /// Test a Maelstrom node, with Maelstrom's own command line.
+    #[command(subcommand)]
+    Maelstrom(maelstrom::Command),
     /// List systems, workloads, faults, invariants, models or bugs.
     List(list::Arguments),
     /// Check the kernel features and privileges of this machine.
@@ -157,6 +161,7 @@ impl Command {
             Self::Test(Test::Run(it)) => run::main(&it),
             Self::Test(Test::Soak(it)) => soak::main(&it),
             Self::Test(Test::Exec(it)) => exec::main(&it),
+            Self::Test(Test::Maelstrom(it)) => maelstrom::main(&it),
             Self::Test(Test::Check(it)) => Ok(check::main(&it)),
             Self::Test(Test::Conform(it)) => conform::main(&it),
             Self::Test(Test::List(it)) => Ok(list::main(&it)),
@@ -222,7 +227,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(exit_code::VALID);
         }
         Err(error) => {
-            let text = error.render().to_string();
+            let text = maelstrom::hint(&error).unwrap_or_else(|| error.render().to_string());
             return ExitCode::from(usage_error(&text.trim_start_matches("error: ")));
         }
     };

@@ -3,9 +3,13 @@
 use clap::Args;
 use protocol::launch::Disk;
 use results::power_loss::DiskModel;
-use results::scenario::{ByzantineNodes, Draws, Mode, Overrides, TimingKeys};
+use results::scenario::{
+    ByzantineNodes, Draws, LatencyDist, Mode, Overrides, TimingKeys, Topology,
+};
 use results::{BudgetLimits, Date, PartialSettings, Span};
 use serde_json::Value as Json;
+
+use crate::system::maelstrom::NodeCommand;
 
 /// Flags that override the system file.
 #[derive(Args)]
@@ -68,16 +72,16 @@ pub struct ScenarioFlags {
     /// The system under test: a built-in name or the path of a system file [default: raft].
     #[arg(long, help_heading = "System")]
     pub system: Option<String>,
-    /// Test a Maelstrom node executable instead of a system.
-    #[arg(long, value_name = "PROGRAM", conflicts_with = "system", help_heading = "System")]
-    node: Option<String>,
+    /// Test a Maelstrom node instead of a system: a program, or a quoted command with arguments.
+    #[arg(long, value_name = "COMMAND", conflicts_with = "system", help_heading = "System")]
+    node: Option<NodeCommand>,
     /// Test the services of a Compose file.
     #[arg(long, value_name = "FILE", value_parser = compose, conflicts_with_all = ["system", "node"])]
     #[arg(help_heading = "System")]
     compose: Option<String>,
     #[command(flatten)]
     pub overrides: OverrideFlags,
-    /// Cluster size [default: the system file's, else 5].
+    /// Cluster size [default: the system file's, else 5; traced stdio 3].
     #[arg(long, help_heading = "System")]
     nodes: Option<u32>,
     /// `tcp`: real time over TCP. `stdio`: real time over standard input and output. `lockstep`:
@@ -117,6 +121,13 @@ pub struct ScenarioFlags {
     /// Heartbeat interval of the nodes, in milliseconds [default: 50].
     #[arg(long, help_heading = "System", hide_short_help = true)]
     heartbeat_ms: Option<u64>,
+    /// Mean latency to add to the messages between stdio nodes, for the whole run.
+    #[arg(long, value_name = "DURATION", help_heading = "System", hide_short_help = true)]
+    latency: Option<Span>,
+    /// Distribution of --latency: `constant`, `uniform` or `exponential` [default: constant].
+    #[arg(long, value_name = "NAME", value_parser = variant::<LatencyDist>)]
+    #[arg(help_heading = "System", hide_short_help = true)]
+    latency_dist: Option<LatencyDist>,
 
     /// Client workload [default: the system file's, else register].
     #[arg(long, help_heading = "Workload")]
@@ -153,6 +164,11 @@ pub struct ScenarioFlags {
     /// Client request timeout [default: the system file's, else 1s; lockstep 250ms; traced 1s].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     op_timeout: Option<Span>,
+    /// Neighbours in the `broadcast` workload: `grid`, `line`, `total`, `tree2`, `tree3` or `tree4`
+    /// [default: grid].
+    #[arg(long, value_parser = variant::<Topology>)]
+    #[arg(help_heading = "Workload", hide_short_help = true)]
+    topology: Option<Topology>,
 
     /// Comma-separated faults and fault groups, or `none` [default: all].
     #[arg(long, value_delimiter = ',', help_heading = "Faults")]
@@ -204,6 +220,9 @@ pub struct ScenarioFlags {
     /// file's, else 100; lockstep 20].
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     min_ok: Option<u64>,
+    /// Fraction of operations that must succeed, from 0 to 1; clients then do not retry.
+    #[arg(long, value_name = "FRACTION", help_heading = "Verdict", hide_short_help = true)]
+    min_ok_fraction: Option<f64>,
 }
 
 impl ScenarioFlags {
@@ -224,7 +243,12 @@ impl ScenarioFlags {
                 .system
                 .clone()
                 .or_else(|| self.compose.clone())
-                .or_else(|| self.node.clone()),
+                .or_else(|| Some(self.node.as_ref()?.program.clone())),
+            args: self.node.as_ref().map(|it| it.args.clone()),
+            latency: self.latency,
+            latency_dist: self.latency_dist,
+            topology: self.topology,
+            min_ok_fraction: self.min_ok_fraction,
             nodes: self.nodes,
             workload: self.workload.clone().or_else(|| self.commands.clone()),
             consistency: self.consistency.clone(),
@@ -281,6 +305,11 @@ pub fn compose(path: &str) -> Result<String, &'static str> {
 fn existing(path: &str) -> std::io::Result<String> {
     std::fs::metadata(path)?;
     Ok(if path.contains('/') { path.to_owned() } else { format!("./{path}") })
+}
+
+/// An enum's variant, by its name in scenario files.
+fn variant<T: serde::de::DeserializeOwned>(name: &str) -> serde_json::Result<T> {
+    serde_json::from_value(name.into())
 }
 
 fn variable(text: &str) -> Result<(String, String), String> {

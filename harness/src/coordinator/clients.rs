@@ -61,6 +61,8 @@ pub struct Clients {
     timeout: Nanos,
     /// Whether an unanswered request may be resent.
     retry_safe: bool,
+    /// See [`super::Plan::backoff`].
+    backoff: Option<u64>,
     /// Time between two operations of one client, if the rate is limited.
     interval: Option<Nanos>,
     mode: Mode,
@@ -109,6 +111,7 @@ impl Clients {
             lulls: None,
             timeout: nanos(timeout),
             retry_safe: false,
+            backoff: Some(1),
             interval,
             mode: Mode::Idle,
             totals: Totals::default(),
@@ -128,8 +131,8 @@ impl Clients {
 
     /// Lets clients resend unanswered requests if `retry_safe`.
     #[must_use]
-    pub fn with_retries(mut self, retry_safe: bool) -> Self {
-        self.retry_safe = retry_safe;
+    pub fn with_retries(mut self, retry_safe: bool, backoff: Option<u64>) -> Self {
+        (self.retry_safe, self.backoff) = (retry_safe, backoff);
         self
     }
 
@@ -622,11 +625,11 @@ impl Clients {
         let client = &mut self.clients[at];
         let mut draw = client.next_draw();
         let Some(current) = &mut client.current else { return };
-        if now >= current.deadline {
+        let Some(backoff) = self.backoff.filter(|_| now < current.deadline) else {
             let outcome = current.refused(why);
             self.complete(at, outcome, now, workload, out);
             return;
-        }
+        };
         if home.is_some() {
             // The operation is pinned: another node would answer from a different replica.
         } else if let Some(leader) = hint {
@@ -640,7 +643,7 @@ impl Clients {
             let step = 1 + draw.below(nodes - 1);
             current.node = ((current.node as u64 + step) % nodes) as usize;
         }
-        let until = now.saturating_add(ms(draw.range(limits::RETRY_PAUSE_MS)));
+        let until = now.saturating_add(ms(draw.range(limits::RETRY_PAUSE_MS) * backoff));
         current.stage = Stage::BackingOff { until, why };
     }
 

@@ -211,7 +211,7 @@ impl Coordinator {
             )
             .with_script(plan.operations)
             .with_lulls(lulls)
-            .with_retries(plan.retry_safe),
+            .with_retries(plan.retry_safe, plan.backoff),
             workload: plan.workload,
             phase: Phase::Finished,
             ending: Ending::Completed,
@@ -265,6 +265,11 @@ impl Coordinator {
             armed.traces |= self.aim.as_ref().is_some_and(Aim::needs_traces);
         }
         armed
+    }
+
+    /// Aims faults at this node while none reports being the leader. No check depends on it.
+    pub fn presume_leader(&mut self, at: usize) {
+        self.nodes.presumed_leader = Some(at);
     }
 
     /// Whether the workload runs, and faults may be injected.

@@ -27,6 +27,8 @@ pub struct Nodes {
     leaders: (Option<usize>, Option<usize>),
     /// So many nodes, the last ones, get no faults.
     pub spared: usize,
+    /// The leader that the driver infers from messages.
+    pub presumed_leader: Option<usize>,
     /// How many processes were started.
     starts: u64,
 }
@@ -124,6 +126,7 @@ impl Nodes {
             byzantine: Byzantine::default(),
             quorum: None,
             leaders: (None, None),
+            presumed_leader: None,
             starts: 0,
             spared: 0,
         }

@@ -91,6 +91,11 @@ pub struct Plan {
     pub upgrade_hook: Option<[Option<String>; 2]>,
     /// Whether the system applies a duplicated client request at most once.
     pub retry_safe: bool,
+    /// Scales the clients' back-off after a refusal. With `None`, they do not retry.
+    pub backoff: Option<u64>,
+    pub latency: Option<crate::net::AddedLatency>,
+    /// Replaces the workload's readiness probe.
+    pub probe: Option<AnyRequest>,
     pub timing: Timing,
     /// Whether nodes support `local-read`, so that replicas can be compared.
     pub has_local_reads: bool,
@@ -125,7 +130,7 @@ impl Plan {
 
     /// The readiness probe: a request without an effect on the checked state.
     pub fn probe(&self) -> AnyRequest {
-        self.workload.probe()
+        self.probe.clone().unwrap_or_else(|| self.workload.probe())
     }
 
     /// Whether any fault or operation may wait for a trace event or a message.

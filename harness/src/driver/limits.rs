@@ -36,6 +36,9 @@ pub const POLL_SETUP_MAX: Duration = Duration::from_secs(1);
 /// Timeout of a health check.
 pub const POLL_ANSWER: Duration = Duration::from_millis(1_000);
 
+/// With `latency`, a health check may take this many mean latencies.
+pub const POLL_HOPS: u64 = 20;
+
 /// Timeout of a health check through a client program, which may have to reconnect.
 pub const POLL_PROGRAM: Duration = Duration::from_secs(3);
 

@@ -17,6 +17,7 @@ pub mod record;
 mod reply;
 pub(crate) mod services;
 pub mod sim;
+mod stdio;
 pub mod storage;
 mod supervised;
 mod trace_tail;

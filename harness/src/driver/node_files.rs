@@ -64,7 +64,7 @@ pub struct Launcher {
     pub observe: Option<crate::observe::Settings>,
     /// Whether the clocks of nodes can be set in real time.
     pub sets_clocks: bool,
-    /// Edits messages in transit. Traced lockstep does not support it.
+    /// Edits messages in transit. Traced lockstep over TCP does not support it.
     pub rewrite: Option<crate::net::Rewrite>,
 }
 
@@ -91,11 +91,12 @@ impl Launcher {
         addresses: &Addresses,
     ) -> Result<StartNode, PrepareError> {
         if self.container(node).is_some() {
-            let start = self.prepare_on_host(
+            let (start, _) = self.prepare_on_host(
                 node,
                 incarnation,
                 NODE_FOLDER.as_ref(),
                 &self.storage(Some(node)),
+                false,
             )?;
             return Ok(StartNode { cwd: self.run_dir.node_dir(node), ..start });
         }
@@ -123,20 +124,24 @@ impl Launcher {
         data_dir: PathBuf,
         lockstep: Option<Lockstep>,
     ) -> Result<(StartNode, NodeConfig), PrepareError> {
-        let identity = self.byzantine.identity(node);
-        let peers = self.members().iter().filter(|peer| *peer != identity);
-        let config = self.config(node, incarnation, data_dir);
+        let config = self.without_addresses(self.config(node, incarnation, data_dir));
         // In lockstep only whether there is one matters, and no path is to reach the node.
         let in_band = |_| PathBuf::from("in-band");
         let config = NodeConfig {
-            id: identity.clone(),
             trace: if lockstep.is_some() { config.trace.map(in_band) } else { config.trace },
-            peers: peers.map(|peer| (peer.clone(), String::new())).collect(),
             lockstep,
             ..config
         };
         let mode = if lockstep.is_some() { "lockstep" } else { "stdio" };
         Ok((self.start_in(node, &config, mode, &self.run_dir.node_dir(node), None)?, config))
+    }
+
+    /// Adapts a configuration to a node that uses standard input and output.
+    fn without_addresses(&self, config: NodeConfig) -> NodeConfig {
+        let id = self.byzantine.identity(&config.id).clone();
+        let peers = self.members().iter().filter(|peer| **peer != id);
+        let peers = peers.map(|peer| (peer.clone(), String::new())).collect();
+        NodeConfig { id, peers, client_addr: String::new(), peer_addr: String::new(), ..config }
     }
 
     /// The nodes without twins.
@@ -155,7 +160,8 @@ impl Launcher {
         incarnation: u32,
         folder: &Path,
         data: &Path,
-    ) -> Result<StartNode, PrepareError> {
+        is_piped: bool,
+    ) -> Result<(StartNode, NodeConfig), PrepareError> {
         let address = |of: &NodeId, port| {
             let number = self.nodes.iter().position(|known| known == of).map_or(0, |at| at + 1);
             let port = self.system.ports.on_own_host(port);
@@ -177,7 +183,11 @@ impl Launcher {
             peers: peers.map(|peer| (peer.clone(), address(peer, Ports::PEER))).collect(),
             ..config
         };
-        self.start_in(node, &config, "tcp", folder, Some(data))
+        let (config, mode) = match is_piped {
+            true => (self.without_addresses(config), "stdio"),
+            false => (config, "tcp"),
+        };
+        Ok((self.start_in(node, &config, mode, folder, Some(data))?, config))
     }
 
     /// Applies a change to a node that has its files in `data`. Returns whether they were removed.

@@ -16,6 +16,7 @@
 //!
 //! Not modelled: packets, congestion, and reordering of bytes within a connection.
 
+mod added_latency;
 mod address;
 mod client_link;
 mod connection;
@@ -43,6 +44,7 @@ mod table;
 mod tap;
 mod udp_proxy;
 
+pub use added_latency::AddedLatency;
 pub use address::{AddressError, Addresses, NodeAddresses, Subnet};
 pub use client_link::{
     ClientConnection, ConnectError, LineReceiver, LineSender, RecvError, SendError,

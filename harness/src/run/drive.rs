@@ -18,7 +18,7 @@ use workloads::generator::Generators;
 use super::faults::clock_errors_max;
 use super::inputs::{self, Snapshot};
 use super::wall_limit::WallLimit;
-use super::{Prepared, Repeatable};
+use super::{Prepared, Repeatable, maelstrom};
 use crate::coordinator::event::Ending;
 use crate::coordinator::{Plan, Selection};
 use crate::driver::sim::lockstep::{Lockstep, LockstepSetup};
@@ -29,7 +29,7 @@ use crate::judge::note_parts;
 use crate::manifest::Manifest;
 use crate::nemesis::schedule::Pace;
 use crate::nemesis::stall;
-use crate::net::Subnet;
+use crate::net::{AddedLatency, Subnet};
 use crate::observe;
 use crate::programs::OwnWorkload;
 use crate::system::{self, Backend};
@@ -89,12 +89,12 @@ impl Prepared {
                 Some(subnet.map_or(RealTransport::OwnNetworks, RealTransport::Tcp))
             }
             Backend::RealTimeStdio => Some(RealTransport::Stdio(self.peers())),
-            Backend::ProtocolLockstep | Backend::TracedLockstep => None,
+            Backend::ProtocolLockstep | Backend::TracedLockstep | Backend::TracedStdio => None,
         };
         let mut longer = self.recovery_limit().saturating_sub(scenario.recovery_limit.0);
         longer =
             plan.commands.iter().map(Selection::extra_time).fold(longer, Duration::saturating_add);
-        if backend == Backend::TracedLockstep {
+        if backend.is_traced() {
             // A cluster of JVMs runs slower than real time even on an idle machine.
             longer = longer.saturating_add(scenario.time_limit.0.saturating_mul(TRACED_SLOWDOWN));
         }
@@ -241,6 +241,11 @@ impl Prepared {
                 .collect(),
             client_nodes: self.client_nodes(seed),
             spared: self.system.spared(&nodes),
+            probe: scenario
+                .topology
+                .and_then(|it| maelstrom::topology_request(it, &self.client_nodes(seed))),
+            backoff: maelstrom::backoff(scenario, self.backend()),
+            latency: AddedLatency::of(scenario, seed),
             byzantine,
             nodes,
             seed,

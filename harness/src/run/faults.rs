@@ -395,7 +395,11 @@ pub fn offers(
     match need {
         Need::RoutedClients => can.routes_messages,
         Need::Sockets => can.tcp_faults,
-        Need::OwnedClocks => can.virtual_time || clocks_are_asked_for(scenario),
+        Need::OwnedClocks => {
+            // Maelstrom has no clock faults, so its nodes may rely on clocks without declaring it.
+            let is_undeclared = system.maelstrom && can.routes_messages && can.intercepts_syscalls;
+            (can.virtual_time && !is_undeclared) || clocks_are_asked_for(scenario)
+        }
         Need::OwnedDisks => can.disk_faults,
         Need::DiskErrors => can.disk_errors,
         Need::Sites => can.intercepts_syscalls,

@@ -7,6 +7,7 @@ mod faults;
 mod gst;
 mod hooks;
 pub(crate) mod inputs;
+mod maelstrom;
 pub(crate) mod page;
 mod prepared;
 mod wall_limit;
@@ -86,6 +87,14 @@ pub fn resolve(scenario: PartialSettings) -> Result<Settings, results::Error> {
         }
         None => scenario,
     };
+    if system
+        .as_ref()
+        .zip(scenario.mode)
+        .is_some_and(|(it, mode)| it.backend(mode) == Backend::TracedStdio)
+    {
+        let defaults = maelstrom::traced_defaults(&scenario);
+        scenario = completed(scenario, defaults);
+    }
     let only = || system.as_ref()?.only_mode();
     let calm = || workloads::rate(scenario.workload.as_deref()?);
     let (mode, rate) = (scenario.mode.or_else(only), scenario.rate.or_else(calm));

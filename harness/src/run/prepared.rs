@@ -19,7 +19,7 @@ use super::byzantine::Quota;
 use super::faults::{self, Faults};
 use super::inputs::{Digests, Snapshot};
 use super::workloads::Workloads;
-use super::{SetupError, UsageError};
+use super::{SetupError, UsageError, maelstrom};
 use crate::driver::{DIGEST_FORMAT, digest_format};
 use crate::host::command::Watch;
 use crate::host::machine;
@@ -103,6 +103,7 @@ impl Prepared {
         system.select_commands(&scenario.workload, &mut places).map_err(UsageError)?;
         system.check_requirements(&places).map_err(|e| usage(&e))?;
         check_roles(&scenario, &system)?;
+        maelstrom::check(&scenario, &system)?;
         let workloads = Workloads::new(&scenario, &system)?;
         let operations = faults::operations(&scenario, workloads.has_own())?;
         system.upgrade = system::Upgrade::prepare(&scenario, watch).map_err(UsageError)?;
@@ -131,7 +132,7 @@ impl Prepared {
         let Faults { chosen: faults, script, outside: outside_model, left_out, quota } =
             faults::choose(&scenario, &system, describe.as_ref())?;
         Ok(Prepared {
-            heuristics: Heuristics::parse(scenario.heuristics()).map_err(UsageError)?,
+            heuristics: maelstrom::heuristics(&scenario, &system)?,
             scenario,
             system,
             workloads,
@@ -174,6 +175,7 @@ impl Prepared {
         }
         check_mode(scenario.mode, &self.system)?;
         check_roles(&scenario, &self.system)?;
+        maelstrom::check(&scenario, &self.system)?;
         check_bugs(&scenario, &self.system, self.describe.as_ref())?;
         self.options.check(&scenario.options).map_err(UsageError)?;
         let workloads = Workloads::new(&scenario, &self.system)?;
@@ -181,7 +183,7 @@ impl Prepared {
         let Faults { chosen, script, outside, left_out, quota } =
             faults::choose(&scenario, &self.system, self.describe.as_ref())?;
         Ok(Prepared {
-            heuristics: Heuristics::parse(scenario.heuristics()).map_err(UsageError)?,
+            heuristics: maelstrom::heuristics(&scenario, &self.system)?,
             scenario,
             system: self.system.clone(),
             workloads,
@@ -514,6 +516,9 @@ impl Prepared {
             };
             return self.system.family().moments.iter().filter(is_observed).collect();
         }
+        if self.backend() == Backend::TracedStdio && self.system.is_opaque_maelstrom() {
+            return moments::all().filter(|it| maelstrom::MOMENTS.contains(&it.name)).collect();
+        }
         // Stdio nodes may trace without declaring it; a drawn trigger that never fires expires.
         let has_traces = (self.scenario.trace && self.offers("trace"))
             || self.backend() == Backend::RealTimeStdio;
@@ -562,8 +567,9 @@ fn check_mode(mode: Mode, system: &System) -> Result<(), UsageError> {
     let is_traced = system.backend(mode).is_traced();
     if is_traced && let Err(why) = tracer::check_architecture() {
         let name = &system.name;
+        let other = system.modes.first().map_or("tcp", String::as_str);
         return Err(UsageError(format!(
-            "cannot run system {name} in lockstep: {why}; use --mode tcp"
+            "cannot run system {name} in lockstep: {why}; use --mode {other}"
         )));
     }
     if !system.modes.contains(&mode.to_string()) && !is_traced {

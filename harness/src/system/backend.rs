@@ -2,7 +2,7 @@
 
 use results::scenario::Mode;
 
-/// How a run is executed. The real-time backend has two transports with different capabilities.
+/// How a run is executed. Real time and the tracer each have two transports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Backend {
@@ -14,6 +14,8 @@ pub enum Backend {
     ProtocolLockstep,
     /// Virtual time, for unmodified binaries under ptrace.
     TracedLockstep,
+    /// The same, with messages routed over standard input and output.
+    TracedStdio,
 }
 
 /// One column of the capability table.
@@ -50,28 +52,33 @@ pub struct Capabilities {
 
 impl Backend {
     /// The columns of the capability table, in order.
-    pub const ALL: [Backend; 4] =
-        [Self::RealTimeTcp, Self::RealTimeStdio, Self::ProtocolLockstep, Self::TracedLockstep];
+    pub const ALL: [Backend; 5] = [
+        Self::RealTimeTcp,
+        Self::RealTimeStdio,
+        Self::ProtocolLockstep,
+        Self::TracedLockstep,
+        Self::TracedStdio,
+    ];
 
     /// The capability table.
     #[rustfmt::skip]
     pub fn capabilities(self) -> Capabilities {
         let column = self as usize;
         Capabilities {
-            //                       tcp    stdio  protocol traced
-            virtual_time:           [false, false, true,    true ][column],
-            routes_messages:        [false, true,  true,    false][column],
-            message_faults:         [true,  true,  true,    false][column],
-            tcp_faults:             [true,  false, false,   true ][column],
-            client_links:           [true,  true,  true,    false][column],
-            disk_faults:            [false, false, true,    true ][column],
-            disk_errors:            [false, false, false,   true ][column],
-            crash_points:           [false, false, true,    true ][column],
-            restarts:               [true,  true,  false,   true ][column],
-            intercepts_syscalls:    [false, false, false,   true ][column],
-            draws_trace_triggers:   [true,  true,  true,    false][column],
-            draws_message_triggers: [false, true,  true,    false][column],
-            draws_rolling_crashes:  [true,  true,  false,   true ][column],
+            //                       tcp    stdio  protocol traced traced-stdio
+            virtual_time:           [false, false, true,    true,  true ][column],
+            routes_messages:        [false, true,  true,    false, true ][column],
+            message_faults:         [true,  true,  true,    false, true ][column],
+            tcp_faults:             [true,  false, false,   true,  false][column],
+            client_links:           [true,  true,  true,    false, true ][column],
+            disk_faults:            [false, false, true,    true,  true ][column],
+            disk_errors:            [false, false, false,   true,  true ][column],
+            crash_points:           [false, false, true,    true,  true ][column],
+            restarts:               [true,  true,  false,   true,  true ][column],
+            intercepts_syscalls:    [false, false, false,   true,  true ][column],
+            draws_trace_triggers:   [true,  true,  true,    false, true ][column],
+            draws_message_triggers: [false, true,  true,    false, true ][column],
+            draws_rolling_crashes:  [true,  true,  false,   true,  true ][column],
         }
     }
 
@@ -82,6 +89,7 @@ impl Backend {
             Backend::RealTimeStdio => "real-time-stdio",
             Backend::ProtocolLockstep => "protocol-lockstep",
             Backend::TracedLockstep => "traced-lockstep",
+            Backend::TracedStdio => "traced-stdio",
         }
     }
 

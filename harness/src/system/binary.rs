@@ -12,7 +12,8 @@ use crate::host::shell::quoted;
 const OWN_BINARY: &str = "{binary}";
 
 /// Programs that start a product and are not the product.
-const INTERPRETERS: [&str; 8] = ["sh", "bash", "env", "python", "python3", "java", "node", "ruby"];
+pub(super) const INTERPRETERS: [&str; 8] =
+    ["sh", "bash", "env", "python", "python3", "java", "node", "ruby"];
 
 impl System {
     /// Sets the nodes' variables, and makes the nodes run the user's build.
@@ -22,6 +23,7 @@ impl System {
     pub fn apply(&mut self, overrides: &Overrides, places: &mut Places) -> Result<(), String> {
         overrides.check().map_err(|error| error.to_string())?;
         self.scenario_env.clone_from(&overrides.env);
+        self.append_args(overrides.args.as_deref())?;
         let Some(path) = &overrides.binary else { return Ok(()) };
         self.use_binary(path, places).map_err(|why| format!("--binary {}: {why}", quoted(path)))
     }

@@ -19,6 +19,7 @@ mod http;
 mod image;
 pub(crate) mod kit;
 mod known_bug;
+pub mod maelstrom;
 mod membership;
 pub mod model;
 pub mod observer;
@@ -353,7 +354,7 @@ impl System {
         });
         let parsed = text.and_then(|text| System::parse(&text, &path.display().to_string()));
         match parsed {
-            Err(_) if is_program(path) => Ok(System::of_node(path)),
+            Err(_) if is_program(path) => Ok(System::of_node(path).through_link(path)),
             parsed => parsed,
         }
     }
@@ -465,7 +466,10 @@ impl System {
     /// The backend that runs this system in a mode.
     pub fn backend(&self, mode: Mode) -> Backend {
         let has_client_program = self.client.is_some() && !self.ports.is_empty();
-        Backend::of_mode(mode, has_client_program || self.only_mode() == Some(Mode::Tcp))
+        match Backend::of_mode(mode, has_client_program || self.only_mode() == Some(Mode::Tcp)) {
+            Backend::ProtocolLockstep if self.has_plain_stdio() => Backend::TracedStdio,
+            backend => backend,
+        }
     }
 
     /// The framing of all TCP streams between nodes. Additional ports may carry any protocol.

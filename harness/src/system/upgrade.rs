@@ -59,6 +59,7 @@ impl Upgrade {
         if is_path {
             system.use_binary(target, &mut places)?;
         }
+        system.append_args(scenario.args.as_deref())?;
         build(&system, &places, watch)?;
         Ok(Upgrade { system: Box::new(system), places, versions: [initial, Some(target.into())] })
     }

@@ -95,13 +95,13 @@ fn cases(backend: Backend, faults: &Json, moments: &Json) -> Vec<Case> {
         }
         let (_, symptom) = SYMPTOMS.iter().find(|(it, _)| name.starts_with(it)).expect(name);
         // The traced backend's client program does not retry.
-        let is_reset = backend.is_traced() && name == "client-links-lose-reply";
+        let is_reset = backend == Backend::TracedLockstep && name == "client-links-lose-reply";
         let symptom = if is_reset { &"client-reset" } else { symptom };
         let is_supported = kind["backends"].as_array().unwrap().contains(&backend.name().into());
         let more = match name {
             "client-links-block" => "targets = ['n1']",
             // The traced backend sees no types, and holds whole links.
-            "adversary" if !backend.is_traced() => "params = { types = ['ping'] }",
+            "adversary" if backend != Backend::TracedLockstep => "params = { types = ['ping'] }",
             "tcp-throttle" => "params = { bytes_per_second = 1000 }",
             "partition-flap" => "params = { down = '250ms', up = '200ms' }",
             _ => "",
@@ -139,6 +139,7 @@ fn system_file(backend: Backend) -> String {
         Backend::RealTimeStdio => ("stdio", "stdio"),
         Backend::ProtocolLockstep => ("lockstep", "lockstep"),
         Backend::TracedLockstep => ("tcp", "lockstep"),
+        Backend::TracedStdio => ("stdio", "lockstep"),
         _ => panic!("no system file for {backend:?}"),
     };
     format!(
@@ -148,7 +149,7 @@ fn system_file(backend: Backend) -> String {
          features = ['status', 'trace', 'halt', 'transfer', 'membership']\n\
          [defaults]\nmode = '{mode}'\nnodes = 3\nclients = 2\nrate = 100.0\nfaults = []\n\
          workload = 'register'\ntime_limit = '1200ms'\nop_timeout = '400ms'\n\
-         recovery_limit = '2s'\n\
+         recovery_limit = '2s'\nheuristics = ['no-lulls']\n\
          [model]\nfamily = 'none'\ndurable = true\nretry_safe = true\npeer_delivery = 'lossy'\n\
          notices_damage = true\nclock_bound = '500ms'\n"
     )

@@ -35,7 +35,7 @@ impl Faults {
             can_halt: self.can_halt
                 && heuristics.has(Heuristic::Halts)
                 && pending.cause["when"].get("site").is_none(),
-            leader: nodes.leader(),
+            leader: nodes.leader().or(nodes.presumed_leader.filter(|at| *at < members.len())),
             led_before: nodes.led_before(),
             trigger_node,
             clock_error_max: clock_error_max.copied(),

@@ -35,7 +35,7 @@ impl Fixture {
         let nodes = (1..=3).map(|n| NodeId::new(format!("n{n}"))).collect();
         let timeout = Duration::from_nanos(TIMEOUT);
         let mut fixture = Fixture {
-            clients: Clients::new(1, 1, nodes, timeout, rate).with_retries(retry_safe),
+            clients: Clients::new(1, 1, nodes, timeout, rate).with_retries(retry_safe, Some(1)),
             workload: register(&settings),
             now: MS,
             out: Vec::new(),

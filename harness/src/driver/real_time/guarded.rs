@@ -89,8 +89,8 @@ impl RealTime {
             self.unready = None;
         }
         let sent = self.transport.has_sent(&node, incarnation);
-        if let Transport::Stdio(stdio_router) = &mut self.transport {
-            self.follow_ups.extend(stdio_router.ended(&node, incarnation));
+        if let Transport::Stdio(stdio) = &mut self.transport {
+            self.follow_ups.extend(stdio.router.ended(&node, incarnation));
         }
         self.records.exited(node, incarnation, status, by_us, sent, &[self.launcher.run_dir.path()])
     }

@@ -5,11 +5,10 @@ mod guarded;
 pub(super) mod node_pipes;
 mod observing;
 mod own_networks;
-mod piped_node;
 mod poller;
 mod probe;
 mod processor_supply;
-mod stdio_router;
+mod stdio_transport;
 mod supervisors;
 mod transport;
 mod trigger_watch;
@@ -28,6 +27,7 @@ use self::guarded::is_helper;
 use super::drive_error::DriveError;
 use super::node_files::{Launcher, PrepareError, log_tail};
 use super::record::records::Records;
+use super::stdio::StdioRouter;
 use super::supervised::Control;
 use super::{Recorder, Watcher, limits};
 use crate::coordinator::end_of_log;
@@ -41,7 +41,7 @@ use crate::net::{Delivery, Latency, Namespaces, NetworkConfig, Placement, Router
 use client_task::{Command, client_name};
 use node_pipes::NodeOutput;
 use observing::{Observing, Outlets};
-use stdio_router::StdioRouter;
+use stdio_transport::StdioTransport;
 use transport::{Connections, Transport};
 use trigger_watch::Wanted;
 
@@ -282,13 +282,9 @@ impl RealTime {
                     seed: plan.seed,
                     draws: Draws::ByNumber,
                 };
-                Transport::Stdio(Box::new(StdioRouter::new(
-                    config,
-                    &launcher.byzantine,
-                    check,
-                    messages,
-                    spoken,
-                )))
+                let router =
+                    StdioRouter::new(config, &launcher.byzantine, check, 0, plan.latency.clone());
+                Transport::Stdio(Box::new(StdioTransport { router, messages, spoken }))
             }
         };
         let this = RealTime {
@@ -490,11 +486,9 @@ impl RealTime {
             Ok((start, Some(config))) => {
                 self.running.insert(node.clone(), incarnation);
                 let begun = match (&mut self.transport, self.guardian.start_piped(start)) {
-                    (Transport::Stdio(stdio_router), Ok(pipes)) => {
+                    (Transport::Stdio(stdio), Ok(pipes)) => {
                         let launch = (!self.launcher.system.maelstrom).then(|| Box::new(config));
-                        stdio_router
-                            .begin(&node, incarnation, launch, pipes)
-                            .map_err(|e| e.to_string())
+                        stdio.begin(&node, incarnation, launch, pipes).map_err(|e| e.to_string())
                     }
                     (_, Err(error)) => Err(error.to_string()),
                     (Transport::Tcp(_), Ok(_)) => Ok(()),
@@ -528,8 +522,8 @@ impl RealTime {
                     self.fail(format!("client {client} has ended"));
                 }
             }
-            Transport::Stdio(stdio_router) => {
-                let events = stdio_router.tell(client, command, now, armed);
+            Transport::Stdio(stdio) => {
+                let events = stdio.tell(client, command, now, armed);
                 self.follow_ups.extend(events);
             }
         }
@@ -543,8 +537,8 @@ impl RealTime {
             rewrite(&self.launcher.nodes[*node], line);
         }
         let (now, armed) = (self.now(), self.coordinator.armed());
-        if let Transport::Stdio(stdio_router) = &mut self.transport {
-            let events = stdio_router.take(spoken, now, armed);
+        if let Transport::Stdio(stdio) = &mut self.transport {
+            let events = stdio.take(spoken, now, armed);
             self.follow_ups.extend(events);
         }
         self.follow_up().await;
@@ -620,7 +614,7 @@ impl RealTime {
                 }
             }
             // Closes the message log's channel.
-            Transport::Stdio(stdio_router) => drop(stdio_router),
+            Transport::Stdio(stdio) => drop(stdio),
         }
         match observing.map(Observing::finish) {
             Some(Ok(traces)) => records.recorder.add_traces(traces),

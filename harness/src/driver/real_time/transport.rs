@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::client_task::{self, Command, client_name};
 use super::poller::Poller;
-use super::stdio_router::StdioRouter;
+use super::stdio_transport::StdioTransport;
 use crate::coordinator::event::{Event, Nanos};
 use crate::driver::client_program::ClientProgram;
 use crate::driver::health_check::HealthCheck;
@@ -24,7 +24,7 @@ use crate::net::{
 /// One of the two.
 pub(super) enum Transport {
     Tcp(Connections),
-    Stdio(Box<StdioRouter>),
+    Stdio(Box<StdioTransport>),
 }
 
 /// Everything that connects on TCP.
@@ -97,7 +97,7 @@ impl Transport {
     pub(super) fn next_due(&self) -> Option<Nanos> {
         match self {
             Transport::Tcp(_) => None,
-            Transport::Stdio(stdio_router) => stdio_router.next_due(),
+            Transport::Stdio(stdio) => stdio.router.next_due(),
         }
     }
 
@@ -105,7 +105,7 @@ impl Transport {
     pub(super) fn publish(&mut self, table: &LinkTable, now: Nanos) -> Result<(), TableError> {
         match self {
             Transport::Tcp(connections) => connections.network.publish(table),
-            Transport::Stdio(stdio_router) => stdio_router.publish(table, now),
+            Transport::Stdio(stdio) => stdio.router.publish(table, now),
         }
     }
 
@@ -113,7 +113,7 @@ impl Transport {
     pub(super) fn counters(&self, fault: FaultId) -> FaultCounters {
         match self {
             Transport::Tcp(connections) => connections.network.counters(fault),
-            Transport::Stdio(stdio_router) => stdio_router.counters(fault),
+            Transport::Stdio(stdio) => stdio.router.counters(fault),
         }
     }
 
@@ -121,7 +121,7 @@ impl Transport {
     pub(super) fn has_sent(&self, node: &NodeId, incarnation: u32) -> bool {
         match self {
             Transport::Tcp(connections) => connections.network.has_sent(node, incarnation),
-            Transport::Stdio(stdio_router) => stdio_router.has_sent(node, incarnation),
+            Transport::Stdio(stdio) => stdio.router.has_sent(node, incarnation),
         }
     }
 

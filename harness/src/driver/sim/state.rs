@@ -310,7 +310,12 @@ impl<T> Sim<T> {
     ) {
         let kind = Some(Arc::clone(kind)).filter(|kind| !kind.is_empty());
         let record = decision.record(self.now, src.clone(), dest.clone());
-        self.message_batch.push(MessageRecord { kind, bytes, ..record });
+        self.log(MessageRecord { kind, bytes, ..record });
+    }
+
+    /// Appends to the message log.
+    pub fn log(&mut self, record: MessageRecord) {
+        self.message_batch.push(record);
         if self.message_batch.len() >= limits::MESSAGE_BATCH {
             self.flush_messages();
         }

@@ -5,11 +5,13 @@ use results::{RunDir, message_log};
 use serde_json::{Value as Json, json};
 
 use crate::manifest::Manifest;
+use crate::system::Backend;
 
 /// The counts, in total and per operation. Only stdio runs have them, for comparison with
-/// Maelstrom: in lockstep, reading the messages would take longer than judging the run.
+/// Maelstrom: in protocol lockstep, reading them would take longer than judging the run.
 pub fn stats(run: &RunDir, manifest: &Manifest, operations: u64) -> Option<Json> {
-    if manifest.scenario.mode != Mode::Stdio {
+    let is_traced_stdio = manifest.backend.as_deref() == Some(Backend::TracedStdio.name());
+    if manifest.scenario.mode != Mode::Stdio && !is_traced_stdio {
         return None;
     }
     let records = message_log::read_message_log(&run.messages()).ok()?.records;

@@ -10,6 +10,7 @@ mod gst;
 mod integrity;
 mod log_join;
 mod messages;
+mod ok_fraction;
 pub(super) mod outside_files;
 pub(super) mod parts;
 mod power_loss;
@@ -93,6 +94,12 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
         Ok(judged) => {
             checks.extend(judged.checks);
             damage.require_history(&run.history(), &mut checks);
+            if let Some(min) = manifest.scenario.min_ok_fraction {
+                let is_whole = manifest.outcome == RunOutcome::Completed
+                    && lost_history.is_none()
+                    && judged.extent == Extent::Whole;
+                checks.push(ok_fraction::check(min, &judged.tally, is_whole));
+            }
             failures.extend(judged.failures);
             stats = judged.stats;
             idle = match judged.tally.ok {

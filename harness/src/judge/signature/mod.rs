@@ -44,6 +44,7 @@ const CHECKS: &[&str] = &[
     REPLICAS,
     LOG_ALARMS,
     "node-contract",
+    "ok-fraction",
     "outside-files",
     UNEXPECTED_EXIT,
     "completed",

@@ -12,7 +12,7 @@ use crate::programs::OwnWorkload;
 use crate::run::inputs::{self, Bundle, Input};
 use crate::run::{Prepared, UsageError, make_absolute};
 use crate::search::frontend::{Frontend, usage};
-use crate::system::{built_in_names, cache, split_version};
+use crate::system::{built_in_names, cache, maelstrom, split_version};
 
 /// The recorded scenario with local paths, the recorded version and the user's overrides.
 /// Nothing is executed.
@@ -39,6 +39,7 @@ pub fn locate(
     make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
     scenario.apply(overrides);
     locator.settings(&scenario, overrides);
+    locator.args(&name, scenario.args.as_deref().unwrap_or_default());
     locator.binaries(scenario.overrides(), manifest);
     if !locator.problems.is_empty() {
         return Err(usage(locator.problems.join("\n")));
@@ -187,6 +188,19 @@ impl Locator<'_> {
             if role == "binary" || role.starts_with("env.") {
                 self.frontend.note(&format!("the recorded run sets {role} = {value:?}"));
             }
+        }
+    }
+
+    /// Guards the recorded arguments of the nodes.
+    fn args(&mut self, system: &str, args: &[String]) {
+        args.iter().for_each(|it| self.guard("argument", it));
+        if args.is_empty() {
+            return;
+        }
+        let what = format!("the recorded run starts {system:?} with {args:?}");
+        match !self.is_trusted && maelstrom::runs_installed_program(split_version(system).0, args) {
+            true => self.problems.push(format!("{what}: review that and pass --trust-embedded")),
+            false => self.frontend.note(&what),
         }
     }
 

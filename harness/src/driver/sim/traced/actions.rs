@@ -42,6 +42,7 @@ impl Driver for Traced {
         self.router.reseed(seed);
         self.datagrams.reseed(seed);
         self.machine.reseed(seed);
+        self.stdio.iter_mut().for_each(|it| it.router.reseed(seed));
     }
 
     fn on_timer(&mut self, due: Timer) {
@@ -58,7 +59,9 @@ impl Driver for Traced {
             Timer::HealthTimeout { node, msg_id } => {
                 let Node { health, incarnation, .. } = &mut self.nodes[node];
                 if let Some(events) = health.timeout(*incarnation, msg_id) {
-                    self.client.forget(&self.harness, msg_id);
+                    if let Some(client) = &mut self.client {
+                        client.forget(&self.harness, msg_id);
+                    }
                     self.polled(node, events);
                 }
             }
@@ -126,12 +129,21 @@ impl Driver for Traced {
     }
 
     fn begin_try(&mut self, client: usize, node: &NodeId, msg_id: u64, request: AnyRequest) {
+        let Some(program) = &mut self.client else {
+            let armed = self.sim.coordinator.armed();
+            return self.with_router(|router, now, events| {
+                *events = router.request(client, node, msg_id, &request, now, armed);
+            });
+        };
         let asked = Asked::Try { client, expected: Expected::of(&request) };
-        self.client.ask(client_name(client), node, msg_id, request, asked);
+        program.ask(client_name(client), node, msg_id, request, asked);
     }
 
     fn abandon(&mut self, client: usize, msg_id: u64) -> Option<Event> {
-        let was_pending = self.client.forget(&client_name(client), msg_id);
+        if let Some(stdio) = &mut self.stdio {
+            return stdio.router.abandon(client, msg_id);
+        }
+        let was_pending = self.client.as_mut()?.forget(&client_name(client), msg_id);
         was_pending.then(|| Event::AttemptEnded {
             client,
             msg_id,
@@ -141,6 +153,9 @@ impl Driver for Traced {
     }
 
     fn publish_links(&mut self, table: &LinkTable) -> Result<(), TableError> {
+        if let Some(stdio) = &mut self.stdio {
+            return stdio.router.publish(table, self.sim.now);
+        }
         let table =
             &table.through_program(&CLIENT_PROGRAM.into(), |id| self.sim.index(id).is_some());
         let (mut packets, mut datagrams) = (Vec::new(), Vec::new());
@@ -154,6 +169,9 @@ impl Driver for Traced {
     }
 
     fn counters(&self, fault: FaultId) -> FaultCounters {
+        if let Some(stdio) = &self.stdio {
+            return stdio.router.counters(fault);
+        }
         let mut counters = self.router.counters(fault);
         counters += self.datagrams.counters(fault);
         counters += self.evidence.get(&fault).cloned().unwrap_or_default();
@@ -163,16 +181,27 @@ impl Driver for Traced {
     fn start(&mut self, at: usize, incarnation: u32) -> Result<Option<Event>, String> {
         let id = &self.nodes[at].id.clone();
         let data = self.sim.create_data_dir(id)?;
-        let start = self.sim.launcher.prepare_on_host(id, incarnation, FOLDER.as_ref(), &data);
-        let start = start.map_err(|error| error.to_string())?;
+        let start = self.sim.launcher.prepare_on_host(
+            id,
+            incarnation,
+            FOLDER.as_ref(),
+            &data,
+            self.stdio.is_some(),
+        );
+        let (start, config) = start.map_err(|error| error.to_string())?;
         let run_dir = &self.sim.launcher.run_dir;
-        let (mut control, mut printed) = (None, None);
+        let (mut control, mut printed, mut stdin) = (None, None, None);
         let mut open = || {
             let log = open_log(&start.log_path)?;
             if self.sim.launcher.has_processes(id) {
                 let (requests, reports, [input, output]) = Control::open()?;
                 (control, printed) = (Some(requests), Some(reports));
                 return Ok([input, output, log.into()]);
+            }
+            if self.stdio.is_some() {
+                let ((input, writer), (reader, output)) = (std::io::pipe()?, std::io::pipe()?);
+                (stdin, printed) = (Some(writer), Some(reader));
+                return Ok([input.into(), output.into(), log.into()]);
             }
             let input = std::fs::File::open("/dev/null")?;
             Ok([input.into(), log.try_clone()?.into(), log.into()])
@@ -223,10 +252,16 @@ impl Driver for Traced {
         node.is_terminating = false;
         node.stop_signal = start.stop_signal;
         node.health.pending = None;
-        self.sim.schedule(
-            self.sim.now + limits::HEALTH_INTERVAL,
-            Timer::HealthPoll { node: at, incarnation },
-        );
+        if let Some((stdio, stdin)) = self.stdio.as_mut().zip(stdin) {
+            let launch = (!self.sim.launcher.system.maelstrom).then(|| Box::new(config));
+            let begun = stdio.begin(at, incarnation, program, stdin, launch);
+            begun.map_err(|error| format!("cannot use its pipes: {error}"))?;
+        } else {
+            self.sim.schedule(
+                self.sim.now + limits::HEALTH_INTERVAL,
+                Timer::HealthPoll { node: at, incarnation },
+            );
+        }
         if let Some(event) = self.sim.launcher.poll_init(id, incarnation) {
             self.sim.post(self.sim.now, event);
         }

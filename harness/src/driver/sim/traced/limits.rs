@@ -6,6 +6,12 @@ pub use crate::driver::container::NODE_FOLDER as FOLDER;
 /// Interval of health checks. Each costs a client request, and the status only guides faults.
 pub const HEALTH_INTERVAL: Nanos = 1_000_000_000;
 
+/// Interval of the health checks of stdio nodes.
+pub const STDIO_HEALTH_INTERVAL: Nanos = 250_000_000;
+
+/// A write to a full standard input is retried at least this often.
+pub const FULL_PIPE_RETRY: Nanos = 5_000_000;
+
 /// Timeout of a health check, long enough for a client library to reconnect.
 pub const HEALTH_TIMEOUT: Nanos = 3_000_000_000;
 

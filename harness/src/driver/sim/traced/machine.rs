@@ -17,6 +17,7 @@ use tracer::{
 
 use super::client::{Asked, ClientProgram};
 use super::limits;
+use super::pipes::Stdio;
 use super::segment::{Hosts, Segment, Wire};
 use super::sightings::Sightings;
 use super::tap::{Frame, Tap};
@@ -118,7 +119,9 @@ pub struct Traced {
     pub(super) machine: Machine,
     /// Holds each host's `/tmp`. It is dropped after the machine.
     _roots: Scratch,
-    pub(super) client: ClientProgram,
+    /// Absent for stdio nodes.
+    pub(super) client: Option<ClientProgram>,
+    pub(super) stdio: Option<Stdio>,
     pub(super) nodes: Vec<Node>,
     /// The node that a debugger asked for.
     pub(super) inspected: Option<usize>,
@@ -168,6 +171,7 @@ impl Traced {
             draws_stalls: setup.plan.faults.iter().any(|kind| stall::is_stall(kind)),
             names_stalls: setup.plan.names_stalls,
         };
+        let stdio = Stdio::of(&setup);
         let sim = Sim::new(setup, messages, "programs")?;
         let Sim { launcher, scratch, transcript, .. } = &sim;
         let client = NodeId::new(CLIENT_PROGRAM);
@@ -196,10 +200,15 @@ impl Traced {
         for path in launcher.outside_paths() {
             outside::spellings(&path).for_each(|path| machine.allow_outside(path));
         }
+        if stdio.is_some() {
+            machine.throttle_busy_polling();
+        }
         if transcript.is_some() {
             machine.keep_journal();
         }
-        let client = start_client(&mut machine, launcher, launcher.nodes.len())?;
+        let client =
+            stdio.is_none().then(|| start_client(&mut machine, launcher, launcher.nodes.len()));
+        let client = client.transpose()?;
         if disk_model == DiskModel::Posix {
             machine.assume_only_posix();
         }
@@ -237,6 +246,7 @@ impl Traced {
             machine,
             _roots: roots,
             client,
+            stdio,
             router: Router::new(links),
             datagrams,
             cuts: BTreeSet::new(),
@@ -257,10 +267,13 @@ impl Traced {
     /// Runs the tracees until they produce output or a timer expires.
     pub(super) fn advance(&mut self) -> Result<(), TraceError> {
         // Retry buffered requests.
-        self.client.send();
+        self.client.iter_mut().for_each(ClientProgram::send);
         let before = self.sim.now;
         let mut until =
             self.sim.next_deadline().unwrap_or(before.saturating_add(limits::HEALTH_INTERVAL));
+        if let Some(due) = self.stdio.as_mut().and_then(|it| it.send(before)) {
+            until = until.min(due);
+        }
         if self.follow_traces() {
             until = until.min(before + limits::TRACE_POLL);
         }
@@ -291,19 +304,24 @@ impl Traced {
             match output {
                 Output::Packet(packet) => self.route(packet, decoded),
                 Output::Datagram(datagram) => self.route_datagram(datagram),
-                Output::Printed(id, bytes) if id == self.client.id => self.take_answers(&bytes),
+                Output::Printed(id, bytes) if self.is_client(id) => self.take_answers(&bytes),
+                Output::Printed(id, bytes) if self.stdio_node(id).is_some() => {
+                    self.take_lines(id, &bytes)
+                }
                 Output::Printed(program, bytes) => self.take_reports(program, &bytes),
                 Output::Exited(program, exit) => self.program_ended(program, exit),
             }
         }
         self.report_site_hit();
+        self.deliver_lines();
         self.fire_timers();
         Ok(())
     }
 
     /// Follows the trace files from their current ends while a trace trigger is armed.
     fn follow_traces(&mut self) -> bool {
-        if !self.sim.coordinator.armed().traces {
+        let is_opaque = self.stdio.is_some() && self.sim.launcher.system.is_opaque_maelstrom();
+        if is_opaque || !self.sim.coordinator.armed().traces {
             self.tails.clear();
             return false;
         }
@@ -364,7 +382,8 @@ impl Traced {
             Poll::Ready(event) => self.polled(at, vec![event]),
             Poll::Send(msg_id, request) => {
                 let from = self.harness.clone();
-                self.client.ask(from, &node.id, msg_id, request, Asked::Status { node: at });
+                let Some(client) = &mut self.client else { return };
+                client.ask(from, &node.id, msg_id, request, Asked::Status { node: at });
                 self.sim.schedule(
                     self.sim.now + limits::HEALTH_TIMEOUT,
                     Timer::HealthTimeout { node: at, msg_id },
@@ -384,8 +403,12 @@ impl Traced {
         }
     }
 
+    fn is_client(&self, program: usize) -> bool {
+        self.client.as_ref().is_some_and(|it| it.id == program)
+    }
+
     fn take_answers(&mut self, bytes: &[u8]) {
-        let (answers, odd) = self.client.printed(bytes);
+        let Some((answers, odd)) = self.client.as_mut().map(|it| it.printed(bytes)) else { return };
         for (asked, msg_id, line) in answers {
             match asked {
                 Asked::Status { node } => {
@@ -473,7 +496,7 @@ impl Traced {
         self.schedule_arrivals(arrivals, Timer::Packet);
     }
 
-    fn record_payload(&mut self, host: usize, bytes: &[u8]) {
+    pub(super) fn record_payload(&mut self, host: usize, bytes: &[u8]) {
         self.sim.records.digest.add(Part::Messages, bytes);
         if let Some(node) = self.nodes.get_mut(host) {
             node.senders.insert(node.incarnation);
@@ -513,7 +536,7 @@ impl Traced {
                 self.machine.pause(at, false);
                 self.ended(at, status, by_us || self.nodes[at].is_terminating);
             }
-            None if program == self.client.id && !self.sim.coordinator.is_stopping() => {
+            None if self.is_client(program) && !self.sim.coordinator.is_stopping() => {
                 let said = end_of_log(&log_tail(&self.sim.launcher.run_dir.client_log()));
                 let why = format!("the {CLIENT_PROGRAM} ended: {status}; {said}");
                 self.dispatch(Event::HarnessFailed(why));
@@ -531,7 +554,10 @@ impl Traced {
         };
         let event =
             self.sim.exited(id.clone(), *incarnation, status, by_us, senders.contains(incarnation));
-        self.sim.post(self.sim.now + LATENCY.min_ns, event);
+        let hung_up = self.stdio.iter_mut().flat_map(|it| it.router.ended(id, *incarnation));
+        for event in hung_up.chain([event]) {
+            self.sim.post(self.sim.now + LATENCY.min_ns, event);
+        }
     }
 
     /// Ends everything that was started, and gives the records back.

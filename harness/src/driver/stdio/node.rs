@@ -3,22 +3,16 @@
 //! Each incarnation receives Maelstrom's `init`, extended by the content of `node.json`. Other
 //! messages and health checks wait for `init_ok`.
 
-use std::io;
-use std::os::fd::OwnedFd;
-
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::launch::NodeConfig;
 use protocol::lockstep::{Routed, quoted};
 use protocol::message::{Body, Envelope, Request};
-use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 
-use super::node_pipes::{NodeOutput, non_blocking, read, write};
 use crate::coordinator::event::{Event, Nanos, nanos};
 use crate::driver::health_check::{HealthCheck, Question};
 use crate::driver::limits;
-use crate::host::guardian::NodePipes;
 
 /// The client as which the harness itself speaks to all nodes.
 #[derive(Debug)]
@@ -61,16 +55,29 @@ pub(super) struct PipedNode {
     init: u64,
     waiting: Vec<Vec<u8>>,
     health: HealthCheck,
+    polling: Polling,
     next_poll: Nanos,
     /// The pending health check and its send time.
     asked: Option<(u64, Nanos)>,
+}
+
+/// The timing of health checks.
+#[derive(Clone, Copy)]
+pub(super) struct Polling {
+    pub(super) min_pause: Nanos,
+    pub(super) timeout: Nanos,
 }
 
 /// So many messages wait for a node that it can hardly be reading them.
 pub(super) struct DoesNotRead;
 
 impl PipedNode {
-    pub(super) fn new(id: NodeId, identity: NodeId, health: HealthCheck) -> PipedNode {
+    pub(super) fn new(
+        id: NodeId,
+        identity: NodeId,
+        health: HealthCheck,
+        polling: Polling,
+    ) -> PipedNode {
         PipedNode {
             id,
             identity,
@@ -80,33 +87,24 @@ impl PipedNode {
             init: 0,
             waiting: Vec::new(),
             health,
+            polling,
             next_poll: 0,
             asked: None,
         }
     }
 
-    /// Attaches a new process and sends `init`. Its output goes to `spoken`, tagged with `at`.
-    #[expect(clippy::too_many_arguments, reason = "the parts of one conversation")]
+    /// Attaches a new process and sends `init`. Returns the lines for its standard input.
     pub(super) fn begin(
         &mut self,
-        at: usize,
         nodes: Vec<NodeId>,
         incarnation: u32,
         launch: Option<Box<NodeConfig>>,
-        pipes: NodePipes,
         harness: &mut HarnessClient,
-        spoken: mpsc::Sender<NodeOutput>,
-    ) -> io::Result<()> {
+    ) -> mpsc::Receiver<Vec<u8>> {
         let node_id = self.identity.clone();
         let init = Request::Init { node_id, node_ids: nodes, launch };
         let (init_id, init) = harness.request(self.identity.clone(), init.into());
-        let sender =
-            non_blocking(OwnedFd::from(pipes.input)).and_then(pipe::Sender::from_owned_fd)?;
-        let receiver =
-            non_blocking(OwnedFd::from(pipes.output)).and_then(pipe::Receiver::from_owned_fd)?;
         let (input, lines) = mpsc::channel(limits::NODE_LINES_MAX);
-        tokio::spawn(write(sender, lines));
-        tokio::spawn(read(receiver, at, incarnation, spoken));
         let _ = input.try_send(init);
         self.incarnation = incarnation;
         self.input = Some(input);
@@ -115,7 +113,7 @@ impl PipedNode {
         self.waiting.clear();
         self.asked = None;
         self.next_poll = 0;
-        Ok(())
+        lines
     }
 
     /// This incarnation has ended.
@@ -178,7 +176,7 @@ impl PipedNode {
     pub(super) fn next_due(&self) -> Option<Nanos> {
         let is_asked = self.input.is_some() && self.has_begun;
         is_asked.then(|| match self.asked {
-            Some((_, at)) => at + nanos(limits::POLL_ANSWER),
+            Some((_, at)) => at + self.polling.timeout,
             None => self.next_poll,
         })
     }
@@ -189,7 +187,7 @@ impl PipedNode {
         let Some(input) = self.input.as_ref().filter(|_| self.has_begun) else { return events };
         let incarnation = self.incarnation;
         if let Some((_, at)) = self.asked
-            && now >= at + nanos(limits::POLL_ANSWER)
+            && now >= at + self.polling.timeout
         {
             self.asked = None;
             self.next_poll = now;
@@ -200,7 +198,7 @@ impl PipedNode {
             return events;
         }
         let pause = self.health.pause();
-        self.next_poll = now + nanos(pause);
+        self.next_poll = now + nanos(pause).max(self.polling.min_pause);
         match self.health.question(incarnation) {
             Question::Known(report) => {
                 events.push(Event::Polled {

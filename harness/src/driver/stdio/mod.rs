@@ -1,4 +1,5 @@
-//! Messages over standard input and output in real time: Maelstrom's transport.
+//! Messages over standard input and output: Maelstrom's transport. The real-time driver and the
+//! traced driver supply the time and the pipes.
 //!
 //! Every message of every node passes through here, and the router decides its fate. Nodes need
 //! know nothing of this project ([`PipedNode`]). What arrives for a node without a process is lost,
@@ -15,13 +16,15 @@
 //! A line that is no envelope, a forged sender, an addressee that does not exist, an answer to
 //! nothing: each is noted as a breach, and is otherwise passed over.
 
+mod node;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use protocol::NodeId;
+use protocol::any::AnyRequest;
 use protocol::launch::NodeConfig;
 use protocol::lockstep::{Breach, Routed, quoted};
 use protocol::message::{Body, Envelope};
@@ -29,21 +32,18 @@ use results::script::Point;
 use serde_json::{Map, Value as Json};
 use tokio::sync::mpsc;
 
-use super::client_task::{Command, client_name};
-use super::node_pipes::NodeOutput;
-use super::piped_node::{DoesNotRead, HarnessClient, PipedNode, line_of};
-use crate::coordinator::event::{Armed, ClientIndex, Event, Nanos};
+use crate::coordinator::event::{Armed, ClientIndex, Event, Nanos, client_name, nanos};
 use crate::driver::health_check::HealthCheck;
 use crate::driver::limits;
 use crate::driver::services::{self, Services};
 use crate::driver::tries::Tries;
 use crate::driver::twins::Twins;
-use crate::host::guardian::NodePipes;
 use crate::net::{
-    Arrival, Decision, Endpoint, FaultCounters, FaultId, LinkTable, MessageRecord, Payload, Router,
-    RouterConfig, TableError,
+    AddedLatency, Arrival, Decision, Endpoint, FaultCounters, FaultId, LinkTable, MessageRecord,
+    Payload, Router, RouterConfig, TableError,
 };
 use crate::system::Byzantine;
+use node::{DoesNotRead, HarnessClient, PipedNode, Polling, line_of};
 
 /// A message in flight.
 #[derive(Debug)]
@@ -79,6 +79,9 @@ impl Payload for Arc<Message> {
     }
 }
 
+/// A message that is due for delivery.
+pub(super) struct Arrived(Arrival<Arc<Message>>);
+
 /// Routes all messages of a run.
 pub(super) struct StdioRouter {
     router: Router<Arc<Message>>,
@@ -92,8 +95,9 @@ pub(super) struct StdioRouter {
     services: Services,
     /// The endpoint of the first service; the others follow.
     first_service: usize,
-    messages: mpsc::Sender<MessageRecord>,
-    spoken: mpsc::Sender<NodeOutput>,
+    latency: Option<AddedLatency>,
+    /// For the message log. The driver drains it after each call.
+    pub(super) records: Vec<MessageRecord>,
     senders: BTreeSet<(NodeId, u32)>,
 }
 
@@ -104,18 +108,22 @@ struct Waiting {
 }
 
 impl StdioRouter {
-    /// A router for these nodes and clients; `check` makes the health checks of a node.
+    /// A router for these nodes and clients; `check` makes the health checks of a node, which are at
+    /// least `min_pause` apart.
     pub(super) fn new(
         mut config: RouterConfig,
         byzantine: &Byzantine,
         check: impl Fn(&NodeId) -> HealthCheck,
-        messages: mpsc::Sender<MessageRecord>,
-        spoken: mpsc::Sender<NodeOutput>,
+        min_pause: Nanos,
+        latency: Option<AddedLatency>,
     ) -> StdioRouter {
         let clients = config.clients.len();
         config.clients.extend(services::NAMES.map(NodeId::new));
-        let node =
-            |id: &NodeId| PipedNode::new(id.clone(), byzantine.identity(id).clone(), check(id));
+        let slowest = latency.as_ref().map_or(0, |it| it.mean_ns.saturating_mul(limits::POLL_HOPS));
+        let polling = Polling { min_pause, timeout: nanos(limits::POLL_ANSWER).max(slowest) };
+        let node = |id: &NodeId| {
+            PipedNode::new(id.clone(), byzantine.identity(id).clone(), check(id), polling)
+        };
         StdioRouter {
             nodes: config.nodes.iter().map(node).collect(),
             twins: Twins::new(&config.nodes, byzantine),
@@ -127,31 +135,32 @@ impl StdioRouter {
             router: Router::new(config),
             arrivals: BinaryHeap::new(),
             next_number: 0,
-            messages,
-            spoken,
+            latency,
+            records: Vec::new(),
             senders: BTreeSet::new(),
         }
     }
 
-    fn index(&self, id: &NodeId) -> Option<usize> {
+    pub(super) fn index(&self, id: &NodeId) -> Option<usize> {
         self.nodes.iter().position(|node| node.id == *id)
     }
 
-    /// A process was started with these pipes: it is sent `init`.
-    ///
-    /// # Errors
-    /// The pipes cannot be used.
+    /// Sends `init` to a new process. Returns the lines for its standard input.
     pub(super) fn begin(
         &mut self,
-        id: &NodeId,
+        at: usize,
         incarnation: u32,
         launch: Option<Box<NodeConfig>>,
-        pipes: NodePipes,
-    ) -> io::Result<()> {
-        let Some(at) = self.index(id) else { return Ok(()) };
+    ) -> mpsc::Receiver<Vec<u8>> {
         let nodes = self.byzantine.members(&self.nodes).iter().map(|it| it.id.clone()).collect();
-        let spoken = self.spoken.clone();
-        self.nodes[at].begin(at, nodes, incarnation, launch, pipes, &mut self.harness, spoken)
+        self.nodes[at].begin(nodes, incarnation, launch, &mut self.harness)
+    }
+
+    /// Draws the latency and fate of all further messages from this seed.
+    #[cfg(target_arch = "x86_64")]
+    pub(super) fn reseed(&mut self, seed: u64) {
+        self.router.reseed(seed);
+        self.latency.iter_mut().for_each(|it| it.reseed(seed));
     }
 
     /// Fails the pending requests of an exited process.
@@ -186,59 +195,45 @@ impl StdioRouter {
         self.senders.contains(&(node.clone(), incarnation))
     }
 
-    /// Executes a client command.
-    pub(super) fn tell(
+    /// Sends a client's request.
+    pub(super) fn request(
         &mut self,
         client: ClientIndex,
-        command: Command,
+        node: &NodeId,
+        msg_id: u64,
+        request: &AnyRequest,
         now: Nanos,
         armed: Armed,
     ) -> Vec<Event> {
         let mut events = Vec::new();
-        match command {
-            Command::Abandon { msg_id } => events.extend(self.tries.abandon(client, msg_id)),
-            Command::Try { node, msg_id, request } => {
-                let Some(at) = self.index(&node) else { return events };
-                let kind = Arc::from(request.kind());
-                let envelope = Envelope {
-                    src: client_name(client),
-                    dest: node,
-                    body: Body { msg_id: Some(msg_id), in_reply_to: None, payload: &request },
-                };
-                let parcel = Message {
-                    line: line_of(&envelope),
-                    kind,
-                    request: Some((client, msg_id)),
-                    in_reply_to: None,
-                    passed_on: None,
-                    incarnation: None,
-                };
-                let from = (self.nodes.len() + client) as Endpoint;
-                let decision = self.route(now, from, at as Endpoint, parcel, armed, &mut events);
-                self.tries.begin(client, msg_id, at, &decision, &request);
-                self.deliver(now, armed, &mut events);
-            }
-        }
+        let Some(at) = self.index(node) else { return events };
+        let envelope = Envelope {
+            src: client_name(client),
+            dest: node.clone(),
+            body: Body { msg_id: Some(msg_id), in_reply_to: None, payload: request },
+        };
+        let parcel = Message {
+            line: line_of(&envelope),
+            kind: Arc::from(request.kind()),
+            request: Some((client, msg_id)),
+            in_reply_to: None,
+            passed_on: None,
+            incarnation: None,
+        };
+        let from = (self.nodes.len() + client) as Endpoint;
+        let decision = self.route(now, from, at as Endpoint, parcel, armed, &mut events);
+        self.tries.begin(client, msg_id, at, &decision, request);
         events
     }
 
-    /// Handles node output and expired timers.
-    pub(super) fn take(&mut self, spoken: NodeOutput, now: Nanos, armed: Armed) -> Vec<Event> {
-        let mut events = Vec::new();
-        match spoken {
-            NodeOutput::Line { node, incarnation, line } => {
-                self.line(node, incarnation, line, now, armed, &mut events);
-            }
-            NodeOutput::Broken { node, incarnation, breach } => {
-                if self.nodes[node].incarnation == incarnation {
-                    events.push(self.breach(node, &breach));
-                }
-            }
-            NodeOutput::Nothing => {}
-        }
-        self.deliver(now, armed, &mut events);
-        self.ask(now, &mut events);
-        events
+    /// Cancels a request; returns its outcome if it was pending.
+    pub(super) fn abandon(&mut self, client: ClientIndex, msg_id: u64) -> Option<Event> {
+        self.tries.abandon(client, msg_id)
+    }
+
+    /// Reports output that cannot be split into lines, unless the node has restarted since.
+    pub(super) fn broken(&self, at: usize, incarnation: u32, breach: &Breach) -> Option<Event> {
+        (self.nodes[at].incarnation == incarnation).then(|| self.breach(at, breach))
     }
 
     fn breach(&self, at: usize, breach: &dyn std::fmt::Display) -> Event {
@@ -251,7 +246,8 @@ impl StdioRouter {
         Event::Breached { node, what }
     }
 
-    fn line(
+    /// Routes a line of a node's output, given without its newline.
+    pub(super) fn line(
         &mut self,
         at: usize,
         incarnation: u32,
@@ -357,14 +353,11 @@ impl StdioRouter {
         }
         let mut arrivals = Vec::new();
         let (bytes, kind) = (parcel.line.len(), Arc::clone(&parcel.kind));
-        let decision = self.router.send(now, from, to, bytes, Arc::new(parcel), &mut arrivals);
+        let mut decision = self.router.send(now, from, to, bytes, Arc::new(parcel), &mut arrivals);
+        decision.arrives_ns = decision.arrives_ns.map(|at| self.delayed(from, to, at));
         let [src, dest] = [from, to].map(|end| self.router.name(end).clone());
         let kind = Some(kind).filter(|kind| !kind.is_empty());
-        let record = MessageRecord { bytes, kind, ..decision.record(now, src, dest) };
-        if let Err(mpsc::error::TrySendError::Full(record)) = self.messages.try_send(record) {
-            // The recorder ends early only after it has said why.
-            let _ = tokio::task::block_in_place(|| self.messages.blocking_send(record));
-        }
+        self.records.push(MessageRecord { bytes, kind, ..decision.record(now, src, dest) });
         self.schedule_arrivals(arrivals);
         decision
     }
@@ -379,60 +372,79 @@ impl StdioRouter {
         }
     }
 
+    /// An arrival time with the added latency. Clients have none, because it would hide anomalies.
+    fn delayed(&self, from: Endpoint, to: Endpoint, at: Nanos) -> Nanos {
+        let is_client = |end| (self.nodes.len()..self.first_service).contains(&(end as usize));
+        let latency = self.latency.as_ref().filter(|_| !is_client(from) && !is_client(to));
+        at.saturating_add(latency.map_or(0, |it| it.draw(from, to, at)))
+    }
+
     fn schedule_arrivals(&mut self, arrivals: Vec<Arrival<Arc<Message>>>) {
-        for arrival in arrivals {
+        for mut arrival in arrivals {
+            arrival.at_ns = self.delayed(arrival.from, arrival.to, arrival.at_ns);
             let number = self.next_number;
             self.next_number += 1;
             self.arrivals.push(Reverse(Waiting { arrival, number }));
         }
     }
 
-    /// Delivers the messages that have arrived.
-    fn deliver(&mut self, now: Nanos, armed: Armed, events: &mut Vec<Event>) {
-        while let Some(Reverse(waiting)) = self.arrivals.peek()
-            && waiting.arrival.at_ns <= now
-        {
-            let Some(Reverse(Waiting { arrival, .. })) = self.arrivals.pop() else { return };
-            let Arrival { from, to, message, .. } = arrival;
-            if !message.is_to_be_delivered() {
-                continue;
+    /// Takes the next message that has arrived.
+    pub(super) fn arrived(&mut self, now: Nanos) -> Option<Arrived> {
+        while self.arrivals.peek()?.0.arrival.at_ns <= now {
+            let Reverse(Waiting { arrival, .. }) = self.arrivals.pop()?;
+            if arrival.message.is_to_be_delivered() {
+                return Some(Arrived(arrival));
             }
-            if armed.messages {
-                events.push(self.message_event(from, to, &message.kind, Point::Arriving));
-            }
-            if let Some(service) = (to as usize).checked_sub(self.first_service) {
-                self.serve(service, from, &message, now, armed, events);
-                continue;
-            }
-            match self.nodes.get_mut(to as usize) {
-                Some(node) => {
-                    if message.incarnation.is_some_and(|asked| asked != node.incarnation) {
-                        continue;
-                    }
-                    if !node.runs() {
-                        if let Some((client, msg_id)) = message.request {
-                            events.extend(self.tries.refused(client, msg_id, &node.id));
-                        }
-                        continue;
-                    }
-                    if let Some((client, msg_id)) = message.request {
-                        self.tries.reached(client, msg_id, node.incarnation);
-                    }
-                    if let Err(DoesNotRead) =
-                        node.hand(message.line.clone(), from as usize >= self.first_service)
-                    {
-                        events.push(Event::HarnessFailed(format!(
-                            "{} messages wait for {}, which does not read them",
-                            limits::NODE_LINES_MAX,
-                            node.id
-                        )));
-                    }
+        }
+        None
+    }
+
+    /// The event for a trigger that waits for this arrival.
+    pub(super) fn arrival_event(&self, Arrived(arrival): &Arrived) -> Event {
+        self.message_event(arrival.from, arrival.to, &arrival.message.kind, Point::Arriving)
+    }
+
+    /// Passes a message to its node, client or service.
+    pub(super) fn deliver(
+        &mut self,
+        arrived: Arrived,
+        now: Nanos,
+        armed: Armed,
+        events: &mut Vec<Event>,
+    ) {
+        let Arrival { from, to, message, .. } = arrived.0;
+        if let Some(service) = (to as usize).checked_sub(self.first_service) {
+            self.serve(service, from, &message, now, armed, events);
+            return;
+        }
+        match self.nodes.get_mut(to as usize) {
+            Some(node) => {
+                if message.incarnation.is_some_and(|asked| asked != node.incarnation) {
+                    return;
                 }
-                None => {
-                    let client = to as usize - self.nodes.len();
-                    if let Some(msg_id) = message.in_reply_to {
-                        self.reply(client, msg_id, from as usize, &message.line, events);
+                if !node.runs() {
+                    if let Some((client, msg_id)) = message.request {
+                        events.extend(self.tries.refused(client, msg_id, &node.id));
                     }
+                    return;
+                }
+                if let Some((client, msg_id)) = message.request {
+                    self.tries.reached(client, msg_id, node.incarnation);
+                }
+                if let Err(DoesNotRead) =
+                    node.hand(message.line.clone(), from as usize >= self.first_service)
+                {
+                    events.push(Event::HarnessFailed(format!(
+                        "{} messages wait for {}, which does not read them",
+                        limits::NODE_LINES_MAX,
+                        node.id
+                    )));
+                }
+            }
+            None => {
+                let client = to as usize - self.nodes.len();
+                if let Some(msg_id) = message.in_reply_to {
+                    self.reply(client, msg_id, from as usize, &message.line, events);
                 }
             }
         }
@@ -492,7 +504,7 @@ impl StdioRouter {
     }
 
     /// Sends nodes their health checks, when it is time to.
-    fn ask(&mut self, now: Nanos, events: &mut Vec<Event>) {
+    pub(super) fn ask(&mut self, now: Nanos, events: &mut Vec<Event>) {
         for node in &mut self.nodes {
             events.extend(node.ask(now, &mut self.harness));
         }
