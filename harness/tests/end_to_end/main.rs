@@ -41,6 +41,7 @@ mod kits;
 mod lockstep;
 mod logs;
 mod maelstrom;
+mod maelstrom_lockstep;
 mod members;
 #[cfg(target_arch = "x86_64")]
 mod observers;
