@@ -69,6 +69,39 @@ func TestOnlyRejectionsAreDefiniteAndNothingIsResent(t *testing.T) {
 	}
 }
 
+// greet accepts one connection. It hangs up after the greeting if that names peers, and otherwise completes the handshake.
+func greet(t *testing.T, node string, peers ...string) (address string) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() })
+	go func() {
+		client, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer client.Close()
+		fmt.Fprintf(client, "INFO %s\r\n", marshal(Fields{"server_name": node, "connect_urls": peers}))
+		for lines := bufio.NewScanner(client); len(peers) == 0 && lines.Scan(); {
+			if lines.Text() == "PING" {
+				fmt.Fprint(client, "PONG\r\n")
+			}
+		}
+	}()
+	return listener.Addr().String()
+}
+
+func TestAFailedHandshakeDoesNotMoveToAnotherNode(t *testing.T) {
+	for address, connects := range map[string]bool{greet(t, "n1"): true, greet(t, "n1", greet(t, "n2")): false} {
+		conn, err := dial("n1", address, nats.NoReconnect())
+		if (err == nil) != connects {
+			t.Errorf("connected to %q: %v", conn.ConnectedServerName(), err)
+		}
+		conn.Close()
+	}
+}
+
 func TestAnyDamageChangesTheValue(t *testing.T) {
 	s := &stream{}
 	payload := s.payload([]byte("123"))

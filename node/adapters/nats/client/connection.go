@@ -36,6 +36,16 @@ type slot struct {
 
 var slots sync.Map // By endpoint.
 
+// dial connects to this node only. If a handshake fails after the greeting, the library tries the peers that it names.
+func dial(node, address string, options ...nats.Option) (*nats.Conn, error) {
+	conn, err := nats.Connect(address, options...)
+	if err == nil && conn.ConnectedServerName() != node {
+		conn.Close()
+		return nil, fmt.Errorf("the handshake with %s failed", node)
+	}
+	return conn, err
+}
+
 func connect(node string, isSystem bool) (*connection, error) {
 	found, _ := slots.LoadOrStore(endpoint{node, isSystem}, &slot{})
 	s := found.(*slot)
@@ -50,7 +60,7 @@ func connect(node string, isSystem bool) (*connection, error) {
 		options = append(options, nats.UserInfo("admin", "admin"))
 	}
 	// Without the lock, or requests to a paused node would queue up behind each other's timeouts.
-	conn, err := nats.Connect(node+":4222", options...)
+	conn, err := dial(node, node+":4222", options...)
 	if err != nil {
 		return nil, err
 	}

@@ -21,6 +21,8 @@ const batchMax = 500
 // A read fails after this many requests that brought no message.
 const missesMax = 12
 
+var errUnserved = errors.New("the replica does not answer")
+
 type message struct {
 	Sequence uint64          `json:"sequence"`
 	Subject  string          `json:"subject"`
@@ -109,7 +111,7 @@ func (c *connection) readDirect(ctx context.Context, s *stream, wanted selection
 	defer inbox.Unsubscribe()
 	for misses := 0; len(found) < wanted.Limit; misses++ {
 		if misses > missesMax {
-			return nil, fmt.Errorf("the replica serves %d of its messages", len(found))
+			return nil, fmt.Errorf("%w after %d messages", errUnserved, len(found))
 		}
 		request, isBatch := s.next(wanted, found), c.has("2.11") && wanted.Limit > 1
 		if isBatch {

@@ -125,7 +125,8 @@ func (c *connection) contents(ctx context.Context, s *stream, before *replica, i
 	}
 	messages, err := c.readDirect(ctx, s, all)
 	// Some replicas never begin to serve direct gets. That is no violation, since others normally answer instead.
-	if errors.Is(err, nats.ErrNoResponders) && isFinal {
+	// If the node has a mirror of the stream, that is then the only responder.
+	if isFinal && (errors.Is(err, nats.ErrNoResponders) || errors.Is(err, errUnserved)) {
 		if g, _ := c.group(ctx, "STREAM.INFO."+before.Name); g.Cluster.Leader == c.node {
 			messages, err = c.readAtLeader(ctx, s, all)
 		} else if c.unserved.Add(1)%15 == 0 {
