@@ -69,6 +69,9 @@ pub struct Internal {
     pub commands: Option<CommandResults>,
     #[serde(default, skip_serializing_if = "HistoryModel::is_inferred")]
     pub history_model: HistoryModel,
+    /// The service of each node, in a run of a Compose file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub services: BTreeMap<NodeId, String>,
     /// Whether a node sent data to these commands under faults; absent if that cannot be told.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_replied: Option<bool>,
@@ -78,6 +81,14 @@ pub struct Internal {
 }
 
 impl Manifest {
+    /// The id of the node with this id or service name.
+    pub fn node_named<'a>(&'a self, name: &'a str) -> &'a str {
+        let service = self.internal.services.iter().find(|it| it.1 == name);
+        service
+            .filter(|_| self.nodes.iter().all(|it| it.as_str() != name))
+            .map_or(name, |it| it.0.as_str())
+    }
+
     /// The nodes, followed by the client program if its log has the output of test commands.
     pub fn logging(&self) -> Vec<NodeId> {
         let runner =
@@ -134,10 +145,12 @@ pub struct CommandResults {
     pub invocations: BTreeMap<String, u64>,
     /// Whether any of them had an outcome that would be a violation.
     pub can_fail: bool,
-    /// The drivers and `anytime_` commands that succeeded, or ran until the harness stopped them.
+    /// The drivers that began before the last heal, and succeeded or were stopped by the harness.
     pub worked: u64,
-    /// Those that ended after a fault had taken effect.
-    pub worked_under_faults: u64,
+    /// When the last of them ended.
+    pub worked_until: u64,
+    /// The failures that count for nothing.
+    pub tolerated: u64,
     /// The invocations that died of a signal.
     pub killed: u64,
     /// The first of each command and status.

@@ -250,7 +250,9 @@ fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
             "invoke" => {
                 let (client, name) = (text(event, "client").to_owned(), operation_label(event));
                 let description = match node {
-                    "" => format!("client {client} invokes {name}"),
+                    "" | crate::assertions::CLIENT_PROGRAM => {
+                        format!("client {client} invokes {name}")
+                    }
                     node => format!("client {client} invokes {name} at {node}"),
                 };
                 open.insert(process, (client.clone(), name));
@@ -263,6 +265,10 @@ fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
                     other => other.to_string(),
                 });
                 let description = match (kind, error) {
+                    (_, status) if node == crate::assertions::CLIENT_PROGRAM => format!(
+                        "client {client}: {name} ends ({})",
+                        status.as_deref().unwrap_or("exit code 0")
+                    ),
                     ("ok", _) if text(event, "f") == "read" => {
                         let seen = event.get("value").cloned().unwrap_or(Json::Null);
                         format!("client {client}: {name} sees {seen} (reply from {node})")

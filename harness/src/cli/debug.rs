@@ -59,6 +59,7 @@ pub struct Arguments {
     syscalls: Option<Range<u64>>,
     /// Override the recorded system, for example if its file has moved.
     #[arg(long)]
+    #[arg(alias = "compose")]
     system: Option<String>,
     #[command(flatten)]
     overrides: OverrideFlags,
@@ -121,7 +122,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         );
     }
     let finding = first_finding(&replay.recorded);
-    let index = node_index(arguments, &replay.manifest.nodes, finding.as_ref())?;
+    let index = node_index(arguments, &replay.manifest, finding.as_ref())?;
     let node = &replay.manifest.nodes[index];
     let at = moment(arguments, replay.manifest.times.end, finding.as_ref())?;
     let (sender, syscalls) = mpsc::channel();
@@ -211,9 +212,10 @@ pub(super) fn has_gdb() -> bool {
 
 fn node_index(
     arguments: &Arguments,
-    nodes: &[NodeId],
+    manifest: &crate::manifest::Manifest,
     finding: Option<&Finding>,
 ) -> Result<usize, UsageError> {
+    let nodes = &manifest.nodes;
     let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
     // They become the names of directories that are created and removed.
     if let Some(name) = names.iter().find(|it| it.contains('/') || it.starts_with('.')) {
@@ -225,7 +227,7 @@ fn node_index(
         .as_deref()
         .or(found.or(nodes.first()).map(NodeId::as_str))
         .unwrap_or_default();
-    let index = names.iter().position(|it| *it == name);
+    let index = names.iter().position(|it| *it == manifest.node_named(name));
     index.ok_or_else(|| usage(format!("the run has no node {name:?}, only {}", names.join(", "))))
 }
 

@@ -45,6 +45,7 @@ pub struct Arguments {
     budget: Span,
     /// Override the recorded system, for example if its file has moved.
     #[arg(long)]
+    #[arg(alias = "compose")]
     system: Option<String>,
     #[command(flatten)]
     overrides: OverrideFlags,

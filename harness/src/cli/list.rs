@@ -29,6 +29,7 @@ pub struct Arguments {
     pattern: Option<String>,
     /// The system whose bugs, options, invariants or sites are listed: a built-in name or the path of a system file.
     #[arg(long, default_value = "raft", default_value_if("binary", ArgPredicate::IsPresent, None))]
+    #[arg(alias = "compose")]
     system: Option<String>,
     /// For sites: an executable or shared library to read instead of the system's.
     #[arg(long, value_name = "PATH")]

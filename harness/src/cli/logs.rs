@@ -127,10 +127,15 @@ fn logs(arguments: &Arguments) -> Result<(), String> {
 fn nodes(arguments: &Arguments, manifest: &Manifest) -> Result<Vec<NodeId>, String> {
     let logging = manifest.logging();
     let mut names: Vec<&str> = logging.iter().map(NodeId::as_str).collect();
-    if let Some(name) = arguments.node.iter().find(|name| !names.contains(&name.as_str())) {
+    if let Some(name) =
+        arguments.node.iter().find(|name| !names.contains(&manifest.node_named(name)))
+    {
         return Err(format!("unknown node `{name}`: this run has {}", names.join(", ")));
     }
-    names.retain(|name| arguments.node.is_empty() || arguments.node.iter().any(|it| it == name));
+    names.retain(|name| {
+        arguments.node.is_empty()
+            || arguments.node.iter().any(|it| manifest.node_named(it) == *name)
+    });
     Ok(names.into_iter().map(NodeId::new).collect())
 }
 

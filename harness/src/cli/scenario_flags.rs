@@ -303,7 +303,10 @@ pub fn compose(path: &str) -> Result<String, &'static str> {
 
 /// A path in a form that cannot be taken for a built-in name.
 fn existing(path: &str) -> std::io::Result<String> {
-    std::fs::metadata(path)?;
+    if std::fs::metadata(path)?.is_dir() {
+        // A run embeds no directory, so a replay must find this one from anywhere.
+        return Ok(std::path::absolute(path)?.display().to_string());
+    }
     Ok(if path.contains('/') { path.to_owned() } else { format!("./{path}") })
 }
 

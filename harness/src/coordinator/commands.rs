@@ -95,6 +95,8 @@ pub(super) struct Scheduler {
     ticks: u64,
     /// The latest invocation. It is also the id of its request.
     invocation: u32,
+    /// The last invocation before the last heal.
+    last_under_faults: u32,
     /// Kills that wait for the reply to the previous ones.
     kills: Vec<u32>,
     is_killing: bool,
@@ -121,6 +123,7 @@ impl Scheduler {
             draws: Stream::new(plan.seed, "test-commands"),
             ticks: 0,
             invocation: 0,
+            last_under_faults: u32::MAX,
             kills: Vec::new(),
             is_killing: false,
             node: plan.client_nodes.first()?.clone(),
@@ -155,14 +158,14 @@ impl Scheduler {
         (self.is_driving, self.due) = (true, now);
     }
 
-    /// Starts no further driver.
+    /// Drivers continue during the recovery, because replicas may catch up only with a write.
     pub fn healed(&mut self) {
-        self.is_driving = false;
-        self.queue.clear();
+        self.last_under_faults = self.invocation;
     }
 
     /// Queues the final commands, once the nodes are ready again.
     pub fn finish(&mut self, now: Nanos) {
+        self.is_driving = false;
         self.queue = self.of(|kind| kind.phase() == Kind::After.phase()).into();
         self.due = now.saturating_add(if self.queue.is_empty() { 0 } else { self.settle });
         let stops = self.queue.iter().any(|it| it.kind == Kind::Eventually);
@@ -265,13 +268,13 @@ impl Scheduler {
         self.slots[client].1 = Some(Running { command, invocation, deadline, kill: None });
     }
 
-    /// Handles the runner's reply. `has_faults`: whether a fault has taken effect.
+    /// Handles the runner's reply.
     pub fn answered(
         &mut self,
         now: Nanos,
         client: ClientIndex,
         reply: &AnyReply,
-        has_faults: bool,
+
         out: &mut Vec<Action>,
     ) {
         let clients = self.slots.len() as i64;
@@ -284,7 +287,11 @@ impl Scheduler {
             Ok(exited) => exited,
             Err(why) => {
                 // A configuration error must not replace the findings of a run.
-                let ending = if has_faults { Ending::HarnessFailed } else { Ending::Unsupported };
+                let ending = if self.results.worked > 0 {
+                    Ending::HarnessFailed
+                } else {
+                    Ending::Unsupported
+                };
                 self.ending = Some(ending(format!("command {}: {why}", command.name)));
                 return;
             }
@@ -307,15 +314,17 @@ impl Scheduler {
                 Outcome::Info(described.clone())
             },
             msg_ids: vec![invocation.into()],
-            node: None,
+            node: Some(results::assertions::CLIENT_PROGRAM.into()),
         }));
         *(if is_ok { &mut self.totals.ok } else { &mut self.totals.info }) += 1;
         *process += if is_ok { 0 } else { clients };
         self.results.killed += u64::from(matches!(status, ExitStatus::Signal { .. }));
         if is_ok || kill == Some(Kill::Stop) {
-            if command.kind.runs_under_faults() {
+            let is_load = command.kind.is_driver()
+                || command.kind == Kind::Anytime && self.of(Kind::is_driver).is_empty();
+            if is_load && invocation <= self.last_under_faults {
                 self.results.worked += 1;
-                self.results.worked_under_faults += u64::from(has_faults);
+                self.results.worked_until = now;
             }
             return;
         }
@@ -326,6 +335,7 @@ impl Scheduler {
             let why = format!("command {name} failed before the faults ({described}); {output}");
             self.ending = Some(Ending::NeverServed(why));
         }
+        self.results.tolerated += u64::from(verdict == CheckVerdict::Valid);
         if kill.is_some() && command.kind.is_driver() {
             // Only these are written for drivers that did not complete.
             self.queue.retain(|it| it.kind == Kind::Eventually);

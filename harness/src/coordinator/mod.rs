@@ -138,8 +138,7 @@ impl Coordinator {
     pub fn new(plan: Plan) -> Self {
         let replicas = plan.replicas();
         let probes_faults = plan.availability.is_some() && !plan.is_deterministic;
-        let members =
-            plan.byzantine.members(&plan.nodes[..plan.nodes.len() - plan.spared]).to_vec();
+        let members = plan.byzantine.members(&plan.nodes).to_vec();
         // Checks of progress during faults need a steady load.
         let has_lulls = plan.heuristics.has(Heuristic::Lulls)
             && plan.availability.is_none()
@@ -193,7 +192,7 @@ impl Coordinator {
                 confirmation: plan.confirmation,
                 script: plan.script,
                 clock_errors_max: plan.clock_errors_max,
-                nodes: members.len(),
+                nodes: members.len() - plan.spared,
                 clients: plan.clients,
                 can_halt: plan.can_halt,
                 is_deterministic: plan.is_deterministic,
@@ -407,13 +406,7 @@ impl Coordinator {
             Event::Answered { client, msg_id, reply } => {
                 let is_stopping = self.is_stopping();
                 if let Some(commands) = self.commands.as_mut().filter(|_| !is_stopping) {
-                    return commands.answered(
-                        now,
-                        client,
-                        &reply,
-                        self.faults.starvation.has_effect(),
-                        out,
-                    );
+                    return commands.answered(now, client, &reply, out);
                 }
                 let workload = &mut self.workload;
                 let (served, breach) =

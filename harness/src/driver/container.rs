@@ -149,7 +149,7 @@ impl Launcher {
         mounts.extend(LIBRARIES.iter().map(|it| (Access::ReadOnly, it.clone(), in_image(it))));
         if self.scratch.is_none() {
             // In lockstep the machine's sysfs would make runs differ between machines.
-            mounts.push((Access::Records, "/sys".into(), "/sys".into()));
+            mounts.push((Access::ReadOnly, "/sys".into(), "/sys".into()));
             mounts.push((Access::Records, self.run_dir.hosts(), "/etc/hosts".into()));
         }
         for volume in &container.volumes {
@@ -163,7 +163,10 @@ impl Launcher {
                 .clone()
                 .map(PathBuf::from)
                 .or_else(|| container.image.resolve(&target));
-            let is_empty = volume.source.is_none()
+            // Another container may have created a shared volume. A restart must not refill it.
+            let has_started = node.is_some_and(|it| self.init_states.contains_key(it));
+            let is_empty = !has_started
+                && volume.source.is_none()
                 && fs::read_dir(&path).is_ok_and(|mut it| it.next().is_none());
             if is_empty || !path.exists() {
                 let filled = self.fill_volume(source.as_deref(), &path);
@@ -242,7 +245,7 @@ impl Launcher {
     }
 }
 
-/// Copies a tree in sorted order, without `.git` and the directories that lead to `run`.
+/// Copies a tree in sorted order, without `.git` and the directories of `run` and earlier runs.
 fn copy(from: &Path, to: &Path, run: &Path, bytes_left: &mut u64) -> io::Result<()> {
     let file = from.symlink_metadata()?;
     let too_large = || io::Error::other("it has over 1 GiB; put the files into the image");
@@ -256,7 +259,14 @@ fn copy(from: &Path, to: &Path, run: &Path, bytes_left: &mut u64) -> io::Result<
         let mut names =
             fs::read_dir(from)?.map(|it| Ok(it?.file_name())).collect::<io::Result<Vec<_>>>()?;
         names.sort();
-        for name in names.iter().filter(|it| *it != ".git" && !run.starts_with(from.join(it))) {
+        let holds_runs = |dir: PathBuf| {
+            run.parent() == Some(&dir)
+                || dir.join("latest").is_symlink()
+                    && ["run.json", "plan.json"]
+                        .iter()
+                        .any(|it| dir.join("latest").join(it).exists())
+        };
+        for name in names.iter().filter(|it| *it != ".git" && !holds_runs(from.join(it))) {
             copy(&from.join(name), &to.join(name), run, bytes_left)?;
         }
     } else {

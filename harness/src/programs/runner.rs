@@ -241,9 +241,19 @@ impl Runner {
         let problem = match &self.spec.nodes[node] {
             Readiness::Ports(ports) => closed(ports),
             Readiness::Container(_) if !self.spec.records.join(READY).join(&marker).exists() => {
-                Some(format!(
-                    "`depends_on`, its job or its health check is pending (nodes/{node}/supervisor/{HEALTH_LOG})"
-                ))
+                Some(
+                    match std::fs::read_to_string(
+                        self.spec.records.join(READY).join(format!("{node}{HEALTH_LOG}")),
+                    ) {
+                        Ok(log) => format!(
+                            "its health check fails: {}",
+                            log.lines().last().unwrap_or_default()
+                        ),
+                        Err(_) => {
+                            "it waits for `depends_on`, or its job has not completed".to_owned()
+                        }
+                    },
+                )
             }
             Readiness::Container(ports) => closed(ports).filter(|_| !self.has_waited(&marker)),
             Readiness::Command(argv) => {

@@ -359,9 +359,11 @@ impl Prepared {
         if let Some(commands) = &self.system.commands {
             manifest.internal.commands = Some(Default::default());
             manifest.internal.history_model = commands.history.clone();
-            // The system's client program shares the commands' links.
-            manifest.internal.nodes_replied = commands.client.is_none().then_some(false);
+            // The system's client program and `ready` share the commands' links.
+            manifest.internal.nodes_replied =
+                (commands.client.is_none() && commands.ready.is_empty()).then_some(false);
         }
+        manifest.internal.services = self.system.services(nodes);
         note_parts(&mut manifest, &parts);
         manifest
     }
@@ -408,12 +410,10 @@ impl Prepared {
                 "{system_dir}/",
                 compose.map(|it| (&*it.text, &*it.files)),
             );
-            // Interpolation depends on the environment.
-            let digest = compose.map(|it| blake3::hash(it.text.as_bytes()).to_hex().to_string());
-            snapshot
-                .inputs
-                .programs
-                .extend(digest.map(|it| ("the interpolated Compose file".to_owned(), Some(it))));
+            for (name, value) in &self.system.variables {
+                let digest = blake3::hash(format!("{value:?}").as_bytes()).to_hex().to_string();
+                snapshot.inputs.programs.insert(format!("variable {name}"), Some(digest));
+            }
         }
         snapshot.inputs.programs.extend(self.system.image_digests());
         let mut commands = self.host_commands();

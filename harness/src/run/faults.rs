@@ -288,6 +288,9 @@ pub fn check_fault(
             kind.backends().join(" or ")
         )));
     }
+    if let Some(why) = system.unfit_for_images(name) {
+        return Err(UsageError(format!("fault {name} is unsupported: {why}")));
+    }
     let action = (kind.needs == Some(Need::Action)).then(|| operators::request(kind).to_owned());
     if let Some(since) = action.as_ref().and_then(|it| system.action.get(it)?.since.as_ref())
         && (!system.is_at_least(since)

@@ -357,11 +357,15 @@ impl Prepared {
         }
         warnings.extend(faults::unsupported_triggers(scenario, system, describe.as_ref()));
         warnings.extend(self.idle_byzantine());
+        let ignored = system.commands.iter().flat_map(|it| &it.ignored);
+        warnings.extend(
+            ignored.map(|it| format!("{it} is ignored: it lacks the prefix of a test command")),
+        );
         if let Some(compose) = &system.compose {
-            let nodes = self.nodes();
-            let services = nodes
-                .iter()
-                .filter_map(|it| Some(format!("{it} is {}", system.roles.of(it, &nodes)?.0)));
+            let services = system
+                .services(&self.nodes())
+                .into_iter()
+                .map(|(node, name)| format!("{node} is {name}"));
             warnings.push(Vec::from_iter(services).join(", "));
             warnings
                 .extend(compose.notes.iter().filter(|it| !it.starts_with("first run")).cloned());
@@ -585,6 +589,12 @@ fn check_mode(mode: Mode, system: &System) -> Result<(), UsageError> {
 fn check_roles(scenario: &Settings, system: &System) -> Result<(), UsageError> {
     system.check_node_count(scenario.nodes).map_err(UsageError)?;
     let nodes = system.nodes(scenario.nodes);
+    let spared = &nodes[nodes.len() - system.spared(&nodes)..];
+    if let Some(node) = spared.iter().find(|node| {
+        scenario.fault.iter().flat_map(|it| &it.targets).any(|it| it.as_str() == node.as_str())
+    }) {
+        return Err(UsageError(format!("a `[[fault]]` names {node}, which is spared")));
+    }
     let serving = system.client_nodes(&nodes);
     let mut named = scenario.op.iter().filter_map(|op| op.node.as_ref());
     match named.find(|node| nodes.contains(node) && !serving.contains(node)) {

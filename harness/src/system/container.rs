@@ -111,17 +111,46 @@ impl System {
             open(reference, &places)
                 .is_ok_and(|it| it.resolve("/opt/antithesis/test/v1".as_ref()).is_some())
         };
-        let translation = compose::translate(path, &|name| std::env::var(name).ok(), &has_tests);
+        let variables = std::cell::RefCell::new(BTreeMap::new());
+        let variable = |name: &str| {
+            variables
+                .borrow_mut()
+                .entry(name.to_owned())
+                .or_insert(std::env::var(name).ok())
+                .clone()
+        };
+        let translation = compose::translate(path, &variable, &has_tests);
         let translation = translation.map_err(SystemError::Malformed)?;
         let system =
             System::parse(&translation.text, &format!("the translation of {}", path.display()))?;
-        Ok(System { compose: Some(translation), ..system })
+        Ok(System { compose: Some(translation), variables: variables.take(), ..system })
     }
 
     /// The nodes' roles, and that of the test commands.
     pub fn all_roles(&self) -> impl Iterator<Item = &Role> {
         let of_commands = self.commands.iter().flat_map(|it| &it.container);
         self.roles.0.iter().map(|it| &it.1).chain(of_commands)
+    }
+
+    /// The Compose service of each node.
+    pub fn services(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, String> {
+        let service = |it: &NodeId| Some((it.clone(), self.roles.of(it, nodes)?.0.clone()));
+        nodes.iter().filter(|_| self.compose.is_some()).filter_map(service).collect()
+    }
+
+    /// Why a fault would leave containers with files that they never had.
+    pub fn unfit_for_images(&self, fault: &str) -> Option<&'static str> {
+        let mut seen = std::collections::BTreeSet::new();
+        let copies = self
+            .all_roles()
+            .flat_map(|it| std::iter::repeat_n(it, it.count.unwrap_or(2).min(2) as usize));
+        let has_shared =
+            copies.flat_map(|it| &it.volumes).flat_map(|it| &it.name).any(|it| !seen.insert(it));
+        match fault {
+            "restart-stale" if self.has_images() => Some("it cannot restore the layer of an image"),
+            "restart-empty" if has_shared => Some("it would split a shared volume"),
+            _ => None,
+        }
     }
 
     pub fn has_images(&self) -> bool {

@@ -93,6 +93,9 @@ pub struct System {
     /// Present if the file is the translation of a Compose file.
     #[serde(skip)]
     pub compose: Option<compose::Translation>,
+    /// The environment variables that this translation has read.
+    #[serde(skip)]
+    pub variables: BTreeMap<String, Option<String>>,
     /// Prepares a node's data directory.
     #[serde(default, skip_serializing_if = "Commands::is_empty")]
     pub init: Commands,

@@ -131,6 +131,9 @@ pub struct TestCommands {
     /// The commands of each template. A run uses one template.
     #[serde(skip)]
     pub templates: Vec<Vec<TestCommand>>,
+    /// Executables in a template whose names have no known prefix.
+    #[serde(skip)]
+    pub ignored: Vec<String>,
     /// The system's own client program, which still serves the health checks.
     #[serde(skip)]
     pub client: Option<Client>,
@@ -164,8 +167,15 @@ impl TestCommands {
     /// The commands at a path. A directory or program keeps the other keys of `own`.
     fn load(name: &str, own: TestCommands, places: &mut Places) -> Result<TestCommands, String> {
         let path = std::path::absolute(name).map_err(|error| format!("{name}: {error}"))?;
-        // The path is one of the host.
-        let own = TestCommands { container: None, ..own };
+        // The path is one of the host, where commands for an image must not run.
+        let own = match own.container {
+            None => own,
+            Some(_) => TestCommands {
+                violations: own.violations,
+                timeout: own.timeout,
+                ..TestCommands::default()
+            },
+        };
         if path.is_dir() {
             let directory = Some(literal(path.display()));
             return Ok(TestCommands { directory, during: Commands::default(), ..own });
@@ -215,7 +225,12 @@ impl TestCommands {
     }
 
     /// The template in a directory or, if `may_descend`, those in its subdirectories.
-    fn read(&self, dir: &Path, may_descend: bool) -> Result<Vec<Vec<TestCommand>>, String> {
+    fn read(
+        &self,
+        dir: &Path,
+        may_descend: bool,
+        ignored: &mut Vec<String>,
+    ) -> Result<Vec<Vec<TestCommand>>, String> {
         let container = self.container.as_ref().and_then(|it| it.container.as_ref());
         let on_host = |path: &Path| {
             container.map_or(path.to_owned(), |it| it.host_path(path).unwrap_or_default())
@@ -242,12 +257,18 @@ impl TestCommands {
                     return Err(not_executable(&path));
                 }
                 own.push(self.command(name, *kind, vec![literal(path.display())], true));
+            } else if is_program(&on_host(&path)) {
+                ignored.push(path.display().to_string());
             }
         }
         if !own.is_empty() {
             return Ok(vec![own]);
         }
-        Ok(below.iter().map(|it| self.read(it, false)).collect::<Result<Vec<_>, _>>()?.concat())
+        Ok(below
+            .iter()
+            .map(|it| self.read(it, false, ignored))
+            .collect::<Result<Vec<_>, _>>()?
+            .concat())
     }
 
     fn find_templates(&mut self, places: &Places) -> Result<(), String> {
@@ -255,7 +276,9 @@ impl TestCommands {
         if let Some(directory) = &self.directory {
             let directory = fill(directory, places).map_err(|error| error.to_string())?;
             let path = std::path::absolute(&directory).map_err(|error| error.to_string())?;
-            templates = self.read(&path, true)?;
+            let mut ignored = Vec::new();
+            templates = self.read(&path, true, &mut ignored)?;
+            self.ignored = ignored;
             if templates.is_empty() {
                 let prefixes = PREFIXES.map(|it| it.0).join(", ");
                 return Err(format!(
@@ -291,6 +314,10 @@ impl System {
         let (own, name) = (self.commands.take(), &self.name);
         let has_client_port = self.ports.number(Ports::CLIENT).is_some();
         if !TestCommands::is_workload(workload) {
+            if self.client.is_none() && self.compose.is_some() && !has_client_port {
+                let why = "no service has tests in /opt/antithesis/test/v1: name yours with --commands PATH";
+                return Err(format!("{why}, or add a `client` to `x-whitewater`"));
+            }
             if self.client.is_none() && self.has_networks() && !has_client_port {
                 return Err(format!(
                     "system {name} has no `client` program, and `ports` has none called `client` for \

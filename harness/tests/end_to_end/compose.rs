@@ -34,10 +34,11 @@ x-whitewater:
 /// Writes to its layer, a volume and a bind mount without a sync, and then serves `status`. Power
 /// loss spares `/whitewater-node`.
 const DB: &str = r#"test "$UID $HOSTNAME $(</data/setup)" = "70 primary done"
+echo began
 chown 5:5 /data
 if (: >/scripts/new) 2>/dev/null; then exit 9; fi
 for file in /layer /data/file /host/file; do
-  if [ -e /whitewater-node/started ] && [ ! -s $file ]; then echo "lost $file"; exit 7; fi
+  if [ -e /whitewater-node/started ] && [ ! -s $file ]; then echo "lost $file" >/dev/stderr; exit 7; fi
   echo written >$file
 done
 : >/whitewater-node/started
@@ -104,4 +105,6 @@ fn power_loss_reaches_the_layer_and_the_printed_system_file_runs() {
     assert!(check(&verdict, "unexpected-exit")["reason"].as_str().unwrap().contains("lost /"));
     let faults = std::fs::read_to_string(scene.only_run("out").join("faults.jsonl")).unwrap();
     assert!(faults.contains("layer"), "{faults}");
+    let log = std::fs::read_to_string(scene.only_run("out").join("nodes/n1/log")).unwrap();
+    assert!(log.starts_with("began"), "/dev/stderr does not truncate it: {log}");
 }

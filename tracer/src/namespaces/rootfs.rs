@@ -80,6 +80,12 @@ impl Rootfs {
         let devices = DEVICES.iter().map(|it| Path::new("/dev").join(it)).filter(|it| it.exists());
         let memory = ["/dev", "/dev/shm"].map(|it| (Access::Memory, PathBuf::new(), it.into()));
         let devices = devices.map(|it| (Access::Records, it.clone(), it));
+        // Entrypoints tune these, which would change the machine if the caller is root.
+        let global = ["fs", "kernel", "vm"]
+            .into_iter()
+            .map(|it| Path::new("/proc/sys").join(it))
+            .filter(|it| it.exists());
+        let devices = devices.chain(global.map(|it| (Access::ReadOnly, it.clone(), it)));
         let mut mounts = Vec::new();
         for (access, source, target) in memory.into_iter().chain(devices).chain(self.mounts.clone())
         {

@@ -54,6 +54,7 @@ pub struct Arguments {
     mark: Option<Mark>,
     /// Override the recorded system, for example if its file has moved.
     #[arg(long)]
+    #[arg(alias = "compose")]
     system: Option<String>,
     #[command(flatten)]
     overrides: OverrideFlags,

@@ -18,8 +18,9 @@ impl Faults {
         let views = &views[..views.len() - nodes.spared];
         let PendingFault { id, kind, targets, params, .. } = pending;
         let (members, heuristics) = (nodes.byzantine.members(views), self.source.heuristics);
+        let is_target = |at: &usize| *at < members.len();
         let preferred = targets.first().or(pending.actor.as_ref());
-        let mut trigger_node = preferred.and_then(|id| nodes.member(id));
+        let mut trigger_node = preferred.and_then(|id| nodes.member(id)).filter(is_target);
         if !heuristics.has(Heuristic::LeaderBias) && !pending.is_scripted {
             let any = self.choices.at(!u64::from(id.0)).below(members.len() as u64);
             trigger_node.get_or_insert(any as usize);
@@ -35,8 +36,11 @@ impl Faults {
             can_halt: self.can_halt
                 && heuristics.has(Heuristic::Halts)
                 && pending.cause["when"].get("site").is_none(),
-            leader: nodes.leader().or(nodes.presumed_leader.filter(|at| *at < members.len())),
-            led_before: nodes.led_before(),
+            leader: nodes
+                .leader()
+                .or(nodes.presumed_leader.filter(|at| *at < members.len()))
+                .filter(is_target),
+            led_before: nodes.led_before().filter(is_target),
             trigger_node,
             clock_error_max: clock_error_max.copied(),
             aim: Aim { may_spare: !pending.is_scripted, ..self.aim },

@@ -33,10 +33,6 @@ impl Starvation {
         self.first_effect.get_or_insert((now, self.totals));
     }
 
-    pub fn has_effect(&self) -> bool {
-        self.first_effect.is_some()
-    }
-
     /// Whether drawn faults are skipped. One success per client is discounted, because that
     /// operation may have been in flight when the first fault took effect.
     pub fn is_starved(&self, now: Nanos, clients: u64) -> bool {

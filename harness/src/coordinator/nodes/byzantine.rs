@@ -29,7 +29,7 @@ impl Nodes {
     /// The index of a node, or for a twin that of its original.
     pub fn member(&self, id: &NodeId) -> Option<usize> {
         let identity = self.byzantine.identity(id);
-        self.iter().take(self.members()).position(|node| node.id == *identity)
+        self.iter().position(|node| node.id == *identity)
     }
 
     pub(super) fn members(&self) -> usize {

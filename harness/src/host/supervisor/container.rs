@@ -4,28 +4,33 @@
 
 use std::convert::Infallible;
 use std::fs::{self, File};
-use std::io;
-use std::os::unix::process::CommandExt as _;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::CloneFlags;
-use nix::unistd::{ForkResult, fork};
+use nix::sys::signal::{SigSet, SigmaskHow, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::{ForkResult, dup2_stderr, dup2_stdout, fork};
+use rustix::process::{WaitOptions, wait};
 use serde::{Deserialize, Serialize};
 use tracer::rootfs::{self, Rootfs};
 
 use super::{ExitCause, Process, cannot, command, exit_status, spawn};
-use crate::host::guardian::NODE_VARIABLE;
+use crate::host::guardian::{ExitStatus, NODE_VARIABLE};
 
 /// The hidden subcommand that enters an image in real time. The tracer does so itself.
 pub const SUBCOMMAND: &str = "__container";
 /// A directory of the run. Containers see it in [`RECORDS`].
 pub const READY: &str = "ready";
 pub const RECORDS: &str = "/.whitewater";
-/// The output of the latest health check, in the supervisor's directory.
-pub const HEALTH_LOG: &str = "health.log";
+/// Follows a node's name in [`READY`], for the output of its latest health check.
+pub const HEALTH_LOG: &str = ".log";
 
 const POLL: Duration = Duration::from_millis(250);
 /// Docker's default timeout of a health check is 30 s.
@@ -55,13 +60,57 @@ pub(super) fn enter(mut args: impl Iterator<Item = String>) -> Result<Infallible
     Err(format!("cannot execute the supervisor in the image: {error}"))
 }
 
+/// Forks. The child returns `None`, and writes to a pipe as under Docker: `>/dev/stderr` would
+/// truncate a log file. The parent copies that pipe to the log, and returns the child's status.
+fn relay_output(keeps_stdout: bool) -> io::Result<Option<ExitStatus>> {
+    let (mut output, writer) = io::pipe()?;
+    let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+    // SAFETY: the supervisor has a single thread.
+    if unsafe { fork() }?.is_child() {
+        mask.thread_set_mask()?;
+        dup2_stderr(&writer)?;
+        if !keeps_stdout {
+            dup2_stdout(&writer)?;
+        }
+        return Ok(None);
+    }
+    let exits = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), SfdFlags::SFD_NONBLOCK)?;
+    let (mut buffer, mut status) = (vec![0; 1 << 20], None);
+    loop {
+        let mut fds = [output.as_fd(), exits.as_fd()].map(|it| PollFd::new(it, PollFlags::POLLIN));
+        let _ =
+            poll(&mut fds, if status.is_some() { PollTimeout::ZERO } else { PollTimeout::NONE });
+        let [has_output, has_signal] = fds.map(|it| it.any() == Some(true));
+        if has_output {
+            let length = output.read(&mut buffer)?;
+            // The harness notices a full disk by its own records.
+            let _ = io::stderr().write_all(&buffer[..length]);
+        }
+        if status.is_some() {
+            return Ok(status);
+        }
+        if has_signal {
+            exits.read_signal()?;
+            status = wait(WaitOptions::NOHANG)?
+                .map(|it| exit_status(ExitStatusExt::from_raw(it.1.as_raw())));
+        }
+    }
+}
+
 fn marker(name: &str) -> PathBuf {
     Path::new(RECORDS).join(READY).join(name)
 }
 
 impl Lifecycle {
     /// Precedes all commands.
-    pub(super) fn prepare(&self) -> Result<(), ExitCause> {
+    pub(super) fn prepare(&self, has_processes: bool) -> Result<(), ExitCause> {
+        if !self.signals.is_empty() {
+            match relay_output(has_processes).map_err(cannot("relay the output"))? {
+                None => {}
+                Some(ExitStatus::Code { code }) => std::process::exit(code),
+                Some(status) => return Err(ExitCause::Terminated(status)),
+            }
+        }
         rootfs::ignore_ownership().map_err(cannot("install a seccomp filter"))?;
         fs::create_dir_all(&self.workdir)
             .and_then(|()| std::env::set_current_dir(&self.workdir))
@@ -78,7 +127,7 @@ impl Lifecycle {
     }
 
     /// Arranges for the signal of readiness. For a job it runs `main`, and never returns.
-    pub(super) fn begin(&self, main: &Process, directory: &Path) -> Result<(), ExitCause> {
+    pub(super) fn begin(&self, main: &Process) -> Result<(), ExitCause> {
         if self.is_job {
             let status = spawn(command(&main.command).envs(&main.env))?.wait();
             let status = status.map_err(cannot("wait for the job"))?;
@@ -102,7 +151,7 @@ impl Lifecycle {
                 .map_err(cannot("wait for a child"));
         }
         if fork()?.is_child() {
-            let log = directory.join(HEALTH_LOG);
+            let log = marker(&format!("{}{HEALTH_LOG}", self.signals[0]));
             let note = |error: &io::Error| {
                 drop(fs::write(&log, format!("{}: {error}\n", self.healthcheck[0])))
             };

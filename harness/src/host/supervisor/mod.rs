@@ -2,7 +2,7 @@
 //!
 //! It is the harness's own binary, single-threaded, and runs inside the node's namespaces; in
 //! lockstep it is traced like the product. It switches the user, runs `init`, and execs the main
-//! command. Only a node with several processes keeps it as their parent.
+//! command. Only a node with an image or several processes keeps it as their parent.
 
 pub mod container;
 mod processes;
@@ -71,7 +71,8 @@ pub enum ExitCause {
     Init { command: String, status: ExitStatus },
     /// A process exited unprompted.
     Process { name: String, status: ExitStatus },
-    /// All processes exited after SIGTERM, the main one with this status; or a job failed.
+    /// All processes exited after SIGTERM, the main one with this status; or a container's
+    /// command ended so.
     Terminated(ExitStatus),
 }
 
@@ -113,11 +114,11 @@ fn run(directory: &Path) -> Result<std::convert::Infallible, ExitCause> {
     if let Some((uid, gid)) = spec.user {
         switch_user(uid, gid).map_err(cannot("create a user namespace for `user`"))?;
     }
-    spec.container.iter().try_for_each(container::Lifecycle::prepare)?;
+    spec.container.iter().try_for_each(|it| it.prepare(spec.processes.len() > 1))?;
     if !spec.init.is_empty() {
         initialize(&spec, directory)?;
     }
-    spec.container.iter().try_for_each(|it| it.begin(&spec.processes[0], directory))?;
+    spec.container.iter().try_for_each(|it| it.begin(&spec.processes[0]))?;
     let [main] = &spec.processes[..] else { return processes::supervise(&spec) };
     let error = command(&main.command).envs(&main.env).exec();
     Err(cannot(&format!("execute {}", main.command[0]))(error))

@@ -1,8 +1,10 @@
 //! The checks of a run with test commands: their exits, their history, and whether they did any work.
 
+use std::collections::BTreeSet;
+
 use checker::transactions::Requirement;
 use results::history::HistorySource;
-use results::{Check, CheckVerdict, RunDir, RunVerdict};
+use results::{Check, CheckVerdict, FaultEvent, RunDir, RunVerdict};
 use serde_json::json;
 
 use crate::host::crash_log;
@@ -70,6 +72,24 @@ pub fn exits(results: &CommandResults) -> Check {
     }
 }
 
+/// What a valid verdict does not say about the commands.
+pub fn not_covered(manifest: &Manifest) -> Vec<String> {
+    let Some(results) = &manifest.internal.commands else { return Vec::new() };
+    let tolerated =
+        results.failures.iter().find(|it| it.verdict == CheckVerdict::Valid).map(|it| {
+            format!(
+                "failed commands that `commands.violations` does not list ({}), such as {} with {}",
+                results.tolerated, it.name, it.status
+            )
+        });
+    let traffic = manifest
+        .internal
+        .nodes_replied
+        .is_none()
+        .then(|| "whether the commands reached the nodes".to_owned());
+    tolerated.into_iter().chain(traffic).collect()
+}
+
 /// The histories that the commands wrote, each with its verdict.
 ///
 /// # Errors
@@ -132,8 +152,8 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
 
 /// The counts for `vacuity`. Unlike an operation, one command may span all faults.
 pub fn activity(results: &CommandResults, tally: Tally) -> Tally {
-    let under_faults = results.worked_under_faults;
-    let ok = results.worked;
+    let under_faults = tally.ok_under_faults.max(results.worked.min(1));
+    let ok = results.worked.max(tally.ok);
     Tally {
         ok,
         ok_invoked_after_first_effect: under_faults,
@@ -143,11 +163,15 @@ pub fn activity(results: &CommandResults, tally: Tally) -> Tally {
 }
 
 /// Restates `vacuity` if the commands did no work.
-pub fn vacuity(manifest: &Manifest, has_faults: bool, check: Check) -> Check {
+pub fn vacuity(manifest: &Manifest, faults: &[FaultEvent], check: Check) -> Check {
     let Some(results) = &manifest.internal.commands else { return check };
+    // The effect of a network fault is recorded only when it ends.
+    let effective =
+        BTreeSet::from_iter(faults.iter().filter(|it| it.shows_effect()).map(|it| it.id));
+    let first_fault = faults.iter().find(|it| effective.contains(&it.id)).map_or(0, |it| it.time);
     let reason = if manifest.times.healed_at.is_none() {
         return check;
-    } else if results.worked == 0 || has_faults && results.worked_under_faults == 0 {
+    } else if results.worked_until <= first_fault {
         let failure = results.failures.last().map(|it| format!(": {}", describe(it)));
         format!("no command succeeded under faults{}", failure.unwrap_or_default())
     } else if manifest.internal.nodes_replied == Some(false) {

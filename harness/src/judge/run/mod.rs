@@ -144,6 +144,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
     let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
     uncovered.extend(run_checks::skipped_faults(&manifest.scenario, &faults));
+    uncovered.extend(commands::not_covered(&manifest));
     uncovered.extend(power_loss::not_covered(&faults));
     checks.extend(Check::not_covered(&uncovered));
     let scanned = coverage::scan(run, &manifest);
@@ -160,7 +161,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.push(run_checks::node_contract(&manifest));
     checks.push(damage.add_to(run_checks::completed(&manifest)));
     if let Some(vacuity) = vacuity {
-        let mut vacuity = commands::vacuity(&manifest, fault_times.is_some(), vacuity);
+        let mut vacuity = commands::vacuity(&manifest, &faults, vacuity);
         damage.require(&run.history(), &mut vacuity);
         damage.require(&run.faults(), &mut vacuity);
         checks.push(vacuity);

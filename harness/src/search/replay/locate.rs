@@ -71,7 +71,11 @@ pub fn compare_programs(manifest: &Manifest, prepared: &Prepared, frontend: &dyn
 }
 
 fn differs(binary: &str) -> String {
-    format!("{binary} differs from the recorded binary: the replay may diverge")
+    let kind = ["image", "variable"]
+        .into_iter()
+        .find(|it| binary.starts_with(&format!("{it} ")))
+        .unwrap_or("binary");
+    format!("{binary} differs from the recorded {kind}: the replay may diverge")
 }
 
 struct Locator<'a> {
