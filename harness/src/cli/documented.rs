@@ -101,7 +101,12 @@ fn every_command_in_the_documentation_is_accepted() {
     for file in files() {
         for words in commands(&shown(&file)) {
             if words.get(1).is_some_and(|name| names.contains(&name.as_str())) {
-                if let Err(error) = program.clone().try_get_matches_from(&words) {
+                // Examples name the reader's programs, which `--node` and `--commands` look up.
+                let is_program =
+                    |at: usize| at > 0 && ["--node", "--commands"].contains(&&*words[at - 1]);
+                let local =
+                    (0..words.len()).map(|at| if is_program(at) { "/bin/sh" } else { &words[at] });
+                if let Err(error) = program.clone().try_get_matches_from(local) {
                     refused.push(format!("{}: {}: {error}", file.display(), words.join(" ")));
                 }
                 seen += 1;

@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 use protocol::NodeId;
 use tracer::rootfs::{Access, OWN_PROGRAMS, Rootfs};
 
-use super::node_files::{Launcher, PrepareError};
+use super::launcher::{Launcher, PrepareError};
 use crate::host::supervisor::container::{self, Lifecycle, READY, RECORDS};
 use crate::programs::runner;
 use crate::system::{Container, Places, Role, Volume};

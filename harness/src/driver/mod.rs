@@ -10,6 +10,7 @@ pub(crate) mod data_dir;
 mod drive_error;
 mod health_check;
 mod initialization;
+mod launcher;
 mod limits;
 mod node_files;
 mod real_time;

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 use protocol::any::AnyRequest;
-use protocol::launch::{LAUNCH_FORMAT, Lockstep, NodeConfig, Timing};
-use results::{RunDir, write_atomically};
+use protocol::launch::{LAUNCH_FORMAT, Lockstep, NodeConfig};
+use results::write_atomically;
 use tracer::mounts::NamedPaths;
 
 use super::container::{NODE_FOLDER, complete_env};
 use super::health_check::HealthCheck;
-use super::initialization::{self, InitState};
+use super::initialization;
+pub use super::launcher::{Launcher, PrepareError};
 use super::{data_dir, limits};
 use crate::coordinator::event::{Change, DataChange};
 use crate::host::crash_log;
@@ -21,63 +22,9 @@ use crate::host::supervisor::{self, DIRECTORY, EXIT_CAUSE, INIT_LOG, INITIALIZED
 use crate::net::Addresses;
 use crate::net::{Ports, netns};
 
-use crate::system::options::Values;
 use crate::system::{
-    Byzantine, MAIN_PROCESS, NodeSpec, Places, Restart, RestartData, System, SystemError, Upgrade,
-    file_path, fill,
+    Byzantine, MAIN_PROCESS, NodeSpec, Places, RestartData, SystemError, Upgrade, file_path, fill,
 };
-
-/// Launch settings shared by all nodes.
-pub struct Launcher {
-    /// Where the run is recorded.
-    pub run_dir: RunDir,
-    /// In lockstep, holds the nodes' data directories.
-    pub scratch: Option<PathBuf>,
-    /// The system under test.
-    pub system: System,
-    /// The nodes that no longer start with the plain `command`.
-    pub restarts: BTreeMap<NodeId, Restart>,
-    /// The nodes that run the version of `upgrade_to`.
-    pub upgraded: BTreeSet<NodeId>,
-    /// How far each node is initialised.
-    pub init_states: BTreeMap<NodeId, InitState>,
-    /// All nodes, twins included.
-    pub nodes: Vec<NodeId>,
-    pub byzantine: Byzantine,
-    /// Placeholders that hold for all nodes.
-    pub places: Places,
-    /// Nodes' timing.
-    pub timing: Timing,
-    /// The run's seed.
-    pub seed: u64,
-    /// Unix time in ns at which the run's time is zero.
-    pub epoch_ns: u64,
-    /// The initial `CLOCK_REALTIME` in traced lockstep.
-    pub begins_ns: u64,
-    /// Seeded bugs.
-    pub bugs: Vec<String>,
-    /// Values of the nodes' options.
-    pub options: Values,
-    /// Whether nodes trace.
-    pub trace: bool,
-    /// The observers that write the traces instead.
-    pub observe: Option<crate::observe::Settings>,
-    /// Whether the clocks of nodes can be set in real time.
-    pub sets_clocks: bool,
-    /// Edits messages in transit. Traced lockstep over TCP does not support it.
-    pub rewrite: Option<crate::net::Rewrite>,
-}
-
-/// A node cannot be prepared; always the harness's own failure or a bad system file.
-#[derive(Debug, thiserror::Error)]
-pub enum PrepareError {
-    /// The system file's command.
-    #[error(transparent)]
-    System(#[from] SystemError),
-    /// The run directory.
-    #[error(transparent)]
-    Results(#[from] results::Error),
-}
 
 impl Launcher {
     /// Writes `node.json` for an incarnation and says how to start it.

@@ -372,7 +372,7 @@ mod tests {
             ("[roles.a]\n[roles.b]", "`a` and `b` both lack"),
             ("[roles.a]\ncount = 0", "at least 1"),
             ("[roles.a]\ncommand = []\nargs = [\"x\"]", "needs a `command`"),
-            ("[roles.a]\nuser = \"x\"", "unknown field `user`"),
+            ("[roles.a]\nuser = \"x\"", "but no `image`"),
             ("[join.a]\neach = \"\"\nrole = \"b\"", "[roles.b]"),
             ("init = \"initdb\"", "x.toml:3:8: expected a command"),
             ("[files]\n\"data/a\" = \"\"\n\"{data_dir}/a\" = \"\"", "are the same file"),

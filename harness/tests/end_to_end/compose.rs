@@ -38,8 +38,8 @@ echo began
 chown 5:5 /data
 if (: >/scripts/new) 2>/dev/null; then exit 9; fi
 for file in /layer /data/file /host/file; do
-  if [ -e /whitewater-node/started ] && [ ! -s $file ]; then echo "lost $file" >/dev/stderr; exit 7; fi
-  echo written >$file
+  if [ -e /whitewater-node/started ] && ! (read -r line <$file && [ "$line" = written ]); then echo "lost $file" >/dev/stderr; exit 7; fi
+  tee $file <<<written
 done
 : >/whitewater-node/started
 cd /.whitewater/bin
@@ -61,7 +61,7 @@ fn project(name: &str) -> Option<Scene> {
     if !allows_with(&scene, "traced-programs", Some("bash")) {
         return None;
     }
-    ["/bin/bash", "/bin/sleep", "/bin/chown"]
+    ["/bin/bash", "/bin/sleep", "/bin/chown", "/usr/bin/tee"]
         .iter()
         .for_each(|it| install(&scene.path("image"), it));
     scene.file("compose.yml", COMPOSE);

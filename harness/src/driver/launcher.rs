@@ -1,0 +1,64 @@
+//! The settings with which nodes, containers and the client program are started.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use protocol::NodeId;
+use protocol::launch::Timing;
+use results::RunDir;
+
+use super::initialization::InitState;
+use crate::system::options::Values;
+use crate::system::{Byzantine, Places, Restart, System, SystemError};
+
+/// Launch settings shared by all nodes.
+pub struct Launcher {
+    /// Where the run is recorded.
+    pub run_dir: RunDir,
+    /// In lockstep, holds the nodes' data directories.
+    pub scratch: Option<PathBuf>,
+    /// The system under test.
+    pub system: System,
+    /// The nodes that no longer start with the plain `command`.
+    pub restarts: BTreeMap<NodeId, Restart>,
+    /// The nodes that run the version of `upgrade_to`.
+    pub upgraded: BTreeSet<NodeId>,
+    /// How far each node is initialised.
+    pub init_states: BTreeMap<NodeId, InitState>,
+    /// All nodes, twins included.
+    pub nodes: Vec<NodeId>,
+    pub byzantine: Byzantine,
+    /// Placeholders that hold for all nodes.
+    pub places: Places,
+    /// Nodes' timing.
+    pub timing: Timing,
+    /// The run's seed.
+    pub seed: u64,
+    /// Unix time in ns at which the run's time is zero.
+    pub epoch_ns: u64,
+    /// The initial `CLOCK_REALTIME` in traced lockstep.
+    pub begins_ns: u64,
+    /// Seeded bugs.
+    pub bugs: Vec<String>,
+    /// Values of the nodes' options.
+    pub options: Values,
+    /// Whether nodes trace.
+    pub trace: bool,
+    /// The observers that write the traces instead.
+    pub observe: Option<crate::observe::Settings>,
+    /// Whether the clocks of nodes can be set in real time.
+    pub sets_clocks: bool,
+    /// Edits messages in transit. Traced lockstep over TCP does not support it.
+    pub rewrite: Option<crate::net::Rewrite>,
+}
+
+/// A node cannot be prepared; always the harness's own failure or a bad system file.
+#[derive(Debug, thiserror::Error)]
+pub enum PrepareError {
+    /// The system file's command.
+    #[error(transparent)]
+    System(#[from] SystemError),
+    /// The run directory.
+    #[error(transparent)]
+    Results(#[from] results::Error),
+}
