@@ -69,7 +69,7 @@ pub enum Readiness {
     /// One of them accepts a connection, or there are none.
     Ports(Vec<u16>),
     Command(Vec<String>),
-    /// Its supervisor says so, and one of these ports is open or [`GRACE`] has passed.
+    /// Its supervisor says so, and one of these ports is open or `GRACE` has passed.
     Container(Vec<u16>),
 }
 
