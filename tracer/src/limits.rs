@@ -6,6 +6,9 @@ use std::time::Duration;
 pub const SPIN_TIME: Duration = Duration::from_millis(100);
 /// Maximum number of instructions single-stepped to detect a spin loop.
 pub const STEPS_MAX: usize = 10_000;
+
+/// The same at the first interrupt, which mostly meets ordinary computation.
+pub(crate) const STEPS_FIRST: usize = 2_500;
 /// Watchdog interrupts after which a CPU-bound thread is preempted.
 pub const WORK_INTERRUPTS_MAX: u32 = 20;
 /// Consecutive forced preemptions after which the run fails.

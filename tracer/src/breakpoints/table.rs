@@ -159,6 +159,12 @@ impl Table {
         points.any(|it| it.offset == offset && it.is_preemptible)
     }
 
+    /// Whether a host's first hit of this breakpoint may still fire a [`SiteWatch::New`].
+    pub(crate) fn is_new_on(&self, Visit { image, offset, .. }: Visit, host: usize) -> bool {
+        let Loaded { sites_at, marks, .. } = &self.images[image];
+        sites_at[&offset].iter().any(|at| marks[*at].new_on & bit(host) != 0)
+    }
+
     pub(super) fn has_site_at(&self, image: usize, offset: u64) -> bool {
         self.images[image].sites_at.contains_key(&offset)
     }

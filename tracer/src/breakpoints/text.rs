@@ -15,7 +15,7 @@ use crate::arch::file_cache::FileCache;
 use crate::arch::rdrand;
 use crate::arch::registers::INT3;
 use crate::fs::directory::{Inode, inode_of};
-use crate::fs::file::proc_path;
+use crate::fs::file::{link_of, proc_path};
 use crate::fs::mappings::Mapping;
 use crate::process::table::ProcessIndex;
 use crate::scheduler::thread::Thread;
@@ -44,6 +44,8 @@ pub(crate) struct Breakpoints {
     readings: Vec<Arc<Image>>,
     /// Caches the executable mappings of those files.
     mappings: FxHashMap<ProcessIndex, Vec<(Mapping, usize)>>,
+    /// The code of each process that has called `execve`. Unlike a library, it stays mapped.
+    executables: FxHashMap<ProcessIndex, Vec<(Mapping, usize)>>,
 }
 
 /// The runs of a soak share their readings.
@@ -81,7 +83,7 @@ impl Breakpoints {
         if thread.host >= self.hosts {
             return;
         }
-        let path = std::fs::read_link(proc_path(file)).unwrap_or_default();
+        let path = link_of(file).unwrap_or_default();
         let planted = read(file, &path, &self.scope).and_then(|image| {
             let planted = self.add(image, file, thread, address);
             planted.map_err(|error| Some(format!("cannot be patched in memory: {error}")))
@@ -134,8 +136,26 @@ impl Breakpoints {
 
     /// Forgets a process that has exited or called `execve`.
     pub(crate) fn forget(&mut self, process: ProcessIndex) {
+        self.executables.remove(&process);
         self.mappings.remove(&process);
         self.table.forget(process);
+    }
+
+    /// Notes the mappings of a process at the end of its `execve`.
+    pub(crate) fn on_exec(&mut self, thread: &Thread) {
+        if thread.host < self.hosts && !self.images.is_empty() {
+            self.executables.insert(thread.process, self.mappings_of(thread.id));
+        }
+    }
+
+    /// The other processes whose executable has the instruction of a visit, and its address there.
+    pub(crate) fn copies_of(&self, visit: Visit) -> impl Iterator<Item = (ProcessIndex, u64)> {
+        let address = move |(mapping, image): &(Mapping, usize)| {
+            let address = mapping.addresses.start + visit.offset.checked_sub(mapping.offset)?;
+            (*image == visit.image && mapping.addresses.contains(&address)).then_some(address)
+        };
+        let others = self.executables.iter().filter(move |it| *it.0 != visit.process);
+        others.filter_map(move |(process, code)| Some((*process, code.iter().find_map(address)?)))
     }
 
     fn mappings_of(&self, thread: Pid) -> Vec<(Mapping, usize)> {

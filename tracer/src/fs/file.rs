@@ -1,12 +1,15 @@
 //! A tracked file: saves sectors before they change, and restores them at power loss.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::ops::{Range, RangeInclusive};
 use std::os::fd::{AsFd, AsRawFd as _};
+use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
@@ -50,9 +53,17 @@ pub(crate) fn proc_path(file: &impl AsFd) -> String {
     format!("/proc/self/fd/{}", file.as_fd().as_raw_fd())
 }
 
+/// Reads the link [`proc_path`]. Most of its cost would be the lookup of the directory.
+pub(crate) fn link_of(file: &impl AsFd) -> io::Result<PathBuf> {
+    static LINKS: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/fd").ok());
+    let Some(links) = &*LINKS else { return std::fs::read_link(proc_path(file)) };
+    let link = rustix::fs::readlinkat(links, rustix::path::DecInt::from_fd(file), Vec::new())?;
+    Ok(OsString::from_vec(link.into_bytes()).into())
+}
+
 /// The path in the tracee's mount namespace.
 pub(super) fn path_of(file: &impl AsFd) -> PathBuf {
-    let path = std::fs::read_link(proc_path(file)).unwrap_or_default();
+    let path = link_of(file).unwrap_or_default();
     match path.file_name().and_then(|name| name.to_str()) {
         // The name of an O_TMPFILE file holds its inode number, which differs between runs.
         Some(name) if name.starts_with('#') && name.ends_with(" (deleted)") => {

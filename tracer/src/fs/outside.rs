@@ -4,7 +4,6 @@
 //! later runs. Files are tracked by inode, so links and renames do not hide them. Tracking is per
 //! file, not per byte range, and has no effect on the programs.
 
-use std::fs::read_link;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
@@ -14,7 +13,7 @@ use rustc_hash::FxHashMap;
 
 use crate::fs::directory::{Change, Inode};
 use crate::fs::disk::mount_of;
-use crate::fs::file::{Edit, proc_path};
+use crate::fs::file::{Edit, link_of};
 use crate::launch::root::REAL_TMP;
 use crate::limits;
 use crate::process::table::ProcessIndex;
@@ -114,7 +113,7 @@ impl Outside {
             return;
         }
         if stat.st_size == 0 {
-            return self.see(by, inode, || read_link(proc_path(file)).ok());
+            return self.see(by, inode, || link_of(file).ok());
         }
         if !self.files.contains_key(&inode) {
             let is_leftover = self.locate_file(by, file).is_some_and(|it| !it.is_private);
@@ -261,7 +260,7 @@ impl Outside {
     }
 
     fn locate_file(&self, by: Actor, file: &OwnedFd) -> Option<Location> {
-        self.locate(by, read_link(proc_path(file)).ok()?, file)
+        self.locate(by, link_of(file).ok()?, file)
     }
 
     fn locate_entries(&self, by: Actor, change: &Change) -> Vec<Location> {

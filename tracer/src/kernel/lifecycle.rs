@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use crate::arch::registers::SyscallAbi as _;
 use crate::clock::timers::TimerId;
 use crate::error::TraceError;
-use crate::fs::file::proc_path;
+use crate::fs::file::link_of;
 use crate::fs::mappings::Mapping;
 use crate::fs::watch::CrashPoint;
 use crate::kernel::state::Kernel;
@@ -41,7 +41,7 @@ impl Kernel {
     pub(crate) fn patch_code(&mut self, at: usize, file: &File, bytes: Range<u64>, address: u64) {
         self.breakpoints.on_map(&self.scheduler[at], file, address);
         if !rdrand::patch(self.scheduler[at].id, file, bytes, address) {
-            let path = std::fs::read_link(proc_path(file)).unwrap_or_default();
+            let path = link_of(file).unwrap_or_default();
             let what =
                 format!("maps {}, whose rdrand instructions cannot be patched", path.display());
             self.caveat(at, what, true);
@@ -126,6 +126,7 @@ impl Kernel {
             cursor += 16;
         }
         self.patch_executable(thread);
+        self.breakpoints.on_exec(&self.scheduler[thread]);
         Ok(())
     }
 
@@ -164,7 +165,7 @@ impl Kernel {
 
     /// The path of a file for a [`CrashPoint`], if those are recorded.
     pub(crate) fn crash_path(&self, file: &OwnedFd) -> Option<PathBuf> {
-        self.crash_points.as_ref().and_then(|_| std::fs::read_link(proc_path(file)).ok())
+        self.crash_points.as_ref().and_then(|_| link_of(file).ok())
     }
 
     /// The crash point before a file operation. Returns whether the program was killed.

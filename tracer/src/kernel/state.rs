@@ -80,6 +80,8 @@ pub(crate) struct Kernel {
     /// The running thread's clock reads are in the page, and not yet in virtual time.
     is_page_ahead: bool,
     patched_calls: u64,
+    /// The ptrace stops of all kinds so far.
+    pub(crate) stops: u64,
 }
 
 impl Kernel {
@@ -116,6 +118,7 @@ impl Kernel {
             pending_stops: BTreeMap::new(),
             page,
             patched_calls: 0,
+            stops: 0,
         })
     }
 
@@ -240,6 +243,7 @@ impl Kernel {
                 None => {}
             }
         };
+        self.stops += 1;
         let thread = &mut self.scheduler[at];
         thread.has_interrupt |= self.watchdog.slice(None);
         if stop == Stop::Signal(INTERRUPT) && std::mem::take(&mut thread.has_interrupt) {

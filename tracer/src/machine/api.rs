@@ -191,6 +191,7 @@ impl Machine {
         let random =
             Random::new(self.seed ^ ((host as u64 + 1) << 32 | starts).wrapping_mul(0x9e37_79b9));
         self.kernel.programs.push(Instance::new(
+            host,
             launched.init,
             launched.udp_injector,
             printed,
@@ -529,8 +530,8 @@ impl Machine {
             // Only a thread that ran can have written output.
             if has_run.contains(&true) {
                 ran(since, self.now(), &has_run);
+                self.read_stdout(&has_run);
                 has_run.fill(false);
-                self.read_stdout();
             }
             let has_file_events =
                 self.kernel.watch.as_ref().is_some_and(|it| !it.events.is_empty());
@@ -561,10 +562,11 @@ impl Machine {
         }
     }
 
-    fn read_stdout(&mut self) {
+    fn read_stdout(&mut self, has_run: &[bool]) {
         self.kernel.pipes.drain();
         self.kernel.pipes.fill();
-        for (id, program) in self.kernel.programs.iter_mut().enumerate() {
+        let programs = self.kernel.programs.iter_mut().enumerate();
+        for (id, program) in programs.filter(|(_, it)| has_run[it.host]) {
             let bytes = program.take_stdout();
             if !bytes.is_empty() {
                 self.kernel.outputs.push(Output::Printed(id, bytes));
@@ -590,11 +592,9 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        tracing::debug!(
-            "{} syscalls, {} without a ptrace stop",
-            self.calls(),
-            self.kernel.patched_calls()
-        );
+        let Kernel { processes, hosts, stops, .. } = &self.kernel;
+        let cpu_ms = (0..hosts.len()).map(|host| processes.cpu_time_on(host).as_millis());
+        tracing::debug!(stops, hosts_cpu_ms = ?Vec::from_iter(cpu_ms), "{} syscalls, {} without a ptrace stop", self.calls(), self.kernel.patched_calls());
         for program in 0..self.kernel.programs.len() {
             // PTRACE_O_EXITKILL covers any failure here.
             let _ = self.kill(program);

@@ -127,7 +127,10 @@ fn pass_breakpoint(
     let r = Registers { rip: r.ip() - 1, ..r };
     kernel.scheduler[at].set_registers(r)?;
     match kernel.breakpoints.table.visit(visit, host, number) {
-        Verdict::Remove => return tracee::poke(id, r.ip(), original).map(|()| None),
+        Verdict::Remove => {
+            remove_from_others(kernel, visit, original);
+            return tracee::poke(id, r.ip(), original).map(|()| None);
+        }
         Verdict::StepOver => {
             tracee::poke(id, r.ip(), original)?;
             let step = match single_step(kernel, at)? {
@@ -164,6 +167,17 @@ fn pass_breakpoint(
     Ok(Some(Err(Stop::Held)))
 }
 
+/// Removes a spent breakpoint from the other processes of its executable, which saves each a stop.
+fn remove_from_others(kernel: &mut Kernel, visit: Visit, original: u8) {
+    let Kernel { breakpoints, processes, .. } = kernel;
+    for (process, address) in breakpoints.copies_of(visit) {
+        if !breakpoints.table.is_new_on(visit, processes[process].host) {
+            // If its main thread is in no ptrace stop, the process keeps the breakpoint.
+            let _ = tracee::poke(processes[process].id, address, original);
+        }
+    }
+}
+
 fn yields_at_breakpoint(kernel: &mut Kernel, at: usize) -> bool {
     let yields = kernel.scheduler.yields_at_trap(at);
     if yields {
@@ -192,9 +206,10 @@ fn emulate_rdrand(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
 /// Handles a watchdog interrupt. Returns whether the thread keeps running.
 fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     let interrupts = kernel.scheduler[at].spin_state().interrupt();
-    // Single-stepping is slow, so back off exponentially.
+    // Single-stepping is slow, so back off exponentially, and look for short loops first.
     if interrupts.is_power_of_two() {
-        match find_loop(kernel, at, |state| state)? {
+        let steps = (limits::STEPS_FIRST * interrupts as usize).min(limits::STEPS_MAX);
+        match find_loop(kernel, at, steps, |state| state)? {
             StepOutcome::Loop(found) => {
                 deschedule_spinner(kernel, at, found);
                 return Ok(false);
@@ -211,7 +226,7 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     }
     // A wait loop that counts its iterations has no cycle of states, but one of addresses. At its
     // head only the counts differ between runs, which is often harmless.
-    if let StepOutcome::Stopped(stop) = find_loop(kernel, at, control_flow)? {
+    if let StepOutcome::Stopped(stop) = find_loop(kernel, at, limits::STEPS_MAX, control_flow)? {
         return handle_stop(kernel, at, stop);
     }
     // Leave the trampoline first: it is not reentrant for signal handlers.
@@ -258,10 +273,11 @@ fn leaves_loop(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
 fn find_loop(
     kernel: &mut Kernel,
     at: usize,
+    steps: usize,
     view: fn(Snapshot) -> Snapshot,
 ) -> Result<StepOutcome, TraceError> {
     let mut finder = LoopFinder::default();
-    for _ in 0..limits::STEPS_MAX {
+    for _ in 0..steps {
         let state = match single_step(kernel, at)? {
             Ok(state) => view(state),
             Err(stop) => return Ok(StepOutcome::Stopped(stop)),

@@ -29,7 +29,7 @@ const DISABLE: &str = "WHITEWATER_NO_SYSCALL_PATCHING";
 /// Whether a trampoline could have handled this syscall.
 pub(crate) fn is_patchable(r: &Registers) -> bool {
     match r.number() {
-        libc::SYS_read | libc::SYS_write => true,
+        libc::SYS_read | libc::SYS_write | libc::SYS_writev => true,
         libc::SYS_futex => r.arg(1) as i32 == libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG,
         _ => false,
     }
@@ -113,14 +113,16 @@ impl Patcher {
         descriptor: &OwnedFd,
         kind: SFlag,
     ) {
-        let is_call = matches!(r.number(), libc::SYS_read | libc::SYS_write);
+        if !is_patchable(r) || self.processes.get(&thread.process) != Some(&Patches::Active) {
+            return;
+        }
         // Datagrams must be intercepted. Anonymous inodes such as eventfd have no file type.
         let is_plain = match kind {
             SFlag::S_IFSOCK => socket_type(descriptor) == Ok(SocketType::STREAM),
             SFlag::S_IFIFO => true,
             kind => kind.is_empty(),
         };
-        if is_call && is_plain && self.processes.get(&thread.process) == Some(&Patches::Active) {
+        if is_plain {
             set_bit(thread.id, r.arg(0), true);
         }
     }

@@ -12,6 +12,7 @@ use crate::random::Random;
 use crate::tracee;
 
 pub(crate) struct Instance {
+    pub(crate) host: usize,
     /// PID 1 of its PID namespace.
     init: Pid,
     udp_injector: Option<UdpInjector>,
@@ -33,6 +34,7 @@ pub(crate) struct Instance {
 
 impl Instance {
     pub(crate) fn new(
+        host: usize,
         init: Pid,
         udp_injector: Option<UdpInjector>,
         stdout: Option<std::io::PipeReader>,
@@ -41,6 +43,7 @@ impl Instance {
     ) -> Instance {
         let (has_exited, crash_countdown, unread) = (false, None, Vec::new());
         Instance {
+            host,
             init,
             udp_injector,
             has_exited,

@@ -1,5 +1,6 @@
 //! The signal state of a tracee, and temporary signal masks.
 
+use memchr::memmem;
 use nix::libc;
 use nix::unistd::Pid;
 
@@ -37,7 +38,9 @@ pub(crate) struct Signals {
 impl Signals {
     pub(crate) fn of(thread: Pid) -> Signals {
         let status = tracee::status(thread);
-        let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
+        // The masks are near the end, and the state is near the start.
+        let masks = &status[memmem::find(status.as_bytes(), b"\nSigPnd:").unwrap_or(0)..];
+        let field = |name: &str| masks.lines().find_map(|line| line.strip_prefix(name));
         let mask = |name| field(name).and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
         let [private, shared, blocked, ignored, caught] =
             ["SigPnd:", "ShdPnd:", "SigBlk:", "SigIgn:", "SigCgt:"].map(|it| mask(it).unwrap_or(0));
@@ -46,7 +49,7 @@ impl Signals {
             shared,
             blocked,
             ignored: ignored | IGNORED_BY_DEFAULT & !caught,
-            is_in_ptrace_stop: field("State:").is_some_and(|it| it.trim_start().starts_with('t')),
+            is_in_ptrace_stop: status.contains("\nState:\tt"),
         }
     }
 

@@ -114,6 +114,11 @@ impl ProcessTable {
         self.0.iter().map(|process| process.cpu_time).sum()
     }
 
+    /// The CPU time of a host, as last measured.
+    pub(crate) fn cpu_time_on(&self, host: usize) -> Duration {
+        self.on_host(host).map(|it| it.cpu_time).sum()
+    }
+
     pub(crate) fn live(&self, program: ProcessId) -> Vec<ProcessIndex> {
         (0..self.0.len())
             .filter(|at| self[*at].program == program && !self[*at].has_exited)

@@ -15,6 +15,8 @@ pub(crate) struct Scheduler {
     pub(super) now: Nanos,
     pub(super) threads: Vec<Thread>,
     policy: Policy,
+    /// Buffers for the runnable threads and their priorities.
+    ready: (Vec<usize>, Vec<u64>),
     /// By host.
     pub(super) paused: Vec<bool>,
     /// The thread that ran last, unless it was preempted.
@@ -144,15 +146,20 @@ impl Scheduler {
 
     /// Picks a runnable thread and starts its time slice.
     pub(crate) fn next_thread(&mut self) -> Option<usize> {
-        let may_run = |thread: &Thread| thread.is_ready() && !self.is_paused(thread);
-        let ready = (0..self.threads.len()).filter(|at| may_run(&self.threads[*at]));
-        let ready: Vec<usize> = ready.collect();
+        let (ready, priorities) = &mut self.ready;
+        ready.clear();
+        priorities.clear();
+        for (at, thread) in self.threads.iter().enumerate() {
+            if thread.is_ready() && !self.paused[thread.host] && !thread.is_stopped {
+                ready.push(at);
+                priorities.push(thread.priority);
+            }
+        }
         if ready.is_empty() {
             return None;
         }
         let current = ready.iter().position(|at| Some(self.threads[*at].id) == self.current);
-        let priorities: Vec<u64> = ready.iter().map(|at| self.threads[*at].priority).collect();
-        let chosen = ready[self.policy.choose(&priorities, current)];
+        let chosen = ready[self.policy.choose(priorities, current)];
         self.current = Some(self.threads[chosen].id);
         self.slices += 1;
         (self.slice_calls, self.slice_other_calls, self.slice_traps) = (0, 0, 0);

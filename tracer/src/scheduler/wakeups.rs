@@ -20,8 +20,8 @@ use crate::tracee;
 impl Scheduler {
     /// Wakes threads with a ready descriptor. Returns whether there were any.
     pub(crate) fn wake_by_descriptors(&mut self) -> bool {
-        let mut requested = Vec::new();
-        let mut whose = Vec::new();
+        let mut requested = Vec::with_capacity(self.threads.len());
+        let mut whose = Vec::with_capacity(self.threads.len());
         for (at, thread) in self.threads.iter().enumerate() {
             if let State::Blocked(wait) = &thread.state
                 && let Condition::Descriptors(descriptors) = &wait.on

@@ -17,7 +17,7 @@ use rustix::io::{ReadWriteFlags, pwritev2};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
-use crate::fs::file::{Edit, WHOLE, proc_path};
+use crate::fs::file::{Edit, WHOLE, link_of};
 use crate::fs::in_flight::{Flush, Request};
 use crate::fs::unsynced::PAGE;
 use crate::fs::watch::FileOp;
@@ -124,9 +124,8 @@ impl Iocb {
             _ => return Err(Errno::EINVAL),
         };
         let eventfd = (flags & IOCB_FLAG_RESFD != 0).then(|| open(flags >> 32)).transpose()?;
-        let is_eventfd = |fd: &OwnedFd| {
-            std::fs::read_link(proc_path(fd)).is_ok_and(|it| it.ends_with("anon_inode:[eventfd]"))
-        };
+        let is_eventfd =
+            |fd: &OwnedFd| link_of(fd).is_ok_and(|it| it.ends_with("anon_inode:[eventfd]"));
         let iocb = Iocb { address, data, opcode, rw_flags, file, buffers, offset, eventfd };
         let is_valid = iocb.length() <= MAX_RW_COUNT
             && WHOLE.contains(&offset)

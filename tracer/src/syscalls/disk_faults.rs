@@ -12,7 +12,7 @@ use crate::error::TraceError;
 use crate::fs::directory::{Inode, inode_of};
 use crate::fs::disk::mount_of;
 use crate::fs::faults::{Operation, short_length};
-use crate::fs::file::proc_path;
+use crate::fs::file::link_of;
 use crate::fs::unsynced::PAGE;
 use crate::kernel::state::Kernel;
 use crate::scheduler::thread::Condition;
@@ -90,7 +90,7 @@ pub(super) fn decide(
     file: &OpenFile,
     operation: Operation,
 ) -> Outcome {
-    let Ok(path) = std::fs::read_link(proc_path(&file.fd)) else { return Outcome::Proceed };
+    let Ok(path) = link_of(&file.fd) else { return Outcome::Proceed };
     let (host, program) = (kernel.scheduler[at].host, kernel.process(at).program);
     let is_stored = |mounts: &Vec<u64>| mount_of(&file.fd).is_some_and(|it| mounts.contains(&it));
     if !kernel.programs[program].image_mounts.as_ref().is_none_or(is_stored) {

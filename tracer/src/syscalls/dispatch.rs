@@ -14,6 +14,7 @@ use crate::patching::patcher::is_patchable;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::futex::sys_futex;
+use crate::syscalls::open_file::OpenFile;
 use crate::syscalls::paths::{change_path, open_arguments, sys_open, sys_truncate};
 use crate::syscalls::poll::sys_poll;
 use crate::syscalls::read::sys_read;
@@ -252,6 +253,12 @@ fn invalidate_fds(kernel: &mut Kernel, at: usize, r: &Registers) {
     if closed.is_some() {
         kernel.processes[kernel.scheduler[at].process].forget(closed);
         return kernel.patcher.forget(&kernel.scheduler[at], closed);
+    }
+    // Go sets and clears O_NONBLOCK on every file that it opens. The bitmap holds no such file.
+    if r.number() == libc::SYS_fcntl
+        && (r.arg(2) as i32 & libc::O_NONBLOCK != 0 || OpenFile::of(kernel, at, r.arg(0)).is_some())
+    {
+        return;
     }
     // O_NONBLOCK belongs to the open file description, which processes may share.
     for process in kernel.processes.live(kernel.process(at).program) {

@@ -12,7 +12,7 @@ use rustix::net::sockopt::{Timeout, socket_type};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
-use crate::fs::file::proc_path;
+use crate::fs::file::{link_of, proc_path};
 use crate::fs::procfs;
 use crate::kernel::state::Kernel;
 use crate::limits;
@@ -87,11 +87,11 @@ pub(super) fn sys_read(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
             if let Some(next) = pending_error(kernel, at, &descriptor, Timeout::Recv) {
                 return Ok(next);
             }
-            let is_nonblocking = is_nonblocking(&descriptor);
-            if is_nonblocking {
+            if is_nonblocking(&descriptor) {
                 kernel.patcher.mark_nonblocking(&kernel.scheduler[at], &r, &descriptor, kind);
+                return Ok(Action::Passthrough);
             }
-            let waits_for_all = !is_nonblocking && wants_all(&r, &descriptor);
+            let waits_for_all = wants_all(&r, &descriptor);
             match wait_to_read(kernel, at, &r, descriptor) {
                 Action::Passthrough if waits_for_all => receive_all(kernel, at, r),
                 next => Ok(next),
@@ -127,7 +127,7 @@ fn read_file(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Tr
 
 /// Emulates a read from [`procfs`]. `None` if the file needs no normalization.
 fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> Option<Action> {
-    let (id, path) = (kernel.scheduler[at].id, std::fs::read_link(proc_path(file)).ok()?);
+    let (id, path) = (kernel.scheduler[at].id, link_of(file).ok()?);
     if !path.starts_with("/proc") && !path.starts_with("/sys") {
         return None;
     }
@@ -159,10 +159,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
 /// Blocks in the scheduler instead of the kernel.
 fn wait_to_read(kernel: &mut Kernel, at: usize, r: &Registers, descriptor: OwnedFd) -> Action {
     let never_blocks = libc::MSG_DONTWAIT | libc::MSG_ERRQUEUE | libc::MSG_OOB;
-    if r.number() == libc::SYS_read && r.arg(2) == 0
-        || is_nonblocking(&descriptor)
-        || flags(r) & never_blocks != 0
-    {
+    if r.number() == libc::SYS_read && r.arg(2) == 0 || flags(r) & never_blocks != 0 {
         return Action::Passthrough;
     }
     let descriptors = vec![(descriptor.into(), READABLE)];

@@ -1,6 +1,6 @@
 //! Reports the effects of file syscalls on watched files.
 
-use std::fs::{File, read_link};
+use std::fs::File;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use nix::sys::stat::fstat;
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
-use crate::fs::file::proc_path;
+use crate::fs::file::{link_of, proc_path};
 use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
@@ -23,7 +23,7 @@ pub(super) enum Pending<'a> {
 
 /// The relative path of an open file, if it is watched and still linked.
 pub(super) fn watched_path(kernel: &mut Kernel, file: &OwnedFd) -> Option<PathBuf> {
-    let path = kernel.watch.as_mut()?.select(&read_link(proc_path(file)).ok()?)?;
+    let path = kernel.watch.as_mut()?.select(&link_of(file).ok()?)?;
     (fstat(file).ok()?.st_nlink > 0).then_some(path)
 }
 

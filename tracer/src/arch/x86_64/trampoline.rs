@@ -30,11 +30,13 @@ std::arch::global_asm!(
     ".globl whitewater_wake",
     ".globl whitewater_wake_end",
     ".balign 128",
-    // Generic site: read and write on marked descriptors bypass the tracer.
+    // Generic site: read, write and writev on marked descriptors bypass the tracer.
     "whitewater_trampoline:",
+    "cmp eax, {writev}",
+    "je 4f",
     "cmp eax, {write}",
     "ja 2f",
-    "cmp edi, {descriptors}",
+    "4: cmp edi, {descriptors}",
     "jae 2f",
     "bt dword ptr [{table}], edi",
     "jnc 2f",
@@ -78,6 +80,7 @@ std::arch::global_asm!(
     "whitewater_wake_end:",
     ".popsection",
     write = const libc::SYS_write,
+    writev = const libc::SYS_writev,
     descriptors = const DESCRIPTORS,
     table = const BITMAP,
     monotonic = const shared_page::MONOTONIC,
@@ -120,7 +123,7 @@ pub(crate) fn contains(address: u64) -> bool {
 }
 
 /// BPF instructions that allow the trampolines' untraced syscall, and otherwise fall through.
-pub(crate) fn seccomp_prefix() -> [sock_filter; 8] {
+pub(crate) fn seccomp_prefix() -> [sock_filter; 9] {
     const NUMBER: u32 = 0;
     const INSTRUCTION: u32 = 8;
     let step = |code: u32, k| sock_filter { code: code as u16, jt: 0, jf: 0, k };
@@ -133,6 +136,7 @@ pub(crate) fn seccomp_prefix() -> [sock_filter; 8] {
     let passed = CODE as usize + (&raw const whitewater_trampoline_passed).addr() - start;
     [
         load(NUMBER),
+        jump(libc::BPF_JEQ, libc::SYS_writev as u32, 1, 0),
         jump(libc::BPF_JGT, libc::SYS_write as u32, 6, 0),
         load(INSTRUCTION),
         // Mask out the slot number.
