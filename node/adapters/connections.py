@@ -6,10 +6,13 @@ import contextlib
 import select
 import socket
 import struct
+import time
 import typing
 
 CONNECT_TIMEOUT_S = 2
 REPLY_TIMEOUT_S = 8
+# Clients retry every few milliseconds, and a server that is starting may fork for each connection that it rejects.
+RECONNECT_PAUSE_S = 0.1
 
 
 class Connection:
@@ -49,6 +52,7 @@ class Pool(typing.Generic[C]):
     def __init__(self, connect: collections.abc.Callable[[str], C]) -> None:
         self.connect = connect
         self.idle: dict[str, list[C]] = collections.defaultdict(list)
+        self.failures: dict[str, tuple[float, str]] = {}
 
     @contextlib.contextmanager
     def to(self, node: str) -> collections.abc.Iterator[C]:
@@ -69,7 +73,12 @@ class Pool(typing.Generic[C]):
             while not (connection := self.idle[node].pop()).is_idle():
                 connection.socket.close()
             return connection
+        until, why = self.failures.get(node, (0.0, ""))
+        if time.monotonic() < until:
+            raise ConnectionRefusedError(why)
         try:
             return self.connect(node)
         except Exception as error:
-            raise ConnectionRefusedError(f"cannot connect to {node}: {error!r}") from error
+            why = f"cannot connect to {node}: {error!r}"
+            self.failures[node] = time.monotonic() + RECONNECT_PAUSE_S, why
+            raise ConnectionRefusedError(why) from error

@@ -17,3 +17,18 @@ rm -rf new
 # Some releases bring no logging backend, so the caller names one for all.
 mvn -q -B dependency:copy-dependencies -DoutputDirectory=new -DexcludeGroupIds=ch.qos.logback
 mv new jars
+
+# A class data sharing archive halves the CPU time of a start. The JVM also runs without it.
+python3 - >classes <<'PYTHON'
+import glob, zipfile
+for prefix in "kafka", "zookeeper", "scala", "metrics", "jackson-core", "jackson-databind", "slf4j":
+    for jar in glob.glob(f"jars/{prefix}*.jar"):
+        for name in zipfile.ZipFile(jar).namelist():
+            if name.endswith(".class") and not name.startswith("META-INF"):
+                print(name.removesuffix(".class"))
+PYTHON
+jdk_classes=$(dirname "$(readlink -f "$(command -v java)")")/../lib/classlist
+[ ! -f "$jdk_classes" ] || cat "$jdk_classes" >>classes
+if java -Xshare:dump -XX:SharedClassListFile=classes -XX:SharedArchiveFile=new.jsa -cp "$PWD/jars/*" >dump.log 2>&1; then
+  mv -f new.jsa classes.jsa
+fi

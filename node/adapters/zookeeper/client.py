@@ -93,7 +93,8 @@ def status(node):
     if "Mode: " not in told:
         return refusal(11, told)
     epoch = int(told.split("Zxid: ")[1].split()[0], 16) >> 32
-    return {"role": "leader" if "Mode: leader" in told else "follower", "term": epoch}
+    leads = "Mode: leader" in told or "Mode: standalone" in told
+    return {"role": "leader" if leads else "follower", "term": epoch}
 
 
 def answer(node, request):
