@@ -556,6 +556,8 @@ impl Observer {
         (0..self.nodes.len()).for_each(|at| self.read_log(at, u64::MAX));
         self.record(&Record::End);
         self.sync();
+        let cpu = self.decoder.as_ref().and_then(|(_, program)| program.cpu_time());
+        tracing::debug!(decoder_cpu_ms = cpu.unwrap_or_default().as_millis());
         if self.decoder.take().is_some_and(|(_, program)| program.has_surplus_output()) {
             self.fail_decoder("it printed more lines than it read");
         }

@@ -11,6 +11,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel, sync_channel};
 use std::time::{Duration, Instant};
 
+use nix::time::ClockId;
+use nix::unistd::Pid;
 use serde_json::Value as Json;
 
 use crate::host::command::{Printed, end_with_us};
@@ -142,6 +144,12 @@ impl Conversation {
             }
             Err(RecvTimeoutError::Disconnected) => Err(self.why_ended()),
         }
+    }
+
+    /// The CPU time of the program so far, without its children.
+    pub fn cpu_time(&self) -> Option<Duration> {
+        let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(self.child.id().cast_signed()));
+        clock.and_then(ClockId::now).ok().map(Duration::from)
     }
 
     /// Ends the conversation. Returns whether the program printed a line that answers nothing.

@@ -142,6 +142,7 @@ pub(super) trait Driver {
         stats.real = began.elapsed();
         stats.cpu = thread_cpu().saturating_sub(cpu_before);
         stats.virtual_ns = *now;
+        tracing::debug!(driver_cpu_ms = stats.cpu.as_millis());
     }
 
     /// Hands the run to the debugger once it is frozen, and then ends it.
