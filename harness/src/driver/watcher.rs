@@ -7,6 +7,9 @@ use crate::coordinator::Snapshot;
 
 /// Receives snapshots of a run in progress.
 pub trait Watcher {
+    /// Called once the run has its directory.
+    fn begin(&mut self, _run: &results::RunDir) {}
+
     /// Called a few times a second.
     fn show(&mut self, elapsed: Duration, snapshot: &Snapshot);
 

@@ -270,6 +270,7 @@ impl Prepared {
         let epoch_ns = machine::unix_ns();
         let began = Instant::now();
         let run_dir = self.create_run_dir(out, epoch_ns / 1_000_000)?;
+        watcher.begin(&run_dir);
         // Runs in lockstep may go on side by side, each on a thread of its own.
         let (log, log_of_thread) = match self.backend().is_deterministic() {
             true => (None, logging::of_thread_into_file(&run_dir.harness_log()).ok()),

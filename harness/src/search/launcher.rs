@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::cpu_meter::CpuMeter;
+use super::early_stop::{EarlyStop, Question};
 use crate::coordinator::Snapshot;
 use crate::driver::{Watcher, storage};
 use crate::host::{doctor, panics};
@@ -37,6 +38,8 @@ pub struct Launcher<'a> {
     pub storage_problem: Option<&'a OnceLock<String>>,
     /// Accumulates the CPU time of traced nodes.
     pub cpu: Option<&'a CpuMeter>,
+    /// A lockstep run ends once this is answered. In real time, the checks would delay the clients.
+    pub question: Option<Question<'a>>,
 }
 
 /// Shows no progress.
@@ -57,6 +60,7 @@ impl<'a> Launcher<'a> {
             recovery_max: None,
             storage_problem: None,
             cpu: None,
+            question: None,
         }
     }
 
@@ -97,30 +101,40 @@ impl<'a> Launcher<'a> {
         finished
     }
 
-    fn launch(&self, scenario: &Settings) -> Option<Finished> {
-        let mut scenario = scenario.clone();
+    fn launch(&self, given: &Settings) -> Option<Finished> {
+        let mut scenario = given.clone();
         if let Some(most) = self.recovery_max {
             scenario.recovery_limit = Span(scenario.recovery_limit.0.min(most));
         }
         let seed = scenario.seed.unwrap_or(0);
         let prepared = self.prepared.for_scenario(scenario).ok()?;
         let (interrupt, interrupts) = mpsc::channel(1);
-        self.runtime.block_on(async {
-            let mut watcher = Unwatched;
+        let question = self.question.filter(|_| prepared.backend().is_deterministic());
+        let mut watcher = EarlyStop::new(question, interrupt.clone());
+        let finished = self.runtime.block_on(async {
             let run = prepared.run(seed, self.out, interrupts, &mut watcher);
             tokio::pin!(run);
             loop {
                 tokio::select! {
                     finished = &mut run => return finished.ok(),
                     () = tokio::time::sleep(LOOK) => {
-                        if (self.should_stop)() {
+                        if (self.should_stop)() || self.question.is_some_and(|it| (it.is_moot)()) {
                             // It is full when the run was asked to stop already.
                             let _ = interrupt.try_send(());
                         }
                     }
                 }
             }
-        })
+        })?;
+        if let (Some(question), RunResult::Judged(verdict)) = (question, &finished.result)
+            && watcher.has_found
+            && says(verdict, question.failure).is_none()
+        {
+            // Later records have changed the finding, so only a whole run can tell.
+            let _ = std::fs::remove_dir_all(finished.run_dir.path());
+            return Launcher { question: None, ..*self }.launch(given);
+        }
+        Some(finished)
     }
 }
 

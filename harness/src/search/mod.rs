@@ -7,6 +7,7 @@ pub(crate) mod campaign;
 mod capacity;
 pub(crate) mod corpus;
 pub(crate) mod cpu_meter;
+mod early_stop;
 pub(crate) mod executor;
 pub(crate) mod explain;
 pub(crate) mod frontend;

@@ -1,5 +1,8 @@
 //! Bisects for the time at which the failure rate of branches rises.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use serde::Serialize;
 
 use crate::search::statistics::Rate;
@@ -15,28 +18,69 @@ pub struct Probe {
     pub rate: Rate,
 }
 
-/// Probes 0 and `end`, then bisects for the rate halfway between theirs, until `measure` gives up.
-/// The rate need not be monotonic; then one of its crossings is found. Returns probes by time.
-pub fn bisect(end: u64, mut measure: impl FnMut(u64) -> Option<Rate>) -> Vec<Probe> {
-    let mut probes = Vec::new();
-    let mut probe = |time| measure(time).inspect(|&rate| probes.push(Probe { time, rate }));
-    if let Some(first) = probe(0)
-        && let Some(last) = probe(end)
-        && is_clear(first, last)
-    {
-        let threshold = first.share().midpoint(last.share());
+/// The probes so far, each with the number of branches that it has tried.
+struct Sampler<M> {
+    samples: u32,
+    workers: u32,
+    measure: M,
+    probes: BTreeMap<u64, (Rate, u32)>,
+}
+
+impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
+    /// Runs all branches at a time, or only until the rest cannot move their rate across `threshold`.
+    fn probe(&mut self, time: u64, threshold: Option<f64>) -> Option<Rate> {
+        loop {
+            let (rate, tried) = self.probes.get(&time).copied().unwrap_or_default();
+            let left = self.samples - tried;
+            let needed = threshold.map_or(left, |threshold| {
+                let most = rate.runs + left;
+                let failures = (threshold * f64::from(most)).ceil() as u32;
+                let passes = (most + 1 - failures).saturating_sub(rate.runs - rate.failed);
+                passes.min(failures.saturating_sub(rate.failed))
+            });
+            let end = tried + needed.next_multiple_of(self.workers).min(left);
+            if end == tried {
+                return Some(rate);
+            }
+            let rate = rate.and((self.measure)(time, tried..end)?);
+            self.probes.insert(time, (rate, end));
+        }
+    }
+
+    fn probes(&self) -> Vec<Probe> {
+        self.probes.iter().map(|(&time, &(rate, _))| Probe { time, rate }).collect()
+    }
+
+    fn bisect(&mut self, end: u64) -> Option<()> {
+        let (first, last) = (self.probe(0, None)?, self.probe(end, None)?);
+        let threshold = is_clear(first, last).then(|| first.share().midpoint(last.share()))?;
         let (mut low, mut high) = (0, end.div_ceil(RESOLUTION));
         while high - low > 1 {
             let middle = u64::midpoint(low, high);
-            match probe(middle * RESOLUTION) {
-                Some(rate) if rate.share() < threshold => low = middle,
-                Some(_) => high = middle,
-                None => break,
-            }
+            let is_below = self.probe(middle * RESOLUTION, Some(threshold))?.share() < threshold;
+            *(if is_below { &mut low } else { &mut high }) = middle;
+        }
+        // A curtailed sample is biased, so the reported rise rests on whole ones.
+        loop {
+            let (from, to) = rise(&self.probes())?;
+            let is_curtailed = |time: &u64| self.probes[time].1 < self.samples;
+            self.probe([from.time, to.time].into_iter().find(is_curtailed)?, None)?;
         }
     }
-    probes.sort_by_key(|probe| probe.time);
-    probes
+}
+
+/// Probes 0 and `end`, then bisects for the rate halfway between theirs, until `measure` gives up.
+/// That runs some of a time's `samples` branches, by number, `workers` at once.
+/// The rate need not be monotonic; then one of its crossings is found. Returns probes by time.
+pub fn bisect(
+    end: u64,
+    samples: u32,
+    workers: u32,
+    measure: impl FnMut(u64, Range<u32>) -> Option<Rate>,
+) -> Vec<Probe> {
+    let mut sampler = Sampler { samples, workers, measure, probes: BTreeMap::new() };
+    sampler.bisect(end);
+    sampler.probes()
 }
 
 /// The closest two probes with a clear rise between them, if any rise is significant.
@@ -67,10 +111,8 @@ mod tests {
 
     fn found(seed: u64, probability: impl Fn(u64) -> f64) -> Option<(Probe, Probe)> {
         let mut draw = Stream::new(seed, "branches").at(0);
-        rise(&bisect(END, |time| {
-            let mut rate = Rate::default();
-            (0..16).for_each(|_| rate.add(draw.chance(probability(time))));
-            Some(rate)
+        rise(&bisect(END, 16, 2, |time, numbers| {
+            Some(numbers.map(|_| draw.chance(probability(time))).collect())
         }))
     }
 
@@ -81,6 +123,28 @@ mod tests {
             let (from, to) = found(seed, |time| if time > step { 0.95 } else { 0.05 }).unwrap();
             assert!((from.time..to.time).contains(&step), "seed {seed}");
             assert!(to.time - from.time <= 4 * RESOLUTION, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn curtailed_samples_probe_the_same_times_with_fewer_runs() {
+        for seed in 0..100 {
+            let fails = |time: u64, number: u32| {
+                let mut draw = Stream::new(seed, "branches").at(time + u64::from(number));
+                draw.chance(time as f64 / END as f64)
+            };
+            let [curtailed, whole] = [1, 12].map(|workers| {
+                bisect(END, 12, workers, |time, numbers| {
+                    Some(numbers.map(|it| fails(time, it)).collect())
+                })
+            });
+            assert!(
+                curtailed.iter().map(|it| it.time).eq(whole.iter().map(|it| it.time)),
+                "seed {seed}"
+            );
+            assert!(curtailed.iter().any(|it| it.rate.runs < 12), "seed {seed}");
+            let (from, to) = rise(&curtailed).unwrap();
+            assert!(whole.contains(&from) && whole.contains(&to), "seed {seed}");
         }
     }
 

@@ -2,6 +2,8 @@
 
 mod bisect;
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -11,6 +13,7 @@ use results::timeline::{self, Step};
 use results::{RunVerdict, Settings, Span};
 use workloads::random::Stream;
 
+use super::early_stop::Question;
 use super::executor;
 use super::frontend::{Frontend, usage};
 use super::launcher::{Launcher, says};
@@ -43,7 +46,7 @@ pub struct Explanation {
     pub incomplete: Option<&'static str>,
 }
 
-/// Replays the run, then bisects with `samples` branches per probe.
+/// Replays the run, then bisects with up to `samples` branches per probe.
 pub fn explain(
     replay: &Replay,
     check: &Signature,
@@ -76,10 +79,16 @@ pub fn explain(
     let heal_at = found_at.map(|time| Duration::from_nanos(time) + base.op_timeout.0 + MARGIN);
     let (mut incomplete, mut failure) = (None, None);
     let last = heal_at.map_or(end, |time| end.min(time.as_nanos() as u64));
-    let probes = bisect::bisect(last, |time| {
-        let rate = measure(base, time, heal_at, check, samples, launcher);
+    let question = Some(Question { failure: check, is_moot: launcher.should_stop });
+    let launcher = &Launcher { question, ..*launcher };
+    let mut inconclusive = BTreeMap::<u64, u32>::new();
+    let probes = bisect::bisect(last, samples, executor::processors() as u32, |time, numbers| {
+        let tried = numbers.len() as u32;
+        let rate = measure(base, time, heal_at, check, numbers, launcher);
         let rate = rate.map_err(|error| failure = Some(error)).ok()?;
-        if rate.runs <= samples / 2 {
+        let lost = inconclusive.entry(time).or_default();
+        *lost += tried - rate.runs;
+        if *lost * 2 >= samples || (rate.runs < tried && (launcher.should_stop)()) {
             incomplete = Some(match (launcher.should_stop)() {
                 true => "it was interrupted, or --budget ran out",
                 false => "most branches could not be completed",
@@ -123,7 +132,7 @@ fn measure(
     time: u64,
     heal_at: Option<Duration>,
     check: &Signature,
-    samples: u32,
+    numbers: Range<u32>,
     launcher: &Launcher<'_>,
 ) -> anyhow::Result<Rate> {
     let seeds = Stream::new(base.seed.unwrap_or(0), "explain");
@@ -139,9 +148,9 @@ fn measure(
         let is_undecided = |it: &results::Check| {
             check.is_of(&it.name) && it.verdict == results::CheckVerdict::Unknown
         };
-        Ok(says(&verdict, check).filter(|_| !verdict.checks.iter().any(is_undecided)))
+        Ok(says(&verdict, check).filter(|fails| *fails || !verdict.checks.iter().any(is_undecided)))
     };
-    let numbers = (0..samples).take_while(|_| !(launcher.should_stop)());
+    let numbers = numbers.take_while(|_| !(launcher.should_stop)());
     let mut rate = Rate::default();
     for fails in executor::map(numbers, executor::processors(), fails) {
         if let Some(fails) = fails? {

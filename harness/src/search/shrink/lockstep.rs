@@ -3,6 +3,7 @@
 //! The passes stop at a local minimum. Until the result is small, they are restarted from other
 //! failing runs ([`seed_search`]), and the best scenario of all restarts is kept.
 
+use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ use super::seed_search::{self, SmallRunSearch, first_failing_seed};
 use super::shrinker::{Oracle, Runner as _, Shrinker};
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
+use crate::search::early_stop::Question;
 use crate::search::executor;
 use crate::search::launcher::Launcher;
 use crate::search::statistics::Rate;
@@ -137,7 +139,7 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
         .on_progress(&*display)
         .on_accept(&save);
     begin_phase(limit / FIRST_REDUCTION_DIVISOR);
-    let mut smallest = reduce(&shrinker, scenario);
+    let mut smallest = reduce(&shrinker, scenario.clone());
     for round in 0..RESTARTS_MAX {
         if best.is_small() || is_over() {
             break;
@@ -169,12 +171,23 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     if !is_over() {
         smallest = seed_search::unpin(&shrinker, smallest, recovery_limit);
     }
-    let is_minimal = !is_over();
+    let mut is_minimal = !is_over();
     let runs = shrinker.runs();
+    let mut larger =
+        Vec::from_iter(shrinker.into_accepted().into_iter().map(|it| it.0).chain([scenario]));
+    larger.sort_by_cached_key(|it| Reverse(size_key(it)));
     drop(display);
-    let confirmation = (0..CONFIRMATIONS)
-        .map(|_| confirm_once(&job.launcher, &smallest, &check, Detail::Everything))
-        .fold(Confirmation::default(), Confirmation::and);
+    let confirm = |it: &Settings| confirm_once(&job.launcher, it, &check, Detail::Everything);
+    let mut first = confirm(&smallest);
+    // Candidates end at the failure. In a whole run, a check may report another one in its place.
+    while first.rate == (Rate { runs: 1, failed: 0 })
+        && !(job.is_interrupted)()
+        && let Some(next) = larger.pop()
+    {
+        (first, smallest, is_minimal) = (confirm(&next), next, false);
+    }
+    let confirmation =
+        (1..CONFIRMATIONS).map(|_| confirm(&smallest)).fold(first, Confirmation::and);
     if confirmation.rate.failed == 0 {
         let _ = std::fs::remove_file(job.out);
         return Err(format!(
@@ -204,7 +217,10 @@ fn with_other_seeds(job: &Job<'_>, scenario: &Settings, check: &Signature) -> Ra
     let launcher = Launcher { should_stop: job.is_interrupted, ..job.launcher };
     let run = |offset: u64| {
         let seed = Some(scenario.seed.unwrap_or_default().wrapping_add(offset));
-        launcher.violates(&reseeded(scenario, seed), check)
+        launcher.violates(
+            &reseeded(scenario, seed),
+            Question { failure: check, is_moot: job.is_interrupted },
+        )
     };
     let offsets = (1..=OTHER_SEEDS).take_while(|_| !is_over());
     executor::map(offsets, job.workers(), run).into_iter().flatten().collect()

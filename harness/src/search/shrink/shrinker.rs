@@ -1,12 +1,14 @@
 //! The test oracle of shrinking: decides whether a candidate still fails, and caches the result.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use results::Settings;
 
 use crate::judge::signature::Signature;
 use crate::run::RunResult;
+use crate::search::early_stop::Question;
 use crate::search::executor;
 use crate::search::launcher::{Launcher, says};
 use crate::search::statistics::Rate;
@@ -50,16 +52,16 @@ impl Oracle {
 
 /// Runs candidates. Tests substitute a fake.
 pub trait Runner: Sync {
-    /// Whether one run of the scenario violates `check`; `None` if the run was inconclusive.
-    fn violates(&self, scenario: &Settings, check: &Signature) -> Option<bool>;
+    /// Whether one run of the scenario has the failure; `None` if the run was inconclusive.
+    fn violates(&self, scenario: &Settings, question: Question<'_>) -> Option<bool>;
 }
 
 impl Runner for Launcher<'_> {
-    fn violates(&self, scenario: &Settings, check: &Signature) -> Option<bool> {
-        let finished = self.run(scenario)?;
+    fn violates(&self, scenario: &Settings, question: Question<'_>) -> Option<bool> {
+        let finished = Launcher { question: Some(question), ..*self }.run(scenario)?;
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         match &finished.result {
-            RunResult::Judged(verdict) => says(verdict, check),
+            RunResult::Judged(verdict) => says(verdict, question.failure),
             RunResult::NeverServed(_) | RunResult::Unsupported(_) => None,
         }
     }
@@ -184,14 +186,21 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Accepts the first candidate that fails and returns its index. Candidates run in batches of
-    /// `workers`, and no further batch starts after a failure.
+    /// `workers`, and a failure cancels all later ones.
     pub fn first_failing(&self, candidates: &[Settings]) -> Option<usize> {
         for (number, batch) in candidates.chunks(self.workers).enumerate() {
             if self.should_stop() {
                 return None;
             }
             let parallel = self.workers / batch.len();
-            let results = executor::map(batch.iter(), self.workers, |it| self.test(it, parallel));
+            let first = AtomicUsize::new(usize::MAX);
+            let results = executor::map(batch.iter().enumerate(), self.workers, |(at, it)| {
+                let (fails, rate) = self.test(it, parallel, &|| first.load(Ordering::Relaxed) < at);
+                if fails {
+                    first.fetch_min(at, Ordering::Relaxed);
+                }
+                (fails, rate)
+            });
             if let Some(at) = results.iter().position(|(fails, _)| *fails) {
                 let (best, rate) = (&batch[at], results[at].1);
                 (self.on_accept)(best, rate);
@@ -210,7 +219,16 @@ impl<'a> Shrinker<'a> {
 
     /// Runs a scenario `times` times in parallel, bypassing the cache.
     pub fn sample(&self, scenario: &Settings, times: usize) -> Rate {
-        let run = |_| self.runner.violates(scenario, &self.check);
+        self.sample_until(scenario, times, &|| false)
+    }
+
+    fn sample_until(
+        &self,
+        scenario: &Settings,
+        times: usize,
+        is_moot: &(dyn Fn() -> bool + Sync),
+    ) -> Rate {
+        let run = |_| self.runner.violates(scenario, Question { failure: &self.check, is_moot });
         let rate: Rate = executor::map(0..times, times, run).into_iter().flatten().collect();
         let mut state = self.state();
         state.runs += times as u64;
@@ -219,7 +237,12 @@ impl<'a> Shrinker<'a> {
     }
 
     /// Runs a candidate, up to `parallel` runs at a time, until the oracle can decide.
-    fn test(&self, scenario: &Settings, parallel: usize) -> (bool, Rate) {
+    fn test(
+        &self,
+        scenario: &Settings,
+        parallel: usize,
+        is_moot: &(dyn Fn() -> bool + Sync),
+    ) -> (bool, Rate) {
         // A pass may produce an invalid scenario.
         if scenario.check().is_err() {
             return (false, Rate::default());
@@ -236,17 +259,17 @@ impl<'a> Shrinker<'a> {
         let (mut rate, mut inconclusive) = (Rate::default(), 0);
         let fails = loop {
             let times = parallel.clamp(1, (attempts - rate.runs) as usize);
-            let sample = self.sample(scenario, times);
+            let sample = self.sample_until(scenario, times, is_moot);
             inconclusive += times as u32 - sample.runs;
             rate = rate.and(sample);
             if rate.failed >= needed {
                 break true;
             }
             let has_passed_too_often = rate.runs - rate.failed > attempts - needed;
-            if has_passed_too_often || inconclusive >= INCONCLUSIVE_MAX {
+            if has_passed_too_often || (inconclusive >= INCONCLUSIVE_MAX && !is_moot()) {
                 break false;
             }
-            if self.should_stop() {
+            if self.should_stop() || is_moot() {
                 // An undecided candidate is neither accepted nor cached.
                 return (false, rate);
             }

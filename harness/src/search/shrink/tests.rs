@@ -14,6 +14,7 @@ use super::passes::reduce;
 use super::shrinker::{Oracle, Runner, Shrinker};
 use super::{real_time, seed_search};
 use crate::judge::signature::Signature;
+use crate::search::early_stop::Question;
 use crate::search::statistics::Rate;
 
 /// A deterministic runner that counts its runs.
@@ -23,7 +24,11 @@ struct Fake<F> {
 }
 
 impl<F: Fn(&Settings) -> bool + Sync> Runner for Fake<F> {
-    fn violates(&self, scenario: &Settings, check: &Signature) -> Option<bool> {
+    fn violates(
+        &self,
+        scenario: &Settings,
+        Question { failure: check, .. }: Question<'_>,
+    ) -> Option<bool> {
         self.runs.fetch_add(1, Ordering::Relaxed);
         Some(check.check() == "other" || (self.fails)(scenario))
     }
@@ -211,7 +216,7 @@ struct Flaky<F> {
 }
 
 impl<F: Fn(&Settings) -> u64 + Sync> Runner for Flaky<F> {
-    fn violates(&self, scenario: &Settings, _: &Signature) -> Option<bool> {
+    fn violates(&self, scenario: &Settings, _: Question<'_>) -> Option<bool> {
         let run = self.runs.fetch_add(1, Ordering::Relaxed);
         let percent = (self.percent)(scenario) as f64;
         Some(Stream::new(7, "moody").at(run).chance(percent / 100.0))
