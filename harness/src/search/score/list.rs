@@ -64,6 +64,11 @@ pub fn folder_of(name: &str) -> String {
 }
 
 impl Bug {
+    /// Whether its findings can be told from those of other bugs in the same runs.
+    pub fn is_distinct(&self) -> bool {
+        !self.checks.is_empty() || !self.contains.is_empty()
+    }
+
     /// The violated checks that count as finding it.
     pub fn shown_by(&self, verdict: &RunVerdict) -> Vec<String> {
         let mut found = findings(verdict);

@@ -91,6 +91,8 @@ struct Case<'a> {
     bug: &'a Bug,
     arm: &'a Arm,
     prepared: Prepared,
+    /// The index of the first case with the same scenario and arm. They share their trials.
+    first: usize,
     /// The key and the first seed of each try.
     trials: Vec<(String, u64)>,
 }
@@ -116,27 +118,33 @@ impl Score<'_> {
         let log = OpenOptions::new().append(true).create(true).open(&path);
         let mut log = log.with_context(|| format!("cannot open {}", shown(&path)))?;
         log.try_lock().map_err(|_| usage(format!("another score writes {}", shown(&path))))?;
-        let order = (0..self.tries as usize)
-            .flat_map(|at| cases.iter().enumerate().map(move |it| (at, it)));
-        for (attempt, (number, case)) in order {
-            let (key, first_seed) = case.trials[attempt].clone();
+        let order =
+            (0..self.tries as usize).flat_map(|at| (0..cases.len()).map(move |it| (at, it)));
+        for (attempt, number) in order {
+            let is_due =
+                |it: &&Case<'_>| it.first == number && !done.contains_key(&it.trials[attempt].0);
+            let due = Vec::from_iter(cases.iter().filter(is_due));
             // The arms of a bug run on one machine, so that they are comparable.
             let owner = (attempt + number / self.arms.len()) as u64 % self.shard.of + 1;
-            if owner != self.shard.number || done.contains_key(&key) {
+            if owner != self.shard.number || due.is_empty() {
                 continue;
             }
-            let Some(outcome) = self.trial(case, first_seed, &running)? else { break };
-            let (bug, search, traces) =
-                (case.bug.name.clone(), case.arm.name(), case.prepared.scenario().trace);
-            let found = if outcome.checks.is_empty() { "not found" } else { "found" };
-            let (runs, cpu_s) = (plural(outcome.runs, "run"), outcome.cpu_s);
-            self.frontend.step(&format!("{bug}, {search}: {found} in {runs}, {cpu_s:.1} CPU s"));
-            let line = Line { key, bug, search, traces, first_seed, outcome };
-            // The leading newline ends a line that a kill or a full disk has cut.
-            let text = format!("\n{}", serde_json::to_string(&line)?);
-            log.write_all(text.as_bytes())
-                .with_context(|| format!("cannot write {}", shown(&path)))?;
-            done.insert(line.key, line.outcome);
+            let Some(outcomes) = self.trial(&due, attempt, &running)? else { break };
+            for (case, outcome) in due.into_iter().zip(outcomes) {
+                let (key, first_seed) = case.trials[attempt].clone();
+                let (bug, search, traces) =
+                    (case.bug.name.clone(), case.arm.name(), case.prepared.scenario().trace);
+                let found = if outcome.checks.is_empty() { "not found" } else { "found" };
+                let (runs, cpu_s) = (plural(outcome.runs, "run"), outcome.cpu_s);
+                self.frontend
+                    .step(&format!("{bug}, {search}: {found} in {runs}, {cpu_s:.1} CPU s"));
+                let line = Line { key, bug, search, traces, first_seed, outcome };
+                // The leading newline ends a line that a kill or a full disk has cut.
+                let text = format!("\n{}", serde_json::to_string(&line)?);
+                log.write_all(text.as_bytes())
+                    .with_context(|| format!("cannot write {}", shown(&path)))?;
+                done.insert(line.key, line.outcome);
+            }
         }
         let _ = fs::remove_dir_all(running);
         let row = |case: &Case<'_>| {
@@ -176,8 +184,15 @@ impl Score<'_> {
             let version = versions
                 .entry((scenario.system.clone(), scenario.binary.clone()))
                 .or_insert_with(|| prepared.system_version());
+            let is_shared = |it: &Case<'_>| {
+                std::ptr::eq(it.arm, arm)
+                    && it.prepared.scenario() == prepared.scenario()
+                    && it.bug.is_distinct()
+                    && bug.is_distinct()
+            };
+            let first = cases.iter().position(is_shared).unwrap_or(cases.len());
+            let seeds = Stream::new(self.seed, &cases.get(first).map_or(bug, |it| it.bug).name);
             let trial = |attempt: u32| {
-                let seeds = Stream::new(self.seed, &bug.name);
                 let first_seed = seeds.at(attempt.into()).below(1_000_000_000);
                 let all = (
                     bug,
@@ -191,7 +206,13 @@ impl Score<'_> {
                 let digest = blake3::hash(&serde_json::to_vec(&all).expect("settings are JSON"));
                 (format!("{:.24}", digest.to_hex().as_str()), first_seed)
             };
-            cases.push(Case { bug, arm, prepared, trials: (0..self.tries).map(trial).collect() });
+            cases.push(Case {
+                bug,
+                arm,
+                prepared,
+                first,
+                trials: (0..self.tries).map(trial).collect(),
+            });
         }
         Ok(cases)
     }
@@ -199,20 +220,22 @@ impl Score<'_> {
     /// Runs a trial, and keeps the first run that found each bug. `None` if it was interrupted.
     fn trial(
         &self,
-        case: &Case<'_>,
-        first_seed: u64,
+        cases: &[&Case<'_>],
+        attempt: usize,
         running: &Path,
-    ) -> anyhow::Result<Option<Outcome>> {
-        let Case { bug, arm, prepared, .. } = case;
+    ) -> anyhow::Result<Option<Vec<Outcome>>> {
+        let Case { bug, arm, prepared, trials, .. } = cases[0];
+        let (bugs, first_seed) =
+            (&Vec::from_iter(cases.iter().map(|it| it.bug)), trials[attempt].1);
         let jobs = if prepared.backend().is_deterministic() { self.jobs } else { 1 };
         let (scenario, is_guided) = (prepared.scenario(), arm.search == Search::Guided);
-        let trial = Trial { bug, scenario, is_guided, first_seed, limit: self.limit, jobs };
+        let trial = Trial { bugs, scenario, is_guided, first_seed, limit: self.limit, jobs };
         let should_stop = || self.interrupts.came();
         let launcher = Launcher {
             should_stop: &should_stop,
             ..Launcher::new(prepared, running, self.runtime)
         };
-        let (outcome, found) = match trial.run(launcher) {
+        let finds = match trial.run(launcher) {
             Ok(Some(result)) => result,
             Ok(None) => return Ok(None),
             Err((exit_code::USAGE, why)) => {
@@ -220,14 +243,19 @@ impl Score<'_> {
             }
             Err((_, why)) => return Err(anyhow!("{}: {why}", bug.name)),
         };
-        if let Some(run) = found {
-            let kept = self.out.join("found").join(list::folder_of(&bug.name));
+        let (found, mut kept) = (self.out.join("found"), BTreeMap::new());
+        for (bug, run) in
+            bugs.iter().zip(&finds).filter_map(|(bug, it)| Some((bug, it.1.as_ref()?)))
+        {
+            let name = list::folder_of(&bug.name);
             // A directory that exists is not replaced.
-            let _ =
-                fs::create_dir_all(self.out.join("found")).and_then(|()| fs::rename(&run, kept));
-            let _ = fs::remove_dir_all(run);
+            let _ = fs::create_dir_all(&found).and_then(|()| match kept.get(run) {
+                Some(other) => std::os::unix::fs::symlink(other, found.join(&name)),
+                None => fs::rename(run, found.join(&name)).map(|()| _ = kept.insert(run, name)),
+            });
         }
-        Ok(Some(outcome))
+        finds.iter().flat_map(|it| &it.1).for_each(|run| _ = fs::remove_dir_all(run));
+        Ok(Some(finds.into_iter().map(|it| it.0).collect()))
     }
 }
 

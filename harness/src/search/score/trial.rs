@@ -1,4 +1,4 @@
-//! A trial: one search for one bug, until it is found or the CPU time is spent.
+//! A trial: one search for the bugs of a scenario, until all are found or the CPU time is spent.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use crate::search::launcher::Launcher;
 /// A trial is abandoned if so many runs in a row test nothing.
 const BROKEN_RUNS_MAX: usize = 3;
 
-/// The result of a trial.
+/// The result of a trial for one bug.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     pub runs: u64,
@@ -31,11 +31,14 @@ pub struct Outcome {
     pub origin: Option<Origin>,
 }
 
+/// An outcome, and the directory of the run that found the bug.
+pub type Find = (Outcome, Option<PathBuf>);
+
 /// Why a trial has no result, and the exit code for that.
 pub type Broken = (u8, String);
 
 pub(super) struct Trial<'a> {
-    pub bug: &'a Bug,
+    pub bugs: &'a [&'a Bug],
     /// With the heuristics of the search.
     pub scenario: &'a Settings,
     pub is_guided: bool,
@@ -51,18 +54,15 @@ struct Searching<'a> {
     is_cancelled: &'a (dyn Fn() -> bool + Sync),
     started: u64,
     cpu: CpuMeter,
-    outcome: Outcome,
-    found: Option<PathBuf>,
+    /// By bug.
+    finds: Vec<Find>,
     broken: Vec<Broken>,
 }
 
 impl Trial<'_> {
-    /// Returns the outcome and the directory of the run that found the bug; `None` if cancelled.
+    /// Returns a result for each bug; `None` if cancelled.
     /// The process must do nothing else meanwhile, because its CPU time is the measure.
-    pub fn run(
-        &self,
-        launcher: Launcher<'_>,
-    ) -> Result<Option<(Outcome, Option<PathBuf>)>, Broken> {
+    pub fn run(&self, launcher: Launcher<'_>) -> Result<Option<Vec<Find>>, Broken> {
         let heuristics = launcher.prepared.heuristics;
         let is_over = AtomicBool::new(false);
         let mut search = Searching {
@@ -72,8 +72,7 @@ impl Trial<'_> {
             is_cancelled: launcher.should_stop,
             started: 0,
             cpu: CpuMeter::start(),
-            outcome: Outcome::default(),
-            found: None,
+            finds: vec![Find::default(); self.bugs.len()],
             broken: Vec::new(),
         };
         let should_stop = || is_over.load(Ordering::Relaxed) || (launcher.should_stop)();
@@ -83,16 +82,17 @@ impl Trial<'_> {
             let reached = finished.as_ref().and_then(|it| guide::reached(it, launcher.prepared));
             (proposal, finished, reached)
         });
-        if search.broken.len() >= BROKEN_RUNS_MAX || search.outcome.runs == 0 {
+        if search.broken.len() >= BROKEN_RUNS_MAX || search.finds[0].0.runs == 0 {
             search.broken.pop().map_or(Ok(()), Err)?;
         }
-        Ok(is_over.load(Ordering::Relaxed).then_some((search.outcome, search.found)))
+        Ok(is_over.load(Ordering::Relaxed).then_some(search.finds))
     }
 }
 
 impl Searching<'_> {
     fn end(&mut self) {
-        self.outcome.cpu_s = self.cpu.elapsed().min(self.trial.limit).as_secs_f64();
+        let cpu_s = self.cpu.elapsed().min(self.trial.limit).as_secs_f64();
+        self.finds.iter_mut().filter(|it| it.1.is_none()).for_each(|it| it.0.cpu_s = cpu_s);
         self.is_over.store(true, Ordering::Relaxed);
     }
 
@@ -103,16 +103,25 @@ impl Searching<'_> {
                 return self.broken.push((exit_code::USAGE, why.clone()));
             }
         };
-        let checks = self.trial.bug.shown_by(verdict);
-        if let Some(failure) = verdict.harness_failures.first().filter(|_| checks.is_empty()) {
+        let shown = Vec::from_iter(self.trial.bugs.iter().map(|bug| bug.shown_by(verdict)));
+        if let Some(failure) =
+            verdict.harness_failures.first().filter(|_| shown.iter().all(Vec::is_empty))
+        {
             return self.broken.push((exit_code::HARNESS_FAILURE, failure.reason.clone()));
         }
         self.broken.clear();
-        self.outcome.runs += 1;
-        self.outcome.undecided += u64::from(verdict.verdict == Overall::Unknown);
-        if !checks.is_empty() && self.cpu.elapsed() <= self.trial.limit {
-            (self.outcome.checks, self.outcome.origin) = (checks, Some(proposal.origin.clone()));
-            self.found = Some(finished.run_dir.path().to_owned());
+        let cpu = self.cpu.elapsed();
+        let open = self.finds.iter_mut().zip(shown).filter(|(find, _)| find.1.is_none());
+        for ((outcome, found), checks) in open {
+            outcome.runs += 1;
+            outcome.undecided += u64::from(verdict.verdict == Overall::Unknown);
+            if !checks.is_empty() && cpu <= self.trial.limit {
+                (outcome.checks, outcome.origin) = (checks, Some(proposal.origin.clone()));
+                (outcome.cpu_s, *found) =
+                    (cpu.as_secs_f64(), Some(finished.run_dir.path().to_owned()));
+            }
+        }
+        if self.finds.iter().all(|it| it.1.is_some()) {
             self.end();
         }
     }
@@ -141,7 +150,7 @@ impl Strategy for Searching<'_> {
             self.guide.iter_mut().for_each(|it| _ = it.learn(&proposal, reached.as_ref()));
             self.count(&proposal, &finished);
         }
-        if self.found.as_deref() != Some(finished.run_dir.path()) {
+        if self.finds.iter().all(|it| it.1.as_deref() != Some(finished.run_dir.path())) {
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
         }
     }
