@@ -17,7 +17,9 @@ pub(super) struct Candidates<'a> {
     /// revocation cannot have created any other revision.
     by_revision: FxHashMap<i64, Vec<usize>>,
     /// The classes that are not tied to one revision.
-    free: Vec<usize>,
+    pub free: Vec<usize>,
+    /// The invocation and the class of each of their members, in ascending order.
+    invocations: Vec<(u64, usize)>,
 }
 
 impl<'a> Candidates<'a> {
@@ -44,17 +46,26 @@ impl<'a> Candidates<'a> {
                 is_free[only] = classes[only].len() > 1;
             }
         }
-        let free = (0..classes.len()).filter(|class| is_free[*class]).collect();
-        Candidates { classes, by_put, by_revision, free }
+        let free: Vec<usize> = (0..classes.len()).filter(|class| is_free[*class]).collect();
+        let members = |&class: &usize| classes[class].iter().map(move |call| (call.invoked, class));
+        let mut invocations: Vec<_> = free.iter().flat_map(members).collect();
+        invocations.sort_unstable();
+        Candidates { classes, by_put, by_revision, free, invocations }
     }
 
-    /// A superset of the classes that can fill a gap.
-    pub fn of(&self, gap: &Slot<'a>) -> Vec<usize> {
-        if let Some(put) = gap.puts.keys().find_map(|(key, value)| Some((*key, (*value)?))) {
+    /// A superset of the classes that can fill a gap, of which the free ones are among `free`.
+    pub fn of(&self, gap: &Slot<'a>, free: &[usize]) -> Vec<usize> {
+        if let Some(put) = gap.observed_put() {
             return self.by_put.get(&put).cloned().unwrap_or_default();
         }
         let tied = self.by_revision.get(&gap.revision).into_iter().flatten();
-        tied.chain(&self.free).copied().collect()
+        tied.chain(free).copied().collect()
+    }
+
+    /// The class of each free request that was invoked before `deadline`, the latest first.
+    pub fn recent(&self, deadline: u64) -> impl Iterator<Item = usize> {
+        let count = self.invocations.partition_point(|it| it.0 < deadline);
+        self.invocations[..count].iter().rev().map(|it| it.1)
     }
 }
 

@@ -33,6 +33,13 @@ pub(super) struct Slot<'a> {
     pub puts: BTreeMap<(&'a Key, Option<&'a Data>), usize>,
 }
 
+impl<'a> Slot<'a> {
+    /// A put of a gap whose value is known.
+    pub fn observed_put(&self) -> Option<(&'a Key, &'a Data)> {
+        self.puts.keys().find_map(|(key, value)| Some((*key, (*value)?)))
+    }
+}
+
 /// The revision at which the history starts. Normally this is 1, the empty store. If the history
 /// has too few writes to reach its lowest observed revision, it starts at that revision instead.
 pub(super) fn start(calls: &[Call], deadlines: &Deadlines) -> i64 {

@@ -5,7 +5,7 @@
 //! supplies are the key's [`Deficit`], which the remaining gaps must cover.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -73,20 +73,18 @@ impl<'a> Lookahead<'a> {
             }
         }
         let pending = log.calls.iter().filter(|call| call.may_fill_gap());
-        let contested: BTreeMap<Key, ()> =
-            pending.flat_map(|it| it.request.steps()).map(|it| (it.key().clone(), ())).collect();
+        let mut read: BTreeSet<Key> =
+            pending.flat_map(|it| it.request.steps()).map(|it| it.key().clone()).collect();
         // Only the first read of a key after an unobserved gap can tell candidates apart.
         let mut unread = BTreeMap::new();
         for slot in &log.slots {
             if slot.writer.is_none() && slot.watches.is_empty() && slot.puts.is_empty() {
-                meter.keep(
-                    (contested.len() - unread.len()) as u64 * size_of::<(i64, Fact)>() as u64,
-                )?;
-                unread.clone_from(&contested);
+                meter.keep((read.len() * size_of::<(i64, Fact)>()) as u64)?;
+                unread.extend(std::mem::take(&mut read).into_iter().map(|key| (key, ())));
             }
             for call in slot.writer.iter().chain(&slot.readers) {
                 meter.step()?;
-                all.record_call(call, slot.revision, &mut unread);
+                all.record_call(call, slot.revision, &mut unread, &mut read);
             }
         }
         for facts in all.facts.values_mut() {
@@ -100,7 +98,13 @@ impl<'a> Lookahead<'a> {
         self.facts.entry(key.clone()).or_default().push((revision, fact));
     }
 
-    fn record_call(&mut self, call: &Call, revision: i64, unread: &mut BTreeMap<Key, ()>) {
+    fn record_call(
+        &mut self,
+        call: &Call,
+        revision: i64,
+        unread: &mut BTreeMap<Key, ()>,
+        read: &mut BTreeSet<Key>,
+    ) {
         let (before, operation) = (revision - i64::from(call.wrote()), call.operation);
         let succeeded = call.success().is_some_and(|response| response.succeeded);
         for compare in call.request.compares() {
@@ -140,6 +144,7 @@ impl<'a> Lookahead<'a> {
                     let keys: Vec<Key> = keys.take_while(|it| result.covers(it, *limit)).collect();
                     for key in keys.iter().filter(|key| !deleted_range && !written.contains(key)) {
                         unread.remove(key);
+                        read.insert(key.clone());
                         if !result.has(key) {
                             self.record(key, before, Fact::Version(0));
                         }

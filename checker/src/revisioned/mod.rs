@@ -18,6 +18,7 @@
 //! | `store` | the sequential specification, on a partially known state |
 //! | `watch` | the watch guarantees |
 //! | `candidates`, `lookahead` | the requests that may fill a gap, and their ranking |
+//! | `widening` | the state after a gap, whichever request fills it |
 //! | `replay` | executes the log and searches the gaps |
 
 mod candidates;
@@ -30,6 +31,7 @@ mod replay;
 mod request;
 mod store;
 mod watch;
+mod widening;
 
 use std::collections::BTreeSet;
 
@@ -61,6 +63,9 @@ pub const OPERATIONS: [&str; 9] = [
 
 /// The request field in which a recorder names the observations that it omitted.
 pub const OMITTED: &str = "omitted";
+
+/// The number of recent indeterminate requests that are tried in a gap before all others.
+const WINDOW: usize = 32;
 
 /// The result of [`judge`]. The history is valid if it has no violation, no doubt and was not
 /// stopped by the budget.
@@ -209,9 +214,13 @@ impl From<Exhausted> for Stop {
 /// Judges a history. An operation that cannot be decoded may have had any effect. It sets
 /// [`Judgement::doubt`], and a violation is then reported only if that operation cannot explain it.
 pub fn judge(history: &History, budget: &Budget<'_>) -> Judgement {
+    judge_with_window(history, WINDOW, budget)
+}
+
+fn judge_with_window(history: &History, window: usize, budget: &Budget<'_>) -> Judgement {
     let account = Account::default();
     let mut judgement = Judgement::default();
-    match check(history.operations(), &mut judgement, &mut Meter::new(budget, &account)) {
+    match check(history.operations(), window, &mut judgement, &mut Meter::new(budget, &account)) {
         Ok(()) => {}
         Err(Stop::Exhausted(exhausted)) => judgement.exhausted = Some(exhausted),
         Err(Stop::Violation(mut violation)) => {
@@ -225,11 +234,12 @@ pub fn judge(history: &History, budget: &Budget<'_>) -> Judgement {
 
 fn check(
     operations: &[Operation],
+    window: usize,
     judgement: &mut Judgement,
     meter: &mut Meter<'_>,
 ) -> Result<(), Stop> {
     let Requests { calls, watches } = decode::all(operations, judgement, meter)?;
-    let mut result = check_requests(operations, calls, &watches, judgement, meter);
+    let mut result = check_requests(operations, calls, &watches, window, judgement, meter);
     if let Err(Stop::Violation(violation)) = &mut result {
         for watch in &watches {
             if violation.operations.contains(&watch.operation) {
@@ -244,6 +254,7 @@ fn check_requests(
     operations: &[Operation],
     calls: Vec<request::Call>,
     watches: &[request::Watch],
+    window: usize,
     judgement: &mut Judgement,
     meter: &mut Meter<'_>,
 ) -> Result<(), Stop> {
@@ -282,12 +293,12 @@ fn check_requests(
     order::compactions(&calls, is_complete && start == 1)?;
     watches.iter().try_for_each(watch::check_stream)?;
     let log = Log::new(&calls, watches, &deadlines, start, is_complete, meter)?;
-    let result = Replay::new(&log, meter)?.decide(meter);
+    let result = Replay::new(&log, meter)?.decide(window, meter);
     if matches!(result, Err(Stop::Violation(_))) && !watches.is_empty() {
         // A lost write also contradicts the watches. Replay without the watches, so that the lost
         // write is reported rather than its symptom.
         let log = Log::new(&calls, &[], &deadlines, start, is_complete, meter);
-        let cause = log.and_then(|log| Replay::new(&log, meter)?.approximate(meter));
+        let cause = log.and_then(|log| Replay::new(&log, meter)?.screen(window, meter));
         if let Err(cause @ Stop::Violation(_)) = cause {
             return Err(cause);
         }

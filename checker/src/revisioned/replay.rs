@@ -5,6 +5,10 @@
 //! gap, it keeps only the state common to all of them. Its violations therefore hold for every
 //! assignment, and it is exact if no gap was ambiguous. Otherwise a memoized depth-first search
 //! looks for one consistent assignment, in exponential time at worst.
+//!
+//! Both passes try every candidate in every unobserved gap, which is quadratic. So with many
+//! candidates they first run in a linear, one-sided form: the first pass widens the state at such
+//! gaps, and the search tries only recent requests.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +21,7 @@ use super::log::{Log, Slot};
 use super::lookahead::Lookahead;
 use super::request::{Call, End, Key, Request, Step, Watch};
 use super::store::{Cell, Change, Store};
+use super::widening::Widening;
 use super::{Guarantee, Stop, Violation, watch};
 use crate::budget::{Exhausted, Meter};
 
@@ -32,6 +37,7 @@ pub(super) struct Replay<'a> {
     undo: Vec<Undo>,
 }
 
+#[derive(Hash)]
 enum Undo {
     Used(usize),
     Revoked(i64, i64),
@@ -54,11 +60,22 @@ type Fit = (Choice, BTreeMap<Key, Option<Cell>>);
 struct Frame {
     slot: usize,
     savepoint: Savepoint,
+    fingerprint: u128,
     choices: Vec<Choice>,
 }
 
 /// Bytes accounted for each memoized state.
 const STATE_BYTES: u64 = 40;
+/// The budget of a search within a window.
+const STEPS_PER_SLOT: usize = 16;
+
+fn hash(item: impl Hash) -> u128 {
+    let mut hasher = DefaultHasher::new();
+    item.hash(&mut hasher);
+    let first = hasher.finish();
+    hasher.write_u8(0);
+    u128::from(first) << 64 | u128::from(hasher.finish())
+}
 
 impl<'a> Replay<'a> {
     pub fn new(log: &'a Log<'a>, meter: &mut Meter<'_>) -> Result<Replay<'a>, Exhausted> {
@@ -77,16 +94,35 @@ impl<'a> Replay<'a> {
         })
     }
 
-    pub fn decide(mut self, meter: &mut Meter<'_>) -> Result<(), Stop> {
-        if self.approximate(meter)? {
-            self.rollback((0, 0));
-            self.search(meter)?;
+    pub fn decide(mut self, window: usize, meter: &mut Meter<'_>) -> Result<(), Stop> {
+        if self.screen(window, meter)? {
+            self.search(None, meter)?;
         }
         Ok(())
     }
 
+    /// Runs the passes that take polynomial time. Returns whether the full search is needed.
+    pub fn screen(&mut self, window: usize, meter: &mut Meter<'_>) -> Result<bool, Stop> {
+        if self.log.is_complete && self.candidates.free.len() > window {
+            if !self.approximate(Some(Widening::new(&self.candidates)), meter)? {
+                return Ok(false);
+            }
+            match self.search(Some(window), meter) {
+                // An older request may fit.
+                Err(Stop::Violation(_) | Stop::Exhausted(Exhausted::Methods)) => {}
+                result => return result.map(|()| false),
+            }
+        }
+        self.approximate(None, meter)
+    }
+
     /// The first pass. Returns whether a gap was ambiguous.
-    pub fn approximate(&mut self, meter: &mut Meter<'_>) -> Result<bool, Stop> {
+    fn approximate(
+        &mut self,
+        mut widening: Option<Widening<'a>>,
+        meter: &mut Meter<'_>,
+    ) -> Result<bool, Stop> {
+        self.rollback((0, 0));
         let log = self.log;
         self.read(&log.slots[0])?;
         let keys = if log.is_complete { BTreeSet::new() } else { log.keys() };
@@ -102,7 +138,12 @@ impl<'a> Replay<'a> {
                 self.acknowledged(slot)?;
                 continue;
             }
-            let fits = self.fits(slot, meter)?;
+            let widening = widening.as_mut().filter(|_| slot.observed_put().is_none());
+            let fits = if widening.is_some() {
+                Vec::new()
+            } else {
+                self.fits(slot, self.classes(slot, None, &[]), meter)?
+            };
             // Under any assignment, n candidate requests must have been invoked by the deadline of
             // the n-th gap.
             if pending.next().is_none_or(|call| call.invoked > log.deadlines.of(slot.revision).0) {
@@ -112,7 +153,10 @@ impl<'a> Replay<'a> {
                 self.fill(slot, only)?;
             } else {
                 is_ambiguous = true;
-                self.join(&fits);
+                match widening {
+                    Some(widening) => widening.apply(&mut self.store),
+                    None => self.join(&fits),
+                }
                 self.read(slot)?;
             }
         }
@@ -134,29 +178,41 @@ impl<'a> Replay<'a> {
         }
     }
 
-    fn search(&mut self, meter: &mut Meter<'_>) -> Result<(), Stop> {
+    /// With a `window`, the number of steps is limited, and a failure proves nothing.
+    fn search(&mut self, window: Option<usize>, meter: &mut Meter<'_>) -> Result<(), Stop> {
+        self.rollback((0, 0));
         let slots = &self.log.slots;
         self.read(&slots[0])?;
         let mut stack: Vec<Frame> = Vec::new();
         let mut visited = FxHashSet::default();
         let mut deepest: Option<Violation> = None;
+        let mut steps = window.map_or(usize::MAX, |_| STEPS_PER_SLOT * slots.len());
         let mut at = 1;
         while let Some(slot) = slots.get(at) {
             meter.step()?;
+            steps = steps.checked_sub(1).ok_or(Exhausted::Methods)?;
+            let fingerprint =
+                if slot.writer.is_none() { self.fingerprint(stack.last()) } else { 0 };
             let choices = if slot.writer.is_some() {
                 let Err(violation) = self.acknowledged(slot) else {
                     at += 1;
                     continue;
                 };
                 Err(violation.into())
-            } else if visited.insert(self.fingerprint(at)) {
-                meter.keep(STATE_BYTES)?;
-                self.fits(slot, meter).and_then(|fits| Ok(self.rank(slot, &fits)?))
+            } else if visited.insert(hash((at, fingerprint))) {
+                meter.hold(STATE_BYTES * visited.len() as u64)?;
+                let classes = self.classes(slot, window, &stack);
+                self.fits(slot, classes, meter).and_then(|fits| Ok(self.rank(slot, &fits)?))
             } else {
                 Ok(Vec::new())
             };
             match choices {
-                Ok(choices) => stack.push(Frame { slot: at, savepoint: self.savepoint(), choices }),
+                Ok(choices) => stack.push(Frame {
+                    slot: at,
+                    savepoint: self.savepoint(),
+                    fingerprint,
+                    choices,
+                }),
                 Err(Stop::Violation(violation)) => {
                     deepest =
                         deepest.filter(|it| it.revision >= violation.revision).or(Some(violation));
@@ -181,16 +237,16 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// A 128-bit hash of everything that the rest of the search depends on.
-    fn fingerprint(&self, slot: usize) -> (u64, u64) {
-        let mut hasher = DefaultHasher::new();
-        (slot, &self.used, &self.revoked).hash(&mut hasher);
-        for (key, cell) in &self.store.cells {
-            (key, cell.is_certain, self.lookahead.canonical(key, &cell.kv)).hash(&mut hasher);
-        }
-        let first = hasher.finish();
-        hasher.write_u8(0);
-        (first, hasher.finish())
+    /// A hash of the state that the rest of the search depends on. It is a sum over keys, used
+    /// requests and revocations, so only the changes since the previous gap are hashed.
+    fn fingerprint(&self, previous: Option<&Frame>) -> u128 {
+        let ((store, own), sum) = previous.map_or(((0, 0), 0), |it| (it.savepoint, it.fingerprint));
+        let changes = self.store.before(store).into_iter().map(|(key, before)| {
+            let term =
+                |cell: &Cell| hash((key, cell.is_certain, self.lookahead.canonical(key, &cell.kv)));
+            self.store.cells.get(key).map_or(0, term).wrapping_sub(before.map_or(0, term))
+        });
+        changes.chain(self.undo[own..].iter().map(hash)).fold(sum, u128::wrapping_add)
     }
 
     /// Sorts the choices for a gap, the most promising last.
@@ -245,12 +301,32 @@ impl<'a> Replay<'a> {
         Ok(ranked.into_iter().map(|(_, choice)| choice).collect())
     }
 
+    /// The classes to try in a gap. A `window` admits that many recent requests, and as many
+    /// runners-up of the previous unobserved gap, which a deficit may still need.
+    fn classes(&self, gap: &Slot<'a>, window: Option<usize>, stack: &[Frame]) -> Vec<usize> {
+        let Replay { log, candidates, .. } = self;
+        let Some(window) = window.filter(|_| gap.observed_put().is_none()) else {
+            return candidates.of(gap, &candidates.free);
+        };
+        let previous = stack.iter().rfind(|it| log.slots[it.slot].observed_put().is_none());
+        let runners_up = previous.iter().flat_map(|it| it.choices.iter().rev()).map(|it| it.class);
+        let runners_up = runners_up.filter(|class| candidates.free.binary_search(class).is_ok());
+        let recent = candidates.recent(log.deadlines.of(gap.revision).0).take(window);
+        let free: BTreeSet<usize> = recent.chain(runners_up.take(window)).collect();
+        candidates.of(gap, &Vec::from_iter(free))
+    }
+
     /// The choices that fit a gap. Fails with a violation if there are none.
-    fn fits(&mut self, gap: &Slot<'a>, meter: &mut Meter<'_>) -> Result<Vec<Fit>, Stop> {
+    fn fits(
+        &mut self,
+        gap: &Slot<'a>,
+        classes: Vec<usize>,
+        meter: &mut Meter<'_>,
+    ) -> Result<Vec<Fit>, Stop> {
         let (deadline, _) = self.log.deadlines.of(gap.revision);
         let savepoint = self.savepoint();
         let (mut fits, mut conflict, mut conflicts) = (Vec::new(), None, 0);
-        for class in self.candidates.of(gap) {
+        for class in classes {
             let next = self.candidates.classes[class].get(self.used[class]).copied();
             let Some(call) = next.filter(|call| call.invoked < deadline) else { continue };
             let branches = if call.request.compares().is_empty() { 1 } else { 2 };

@@ -37,6 +37,11 @@ pub(super) struct Store {
 }
 
 impl Cell {
+    /// Any state of a key up to a revision.
+    pub fn unknown(modified_max: i64) -> Cell {
+        Cell { is_certain: false, kv: Kv::default(), modified_max }
+    }
+
     /// Joins two possible states of a key: only the attributes on which they agree stay known.
     pub fn join(one: Option<&Cell>, other: Option<&Cell>) -> Option<Cell> {
         fn shared<T: Clone + PartialEq>(one: &Option<T>, other: &Option<T>) -> Option<T> {
@@ -120,9 +125,18 @@ impl Store {
         keys.map(|key| (key.clone(), self.cells.get(key).cloned())).collect()
     }
 
+    /// The state at a savepoint of the keys that were set since.
+    pub fn before(&self, savepoint: usize) -> BTreeMap<&Key, Option<&Cell>> {
+        let mut cells = BTreeMap::new();
+        for (key, cell) in &self.undo[savepoint..] {
+            cells.entry(key).or_insert(cell.as_ref());
+        }
+        cells
+    }
+
     /// A store with arbitrary content at `revision`.
     pub fn unknown<'a>(keys: impl Iterator<Item = &'a Key>, revision: i64) -> Store {
-        let cell = Cell { is_certain: false, kv: Kv::default(), modified_max: revision };
+        let cell = Cell::unknown(revision);
         let cells = keys.map(|key| (key.clone(), cell.clone())).collect();
         Store { cells, has_unnamed_keys: true, undo: Vec::new() }
     }

@@ -4,9 +4,9 @@ mod random;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
-use super::{Judgement, judge};
+use super::{Judgement, WINDOW, judge_with_window};
 use crate::budget::Budget;
 use crate::history::{Event, EventKind, HistoryBuilder};
 use crate::value::Value;
@@ -20,8 +20,12 @@ struct Op {
     span: (usize, usize),
 }
 
-/// Checks a history with a budget of about two million steps.
 fn judged(ops: &[Op]) -> Judgement {
+    judged_with(ops, WINDOW)
+}
+
+/// Checks a history with a budget of about two million steps.
+fn judged_with(ops: &[Op], window: usize) -> Judgement {
     let mut events = Vec::new();
     for (process, op) in (0..).zip(ops) {
         events.push((op.span.0, EventKind::Invoke, process, op.f, &op.input));
@@ -35,7 +39,11 @@ fn judged(ops: &[Op]) -> Judgement {
     }
     let polls = AtomicU32::new(0);
     let should_stop = || polls.fetch_add(1, Ordering::Relaxed) > 1_000;
-    judge(&builder.finish(), &Budget { should_stop: &should_stop, bytes_max: u64::MAX })
+    judge_with_window(
+        &builder.finish(),
+        window,
+        &Budget { should_stop: &should_stop, bytes_max: u64::MAX },
+    )
 }
 
 fn verdict(judgement: &Judgement) -> &'static str {
@@ -119,9 +127,54 @@ fn small_histories_agree_with_brute_force() {
             // not valid.
             let is_valid = verdict(&judgement) == "valid";
             assert_eq!(is_valid, is_legal, "seed {seed}\n{}\n{judgement:?}", shown(&ops));
+            let narrow = judged_with(&ops, seed as usize % 2);
+            assert_eq!(verdict(&narrow) == "valid", is_legal, "seed {seed}\n{narrow:?}");
         }
     }
     assert!(illegal > seeds / 4, "only {illegal} illegal histories");
+}
+
+#[test]
+fn the_window_changes_no_verdict() {
+    let seeds = std::env::var("PROPTEST_CASES").map_or(200, |count| count.parse().unwrap());
+    let mut violations = 0;
+    for seed in 0..seeds {
+        let random = &mut Random::new(seed);
+        let watched = ["", "k0", "none", "none"][random.below(4)];
+        let mut ops = oracle::generate(random, 50, 8, 20, watched);
+        if random.chance(25) {
+            ops.drain(..20);
+        }
+        let at = random.below(ops.len());
+        if let Some(output) = ops[at].output.as_mut().filter(|_| random.chance(50)) {
+            oracle::corrupt(output, random);
+        }
+        let [full, narrow] = [usize::MAX, random.below(4)].map(|it| judged_with(&ops, it));
+        let outcome = |it: &Judgement| (it.violation.is_some(), it.exhausted);
+        assert_eq!(outcome(&narrow), outcome(&full), "seed {seed}\n{}\n{narrow:?}", shown(&ops));
+        violations += u64::from(full.violation.is_some());
+    }
+    assert!((seeds / 5..seeds * 4 / 5).contains(&violations), "{violations} violations");
+}
+
+#[test]
+fn unobserved_puts_of_distinct_keys_fit_a_linear_budget() {
+    // Trying every put in every gap would take over two million steps.
+    let count = 2_100;
+    let put = |at| Op {
+        f: "put",
+        input: json!({"key": format!("k{at}"), "value": 1}),
+        output: None,
+        span: (at, at),
+    };
+    let read = |at| {
+        let output = Some(json!({"revision": at + 2, "kvs": []}));
+        Op { f: "range", input: json!({"key": "other"}), output, span: (at, at) }
+    };
+    let mut ops: Vec<Op> = (0..count).flat_map(|at| [put(at), read(at)]).collect();
+    assert_eq!(verdict(&judged(&ops)), "valid");
+    ops.push(read(count));
+    assert_eq!(verdict(&judged(&ops)), "revision-order");
 }
 
 #[test]
