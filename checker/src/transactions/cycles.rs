@@ -256,5 +256,24 @@ pub(crate) fn components(
     components
 }
 
+/// By component: the least `value` of a state that is reachable from it.
+pub(crate) fn least_reachable(
+    graph: &Graph,
+    filter: EdgeFilter,
+    components: &[u32],
+    value: &dyn Fn(State) -> u32,
+) -> Vec<u32> {
+    let component = |state: State| components[state as usize] as usize;
+    let mut states: Vec<State> = (0..components.len() as State).collect();
+    states.sort_unstable_by_key(|state| component(*state));
+    let mut least = vec![u32::MAX; states.len()];
+    for state in states {
+        let own = value(state).min(least[component(state)]);
+        let next = graph.next(filter, state).map(|(_, to)| least[component(to)]);
+        least[component(state)] = next.fold(own, u32::min);
+    }
+    least
+}
+
 /// Polled periodically; `true` stops the check.
 pub(crate) type ShouldStop<'a> = &'a (dyn Fn() -> bool + Sync);

@@ -2,8 +2,9 @@
 //!
 //! A pattern is an automaton over the edges of a cycle that starts with an anti-dependency. It is
 //! matched by a breadth-first search from each anti-dependency, within that edge's strongly
-//! connected component. The worst case is quadratic in the size of a component, and the caller's
-//! budget bounds it.
+//! connected component. The search skips transactions that provably cannot lead back to the reader,
+//! so its cost depends on how stale the read is. The worst case is quadratic in the size of a
+//! component, and the caller's budget bounds it.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
@@ -12,9 +13,9 @@ use rustc_hash::FxHashMap;
 
 use super::views::CheckResult;
 use super::witness;
-use crate::transactions::cycles::{Cycle, GaveUp, ShouldStop, components};
+use crate::transactions::cycles::{Cycle, GaveUp, ShouldStop, components, least_reachable};
 use crate::transactions::findings::of_cycles;
-use crate::transactions::graph::{Edge, Graph, Kind, Node, edge_filter};
+use crate::transactions::graph::{Edge, Graph, Kind, Node, Span, edge_filter};
 use crate::transactions::history::record::Step;
 use crate::transactions::levels::definition::Pattern;
 use crate::transactions::levels::level::{CycleClass, Dependencies, Order};
@@ -61,7 +62,46 @@ struct Search<'a> {
     should_stop: ShouldStop<'a>,
 }
 
+/// A node and a state of the automaton.
+type Position = (Node, bool);
+
+fn product_node((node, state): Position) -> Node {
+    2 * node + Node::from(state)
+}
+
+/// A necessary condition for reachability in the product of the graph and the automaton.
+struct Reachability {
+    /// By product node: its component, in reverse topological order.
+    components: Vec<u32>,
+    /// By component: the lowest node that it reaches.
+    lowest: Vec<u32>,
+}
+
+impl Reachability {
+    fn may_reach(&self, from: Position, to: Position) -> bool {
+        let [from, to] = [from, to].map(|it| self.components[product_node(it) as usize] as usize);
+        from >= to && self.lowest[from] <= self.lowest[to]
+    }
+}
+
 impl Search<'_> {
+    fn reachability(&self) -> Reachability {
+        let filter = edge_filter(CLASS);
+        let product = Graph::new(vec![Span::NONE; 2 * self.graph.nodes().len()], |emit| {
+            for (from, state) in self.graph.nodes().flat_map(|it| [(it, false), (it, true)]) {
+                for (kind, to) in self.graph.next(filter, from) {
+                    if let Some(then) = self.transition(state, Edge { from, to, kind }) {
+                        let [from, to] = [(from, state), (to, then)].map(product_node);
+                        emit(Edge { from, to, kind });
+                    }
+                }
+            }
+        });
+        let components = components(&product, filter, &|_| true);
+        let lowest = least_reachable(&product, filter, &components, &|node| node / 2);
+        Reachability { components, lowest }
+    }
+
     fn find(&self) -> Result<Option<Cycle>, GaveUp> {
         let count = self.versions.record().transactions.len() as Node;
         let components = components(self.graph, edge_filter(CLASS), &|_| true);
@@ -70,17 +110,27 @@ impl Search<'_> {
         if !is_acyclic && self.matches == Matches::Possible {
             return Err(GaveUp);
         }
-        // These patterns allow only one anti-dependency, so the rest of the cycle follows the
-        // topological order of the ww and wr edges. Nodes ranked after the reader can be skipped.
-        let ascends = is_acyclic && !matches!(self.pattern, Pattern::Update | Pattern::Prefix);
+        // With only one anti-dependency, the rest of the cycle follows the topological order of the
+        // ww and wr edges. Nodes ranked after the reader can be skipped.
+        let allows_several = matches!(self.pattern, Pattern::Update | Pattern::Prefix);
+        let ascends = is_acyclic && !allows_several;
+        let reachability = allows_several.then(|| self.reachability());
         for reader in 0..count {
+            let may_close = |from: Position| {
+                reachability.as_ref().is_none_or(|it| {
+                    it.may_reach(from, (reader, true))
+                        || self.pattern == Pattern::Update && it.may_reach(from, (reader, false))
+                })
+            };
             let is_inside = |node: Node| {
                 let (node, reader) = (node as usize, reader as usize);
                 components[node] == components[reader] && (!ascends || ranks[node] <= ranks[reader])
             };
             let next = |node| self.graph.successors(edge_filter(CLASS), node, count, &is_inside);
             for (kind, to) in next(reader).into_iter().filter(|(kind, _)| *kind == Kind::Rw) {
-                if let Some(cycle) = self.close(Edge { from: reader, to, kind }, &next)? {
+                if let Some(cycle) =
+                    self.close(Edge { from: reader, to, kind }, &next, &may_close)?
+                {
                     return Ok(Some(cycle));
                 }
             }
@@ -93,11 +143,15 @@ impl Search<'_> {
         &self,
         first: Edge,
         next: &dyn Fn(Node) -> Vec<(Kind, Node)>,
+        may_close: &dyn Fn(Position) -> bool,
     ) -> Result<Option<Cycle>, GaveUp> {
         let start = (first.to, false);
         let mut parents = FxHashMap::from_iter([(start, (first, false))]);
         let mut queue = VecDeque::from([start]);
         while let Some((from, state)) = queue.pop_front() {
+            if !may_close((from, state)) {
+                continue;
+            }
             if (self.should_stop)() {
                 return Err(GaveUp);
             }
@@ -131,7 +185,9 @@ impl Search<'_> {
             Pattern::Conflict => (edge.kind == Kind::Ww).then_some(false),
             Pattern::Prefix => (edge.kind != Kind::Rw || state).then_some(edge.kind == Kind::Wr),
             Pattern::Update => {
-                let is_read_only = self.versions.record().keys_written(edge.to).next().is_none();
+                let record = self.versions.record();
+                let is_virtual = edge.to as usize >= record.transactions.len();
+                let is_read_only = !is_virtual && record.keys_written(edge.to).next().is_none();
                 (!(state && is_read_only)).then_some(state || is_read_only)
             }
         }

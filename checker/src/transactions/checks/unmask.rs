@@ -8,7 +8,7 @@
 use super::acyclicity::Cycles;
 use super::views::CheckResult;
 use super::witness;
-use crate::transactions::cycles::{Cycle, GaveUp, ShouldStop, components};
+use crate::transactions::cycles::{Cycle, GaveUp, ShouldStop, components, least_reachable};
 use crate::transactions::findings::{name, of_cycles, order};
 use crate::transactions::graph::{Edge, Graph, Kind, Node, State, edge_filter};
 use crate::transactions::history::record::Record;
@@ -98,15 +98,8 @@ impl<'a> Search<'a> {
     ) -> Search<'a> {
         let filter = edge_filter(class);
         let components = components(graph, filter, &|_| true);
-        let component = |state: State| components[state as usize] as usize;
-        let mut states: Vec<State> = (0..components.len() as State).collect();
-        states.sort_unstable_by_key(|state| component(*state));
-        let mut earliest = vec![u32::MAX; states.len()];
-        for state in states {
-            let own = graph.span(filter.node(state)).ended.min(earliest[component(state)]);
-            let next = graph.next(filter, state).map(|(_, to)| earliest[component(to)]);
-            earliest[component(state)] = next.fold(own, u32::min);
-        }
+        let ended = |state| graph.span(filter.node(state)).ended;
+        let earliest = least_reachable(graph, filter, &components, &ended);
         let (is_on_path, steps, is_cut) = (vec![false; record.transactions.len()], 0, false);
         Search { record, graph, class, waivers, components, earliest, is_on_path, steps, is_cut }
     }

@@ -7,9 +7,12 @@
 //!
 //! For causal consistency, transactions are partitioned into causal chains, and visibility is a
 //! vector clock over the chains. Only the last visible writer of a key in each chain yields a
-//! constraint. Time is proportional to the number of reads times the number of chains, which is
-//! about the number of clients, with a binary search for each pair. See S. Liu et al., "Plume"
-//! (OOPSLA 2024), and L. Møldrup and A. Pavlogiannis, "AWDIT" (PLDI 2025).
+//! constraint. See S. Liu et al., "Plume" (OOPSLA 2024), and L. Møldrup and A. Pavlogiannis, "AWDIT"
+//! (PLDI 2025).
+//!
+//! The number of chains grows with the history, because clients crash. So a chain is tracked only
+//! up to the last read for which it can yield a constraint on a cycle. Time is proportional to the
+//! number of reads times the number of chains that are tracked at once.
 //!
 //! The version of a list is its last element. For causal consistency, the writers of all earlier
 //! elements are visible to the reader too.
@@ -46,7 +49,7 @@ pub(crate) struct Constraint {
 pub(crate) type Emit<'a> = &'a mut dyn FnMut(Constraint) -> ControlFlow<()>;
 
 /// Emits the constraints of a visibility scope. `order` is a topological order of the transactions.
-/// A constraint may be repeated, or omitted if others imply it.
+/// A constraint may be repeated, or omitted if others imply it or it lies on no cycle.
 pub(crate) fn each_constraint(
     index: &AccessIndex<'_>,
     scope: Scope,
@@ -134,7 +137,10 @@ struct Causal<'a> {
     with_sessions: bool,
     /// By transaction: its chain, and its position in that chain.
     positions: Vec<(u32, u32)>,
-    chains: u32,
+    /// By transaction: its position in `order`, from 1.
+    ranks: Vec<u32>,
+    /// By chain: the index in `order` of its first transaction.
+    heads: Vec<usize>,
     /// All writes, sorted.
     written: Vec<Written>,
     /// By key: the index of its first write.
@@ -145,7 +151,9 @@ impl<'a> Causal<'a> {
     fn new(index: &'a AccessIndex<'a>, order: &'a [u32], with_sessions: bool) -> Causal<'a> {
         let mut positions = vec![(0, 0); index.took_effect.len()];
         let mut last: Vec<u32> = Vec::new();
-        for &one in order {
+        let (mut ranks, mut heads) = (vec![0; positions.len()], Vec::new());
+        for (at, &one) in order.iter().enumerate() {
+            ranks[one as usize] = at as u32 + 1;
             let writers = index.reads.of(one).iter().filter_map(|read| index.writer(read.version));
             let before = index.before[one as usize].filter(|_| with_sessions);
             let mut visible = before.into_iter().chain(writers);
@@ -159,6 +167,7 @@ impl<'a> Causal<'a> {
                 }
                 None => {
                     last.push(one);
+                    heads.push(at);
                     (last.len() as u32 - 1, 0)
                 }
             };
@@ -178,25 +187,89 @@ impl<'a> Causal<'a> {
         let keys = 0..=index.record.keys.len() as u32;
         let begins = keys.map(|key| written.partition_point(|write| write.key < key) as u32);
         let begins = begins.collect();
-        Causal {
-            index,
-            order,
-            with_sessions,
-            positions,
-            chains: last.len() as u32,
-            written,
-            begins,
+        Causal { index, order, with_sessions, positions, ranks, heads, written, begins }
+    }
+
+    /// A version's place in the order of its list, or else its writer's rank. 0 if it is initial.
+    fn rank(&self, version: Version) -> u32 {
+        match (self.index.writer(version), &self.index.list_order) {
+            (None, _) => 0,
+            (_, Some(order)) => order.positions[version as usize].saturating_add(1),
+            (Some(writer), None) => self.ranks[writer as usize],
         }
     }
 
+    /// Emits the constraints that point backward in rank. A cycle must descend through every rank
+    /// that it ascends through, so a forward constraint matters only if backward ones span it.
     fn run(&self, should_stop: ShouldStop<'_>, emit: Emit<'_>) -> ControlFlow<()> {
+        let mut spans = Vec::new();
+        self.sweep(&|rank| rank, should_stop, &mut |constraint| {
+            spans.push((self.rank(constraint.read.version), self.rank(constraint.other)));
+            emit(constraint)
+        })?;
+        if spans.is_empty() {
+            return ControlFlow::Continue(());
+        }
+        spans.sort_unstable();
+        spans.dedup_by(|next, kept| {
+            let overlaps = next.0 <= kept.1;
+            if overlaps {
+                kept.1 = kept.1.max(next.1);
+            }
+            overlaps
+        });
+        let bound = |rank| match spans.get(spans.partition_point(|span| span.1 <= rank)) {
+            Some(&(low, high)) if low <= rank => high.saturating_add(1),
+            _ => 0,
+        };
+        self.sweep(&bound, should_stop, emit)
+    }
+
+    /// By group of chains: the rank of the last reader that [`Causal::sweep`] must visit.
+    fn horizons(&self, bound: &dyn Fn(u32) -> u32) -> Vec<u32> {
+        // By key: the rank of each version read, and the last reader of that or a lower rank.
+        let mut readers = vec![Vec::new(); self.index.record.keys.len()];
+        for (rank, &one) in (1..).zip(self.order) {
+            for read in self.index.reads.of(one) {
+                readers[read.key as usize].push((self.rank(read.version), rank));
+            }
+        }
+        for of_key in &mut readers {
+            of_key.sort_unstable();
+            of_key.dedup_by(|next, kept| next.1 <= kept.1);
+        }
+        let mut horizons = vec![0; self.heads.len().div_ceil(GROUP)];
+        for write in &self.written {
+            let (of_key, bound) = (&readers[write.key as usize], bound(self.rank(write.version)));
+            if let Some(&(_, reader)) = of_key[..of_key.partition_point(|it| it.0 < bound)].last() {
+                let horizon = &mut horizons[write.chain as usize / GROUP];
+                *horizon = reader.max(*horizon);
+            }
+        }
+        horizons
+    }
+
+    /// Emits the constraints in which the version read ranks below `bound` of the other's rank.
+    fn sweep(
+        &self,
+        bound: &dyn Fn(u32) -> u32,
+        should_stop: ShouldStop<'_>,
+        emit: Emit<'_>,
+    ) -> ControlFlow<()> {
         let index = self.index;
-        for first in (0..self.chains).step_by(GROUP) {
-            let mut clocks: Vec<Clock> = vec![[0; GROUP]; index.took_effect.len()];
-            // By element: the clock that a read of the list up to that element inherits.
-            let lists = if index.list_order.is_some() { index.record.elements.len() } else { 0 };
-            let mut lists: Vec<Clock> = vec![[0; GROUP]; lists];
-            for (at, &one) in self.order.iter().enumerate() {
+        let emit =
+            &mut |it: Constraint| match self.rank(it.read.version) < bound(self.rank(it.other)) {
+                true => emit(it),
+                false => ControlFlow::Continue(()),
+            };
+        let mut clocks: Vec<Clock> = vec![[0; GROUP]; index.took_effect.len()];
+        // By element: the clock that a read of the list up to that element inherits.
+        let lists = if index.list_order.is_some() { index.record.elements.len() } else { 0 };
+        let mut lists: Vec<Clock> = vec![[0; GROUP]; lists];
+        for (first, horizon) in (0_u32..).step_by(GROUP).zip(self.horizons(bound)) {
+            let visited =
+                self.order.get(self.heads[first as usize]..horizon as usize).unwrap_or(&[]);
+            for (at, &one) in visited.iter().enumerate() {
                 if at % POLL_INTERVAL == 0 && should_stop() {
                     return ControlFlow::Break(());
                 }
@@ -226,6 +299,10 @@ impl<'a> Causal<'a> {
                 for &read in index.reads.of(one) {
                     self.constrain_read(one, read, first, &clocks, emit)?;
                 }
+            }
+            for &one in visited {
+                clocks[one as usize] = [0; GROUP];
+                index.elements_of(one).for_each(|element| lists[element as usize] = [0; GROUP]);
             }
         }
         ControlFlow::Continue(())

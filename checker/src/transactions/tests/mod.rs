@@ -1,5 +1,6 @@
 //! Histories with known verdicts, and small random histories checked against brute force.
 
+mod closure;
 mod levels;
 mod lists;
 mod oracle;
