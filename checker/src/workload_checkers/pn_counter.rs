@@ -4,8 +4,6 @@
 //! ones. Any read must lie within the bounds of the adds invoked before it completed. O(n log n),
 //! plus the subset sums, whose number is capped.
 
-use std::collections::BTreeSet;
-
 use super::final_reads::{FinalReads, Role};
 use super::{CheckOutcome, Checker, HasSettled, NOT_CONVERGED, ok_value};
 use crate::history::{Operation, Outcome};
@@ -17,32 +15,39 @@ const SUMS_MAX: usize = 10_000;
 
 /// The possible values of a counter, given its acknowledged and indeterminate adds.
 pub struct Sums {
-    all: BTreeSet<i128>,
-    least: i128,
-    greatest: i128,
+    /// Disjoint inclusive ranges, in ascending order. Sums of small deltas form few ranges.
+    ranges: Vec<(i128, i128)>,
 }
 
 impl Sums {
     /// `sure` is the sum of the acknowledged deltas, and `perhaps` lists the indeterminate ones.
     pub fn new(sure: i128, perhaps: &[i128]) -> Sums {
-        let mut all = BTreeSet::from([sure]);
+        let mut ranges = vec![(sure, sure)];
         for added in perhaps {
-            if all.len() > SUMS_MAX {
-                break;
+            ranges
+                .extend(ranges.clone().into_iter().map(|(low, high)| (low + added, high + added)));
+            ranges.sort();
+            ranges.dedup_by(|next, kept| {
+                let touches = next.0 <= kept.1.saturating_add(1);
+                if touches {
+                    kept.1 = kept.1.max(next.1);
+                }
+                touches
+            });
+            if ranges.iter().map(|(low, high)| (high - low) as usize + 1).sum::<usize>() > SUMS_MAX
+            {
+                let least = sure + perhaps.iter().filter(|it| **it < 0).sum::<i128>();
+                let greatest = sure + perhaps.iter().filter(|it| **it > 0).sum::<i128>();
+                return Sums { ranges: vec![(least, greatest)] };
             }
-            all.extend(all.clone().into_iter().map(|sum| sum + added));
         }
-        let least = sure + perhaps.iter().filter(|it| **it < 0).sum::<i128>();
-        let greatest = sure + perhaps.iter().filter(|it| **it > 0).sum::<i128>();
-        Sums { all, least, greatest }
+        Sums { ranges }
     }
 
     /// Whether `sum` is a possible value.
     pub fn have(&self, sum: i128) -> bool {
-        match self.all.len() > SUMS_MAX {
-            true => (self.least..=self.greatest).contains(&sum),
-            false => self.all.contains(&sum),
-        }
+        let at = self.ranges.partition_point(|(_, high)| *high < sum);
+        self.ranges.get(at).is_some_and(|(low, _)| *low <= sum)
     }
 }
 

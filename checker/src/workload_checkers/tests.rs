@@ -421,3 +421,17 @@ fn kafka_checks_offsets_polls_and_commits() {
         CheckOutcome::Unknown(_)
     ));
 }
+
+#[test]
+fn sums_agree_with_the_enumeration_of_subsets() {
+    let deltas = [-7, -2, 0, 1, 2, 5];
+    for code in 0..deltas.len().pow(4) {
+        let perhaps = [0, 1, 2, 3].map(|at| deltas[code / deltas.len().pow(at) % deltas.len()]);
+        let sum = |subset: i128| (0..4).map(|at| (subset >> at & 1) * perhaps[at]).sum::<i128>();
+        let (all, sums) = (Vec::from_iter((0..16).map(sum)), super::Sums::new(3, &perhaps));
+        assert!((-30..30).all(|it| sums.have(3 + it) == all.contains(&it)), "{perhaps:?}");
+    }
+    // Beyond the cap, only the bounds remain.
+    let even = |count| super::Sums::new(0, &Vec::from_iter((1..=count).map(|bit| 1 << bit)));
+    assert!(!even(13).have(1) && even(14).have(1) && !even(14).have(-1));
+}
