@@ -1,5 +1,5 @@
 //! Regression benchmarks of each algorithm, on histories that take seconds:
-//! `cargo bench -p whitewater-checker [-- PART-OF-A-NAME]`.
+//! `cargo bench -p whitewater-checker [-- PART-OF-A-NAME...]`. The rows of [`scaling`] take minutes.
 //!
 //! `peers/porcupine/compare.sh` compares the checker with Porcupine.
 
@@ -9,6 +9,7 @@ mod crowd;
 mod generate;
 #[path = "../tests/suite/support/random.rs"]
 mod random;
+mod scaling;
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -57,10 +58,14 @@ fn is_valid(history: &History, spec: &ModelSpec, methods: &[Method]) -> bool {
 const DURATION: Duration = Duration::from_secs(1);
 const SAMPLES_MIN: usize = 5;
 
+fn is_selected(name: &str) -> bool {
+    let mut parts = std::env::args().skip(1).filter(|it| !it.starts_with('-')).peekable();
+    parts.peek().is_none() || parts.any(|part| name.contains(&part))
+}
+
 /// Times `run`, if the command line selects it. `prepare` builds its input and is not timed.
 fn measure<I, O>(name: &str, mut prepare: impl FnMut() -> I, mut run: impl FnMut(I) -> O) {
-    let wanted = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
-    if wanted.is_some_and(|part| !name.contains(&part)) {
+    if !is_selected(name) {
         return;
     }
     let mut samples: Vec<Duration> = Vec::new();
@@ -122,17 +127,22 @@ fn stream() {
     }
 }
 
+/// The interval between reads of a growing collection.
+const RARELY: usize = 2_000;
+/// Names, loads, and the intervals between reads.
+const CROWDS: [(&str, Load, usize); 7] = [
+    ("counter-unit", Load::Counter(1, 1), 3),
+    ("counter-1-to-5", Load::Counter(1, 5), 3),
+    ("counter-signed", Load::Counter(-5, 5), 3),
+    ("set-grow-only", Load::GrowOnly, RARELY),
+    ("set-elements", Load::Set(&["add", "remove", "contains"], 1_000), usize::MAX),
+    ("log", Load::Log, RARELY),
+    ("kv-append", Load::KvAppend, 3),
+];
+
 /// 100,000 operations of 50 busy clients, with 2% timeouts, as a stream.
 fn crowds() {
-    for (name, load, read_every) in [
-        ("counter-unit", Load::Counter(1, 1), 3),
-        ("counter-1-to-5", Load::Counter(1, 5), 3),
-        ("counter-signed", Load::Counter(-5, 5), 3),
-        ("set-grow-only", Load::GrowOnly, 2_000),
-        ("set-elements", Load::Set(&["add", "remove", "contains"], 1_000), usize::MAX),
-        ("log", Load::Log, 2_000),
-        ("kv-append", Load::KvAppend, 3),
-    ] {
+    for (name, load, read_every) in CROWDS {
         let crowd = Crowd { load, operations: 100_000, clients: 50, read_every, timeouts: 2 };
         let mut events = crowd.events(&mut Random::new(1));
         for expected in ["valid", "violation"] {
@@ -217,4 +227,5 @@ fn main() {
     crowds();
     answers();
     generation();
+    scaling::run();
 }
