@@ -12,8 +12,8 @@ use crate::scene::{Scene, check};
 fn run(scene: &Scene, system: &str, seed: u64, no_patching: &str, out: &str) -> (String, u64) {
     let out = format!("{out}-{seed}");
     let arguments = format!(
-        "run --system {system} --mode lockstep --nodes 3 --faults kill,pause --rate 100 \
-         --time-limit 3s --seed {seed} --format json --out {out}"
+        "run --system {system} --mode lockstep --nodes 3 --faults kill,pause,clock-drift \
+         --rate 100 --time-limit 3s --seed {seed} --format json --out {out}"
     );
     let env = [("WHITEWATER_NO_SYSCALL_PATCHING", no_patching), ("WHITEWATER_LOG", "debug")];
     let verdict = scene.start_with(&arguments, &env).finish().expect(VIOLATION).json();

@@ -1,7 +1,7 @@
 //! The POSIX clocks of a host, in virtual time.
 
 use crate::skew::{ClockError, Skew};
-use crate::time::{EPOCH_NS, Nanos};
+use crate::time::{EPOCH_NS, Nanos, SECOND};
 
 /// CLOCK_MONOTONIC at virtual time 0. Programs treat a timestamp of 0 as unset.
 const SINCE_BOOT_NS: u64 = 10_000_000_000;
@@ -46,6 +46,11 @@ impl HostClock {
                 .wrapping_add_signed(self.epoch_offset_ns)
                 .saturating_add_signed(self.skew.step()),
         }
+    }
+
+    /// Whether it runs at another rate than virtual time.
+    pub(crate) fn drifts(&self, now: Nanos) -> bool {
+        self.skew.read(now + SECOND) != self.skew.read(now) + SECOND
     }
 
     /// The virtual time at which a relative timeout expires.

@@ -297,7 +297,9 @@ impl Kernel {
             .map(|kind| clock.read(kind, self.scheduler.now()));
         self.page.set_time(monotonic, real);
         if self.patcher.has_trampolines(self.scheduler[at].process) {
-            self.page.allow(self.scheduler.budget());
+            // Each stop rounds the cost of clock reads on a drifting clock, so none may be left out.
+            let drifts = clock.drifts(self.scheduler.now());
+            self.page.allow(if drifts { 0 } else { self.scheduler.budget() });
         }
     }
 
