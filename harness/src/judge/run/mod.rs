@@ -144,6 +144,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
     let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
     uncovered.extend(run_checks::skipped_faults(&manifest.scenario, &faults));
+    uncovered.extend(run_checks::all_faults_skipped(&manifest.scenario, &faults));
     uncovered.extend(commands::not_covered(&manifest));
     uncovered.extend(power_loss::not_covered(&faults));
     checks.extend(Check::not_covered(&uncovered));

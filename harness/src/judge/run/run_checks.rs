@@ -210,6 +210,14 @@ pub fn skipped_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String>
     skipped.collect()
 }
 
+/// A warning if every drawn fault was skipped.
+pub fn all_faults_skipped(scenario: &Settings, faults: &[FaultEvent]) -> Option<String> {
+    let is_idle = scenario.fault.is_empty() && faults.iter().all(|it| it.op == FaultOp::Skip);
+    let first = faults.first().filter(|_| is_idle)?;
+    let reason = first.evidence["reason"].as_str().unwrap_or_default();
+    Some(format!("no fault was injected; {} was skipped: {reason}", first.fault))
+}
+
 /// The mean time between faults; `None` if there were none.
 pub fn between_faults_ms(manifest: &Manifest, faults: &[FaultEvent]) -> Option<u64> {
     let injected = faults.iter().filter(|event| event.op == FaultOp::Inject).count() as u64;
