@@ -1,5 +1,6 @@
 #!/bin/sh
 # Downloads artifacts and their dependencies from Maven Central into ./jars: maven.sh GROUP:ARTIFACT:VERSION…
+# With python3, it also writes the class data sharing archive ./classes.jsa.
 set -eu
 command -v mvn >/dev/null || { echo "Maven is needed to get $1: https://maven.apache.org" >&2; exit 1; }
 cat >pom.xml <<POM
@@ -19,6 +20,7 @@ mvn -q -B dependency:copy-dependencies -DoutputDirectory=new -DexcludeGroupIds=c
 mv new jars
 
 # A class data sharing archive halves the CPU time of a start. The JVM also runs without it.
+command -v python3 >/dev/null || exit 0
 python3 - >classes <<'PYTHON'
 import glob, zipfile
 for prefix in "kafka", "zookeeper", "scala", "metrics", "jackson-core", "jackson-databind", "slf4j":

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use results::RunDir;
+use results::{BudgetLimits, RunDir};
 use tokio::sync::mpsc;
 
 use crate::coordinator::Snapshot;
@@ -12,6 +12,8 @@ use crate::judge::signature::Signature;
 
 /// The run gets this many times the real time that the latest check of its records took.
 const RUN_PER_CHECK: u32 = 30;
+/// An undecided check only lets the run continue.
+const BUDGET: BudgetLimits = BudgetLimits { time: Duration::from_secs(1), bytes: 1 << 30 };
 
 /// What a search wants from a run.
 #[derive(Clone, Copy)]
@@ -19,7 +21,7 @@ pub struct Question<'a> {
     /// Whether the run has this failure.
     pub failure: &'a Signature,
     /// True once the answer is no longer needed.
-    pub is_moot: &'a (dyn Fn() -> bool + Sync),
+    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
 /// Judges the records so far, as those of a killed harness, and interrupts the run at the failure.
@@ -49,11 +51,12 @@ impl Watcher for EarlyStop<'_> {
         let (Some(question), Some(run)) = (self.question, &self.run) else { return };
         let began = Instant::now();
         if began >= self.next_check {
-            let verdict = judge::run_dir(run, judge::Options::default());
+            let options = judge::Options { limits: Some(BUDGET), ..judge::Options::default() };
+            let verdict = judge::run_dir(run, options);
             self.has_found = verdict.is_ok_and(|it| question.failure.find(&it).is_some());
             self.next_check = Instant::now() + began.elapsed() * RUN_PER_CHECK;
         }
-        if self.has_found || (question.is_moot)() {
+        if self.has_found || (question.is_cancelled)() {
             // It is full if the run has been interrupted already.
             let _ = self.interrupt.try_send(());
             self.question = None;

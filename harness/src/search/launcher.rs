@@ -118,7 +118,7 @@ impl<'a> Launcher<'a> {
                 tokio::select! {
                     finished = &mut run => return finished.ok(),
                     () = tokio::time::sleep(LOOK) => {
-                        if (self.should_stop)() || self.question.is_some_and(|it| (it.is_moot)()) {
+                        if (self.should_stop)() || self.question.is_some_and(|it| (it.is_cancelled)()) {
                             // It is full when the run was asked to stop already.
                             let _ = interrupt.try_send(());
                         }

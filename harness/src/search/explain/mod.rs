@@ -79,7 +79,7 @@ pub fn explain(
     let heal_at = found_at.map(|time| Duration::from_nanos(time) + base.op_timeout.0 + MARGIN);
     let (mut incomplete, mut failure) = (None, None);
     let last = heal_at.map_or(end, |time| end.min(time.as_nanos() as u64));
-    let question = Some(Question { failure: check, is_moot: launcher.should_stop });
+    let question = Some(Question { failure: check, is_cancelled: launcher.should_stop });
     let launcher = &Launcher { question, ..*launcher };
     let mut inconclusive = BTreeMap::<u64, u32>::new();
     let probes = bisect::bisect(last, samples, executor::processors() as u32, |time, numbers| {

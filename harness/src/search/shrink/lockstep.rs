@@ -219,7 +219,7 @@ fn with_other_seeds(job: &Job<'_>, scenario: &Settings, check: &Signature) -> Ra
         let seed = Some(scenario.seed.unwrap_or_default().wrapping_add(offset));
         launcher.violates(
             &reseeded(scenario, seed),
-            Question { failure: check, is_moot: job.is_interrupted },
+            Question { failure: check, is_cancelled: job.is_interrupted },
         )
     };
     let offsets = (1..=OTHER_SEEDS).take_while(|_| !is_over());

@@ -226,9 +226,10 @@ impl<'a> Shrinker<'a> {
         &self,
         scenario: &Settings,
         times: usize,
-        is_moot: &(dyn Fn() -> bool + Sync),
+        is_cancelled: &(dyn Fn() -> bool + Sync),
     ) -> Rate {
-        let run = |_| self.runner.violates(scenario, Question { failure: &self.check, is_moot });
+        let run =
+            |_| self.runner.violates(scenario, Question { failure: &self.check, is_cancelled });
         let rate: Rate = executor::map(0..times, times, run).into_iter().flatten().collect();
         let mut state = self.state();
         state.runs += times as u64;
@@ -241,7 +242,7 @@ impl<'a> Shrinker<'a> {
         &self,
         scenario: &Settings,
         parallel: usize,
-        is_moot: &(dyn Fn() -> bool + Sync),
+        is_cancelled: &(dyn Fn() -> bool + Sync),
     ) -> (bool, Rate) {
         // A pass may produce an invalid scenario.
         if scenario.check().is_err() {
@@ -259,17 +260,17 @@ impl<'a> Shrinker<'a> {
         let (mut rate, mut inconclusive) = (Rate::default(), 0);
         let fails = loop {
             let times = parallel.clamp(1, (attempts - rate.runs) as usize);
-            let sample = self.sample_until(scenario, times, is_moot);
+            let sample = self.sample_until(scenario, times, is_cancelled);
             inconclusive += times as u32 - sample.runs;
             rate = rate.and(sample);
             if rate.failed >= needed {
                 break true;
             }
             let has_passed_too_often = rate.runs - rate.failed > attempts - needed;
-            if has_passed_too_often || (inconclusive >= INCONCLUSIVE_MAX && !is_moot()) {
+            if has_passed_too_often || (inconclusive >= INCONCLUSIVE_MAX && !is_cancelled()) {
                 break false;
             }
-            if self.should_stop() || is_moot() {
+            if self.should_stop() || is_cancelled() {
                 // An undecided candidate is neither accepted nor cached.
                 return (false, rate);
             }

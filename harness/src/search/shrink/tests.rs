@@ -34,6 +34,26 @@ impl<F: Fn(&Settings) -> bool + Sync> Runner for Fake<F> {
     }
 }
 
+/// The candidate with seed 1 fails, and any other runs until it is cancelled.
+struct Endless;
+
+impl Runner for Endless {
+    fn violates(&self, scenario: &Settings, question: Question<'_>) -> Option<bool> {
+        while scenario.seed != Some(1) && !(question.is_cancelled)() {
+            std::thread::yield_now();
+        }
+        (scenario.seed == Some(1)).then_some(true)
+    }
+}
+
+#[test]
+fn a_failure_cancels_the_later_candidates_of_its_batch() {
+    let shrinker = Shrinker::new(&Endless, &Signature::default(), 3, &|| false);
+    let candidates = [1, 2, 3].map(|seed| update!(Settings { seed: Some(seed), ..large() }));
+    assert_eq!(shrinker.first_failing(&candidates), Some(0));
+    assert_eq!((shrinker.runs(), shrinker.rate()), (3, Rate { failed: 1, runs: 1 }));
+}
+
 fn ms(ms: u64) -> Span {
     Span(Duration::from_millis(ms))
 }
