@@ -1,4 +1,4 @@
-//! Paths and counts in messages.
+//! Paths, counts and long values in messages.
 
 use std::path::Path;
 
@@ -7,6 +7,14 @@ pub fn shown(path: impl AsRef<Path>) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     let path = path.as_ref();
     path.strip_prefix(&here).unwrap_or(path).display().to_string()
+}
+
+/// The first `chars_max` characters of a text, followed by `…` if it has more.
+pub fn truncate(text: &str, chars_max: usize) -> String {
+    match text.char_indices().nth(chars_max) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
 }
 
 /// `1 key`, `2 keys`, `2 kinds of fault`.

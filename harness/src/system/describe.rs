@@ -9,30 +9,30 @@ use super::{ElectionTimeouts, Places, System, SystemError};
 use crate::host::command::run_within;
 
 /// How long `describe` may take.
-const DESCRIBE_LIMIT: Duration = Duration::from_mins(1);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// What a system's `describe` command says.
+/// The output of a system's `describe` command.
 #[derive(Clone, Debug)]
 pub struct Description {
-    /// What every version of the node contract has.
+    /// The fields common to all versions of the node contract.
     pub describe: Describe,
-    /// The election timeouts that nodes have whatever they are asked for.
+    /// The nodes' fixed election timeouts, which override the requested ones.
     pub timing: Option<ElectionTimeouts>,
 }
 
 impl System {
-    /// What the system says of itself; `None` if it has no `describe` command.
+    /// Runs the `describe` command. `None` if the system has none.
     ///
     /// # Errors
-    /// The command cannot be run, fails, or prints something else.
+    /// The command cannot be run, fails, or prints invalid output.
     pub fn describe(&self, places: &Places) -> Result<Option<Describe>, SystemError> {
         Ok(self.description(places)?.map(|description| description.describe))
     }
 
-    /// The same, with what is not part of [`Describe`].
+    /// Like [`System::describe`], but includes `timing`.
     ///
     /// # Errors
-    /// The command cannot be run, fails, or prints something else.
+    /// The command cannot be run, fails, or prints invalid output.
     pub fn description(&self, places: &Places) -> Result<Option<Description>, SystemError> {
         if self.describe.is_empty() {
             return Ok(None);
@@ -48,14 +48,14 @@ impl System {
             command: argv.join(" "),
             why,
         };
-        let output = run_within(&argv, Stdio::null(), DESCRIBE_LIMIT).map_err(failed)?;
+        let output = run_within(&argv, Stdio::null(), DESCRIBE_TIMEOUT).map_err(failed)?;
         if !output.status.success() {
             let stderr = String::from_utf8_lossy(&output.stderr);
             return Err(failed(format!("{}: {}", output.status, stderr.trim())));
         }
         let describe = serde_json::from_slice(&output.stdout)
             .map_err(|error| failed(format!("it did not print a describe object: {error}")))?;
-        // A system may always have described something of its own under this name.
+        // Ignore a `timing` of another shape: it may be a custom field of an older system.
         let timing = serde_json::from_slice::<serde_json::Value>(&output.stdout)
             .ok()
             .and_then(|mut all| serde_json::from_value(all["timing"].take()).ok());

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use results::scenario::Mode;
 
+use super::requires::search_path;
 use super::{System, built_in_names, is_program, split_version};
 use crate::host::shell::quoted;
 
@@ -85,11 +86,7 @@ fn locate(name: &str) -> Result<String, String> {
     }
 }
 
-fn search_path() -> Vec<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect()
-}
-
-/// Whether a command runs a program of the machine, such as `sh -c`, instead of the user's own
+/// Whether a command runs an installed program, such as `sh -c`, instead of the user's own
 /// program or script. Its arguments can then do anything.
 pub fn runs_installed_program(program: &str, args: &[String]) -> bool {
     let is_own = |file: &str| {

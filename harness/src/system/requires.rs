@@ -5,6 +5,11 @@ use std::path::{Path, PathBuf};
 
 use super::{Places, System, SystemError, fill, is_program};
 
+/// The directories of the inherited `PATH`.
+pub(super) fn search_path() -> Vec<PathBuf> {
+    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect()
+}
+
 impl System {
     /// The existing directories of `path`, in search order.
     fn directories(&self, places: &Places) -> Vec<PathBuf> {
@@ -29,8 +34,7 @@ impl System {
         if name.contains('/') {
             return Some(PathBuf::from(name)).filter(|path| path.exists());
         }
-        let inherited = std::env::var_os("PATH").unwrap_or_default();
-        let all = self.directories(places).into_iter().chain(std::env::split_paths(&inherited));
+        let all = self.directories(places).into_iter().chain(search_path());
         all.map(|directory| directory.join(name)).find(|path| is_program(path))
     }
 

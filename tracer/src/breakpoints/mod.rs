@@ -5,7 +5,8 @@
 //! visible to the scheduler and the clocks, so coverage does not change the schedule.
 //!
 //! The table says which breakpoints are needed, and not which are in memory: one that is no longer
-//! needed is removed at its next hit. A `fork` therefore needs no bookkeeping.
+//! needed is removed at its next hit, or earlier if another process of the executable hits it. A
+//! `fork` therefore needs no bookkeeping.
 
 pub(crate) mod goroutine;
 mod memory;

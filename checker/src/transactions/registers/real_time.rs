@@ -121,11 +121,11 @@ impl<'a> Search<'a> {
         timeline.sort_unstable();
         let mut positions = vec![[[0; 2]; 2]; registers.took_effect.len()];
         let mut events = vec![((0, Part::Whole), true)];
-        for (position, (_, is_beginning, action)) in (1..).zip(timeline) {
+        for (position, (_, is_invocation, action)) in (1..).zip(timeline) {
             let (one, part) = action;
             positions[one as usize][usize::from(part == Part::Writes)]
-                [usize::from(!is_beginning)] = position;
-            events.push((action, !is_beginning));
+                [usize::from(!is_invocation)] = position;
+            events.push((action, !is_invocation));
         }
         let count = events.len() as u32;
         let readers = |version: Version| registers.readers(version).len() as u32;
@@ -159,7 +159,7 @@ impl<'a> Search<'a> {
         while let (action, false) = self.events[event as usize] {
             self.examined += 1;
             event = self.next[event as usize];
-            if !self.can_be_next(action) {
+            if !self.is_enabled(action) {
                 continue;
             }
             if self.registers.writes(action.0).is_empty() {
@@ -182,7 +182,7 @@ impl<'a> Search<'a> {
         if part == Part::Reads { &[] } else { self.registers.writes(one) }
     }
 
-    fn can_be_next(&self, action: Action) -> bool {
+    fn is_enabled(&self, action: Action) -> bool {
         let (one, part) = action;
         let is_locked = |write: &Access| self.is_locked[write.key as usize];
         let may_begin = match part {

@@ -29,7 +29,7 @@ pub const SUBCOMMAND: &str = "__container";
 /// A directory of the run. Containers see it in [`RECORDS`].
 pub const READY: &str = "ready";
 pub const RECORDS: &str = "/.whitewater";
-/// Follows a node's name in [`READY`], for the output of its latest health check.
+/// The suffix of a node's file in [`READY`] that holds the output of its latest health check.
 pub const HEALTH_LOG: &str = ".log";
 
 const POLL: Duration = Duration::from_millis(250);
@@ -102,7 +102,7 @@ fn marker(name: &str) -> PathBuf {
 }
 
 impl Lifecycle {
-    /// Precedes all commands.
+    /// Sets up the container and waits for its dependencies, before any command runs.
     pub(super) fn prepare(&self, has_processes: bool) -> Result<(), ExitCause> {
         if !self.signals.is_empty() {
             match relay_output(has_processes).map_err(cannot("relay the output"))? {
@@ -126,7 +126,8 @@ impl Lifecycle {
         self.signals.iter().try_for_each(create).map_err(cannot("signal readiness"))
     }
 
-    /// Arranges for the signal of readiness. For a job it runs `main`, and never returns.
+    /// Signals readiness, or forks a health checker that will. A job runs `main` first, and returns
+    /// only on failure.
     pub(super) fn begin(&self, main: &Process) -> Result<(), ExitCause> {
         if self.is_job {
             let status = spawn(command(&main.command).envs(&main.env))?.wait();

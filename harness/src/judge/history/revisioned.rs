@@ -18,6 +18,7 @@ use super::events::{self, EventSink};
 use super::findings::{self, Extent};
 use super::model::Model;
 use super::tally::Origin;
+use crate::host::words::truncate;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError};
 
@@ -221,8 +222,5 @@ fn sentence(operation: &Operation, source: &HistorySource) -> String {
 }
 
 pub(super) fn abridged(text: &str) -> String {
-    match text.char_indices().nth(CHARS_SHOWN) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
+    truncate(text, CHARS_SHOWN)
 }

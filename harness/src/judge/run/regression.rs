@@ -15,8 +15,8 @@ use crate::nemesis;
 /// The check's name.
 pub const REGRESSION: &str = "regression";
 
-const TO_DO: &str = "Correct the fault or its trigger, or give the trigger a `patience`. If the \
-                     system can no longer reach that state, remove the fault.";
+const ADVICE: &str = "Correct the fault or its trigger, or give the trigger a `patience`. If the \
+                      system can no longer reach that state, remove the fault.";
 
 /// `None` unless the scenario is marked `must-stay-fixed`. `unserved` is set if clients made no
 /// progress, and says why. The other rules of `vacuity` do not suit a minimal scenario.
@@ -34,12 +34,12 @@ pub fn check(
         faults.iter().filter(|it| it.shows_effect()).map(|it| it.id).collect();
     let injections = faults.iter().filter(|event| event.op == FaultOp::Inject);
     let injected: BTreeSet<u64> = injections.map(|event| event.id).collect();
-    for (place, (id, script)) in (1..).zip(scripted_ids(scenario).zip(&scenario.fault)) {
+    for (number, (id, script)) in (1..).zip(scripted_ids(scenario).zip(&scenario.fault)) {
         let kind = &script.kind;
         if !logged.contains(&id) {
-            reasons.push(format!("scripted fault {place} ({kind}) was not injected"));
+            reasons.push(format!("scripted fault {number} ({kind}) was not injected"));
         } else if injected.contains(&id) && !effective.contains(&id) {
-            reasons.push(format!("scripted fault {place} ({kind}) had no effect"));
+            reasons.push(format!("scripted fault {number} ({kind}) had no effect"));
         }
     }
     if reasons.is_empty() && effective.is_empty() && nemesis::are_requested(scenario) {
@@ -51,7 +51,7 @@ pub fn check(
     Some(match reasons.is_empty() {
         true => Check::new(REGRESSION, CheckVerdict::Valid, ""),
         false => {
-            Check::new(REGRESSION, CheckVerdict::Unknown, reasons.join("; ")).with_advice(TO_DO)
+            Check::new(REGRESSION, CheckVerdict::Unknown, reasons.join("; ")).with_advice(ADVICE)
         }
     })
 }

@@ -6,7 +6,7 @@ use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
 use super::run_checks::is_settled;
-use crate::host::words::plural;
+use crate::host::words::{plural, truncate};
 use crate::manifest::Manifest;
 
 /// The check's name.
@@ -80,13 +80,7 @@ fn difference(values: &Map<String, Json>) -> String {
     if !lacks.is_empty() {
         return lacks.join(", ");
     }
-    let shown = |value: &Json| {
-        let text = value.to_string();
-        match text.char_indices().nth(CHARS_MAX) {
-            Some((end, _)) => format!("{}…", &text[..end]),
-            None => text,
-        }
-    };
+    let shown = |value: &Json| truncate(&value.to_string(), CHARS_MAX);
     let has = values.iter().map(|(node, value)| format!("{node} has {}", shown(value)));
     has.collect::<Vec<String>>().join(", ")
 }

@@ -46,7 +46,7 @@ pub fn of_pattern(message: &str) -> String {
     // `panic: panic: 1`. Each round shortens the text or removes digits. Real messages need two
     // rounds.
     for _ in 0..CHARS_MAX {
-        let next = shortened(without_numbers(&without_envelope(&text)));
+        let next = truncated(without_numbers(&without_envelope(&text)));
         if next == text {
             break;
         }
@@ -133,7 +133,7 @@ fn of_word(word: &str) -> String {
     }
 }
 
-fn shortened(mut text: String) -> String {
+fn truncated(mut text: String) -> String {
     if let Some((end, _)) = text.char_indices().nth(CHARS_MAX) {
         text.truncate(end);
     }

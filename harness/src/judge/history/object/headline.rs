@@ -8,6 +8,8 @@ use checker::history::{Operation, Outcome};
 use checker::value::Value;
 use checker::verdict::{Method, Violation};
 
+use crate::host::words::truncate;
+
 /// Larger counterexamples are not classified, because classification takes up to cubic time.
 const OPERATIONS_MAX: usize = 200;
 /// Longer keys and values are abbreviated.
@@ -113,11 +115,7 @@ fn written(op: &Operation) -> Option<&Value> {
 }
 
 fn short(value: &impl ToString) -> String {
-    let text = value.to_string();
-    match text.char_indices().nth(CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
-    }
+    truncate(&value.to_string(), CHARS_MAX)
 }
 
 #[cfg(test)]
