@@ -258,10 +258,20 @@ pub(crate) fn write(thread: Pid, address: u64, bytes: &[u8]) -> bool {
 
 /// Writes one byte of code. Unlike process_vm_writev(2), this can write to read-only pages.
 pub(crate) fn poke(thread: Pid, address: u64, byte: u8) -> Result<(), TraceError> {
+    change_code(thread, address, |_| byte)
+}
+
+/// The same with a function of the present byte.
+pub(crate) fn change_code(
+    thread: Pid,
+    address: u64,
+    change: impl Fn(u8) -> u8,
+) -> Result<(), TraceError> {
     let word = (address & !7) as ptrace::AddressType;
     let written = ptrace::read(thread, word).and_then(|content| {
         let mut content = content.to_le_bytes();
-        content[(address & 7) as usize] = byte;
+        let byte = &mut content[(address & 7) as usize];
+        *byte = change(*byte);
         ptrace::write(thread, word, i64::from_le_bytes(content))
     });
     written.map_err(refused("patch the code of", thread))

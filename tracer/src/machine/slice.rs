@@ -170,10 +170,12 @@ fn pass_breakpoint(
 /// Removes a spent breakpoint from the other processes of its executable, which saves each a stop.
 fn remove_from_others(kernel: &mut Kernel, visit: Visit, original: u8) {
     let Kernel { breakpoints, processes, .. } = kernel;
+    // A program may have patched its own code.
+    let remove = |byte| if byte == INT3 { original } else { byte };
     for (process, address) in breakpoints.copies_of(visit) {
         if !breakpoints.table.is_new_on(visit, processes[process].host) {
             // If its main thread is in no ptrace stop, the process keeps the breakpoint.
-            let _ = tracee::poke(processes[process].id, address, original);
+            let _ = tracee::change_code(processes[process].id, address, remove);
         }
     }
 }
