@@ -68,6 +68,8 @@ struct Frame {
 const STATE_BYTES: u64 = 40;
 /// The budget of a search within a window.
 const STEPS_PER_SLOT: usize = 16;
+/// Widening may show only a later symptom. Up to this many free classes, the exact pass names the violation.
+const EXACT_CLASSES_MAX: usize = 500;
 
 fn hash(item: impl Hash) -> u128 {
     let mut hasher = DefaultHasher::new();
@@ -104,7 +106,14 @@ impl<'a> Replay<'a> {
     /// Runs the passes that take polynomial time. Returns whether the full search is needed.
     pub fn screen(&mut self, window: usize, meter: &mut Meter<'_>) -> Result<bool, Stop> {
         if self.log.is_complete && self.candidates.free.len() > window {
-            if !self.approximate(Some(Widening::new(&self.candidates)), meter)? {
+            let widened = self.approximate(Some(Widening::new(&self.candidates)), meter);
+            if matches!(widened, Err(Stop::Violation(_)))
+                && self.candidates.free.len() <= EXACT_CLASSES_MAX
+                && let first @ Err(Stop::Violation(_)) = self.approximate(None, meter)
+            {
+                return first;
+            }
+            if !widened? {
                 return Ok(false);
             }
             match self.search(Some(window), meter) {
