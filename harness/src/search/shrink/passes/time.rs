@@ -80,6 +80,8 @@ pub fn remove_idle_start(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     };
     let shifts = [idle, idle / 2].into_iter().filter(|shift| *shift >= WARM_UP);
     let candidates = shifts.map(|shift| earlier(Duration::from_millis(shift.as_millis() as u64)));
+    // Without any scripted operation, the workload would generate its own.
+    let candidates = candidates.filter(|it| it.op.is_empty() == best.op.is_empty());
     shrinker.improve(best.clone(), candidates.collect())
 }
 
