@@ -89,7 +89,7 @@ def main() -> None:
     planned = design(arguments.trials, arguments.heuristics, arguments.off_share)
     entries = (
         f'[[bug]]\nname = "{name}"\nscenario.bug = ["{bug}"]\n'
-        f"scenario.heuristics = {json.dumps([f'no-{it}' for it in off])}\n"
+        f"scenario.heuristics = {json.dumps(['all', *(f'no-{it}' for it in off)])}\n"
         for name, (bug, off) in planned.items()
     )
     # Trials of another design or build have the same names.

@@ -16,7 +16,7 @@ use crate::host::words::{plural, shown};
 use crate::nemesis::heuristics;
 use crate::search::executor;
 use crate::search::frontend::usage;
-use crate::search::guide::Search;
+use crate::search::guide::{self, Search};
 use crate::search::interrupts::Interrupts;
 use crate::search::score::list::List;
 use crate::search::score::table::{Row, Total, totals};
@@ -43,7 +43,8 @@ pub struct Arguments {
     #[arg(long, value_enum, value_delimiter = ',', default_value = "guided,random")]
     #[arg(help_heading = "Score")]
     search: Vec<Search>,
-    /// Also measure the guided search without each of these heuristics, or without each of `all`.
+    /// Also measure the guided search without each of these heuristics, or without each of `all`. One that is off by
+    /// default is switched on instead.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Score")]
     ablate: Vec<String>,
     /// Measure with traces, without them, or both [default: as the list says].
@@ -136,10 +137,16 @@ fn arms(arguments: &Arguments) -> Vec<Arm> {
     };
     let arm = |traces, &(search, without): &(Search, Option<&str>)| Arm {
         search,
-        without: without.map(str::to_owned),
+        change: without.map(toggled),
         traces,
     };
     traces.iter().flat_map(|traces| searches.iter().map(|it| arm(*traces, it))).collect()
+}
+
+/// The change that reverses a heuristic's default in the guided search.
+fn toggled(name: &str) -> String {
+    let is_off = guide::switched_off().iter().any(|it| it == name);
+    format!("{}{name}", if is_off { "" } else { heuristics::OFF })
 }
 
 /// The given seed, else the directory's, else a fresh one. The directory remembers it.

@@ -163,6 +163,23 @@ fn score_compares_searches_resumes_and_merges_shards() {
 }
 
 #[test]
+fn bugs_of_one_scenario_share_their_trials() {
+    let scene = Scene::new("score-shared");
+    let entry = |name| format!("[[bug]]\nname = \"{name}\"\nchecks = [\"durable-before-sent\"]\n");
+    let text = format!("[scenario]\nbug = [\"vote-after-term\"]\n{}{}", entry("a"), entry("b"));
+    let list = scene.file("bugs.toml", text);
+    scene
+        .whitewater(&format!(
+            "score {list} {SHORT} --search random --tries 1 --cpu 5m --seed 1 --out out"
+        ))
+        .expect(VALID);
+    let trials = lines(&scene.path("out/trials.1-of-1.jsonl"));
+    assert_eq!((&trials[0]["origin"], &trials[1]["bug"]), (&trials[1]["origin"], &json!("b")));
+    assert_eq!(std::fs::read_link(scene.path("out/found/b")).unwrap(), Path::new("a"));
+    scene.whitewater("check out/found/b").expect(VIOLATION);
+}
+
+#[test]
 fn scheduled_faults_keep_their_evidence_among_many_follow_ups() {
     let scene = Scene::new("search-evidence");
     let faults = "--faults drop-all,partition-one --heuristics follow-ups";

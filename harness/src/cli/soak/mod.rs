@@ -214,6 +214,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
         known_bugs: known_bugs(&cells, &prepared),
         is_search_given: arguments.search.is_some(),
         may_draw_stalls: true,
+        heuristics_off: guide::switched_off(),
         began_unix_ms: machine::unix_ns() / 1_000_000,
         cells,
     };

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use workloads::random::{Draw, Stream};
 
 use crate::nemesis::follow_up::{log_uniform, shortly};
-use crate::nemesis::heuristics::{Heuristic, Heuristics};
+use crate::nemesis::heuristics::{Heuristic, Heuristics, OFF};
 use crate::run::{Finished, Prepared, RunResult};
 pub use corpus::Corpus;
 use corpus::{Pick, Site};
@@ -89,9 +89,15 @@ impl From<Origin> for Proposal {
     }
 }
 
-/// The scenario with the heuristics of the guided search. Its own `heuristics` win.
-pub fn guided(scenario: &Settings) -> Settings {
-    let changes = ["all".to_owned()].into_iter().chain(scenario.heuristics().to_vec());
+/// The heuristics that did not pay for their CPU time: docs/evidence/measurements.md#detection.
+pub fn switched_off() -> Vec<String> {
+    ["consequences", "lulls", "logs", "messages"].map(str::to_owned).into()
+}
+
+/// The scenario with all heuristics except those that are `off`. Its own `heuristics` win.
+pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
+    let off = off.iter().map(|name| format!("{OFF}{name}"));
+    let changes = ["all".to_owned()].into_iter().chain(off).chain(scenario.heuristics().to_vec());
     update!(Settings { heuristics: Some(changes.collect()), ..scenario.clone() })
 }
 

@@ -11,7 +11,7 @@ const MS: u64 = 1_000_000;
 const READY: u64 = 200 * MS;
 
 fn guide() -> Guide {
-    let scenario = guided(&Settings::of_mode(Mode::Lockstep));
+    let scenario = guided(&Settings::of_mode(Mode::Lockstep), &[]);
     Guide::new(&scenario, Heuristics::parse(scenario.heuristics()).unwrap(), Corpus::default())
 }
 

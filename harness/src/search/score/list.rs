@@ -207,6 +207,7 @@ mod tests {
         for name in names("published.toml") {
             assert!(found.contains(&format!("| [{name}](")), "{name}");
         }
+        assert!(names("real.toml").len() >= 20);
         let planted = include_str!("../../../../results/bugs/etcd-mutants/mutate.py");
         for name in names("etcd-mutants.toml") {
             assert!(planted.contains(&name), "{name}");

@@ -26,7 +26,7 @@ use super::interrupts::Interrupts;
 use super::launcher::Launcher;
 use super::soak::plan::Shard;
 use crate::host::words::{plural, shown};
-use crate::nemesis::heuristics::OFF;
+
 use crate::run::Prepared;
 use list::Bug;
 use table::Row;
@@ -36,8 +36,8 @@ use trial::{Outcome, Trial};
 #[derive(Clone, Debug)]
 pub struct Arm {
     pub search: Search,
-    /// A heuristic that is switched off.
-    pub without: Option<String>,
+    /// A change to the heuristics: `NAME` or `no-NAME`.
+    pub change: Option<String>,
     /// `None`: as the bug's scenario says.
     pub traces: Option<bool>,
 }
@@ -45,16 +45,20 @@ pub struct Arm {
 impl Arm {
     fn name(&self) -> String {
         let search = if self.search == Search::Guided { "guided" } else { "random" };
-        self.without.as_ref().map_or(search.to_owned(), |it| format!("{search} {OFF}{it}"))
+        self.change.as_ref().map_or(search.to_owned(), |it| format!("{search} {it}"))
     }
 
     fn scenario(&self, bug: &Bug) -> Settings {
         let mut scenario = bug.scenario.clone();
         scenario.trace = self.traces.unwrap_or(scenario.trace);
-        if let Some(name) = &self.without {
-            scenario.heuristics.get_or_insert_default().push(format!("{OFF}{name}"));
+        if let Some(change) = &self.change {
+            scenario.heuristics.get_or_insert_default().push(change.clone());
         }
-        if self.search == Search::Guided { guide::guided(&scenario) } else { scenario }
+        if self.search == Search::Guided {
+            guide::guided(&scenario, &guide::switched_off())
+        } else {
+            scenario
+        }
     }
 }
 

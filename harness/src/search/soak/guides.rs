@@ -13,7 +13,7 @@ use super::plan::Plan;
 use crate::host::words::{plural, shown};
 use crate::nemesis::heuristics::Heuristics;
 use crate::search::frontend::Frontend;
-use crate::search::guide::{Corpus, Guide};
+use crate::search::guide::{Corpus, Guide, guided};
 
 /// A larger file is not one of ours.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -35,7 +35,7 @@ impl Guides {
         soaks.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
         let guide = |cell: &usize| {
             let scenario = plan.scenario(*cell);
-            let file = file_of(&scenario);
+            let file = file_of(&plan.cells[*cell].scenario);
             let corpus = inherit(&soaks, &file, frontend);
             let heuristics = Heuristics::parse(scenario.heuristics()).unwrap_or_default();
             (*cell, (file, Guide::new(&scenario, heuristics, corpus)))
@@ -70,9 +70,9 @@ impl Guides {
     }
 }
 
-/// The corpus of a scenario within a soak's folder. Other builds of the system share it.
+/// The corpus of a scenario within a soak's folder. Other builds of the system, and of whitewater, share it.
 fn file_of(scenario: &Settings) -> PathBuf {
-    let mut scenario = scenario.clone();
+    let mut scenario = guided(scenario, &[]);
     scenario.binary = None;
     let digest = blake3::hash(&serde_json::to_vec(&scenario).expect("a scenario is JSON"));
     format!("corpus/{:.16}.json", digest.to_hex().as_str()).into()

@@ -48,6 +48,9 @@ pub struct Plan {
     /// The cells that use the guided search.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guided: Vec<usize>,
+    /// The heuristics that this search omits. Its failed seeds must keep their schedules if the default changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub heuristics_off: Vec<String>,
     /// The open bugs that the system files list for the tested versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known_bugs: Vec<PlannedBug>,
@@ -227,6 +230,7 @@ impl Plan {
             shard: Shard::WHOLE,
             limits: Thresholds::default(),
             guided: Vec::new(),
+            heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
             is_search_given: false,
             may_draw_stalls: true,
@@ -242,7 +246,11 @@ impl Plan {
     /// The scenario of a cell's runs, with the heuristics of its search.
     pub fn scenario(&self, cell: usize) -> Settings {
         let scenario = &self.cells[cell].scenario;
-        if self.guided.contains(&cell) { guide::guided(scenario) } else { scenario.clone() }
+        if self.guided.contains(&cell) {
+            guide::guided(scenario, &self.heuristics_off)
+        } else {
+            scenario.clone()
+        }
     }
 
     /// The seed of a run.
@@ -282,6 +290,7 @@ impl Plan {
             == (other.first_seed, other.runs, other.shard.of)
             && self.limits == other.limits
             && (&self.cells, &self.guided) == (&other.cells, &other.guided)
+            && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off)
     }
 
     /// Whether an interrupted soak tested the same as is asked for now. Other settings may differ,
@@ -373,6 +382,7 @@ pub mod tests {
             shard,
             limits: Thresholds::default(),
             guided: Vec::new(),
+            heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
             is_search_given: false,
             may_draw_stalls: true,
