@@ -182,6 +182,14 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(discovery) = &summary.discovery {
         page.item(0, (BOLD, "guided"), TEXT_AT, &discovery.headline());
     }
+    if let Some(cpu_ms) = summary.cpu_ms {
+        page.item(
+            0,
+            (BOLD, "cpu"),
+            TEXT_AT,
+            &format!("{} s, including the nodes", cpu_ms.div_ceil(1_000)),
+        );
+    }
     page.item(0, (BOLD, "report"), TEXT_AT, &shown(folder.join("summary.md")));
     page
 }
