@@ -21,7 +21,7 @@ pub fn first_finding(run: &RunDir) -> Option<Finding> {
     let violations = checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
     let timed = violations.filter_map(|check| {
         let evidence = Evidence::of(check);
-        let first_exit = evidence.records().first().and_then(|exit| exit.time);
+        let first_exit = evidence.first_record_time();
         Some((first_exit.or_else(|| evidence.last_time(run))?, check, evidence))
     });
     let (time, check, evidence) = timed.min_by_key(|it| it.0)?;

@@ -31,6 +31,11 @@ impl Evidence {
     pub fn last_time(&self, run: &RunDir) -> Option<u64> {
         self.times(run).into_iter().max()
     }
+
+    /// The time of the first of [`Evidence::records`], each of which is a failure by itself, as in a crash loop.
+    pub fn first_record_time(&self) -> Option<u64> {
+        self.records().iter().filter_map(|record| record.time).min()
+    }
 }
 
 fn line_times(run: &RunDir, cited: &BTreeSet<u64>) -> Vec<u64> {

@@ -25,11 +25,18 @@ pub fn explain(run: &RunDir, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     if !faults.iter().any(|event| PowerLoss::of(event).is_some()) {
         return;
     }
-    let time = |it: &Check| Evidence::of(it).last_time(run).unwrap_or(u64::MAX);
-    let violations = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-    if let Some(summary) = violations.map(time).min().and_then(|until| summary(faults, until)) {
+    if let Some(summary) = first_violation(run, verdict).and_then(|until| summary(faults, until)) {
         verdict.stats.insert(power_loss::KEY.to_owned(), summary);
     }
+}
+
+/// The time of the first violation; the maximum if its evidence has none.
+pub(super) fn first_violation(run: &RunDir, verdict: &RunVerdict) -> Option<u64> {
+    let time = |check: &Check| {
+        let evidence = Evidence::of(check);
+        evidence.first_record_time().or_else(|| evidence.last_time(run)).unwrap_or(u64::MAX)
+    };
+    verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation).map(time).min()
 }
 
 fn summary(faults: &[FaultEvent], until: u64) -> Option<Json> {

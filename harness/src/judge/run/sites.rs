@@ -1,8 +1,7 @@
 //! Relates the stalls in the fault log to a verdict.
 
-use results::evidence::Evidence;
 use results::timeline::describe_fault;
-use results::{Check, CheckVerdict, FaultEvent, FaultOp, RunDir, RunVerdict};
+use results::{FaultEvent, FaultOp, RunDir, RunVerdict};
 
 /// The maximum number of faults that a verdict names.
 const LISTED_MAX: usize = 8;
@@ -18,9 +17,7 @@ pub fn explain(run: &RunDir, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     if faults.is_empty() {
         return;
     }
-    let time = |it: &Check| Evidence::of(it).last_time(run).unwrap_or(u64::MAX);
-    let violations = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-    let until = violations.map(time).min();
+    let until = super::power_loss::first_violation(run, verdict);
     faults.retain(|event| Some(event.time) <= until);
     let line = |it: &&FaultEvent| format!("{:.3}s {}", it.time as f64 / 1e9, describe_fault(it));
     if !faults.is_empty() {

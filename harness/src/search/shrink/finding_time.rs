@@ -27,7 +27,8 @@ pub fn truncate_after(scenario: &Settings, found_at: Duration) -> Option<Setting
 pub fn finding_time(run: &RunDir, manifest: &Manifest, check: &Check) -> Option<Duration> {
     let ready_ns = manifest.times.ready?;
     let healed_ns = manifest.times.healed_at.unwrap_or(u64::MAX);
-    let times = Evidence::of(check).times(run);
+    let evidence = Evidence::of(check);
+    let times = evidence.first_record_time().map_or_else(|| evidence.times(run), |it| vec![it]);
     let last = times.into_iter().filter(|time| *time < healed_ns).max()?;
     Some(Duration::from_nanos(last.saturating_sub(ready_ns)))
 }
@@ -62,7 +63,10 @@ mod tests {
         assert_eq!(at(operations(&[vec![2, 4], vec![9]])), Some(3_500));
         let place = |seq| EventPlace { node: "n2".into(), incarnation: 1, seq };
         assert_eq!(at(json!({ "places": [place(1), place(5)] })), Some(3_000));
-        assert_eq!(at(json!([{ "node": "n1", "time": 2_500 }])), Some(2_000));
+        assert_eq!(
+            at(json!([{ "node": "n1", "time": 2_500 }, { "node": "n1", "time": 4_000 }])),
+            Some(2_000)
+        );
         assert_eq!(at(operations(&[vec![9]])), None);
         assert_eq!(at(Json::Null), None);
     }
