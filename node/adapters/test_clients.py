@@ -45,12 +45,21 @@ class Pools(unittest.TestCase):
         self.assertIs(first, second)
         self.assertEqual(len({first, third, fourth}), 3)
 
+    def test_a_failed_connection_is_retried_only_after_a_pause(self) -> None:
+        connect = mock.Mock(side_effect=OSError)
+        pool, pause = connections.Pool(connect), connections.RECONNECT_PAUSE_S
+        for now, node, attempts in [(0, "n1", 1), (pause / 2, "n1", 1), (pause / 2, "n2", 2), (pause, "n1", 3)]:
+            with mock.patch("time.monotonic", return_value=now), self.assertRaises(ConnectionRefusedError):
+                pool.take(node)
+            self.assertEqual(connect.call_count, attempts)
+
 
 @mock.patch("connections.Connection.is_idle", lambda _: True)
 class DefiniteErrors(unittest.TestCase):
     def outcome(self, client: dict, request: dict, *replies: bytes) -> object:
         """The error code as `serve` would report it, or None."""
         client["POOL"].idle.clear()
+        client["POOL"].failures.clear()
         with replying(*replies):
             try:
                 return client["answer"]("n1", {"key": "k", **request}).get("code")
