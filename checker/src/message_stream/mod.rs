@@ -63,7 +63,7 @@ pub struct Judgement {
     pub doubt: Option<String>,
     /// The number of streams.
     pub streams: usize,
-    /// The streams that were neither dropped nor scanned to their end, where a loss cannot show.
+    /// The number of streams neither dropped nor fully scanned, in which a loss may go undetected.
     pub unscanned: usize,
     /// The number of messages with a known sequence number.
     pub messages: usize,

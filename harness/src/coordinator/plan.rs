@@ -29,7 +29,7 @@ pub struct Plan {
     pub processes: BTreeMap<NodeId, Vec<String>>,
     /// The nodes that serve client requests.
     pub client_nodes: Vec<NodeId>,
-    /// So many nodes, the last ones, get no faults.
+    /// The number of nodes, counted from the last, that are exempt from faults.
     pub spared: usize,
     /// Seed of every random choice.
     pub seed: u64,
@@ -83,7 +83,7 @@ pub struct Plan {
     pub durable: bool,
     /// Whether a node may forward a request to a peer that replies to the client.
     pub forwards: bool,
-    /// A node that exits with one of these in its log is started again.
+    /// A node that exits with one of these messages in its log is restarted.
     pub transient_errors: Vec<String>,
     /// How membership changes affect processes.
     pub membership: Option<Membership>,
@@ -99,12 +99,12 @@ pub struct Plan {
     pub timing: Timing,
     /// Whether nodes support `local-read`, so that replicas can be compared.
     pub has_local_reads: bool,
-    /// Whether its replies can carry a version, so that they can be compared during the workload.
+    /// Whether `local-read` replies can carry a version, for comparison during the workload.
     pub has_versioned_reads: bool,
-    /// The keys to compare beside the workload's.
+    /// The keys to compare in addition to the workload's.
     pub replica_keys: Vec<serde_json::Value>,
     pub workload: Generators,
-    /// They replace the operations of `workload`.
+    /// Test commands, which replace the operations of `workload`.
     pub commands: Option<super::Selection>,
 }
 
@@ -115,7 +115,7 @@ impl Plan {
         self.clients + 1 + usize::from(self.has_versioned_reads || self.commands.is_some())
     }
 
-    /// Whether a fault is a disaster recovery. It is no rival for a stall, which it would outlast.
+    /// Whether a fault is a disaster recovery. It would outlast a stall, so none is paired with it.
     pub(super) fn is_recovery(&self, kind: &FaultKind) -> bool {
         let mut names = self.membership.iter().flat_map(|it| &it.recoveries);
         names.any(|name| name == crate::nemesis::operators::request(kind))

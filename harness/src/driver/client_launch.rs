@@ -1,4 +1,4 @@
-//! How the client program is started.
+//! Prepares the command line, environment and files of the client program.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,7 +29,7 @@ pub struct ClientStart {
 }
 
 impl Launcher {
-    /// Writes the client program's files. It sees their directories in `folder`.
+    /// Writes the client program's files. `folder` is the run directory as the program sees it.
     ///
     /// # Errors
     /// `PrepareError`.

@@ -11,10 +11,10 @@ use crate::nemesis::stall::{LENGTH_FACTOR, Stalls, Trap};
 
 /// A seed's interval between stalls at known sites is within this factor of the longest stall.
 const INTERVAL_SPREAD: u32 = 16;
-/// Consecutive stalls would add up, and expire the timeouts of correct tests. They therefore draw on
-/// a token bucket that holds the longest stall, and refills at this part of virtual time.
+/// Consecutive stalls would add up, and expire the timeouts of correct tests. A token bucket limits
+/// them: its capacity is the longest stall, and its refill rate is virtual time divided by this.
 const REFILL_DIVISOR: u32 = 10;
-/// Without tokens, a stall lasts this part of the longest.
+/// Without enough tokens, a stall lasts the maximum duration divided by this.
 const SHORT_DIVISOR: u32 = 16;
 
 pub(super) struct Schedule {
@@ -22,7 +22,7 @@ pub(super) struct Schedule {
     longest: Duration,
     /// When the token bucket is full again.
     refilled: Duration,
-    /// It has no initial delay, because many tests end before virtual time advances.
+    /// Stalls at new sites have no initial delay: many tests end before virtual time advances.
     new: Stalls,
     counted: Stalls,
     waiting: Vec<Trap>,

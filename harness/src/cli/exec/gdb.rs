@@ -17,7 +17,7 @@ use crate::driver::sim::freeze::Stopped;
 use crate::exec::{End, Setup, Sink, Stop};
 use crate::search::interrupts::Interrupts;
 
-/// The moment that the flags name, or else the end of the seed's earlier run.
+/// The stop point given by the flags, or else the end of the seed's earlier run.
 fn moment(arguments: &Arguments, ran: Option<&Ran>) -> Stop {
     let mut request = Request::default();
     let near = |time: u64, text: String| (time.saturating_sub(EXIT_DELAY_NS), Some(text));
@@ -25,7 +25,7 @@ fn moment(arguments: &Arguments, ran: Option<&Ran>) -> Stop {
     (request.at, request.before) = match end {
         None if arguments.site.is_some() => (u64::MAX, None),
         None => (arguments.at.unwrap_or(0), arguments.before.clone()),
-        // The argument may have been -1.
+        // Exit code 255 may come from `exit(-1)`, so match any argument.
         Some((End::Exited(Exit::Code(255)), time)) => near(time, "exit_group(".to_owned()),
         Some((End::Exited(Exit::Code(code)), time)) => near(time, format!("exit_group({code}")),
         Some((End::Exited(Exit::Signal(signal)), time)) => {

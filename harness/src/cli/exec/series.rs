@@ -16,7 +16,7 @@ use crate::search::interrupts::Interrupts;
 
 /// Seeds per job that may start while an earlier one runs. Their output waits in memory.
 const AHEAD_PER_JOB: u64 = 4;
-/// Distinct notes of a range. Each seed may name another file.
+/// Maximum number of distinct notes for passing seeds. Each seed may name a different file.
 const NOTES_MAX: usize = 10;
 /// The stalls that are listed for a failure.
 const LAST_STALLS: usize = 5;
@@ -26,7 +26,7 @@ struct Series<'a> {
     interrupts: &'a Interrupts,
     /// Seeds that have not started.
     seeds: Range<u64>,
-    /// The next seed to report, and the results that wait for it.
+    /// The next seed to report, and the reorder buffer for the results of later seeds.
     due: u64,
     early: BTreeMap<u64, Outcome>,
     notes: BTreeSet<String>,

@@ -189,7 +189,7 @@ impl Signature {
         self.check() == check || (self.check == CRASH && check == LOG_ALARMS)
     }
 
-    /// Whether the cause is a message of the system, and so names a place in its code.
+    /// Whether the cause is a message of the system, and so identifies a source location.
     pub fn is_message(&self) -> bool {
         [CRASH, UNEXPECTED_EXIT, LOG_ALARMS, ASSERTIONS].contains(&self.check.as_str())
     }

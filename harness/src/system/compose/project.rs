@@ -14,19 +14,19 @@ const MAX_EXTENDS: usize = 16;
 
 #[derive(Default)]
 pub struct Project {
-    /// Absolute. Other paths are relative to it.
+    /// The absolute project directory. Other paths are relative to it.
     pub dir: PathBuf,
     /// The name of the Compose file.
     pub file: String,
     pub name: String,
-    /// Otherwise `name` is the directory's, on which the output must not depend.
+    /// Whether `name` is explicit. The output must not depend on the default, the directory name.
     pub is_named: bool,
     /// The content of `keys.toml`.
     pub keys: Json,
     pub files: BTreeSet<PathBuf>,
     /// Services whose profiles are not active.
     pub inactive: BTreeSet<String>,
-    /// Subjects by message.
+    /// The subjects of each note, by its message.
     pub notes: BTreeMap<String, BTreeSet<String>>,
     pub interpolator: Interpolator,
 }
@@ -67,7 +67,7 @@ impl Project {
         Ok(())
     }
 
-    /// The normal form of a path that a file in the directory `base` names.
+    /// Lexically normalises a path that is relative to the directory `base`.
     pub fn path(&self, base: &str, path: &str) -> Result<String, String> {
         ensure!(!path.starts_with('~'), "`{path}` depends on the user: use a relative path");
         let (joined, mut out) = (Path::new(base).join(path), PathBuf::new());

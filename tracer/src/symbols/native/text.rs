@@ -24,7 +24,7 @@ pub(super) struct Function {
     pub(super) name: Name,
     pub(super) start: u64,
     pub(super) end: u64,
-    /// Of `start`, in the file.
+    /// The file offset of `start`.
     pub(super) offset: u64,
 }
 
@@ -51,7 +51,7 @@ impl Instruction<'_> {
         self.op == Op::Atomic || matches!(self.body, [0x86 | 0x87, ..0xc0, ..])
     }
 
-    /// It is a `mov` or `lea` whose destination is not `rax`.
+    /// Whether it is a `mov` or `lea` whose destination is not `rax`.
     fn preserves_rax(&self) -> bool {
         match self.body {
             [0x88 | 0x89 | 0xc6 | 0xc7, modrm, ..] => modrm & 0xc7 != 0xc0,
