@@ -69,12 +69,33 @@ impl From<SetupError> for UsageError {
 /// # Errors
 /// [`results::Error::Setting`] names the first key whose value makes no sense.
 pub fn resolve(scenario: PartialSettings) -> Result<Settings, results::Error> {
+    resolve_with(scenario, |system| system)
+}
+
+/// [`resolve`] with the system's `search_defaults`. These suit only a lockstep search with the system's own
+/// workload: scripts and users' programs may name nodes, and other checks depend on the pace of faults.
+pub(crate) fn resolve_for_search(scenario: PartialSettings) -> Result<Settings, results::Error> {
+    let plain = resolve(scenario.clone())?;
+    let is_scripted = !(plain.fault.is_empty() && plain.op.is_empty() && plain.branch.is_empty());
+    let is_special = scenario.workload.is_some()
+        || scenario.byzantine.is_some()
+        || plain.upgrade_to.is_some()
+        || plain.availability == Some(true);
+    if plain.mode != Mode::Lockstep || is_scripted || is_special {
+        return Ok(plain);
+    }
+    resolve_with(scenario, System::for_search)
+}
+
+fn resolve_with(
+    scenario: PartialSettings,
+    adapt: fn(System) -> System,
+) -> Result<Settings, results::Error> {
     let mut scenario = scenario.without_reserved_options()?;
     let gst = gst::Request::take(&mut scenario);
-    let system = scenario.system.clone().unwrap_or_else(|| Settings::default().system);
+    let name = scenario.system.clone().unwrap_or_else(|| Settings::default().system);
     // What is wrong with the system is reported when it is prepared.
-    let name = system;
-    let system = System::load(&name).ok();
+    let system = System::load(&name).ok().map(adapt);
     let PartialSettings { op_timeout, time_limit, .. } = scenario;
     let defaults = system.as_ref().and_then(|system| system.scenario(&name));
     let has_commands = system.as_ref().is_some_and(|it| it.commands.is_some());
@@ -481,6 +502,34 @@ mod tests {
         assert_eq!(mode("[\"stdio\", \"lockstep\"]", None).mode, Mode::Tcp);
         // It is refused later, with what there is.
         assert_eq!(mode("[\"stdio\"]", Some(Mode::Tcp)).mode, Mode::Tcp);
+    }
+
+    #[test]
+    fn search_defaults_apply_only_to_a_plain_search_in_lockstep() {
+        let read = |text: &str| -> PartialSettings {
+            let text = format!("system = 'etcd'\n{text}");
+            results::scenario::parse_toml(&text, std::path::Path::new("")).unwrap()
+        };
+        let nodes = |text: &str| resolve_for_search(read(text)).unwrap().nodes;
+        assert_eq!(resolve(read("mode = 'lockstep'")).unwrap().nodes, 5);
+        assert_eq!(nodes("mode = 'lockstep'"), 3);
+        assert_eq!(nodes("mode = 'lockstep'\nnodes = 7"), 7);
+        assert_eq!(nodes("mode = 'tcp'"), 5);
+        for own in [
+            "workload = './load.sh'",
+            "availability = true",
+            "upgrade_to = '3.7.5'",
+            "byzantine = ['n5']",
+            "gst = '2s'",
+            "fault = [{ kind = 'kill-one', targets = ['n5'] }]",
+        ] {
+            assert_eq!(nodes(&format!("mode = 'lockstep'\n{own}")), 5, "{own}");
+        }
+        // `run` repeats a failure from the scenario that the soak has written.
+        let searched = resolve_for_search(read("mode = 'lockstep'")).unwrap();
+        let written = searched.to_toml_for(&[], &resolve);
+        let written = results::scenario::parse_toml(&written, std::path::Path::new("")).unwrap();
+        assert_eq!(resolve(written).unwrap(), searched);
     }
 
     #[test]

@@ -193,6 +193,9 @@ pub struct System {
     /// What scenarios of this system leave open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<Box<PartialSettings>>,
+    /// Overrides `defaults` in `soak` and `score`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub search_defaults: Option<Box<PartialSettings>>,
     /// Texts that no line of a node's log may contain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,
@@ -386,7 +389,7 @@ impl System {
             )));
         }
         // A recorded run has the period as a `[[fault]]`, so its replay would get a second one.
-        if system.defaults.as_ref().is_some_and(|it| it.gst.is_some()) {
+        if system.defaults.iter().chain(&system.search_defaults).any(|it| it.gst.is_some()) {
             return Err(SystemError::Malformed(format!(
                 "{origin}: `gst` cannot be a default: give it in a scenario, or as --gst"
             )));
@@ -440,6 +443,14 @@ impl System {
             Some(wrong) => Err(SystemError::Malformed(format!("{origin}: {wrong}"))),
             None => Ok(system),
         }
+    }
+
+    /// The system with its `search_defaults` over its `defaults`.
+    pub fn for_search(mut self) -> System {
+        if let Some(over) = self.search_defaults.take() {
+            self.defaults = Some(Box::new(self.defaults.unwrap_or_default().overlaid_by(*over)));
+        }
+        self
     }
 
     /// What scenarios leave open; `name` is how the system was asked for.

@@ -14,7 +14,7 @@ use super::terminal::Terminal;
 use super::{Format, help, output, runtime};
 use crate::driver::storage;
 use crate::host::machine;
-use crate::run::Prepared;
+use crate::run::{Prepared, resolve, resolve_for_search};
 use crate::search::frontend::usage;
 use crate::search::guide::{self, Search};
 use crate::search::soak::criteria::Criteria;
@@ -189,18 +189,20 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     let first_seed = arguments.seed.or(file.seed);
     let scenario =
         update!(PartialSettings { seed: None, ..file.overlaid_by(arguments.flags.scenario()) });
-    let cells = plan::cells(&scenario, &arguments.vary, arguments.length, crate::run::resolve)?;
+    let limits = Thresholds {
+        outage_max: arguments.max_outage,
+        p99_max: arguments.max_latency,
+        throughput_min: arguments.min_throughput,
+    };
+    // Thresholds hold for the settings of a plain run.
+    let resolve = if limits.names().next().is_some() { resolve } else { resolve_for_search };
+    let cells = plan::cells(&scenario, &arguments.vary, arguments.length, resolve)?;
     let known = arguments.criteria.known()?;
     for doubt in known.doubts(cells.iter().map(|cell| cell.name.as_str()), &own_checks(&cells)) {
         output::print_note(&doubt);
     }
     // Building takes none of the soak's time.
     let prepared = systems(&cells, &Terminal)?;
-    let limits = Thresholds {
-        outage_max: arguments.max_outage,
-        p99_max: arguments.max_latency,
-        throughput_min: arguments.min_throughput,
-    };
     let asked = Plan {
         format: PLAN_FORMAT,
         // Small enough to be typed again without a slip.

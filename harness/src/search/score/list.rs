@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::judge::compat::reason_contains;
 use crate::judge::signature::{Signature, findings, is_built_in};
-use crate::run::resolve;
+use crate::run::resolve_for_search;
 use crate::search::frontend::Frontend;
 use crate::search::soak::lifecycle::own_checks;
 use crate::search::soak::plan::Cell;
@@ -122,7 +122,7 @@ impl List {
         let defaults = defaults.overlaid_by(self.scenario);
         let resolved = |own: PartialSettings| {
             let scenario = defaults.clone().overlaid_by(own).overlaid_by(flags.clone());
-            resolve(update!(PartialSettings { seed: None, ..scenario }))
+            resolve_for_search(update!(PartialSettings { seed: None, ..scenario }))
                 .map_err(|error| error.to_string())
         };
         if self.seeded {
