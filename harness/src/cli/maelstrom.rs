@@ -181,7 +181,7 @@ impl Test {
         flags.set_some("keys", self.key_count);
         flags.set_some("ops-per-key", self.max_writes_per_key);
         if self.test_count > 1 {
-            let first = self.seed.unwrap_or_else(|| machine::entropy() % 1_000_000_000);
+            let first = self.seed.unwrap_or_else(machine::fresh_seed);
             flags.set("seed", format!("{first}..{}", first.saturating_add(self.test_count.into())));
             flags.set("until", "violation");
         } else {

@@ -108,9 +108,8 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
     let seeds = match (&arguments.seed, scenario.seed) {
         (Some(seeds), _) => seeds.0.clone(),
         (None, Some(seed)) => seed..seed.saturating_add(1),
-        // Nine digits are easy to retype.
         (None, None) => {
-            let seed = machine::entropy() % 1_000_000_000;
+            let seed = machine::fresh_seed();
             seed..seed + 1
         }
     };

@@ -153,7 +153,7 @@ fn toggled(name: &str) -> String {
 fn seed(given: Option<u64>, out: &Path) -> anyhow::Result<u64> {
     let path = out.join("seed");
     let stored = std::fs::read_to_string(&path).ok().and_then(|it| it.trim().parse().ok());
-    let seed = given.or(stored).unwrap_or_else(|| machine::entropy() % 1_000_000_000);
+    let seed = given.or(stored).unwrap_or_else(machine::fresh_seed);
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", shown(out)))?;
     if stored != Some(seed) {
         write_atomically(&path, format!("{seed}\n").as_bytes())?;

@@ -40,6 +40,11 @@ pub fn unix_ns() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64)
 }
 
+/// A seed for a user who gave none. Nine digits are easy to retype.
+pub(crate) fn fresh_seed() -> u64 {
+    entropy() % 1_000_000_000
+}
+
 /// Random bits of the operating system: for seeds and names that the user did not choose.
 pub fn entropy() -> u64 {
     SysRng.try_next_u64().unwrap_or_else(|_| unix_ns() ^ u64::from(std::process::id()))

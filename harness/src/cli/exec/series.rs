@@ -46,7 +46,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         begins_ns: arguments.date.map_or(tracer::EPOCH_NS, crate::run::begins_ns),
         keeps_journal: arguments.repeat > 1,
     };
-    let random = machine::entropy() % 1_000_000_000;
+    let random = machine::fresh_seed();
     let seeds = arguments.seed.as_ref().map_or(random..random + 1, |it| it.0.clone());
     let (first, count, runtime) = (seeds.start, seeds.end - seeds.start, runtime()?);
     let interrupts = &Interrupts::listen(runtime.handle(), &Terminal);

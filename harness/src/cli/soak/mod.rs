@@ -205,8 +205,7 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     let prepared = systems(&cells, &Terminal)?;
     let asked = Plan {
         format: PLAN_FORMAT,
-        // Small enough to be typed again without a slip.
-        first_seed: first_seed.unwrap_or_else(|| machine::entropy() % 1_000_000_000),
+        first_seed: first_seed.unwrap_or_else(machine::fresh_seed),
         is_seed_given: first_seed.is_some(),
         runs: arguments.runs,
         length: arguments.length,
