@@ -60,11 +60,12 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
             let is_below = self.probe(middle * RESOLUTION, Some(threshold))?.share() < threshold;
             *(if is_below { &mut low } else { &mut high }) = middle;
         }
-        // A curtailed sample is biased, so the reported rise rests on whole ones.
+        // A curtailed sample is biased, so the reported rise and its significance rest on whole ones.
         loop {
-            let (from, to) = rise(&self.probes())?;
-            let is_curtailed = |time: &u64| self.probes[time].1 < self.samples;
-            self.probe([from.time, to.time].into_iter().find(is_curtailed)?, None)?;
+            let probes = self.probes();
+            let cited = [rise(&probes)?, significant_rise(&probes)?];
+            let mut times = cited.into_iter().flat_map(|(from, to)| [from.time, to.time]);
+            self.probe(times.find(|time| self.probes[time].1 < self.samples)?, None)?;
         }
     }
 }
@@ -85,10 +86,21 @@ pub fn bisect(
 
 /// The closest two probes with a clear rise between them, if any rise is significant.
 pub fn rise(probes: &[Probe]) -> Option<(Probe, Probe)> {
-    let pairs = probes.iter().flat_map(|from| probes.iter().map(move |to| (*from, *to)));
-    let rises = pairs.filter(|(from, to)| from.time < to.time && is_clear(from.rate, to.rate));
-    rises.clone().find(|(from, to)| is_significant(from.rate, to.rate))?;
+    significant_rise(probes)?;
+    let rises = pairs(probes).filter(|(from, to)| is_clear(from.rate, to.rate));
     rises.min_by_key(|(from, to)| to.time - from.time)
+}
+
+/// The significant rise with the most runs.
+fn significant_rise(probes: &[Probe]) -> Option<(Probe, Probe)> {
+    let rises = pairs(probes).filter(|(from, to)| is_significant(from.rate, to.rate));
+    rises.max_by_key(|(from, to)| from.rate.runs + to.rate.runs)
+}
+
+/// Every probe with every later one.
+fn pairs(probes: &[Probe]) -> impl Iterator<Item = (Probe, Probe)> {
+    let all = probes.iter().flat_map(|from| probes.iter().map(move |to| (*from, *to)));
+    all.filter(|(from, to)| from.time < to.time)
 }
 
 /// With few samples, even a large rise is not significant.
@@ -146,6 +158,23 @@ mod tests {
             let (from, to) = rise(&curtailed).unwrap();
             assert!(whole.contains(&from) && whole.contains(&to), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn a_rise_is_significant_in_whole_samples() {
+        let mut rises = 0;
+        for seed in 0..2_000 {
+            let mut draw = Stream::new(seed, "branches").at(0);
+            let mut probes = bisect(END, 12, 1, |time, numbers| {
+                Some(numbers.map(|_| draw.chance(0.25 + 0.5 * time as f64 / END as f64)).collect())
+            });
+            if rise(&probes).is_some() {
+                rises += 1;
+                probes.retain(|it| it.rate.runs == 12);
+                assert!(significant_rise(&probes).is_some(), "seed {seed}");
+            }
+        }
+        assert!(rises > 100, "{rises}");
     }
 
     #[test]
