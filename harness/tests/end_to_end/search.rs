@@ -168,12 +168,13 @@ fn bugs_of_one_scenario_share_their_trials() {
     let entry = |name| format!("[[bug]]\nname = \"{name}\"\nchecks = [\"durable-before-sent\"]\n");
     let text = format!("[scenario]\nbug = [\"vote-after-term\"]\n{}{}", entry("a"), entry("b"));
     let list = scene.file("bugs.toml", text);
-    scene
-        .whitewater(&format!(
-            "score {list} {SHORT} --search random --tries 1 --cpu 5m --seed 1 --out out"
-        ))
-        .expect(VALID);
+    let score =
+        format!("score {list} {SHORT} --search random --tries 1 --cpu 5m --seed 1 --out out");
+    scene.whitewater(&score).expect(VALID);
     let trials = lines(&scene.path("out/trials.1-of-1.jsonl"));
+    // One of them alone has the same trial, so nothing runs again.
+    scene.whitewater(&format!("{score} --bug b")).expect(VALID);
+    assert_eq!(lines(&scene.path("out/trials.1-of-1.jsonl")), trials);
     assert_eq!((&trials[0]["origin"], &trials[1]["bug"]), (&trials[1]["origin"], &json!("b")));
     assert_eq!(std::fs::read_link(scene.path("out/found/b")).unwrap(), Path::new("a"));
     scene.whitewater("check out/found/b").expect(VIOLATION);

@@ -195,7 +195,11 @@ impl Score<'_> {
                     && bug.is_distinct()
             };
             let first = cases.iter().position(is_shared).unwrap_or(cases.len());
-            let seeds = Stream::new(self.seed, &cases.get(first).map_or(bug, |it| it.bug).name);
+            // The seeds of a shared search must not depend on which of its bugs are selected.
+            let leader = cases.get(first).map_or(bug, |it| it.bug);
+            let is_shareable = leader.is_distinct() && !scenario.bug.contains(&leader.name);
+            let seeds =
+                Stream::new(self.seed, if is_shareable { &scenario.system } else { &leader.name });
             let trial = |attempt: u32| {
                 let first_seed = seeds.at(attempt.into()).below(1_000_000_000);
                 let all = (
