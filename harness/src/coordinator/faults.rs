@@ -236,7 +236,7 @@ impl Faults {
     pub fn seen(&mut self, now: Nanos, seen: &Seen<'_>, late: Nanos) {
         self.queue.seen(now, seen, late);
         if let Seen::Site(visit) = seen {
-            self.spring_trap(now, visit);
+            self.on_trap_hit(now, visit);
         }
         for fault in self.active.values_mut() {
             if let Some(condition) = fault.ends_with.take_if(|condition| condition.sees(seen)) {

@@ -145,7 +145,7 @@ impl Execution {
                 is_active = true;
                 if breakpoint.as_ref() == Some(&watch) {
                     machine.freeze_at(&site);
-                } else if let Some(lasts) = schedule.spring(now, &watch)
+                } else if let Some(lasts) = schedule.on_hit(now, &watch)
                     && machine.stall(id, HOST)
                 {
                     held.push((now + lasts, id));

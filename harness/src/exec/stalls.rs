@@ -66,7 +66,7 @@ impl Schedule {
     }
 
     /// Disarms the trap of a hit, and returns the duration of its stall.
-    pub(super) fn spring(&mut self, now: Duration, watch: &SiteWatch) -> Option<Duration> {
+    pub(super) fn on_hit(&mut self, now: Duration, watch: &SiteWatch) -> Option<Duration> {
         let trap = self.armed.remove(self.armed.iter().position(|it| it.watch == *watch)?);
         let (mut lasts, ..) = self.new.episode(trap.seed);
         let spent = self.refilled.saturating_sub(now) / REFILL_DIVISOR + lasts;

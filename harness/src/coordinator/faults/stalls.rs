@@ -120,7 +120,7 @@ impl Faults {
     }
 
     /// Schedules a stall and its rivals, if a drawn stall waits for this visit.
-    pub(super) fn spring_trap(&mut self, now: Nanos, visit: &SiteVisit) {
+    pub(super) fn on_trap_hit(&mut self, now: Nanos, visit: &SiteVisit) {
         let elapsed = self.traps.elapsed(now);
         let Traps { stalls: Some(stalls), seed, waiting, armed, .. } = &mut self.traps else {
             return;

@@ -74,7 +74,7 @@ struct Inbox {
     guardian: mpsc::Receiver<GuardianEvent>,
     events: mpsc::Receiver<Event>,
     /// From nodes with pipes.
-    spoken: mpsc::Receiver<NodeOutput>,
+    outputs: mpsc::Receiver<NodeOutput>,
 }
 
 /// A run in real time.
@@ -173,8 +173,8 @@ impl RealTime {
                 Some(()) = interrupts.recv() => Some(Event::Interrupted),
                 event = inbox.guardian.recv() => self.take_guardian_event(event),
                 Some(event) = inbox.events.recv() => Some(event),
-                Some(spoken) = inbox.spoken.recv() => {
-                    self.on_node_output(spoken).await;
+                Some(output) = inbox.outputs.recv() => {
+                    self.on_node_output(output).await;
                     // Continuous output must not starve the coordinator's timers.
                     wakeup.filter(|at| *at <= self.now()).map(|_| Event::Wakeup)
                 }
@@ -207,7 +207,7 @@ impl RealTime {
     /// Starts everything except the nodes. Client tasks run on `clients`.
     async fn begin(setup: Setup, clients: &Handle) -> Result<(Self, Inbox), DriveError> {
         let (events, events_inbox) = mpsc::channel(limits::EVENTS_MAX);
-        let (spoken, spoken_inbox) = mpsc::channel(limits::EVENTS_MAX);
+        let (outputs, outputs_inbox) = mpsc::channel(limits::EVENTS_MAX);
         let Setup { plan, launcher, recorder, transport, began } = setup;
         let mut records = Records::new(recorder);
         let (guardian, guardian_events) = Guardian::spawn(Default::default()).await?;
@@ -284,7 +284,7 @@ impl RealTime {
                 };
                 let router =
                     StdioRouter::new(config, &launcher.byzantine, check, 0, plan.latency.clone());
-                Transport::Stdio(Box::new(StdioTransport { router, messages, spoken }))
+                Transport::Stdio(Box::new(StdioTransport { router, messages, outputs }))
             }
         };
         let this = RealTime {
@@ -304,7 +304,8 @@ impl RealTime {
             follow_ups: VecDeque::new(),
             unready: None,
         };
-        let inbox = Inbox { guardian: guardian_events, events: events_inbox, spoken: spoken_inbox };
+        let inbox =
+            Inbox { guardian: guardian_events, events: events_inbox, outputs: outputs_inbox };
         Ok((this, inbox))
     }
 
@@ -403,10 +404,10 @@ impl RealTime {
                     self.fail(format!("the files of {node} cannot be damaged in real time"));
                 }
                 Action::Attempt { client, node, msg_id, request } => {
-                    self.tell(client, Command::Try { node, msg_id, request }, now).await;
+                    self.send_command(client, Command::Try { node, msg_id, request }, now).await;
                 }
                 Action::Abandon { client, msg_id } => {
-                    self.tell(client, Command::Abandon { msg_id }, now).await;
+                    self.send_command(client, Command::Abandon { msg_id }, now).await;
                 }
                 Action::Halt { node, .. } => {
                     self.fail(format!("{node} cannot come to a halt within a step in real time"));
@@ -514,7 +515,7 @@ impl RealTime {
         }
     }
 
-    async fn tell(&mut self, client: usize, command: Command, now: Nanos) {
+    async fn send_command(&mut self, client: usize, command: Command, now: Nanos) {
         let armed = self.coordinator.armed();
         match &mut self.transport {
             Transport::Tcp(connections) => {
@@ -523,22 +524,22 @@ impl RealTime {
                 }
             }
             Transport::Stdio(stdio) => {
-                let events = stdio.tell(client, command, now, armed);
+                let events = stdio.execute(client, command, now, armed);
                 self.follow_ups.extend(events);
             }
         }
     }
 
     /// Handles node output or an expired timer of the stdio transport.
-    async fn on_node_output(&mut self, mut spoken: NodeOutput) {
+    async fn on_node_output(&mut self, mut output: NodeOutput) {
         if let (Some(rewrite), NodeOutput::Line { node, line, .. }) =
-            (&self.launcher.rewrite, &mut spoken)
+            (&self.launcher.rewrite, &mut output)
         {
             rewrite(&self.launcher.nodes[*node], line);
         }
         let (now, armed) = (self.now(), self.coordinator.armed());
         if let Transport::Stdio(stdio) = &mut self.transport {
-            let events = stdio.take(spoken, now, armed);
+            let events = stdio.take(output, now, armed);
             self.follow_ups.extend(events);
         }
         self.follow_up().await;
@@ -559,8 +560,8 @@ impl RealTime {
 
     /// Shuts down all processes and tasks, and waits for them.
     async fn end(mut self, inbox: Inbox) -> Result<(Ending, Recorder), DriveError> {
-        let Inbox { guardian: mut guardian_events, events, spoken } = inbox;
-        drop((events, spoken));
+        let Inbox { guardian: mut guardian_events, events, outputs } = inbox;
+        drop((events, outputs));
         // Nodes that still run (after a failure) end with the guardian. The channel closes when
         // the guardian's process has been reaped.
         let _ = self.guardian.send(GuardianCommand::Shutdown);

@@ -46,7 +46,7 @@ pub(super) async fn read(
     mut output: pipe::Receiver,
     node: usize,
     incarnation: u32,
-    spoken: mpsc::Sender<NodeOutput>,
+    outputs: mpsc::Sender<NodeOutput>,
 ) {
     let mut decoder = FrameDecoder::new(Framing::Lines);
     let mut buffer = vec![0; 64 << 10];
@@ -54,7 +54,7 @@ pub(super) async fn read(
         let Ok(read @ 1..) = output.read(&mut buffer).await else { return };
         decoder.push(&buffer[..read]);
         loop {
-            let said = match decoder.next_frame() {
+            let frame = match decoder.next_frame() {
                 Ok(Some(line)) => {
                     let line = line.trim_ascii_end().to_vec();
                     if line.is_empty() {
@@ -65,8 +65,8 @@ pub(super) async fn read(
                 Ok(None) => break,
                 Err(_) => NodeOutput::Broken { node, incarnation, breach: Breach::LineTooLong },
             };
-            let is_broken = matches!(said, NodeOutput::Broken { .. });
-            if spoken.send(said).await.is_err() || is_broken {
+            let is_broken = matches!(frame, NodeOutput::Broken { .. });
+            if outputs.send(frame).await.is_err() || is_broken {
                 return;
             }
         }

@@ -17,7 +17,7 @@ use crate::net::MessageRecord;
 pub(super) struct StdioTransport {
     pub(super) router: StdioRouter,
     pub(super) messages: mpsc::Sender<MessageRecord>,
-    pub(super) spoken: mpsc::Sender<NodeOutput>,
+    pub(super) outputs: mpsc::Sender<NodeOutput>,
 }
 
 impl StdioTransport {
@@ -33,12 +33,12 @@ impl StdioTransport {
         let input = non_blocking(pipes.input.into()).and_then(pipe::Sender::from_owned_fd)?;
         let output = non_blocking(pipes.output.into()).and_then(pipe::Receiver::from_owned_fd)?;
         tokio::spawn(write(input, self.router.begin(at, incarnation, launch)));
-        tokio::spawn(read(output, at, incarnation, self.spoken.clone()));
+        tokio::spawn(read(output, at, incarnation, self.outputs.clone()));
         Ok(())
     }
 
     /// Executes a client command.
-    pub(super) fn tell(
+    pub(super) fn execute(
         &mut self,
         client: ClientIndex,
         command: Command,
@@ -56,9 +56,9 @@ impl StdioTransport {
     }
 
     /// Handles node output and expired timers.
-    pub(super) fn take(&mut self, spoken: NodeOutput, now: Nanos, armed: Armed) -> Vec<Event> {
+    pub(super) fn take(&mut self, output: NodeOutput, now: Nanos, armed: Armed) -> Vec<Event> {
         let mut events = Vec::new();
-        match spoken {
+        match output {
             NodeOutput::Line { node, incarnation, line } => {
                 self.router.line(node, incarnation, line, now, armed, &mut events);
             }

@@ -43,10 +43,10 @@ pub fn judge(manifest: &Manifest, checks: &mut Vec<Check>) -> Vec<String> {
     // The report of a violation omits undecided checks such as this one, so repeat the reason as a
     // caveat.
     caveats.extend(checks.iter().any(is_violated).then(|| reason.clone()));
-    let to_do = "Keep each node's state in {data_dir}. If a file is no part of that state, or is \
+    let advice = "Keep each node's state in {data_dir}. If a file is no part of that state, or is \
                  shared on purpose, list it in `outside_paths` of the system file.";
     let check = Check::new(NAME, CheckVerdict::Unknown, reason);
-    checks.push(check.with_evidence(json!(Details { reads })).with_advice(to_do));
+    checks.push(check.with_evidence(json!(Details { reads })).with_advice(advice));
     caveats
 }
 
