@@ -2,6 +2,6 @@
 # Fetches jgroups-raft at version $1, and compiles the server into ./jars.
 set -eu
 here=$(dirname "$0")
-sh "$here/../../../node/adapters/zookeeper/maven.sh" "org.jgroups:jgroups-raft:$1"
+sh "$here/../../../node/adapters/maven.sh" "org.jgroups:jgroups-raft:$1"
 javac -XDstringConcat=inline -cp 'jars/*' -d compiled "$here"/*.java
 jar cf jars/kv.jar -C compiled .
