@@ -33,6 +33,7 @@ fn follow_the_page(scene: &Scene) {
             continue;
         }
         let line = line
+            .replace(" 22.", " 1.")
             .replace("..24.", "..2.")
             .replace(" 24.", " 2.")
             .replace("snap/db>", ".wal>")
