@@ -281,8 +281,12 @@ pub fn headline(summary: &Summary) -> String {
         let _ =
             write!(text, ", {short} vacuous {}", if short == 1 { "branch" } else { "branches" });
     }
-    if summary.undecided > short {
-        let share = 100.0 * (summary.undecided - short) as f64 / (summary.runs - short) as f64;
+    if summary.ineffective_runs > 0 {
+        let _ = write!(text, ", a fault without effect in {}", runs(summary.ineffective_runs));
+    }
+    let exempt = short + summary.ineffective_runs;
+    if summary.undecided > exempt {
+        let share = 100.0 * (summary.undecided - exempt) as f64 / (summary.runs - exempt) as f64;
         let most = 100.0 * summary.undecided_max;
         let _ = write!(text, ", {share:.1} % undecided (limit {most} %)");
     }

@@ -12,6 +12,7 @@ pub mod criteria;
 pub mod discovery;
 mod follow;
 mod guides;
+mod ineffective;
 pub mod junit;
 pub mod known;
 pub mod lifecycle;

@@ -61,6 +61,8 @@ pub struct Summary {
     pub undecided: u64,
     /// Of those, the vacuous branches, which `undecided_max` does not limit.
     pub vacuous_branches: u64,
+    /// Likewise, the runs with an ineffective group of faults that most runs of their cell tested.
+    pub ineffective_runs: u64,
     /// Share of the runs that may be undecided.
     pub undecided_max: f64,
     /// Why the outcome is `undecided`, unless `problem` says it.
@@ -324,6 +326,7 @@ impl Summary {
             violations: tally.counts.failed,
             undecided: tally.counts.undecided,
             vacuous_branches: tally.vacuous_branches,
+            ineffective_runs: tally.ineffective_runs(),
             cpu_ms: tally.cpu_ms,
             undecided_max: criteria.undecided_max,
             undecided_reason: criteria

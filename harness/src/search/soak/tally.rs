@@ -7,6 +7,7 @@ use results::Overall;
 use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 
+use super::ineffective::Ineffective;
 use super::known::{Acceptance, Day, Known};
 use super::log::{Cause, FaultTally, Faults, Followed, Record};
 use super::observe::Thresholds;
@@ -161,6 +162,7 @@ pub struct CellTally {
     pub faults: Option<Faults>,
     /// Whether a decided run had an effective fault, or is from a version that did not count them.
     may_have_had_fault: bool,
+    ineffective: Ineffective,
 }
 
 impl CellTally {
@@ -174,6 +176,7 @@ impl CellTally {
         if let Some(faults) = &record.faults {
             add_faults(self.faults.get_or_insert_default(), faults);
         }
+        self.ineffective.add(record);
         let had_fault = record.faults.as_ref().is_none_or(|it| FaultTally::total(it).effective > 0);
         self.may_have_had_fault |=
             had_fault && matches!(record.verdict, Overall::Valid | Overall::Violation);
@@ -267,6 +270,11 @@ impl Tally {
             cpu_ms: None,
             failed_branches: BTreeMap::new(),
         }
+    }
+
+    /// Runs that are undecided only for a fault without effect, which most runs of their cell tested.
+    pub fn ineffective_runs(&self) -> u64 {
+        self.cells.iter().map(|cell| cell.ineffective.exempt()).sum()
     }
 
     /// The known failures that runs are compared with.
