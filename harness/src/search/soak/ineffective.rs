@@ -5,52 +5,171 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use results::vacuity::{Activity, kind_of, vacuous};
-use results::{FaultCount, Overall};
+use results::Overall;
+use results::fault_group::Group;
+use results::vacuity::kind_of;
 
 use super::log::Record;
 
-/// The fault groups of one cell's runs.
+/// At most one run in so many is exempt. More suggest a defect of the system or the scenario.
+const RUNS_PER_EXEMPTION: u64 = 10;
+
+/// The fault groups of one cell's runs with one version of the system.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ineffective {
-    /// By group: the runs in which it took effect, minus those in which it was injected and did not.
+    /// Runs from a fresh seed. A branch repeats the faults of its parent, so it is no evidence.
+    runs: u64,
+    /// By group: the decided runs in which it took effect, minus the runs that it left undecided.
     balance: BTreeMap<String, i64>,
-    /// The undecided runs, by the groups without effect.
-    runs: BTreeMap<BTreeSet<String>, u64>,
+    /// The undecided runs, by their groups without effect.
+    missed: BTreeMap<BTreeSet<String>, u64>,
 }
 
 impl Ineffective {
     pub fn add(&mut self, record: &Record) {
-        let faults = record.faults.iter().flatten().filter(|(_, counts)| counts.injected > 0);
-        let faults: Vec<FaultCount> = faults
-            .map(|(fault, counts)| FaultCount {
-                fault: fault.clone(),
-                injected: counts.injected,
-                effective: counts.effective,
-                ..FaultCount::default()
-            })
-            .collect();
-        let mut has_effect: BTreeMap<String, bool> = BTreeMap::new();
-        for count in &faults {
-            *has_effect.entry(kind_of(&count.fault).to_owned()).or_default() |= count.effective > 0;
+        if record.origin.is_some() {
+            return;
         }
-        for (group, has_effect) in &has_effect {
-            *self.balance.entry(group.clone()).or_default() += if *has_effect { 1 } else { -1 };
-        }
-        // Vacuous branches are counted separately.
-        let is_vacuous = record.verdict == Overall::Unknown
-            && record.undecided == ["vacuity"]
-            && record.origin.is_none();
-        let reasons = vacuous(&Activity { ok: 1, ok_invoked_after_first_effect: 1, faults }, 1);
-        if is_vacuous && !reasons.is_empty() && record.reason == reasons.join("; ") {
-            has_effect.retain(|_, has_effect| !*has_effect);
-            *self.runs.entry(has_effect.into_keys().collect()).or_default() += 1;
+        self.runs += 1;
+        let faults = record.faults.iter().flatten().filter(|(_, counts)| counts.effective > 0);
+        let effective: BTreeSet<String> = faults.map(|(it, _)| kind_of(it).to_owned()).collect();
+        if matches!(record.verdict, Overall::Valid | Overall::Violation) {
+            self.vote(&effective, 1);
+        } else if let Some(groups) = missed_groups(record).filter(|_| !effective.is_empty()) {
+            self.vote(&groups, -1);
+            *self.missed.entry(groups).or_default() += 1;
         }
     }
 
-    /// The number of these runs whose groups each took effect in most runs that injected them.
+    fn vote(&mut self, groups: &BTreeSet<String>, vote: i64) {
+        for group in groups {
+            *self.balance.entry(group.clone()).or_default() += vote;
+        }
+    }
+
+    /// The number of undecided runs whose groups each took effect more often than not.
     pub fn exempt(&self) -> u64 {
         let is_tested = |group: &String| self.balance[group] > 0;
-        self.runs.iter().filter(|(groups, _)| groups.iter().all(is_tested)).map(|(_, n)| n).sum()
+        let tested = self.missed.iter().filter(|(groups, _)| groups.iter().all(is_tested));
+        tested.map(|(_, runs)| runs).sum::<u64>().min(self.runs.div_ceil(RUNS_PER_EXEMPTION))
+    }
+}
+
+/// The groups without effect, if they are the only reason why the run is undecided. An upgrade is
+/// requested of every run, so it is never such a group.
+fn missed_groups(record: &Record) -> Option<BTreeSet<String>> {
+    if record.verdict != Overall::Unknown || record.undecided != ["vacuity"] {
+        return None;
+    }
+    let group = |reason: &str| {
+        let named = reason.strip_prefix("fault ")?.strip_suffix(" times and never took effect")?;
+        let (group, _) = named.split_once(' ')?;
+        (group != Group::Upgrade.name()).then(|| group.to_owned())
+    };
+    record.reason.split("; ").map(group).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use results::FaultCount;
+    use results::Overall::{Unknown, Valid};
+    use results::vacuity::{Activity, vacuous};
+
+    use super::super::criteria::Criteria;
+    use super::super::criteria::tests::USUAL;
+    use super::super::log::FaultTally;
+    use super::super::log::tests::record;
+    use super::super::plan::{Shard, tests::plan};
+    use super::super::tally::Tally;
+    use super::*;
+    use crate::search::guide::Origin;
+
+    /// A run that injects each fault once, with the verdict and reason of `vacuity`.
+    fn run(faults: &[(&str, u64)]) -> Record {
+        let count = |&(fault, effective): &(&str, u64)| FaultCount {
+            fault: fault.to_owned(),
+            injected: 1,
+            effective,
+            skipped: 0,
+        };
+        let faults: Vec<FaultCount> = faults.iter().map(count).collect();
+        let tallies = faults
+            .iter()
+            .map(|it| (it.fault.clone(), FaultTally { injected: 1, effective: it.effective }));
+        let mut run = Record { faults: Some(tallies.collect()), ..record(0, Valid, &[]) };
+        run.reason =
+            vacuous(&Activity { ok: 1, ok_invoked_after_first_effect: 1, faults }, 1).join("; ");
+        if !run.reason.is_empty() {
+            (run.verdict, run.undecided) = (Unknown, vec!["vacuity".to_owned()]);
+        }
+        run
+    }
+
+    fn tested() -> Record {
+        run(&[("kill-one", 1), ("transfer-leader", 1)])
+    }
+
+    fn missed() -> Record {
+        run(&[("kill-one", 1), ("transfer-leader", 0)])
+    }
+
+    fn passes_in(mut tally: Tally, criteria: Criteria, runs: &[(Record, usize)]) -> bool {
+        for (record, times) in runs {
+            (0..*times).for_each(|_| tally.add(record, ""));
+        }
+        criteria.unmet(&tally, false).is_none()
+    }
+
+    fn passes(runs: &[(Record, usize)]) -> bool {
+        passes_in(Tally::new(2, Default::default()), USUAL, runs)
+    }
+
+    #[test]
+    fn a_few_runs_may_miss_a_group_that_most_runs_tested() {
+        assert!(passes(&[(missed(), 1), (tested(), 2)]));
+        assert!(!passes(&[(missed(), 1), (tested(), 1)]));
+        assert!(passes(&[(missed(), 2), (tested(), 18)]));
+        assert!(!passes(&[(missed(), 3), (tested(), 17)]));
+    }
+
+    #[test]
+    fn only_decided_fresh_runs_of_the_same_cell_and_version_are_evidence() {
+        let branch = Record { origin: Some(Origin::fresh(1)), ..tested() };
+        let others = [
+            Record { cell: 1, ..tested() },
+            Record { system: "another".to_owned(), ..tested() },
+            run(&[("kill-one", 1)]),
+            Record { verdict: Unknown, undecided: vec!["vacuity".to_owned()], ..branch.clone() },
+            branch,
+        ];
+        for other in others {
+            let decided = run(&[("kill-one", 1)]);
+            assert!(!passes(&[(missed(), 1), (other.clone(), 5), (decided, 1)]), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_with_another_deficit_counts() {
+        let deficient = [
+            Record { reason: format!("only 3 succeeded; {}", missed().reason), ..missed() },
+            Record { undecided: vec!["vacuity".to_owned(), "liveness".to_owned()], ..missed() },
+            run(&[("transfer-leader", 0)]),
+            run(&[("kill-one", 1), ("upgrade", 0)]),
+        ];
+        for open in deficient {
+            let others = run(&[("transfer-leader", 1), ("upgrade", 1)]);
+            assert!(!passes(&[(open.clone(), 1), (others, 5)]), "{open:?}");
+        }
+    }
+
+    #[test]
+    fn a_script_or_a_limit_of_zero_allows_no_exemption() {
+        let runs = [(missed(), 1), (tested(), 5)];
+        let mut plan = plan(1, None, Shard::WHOLE);
+        let tally = |plan: &_| Tally::of(plan, Default::default());
+        assert!(passes_in(tally(&plan), USUAL, &runs));
+        assert!(!passes_in(tally(&plan), Criteria { undecided_max: 0.0, ..USUAL }, &runs));
+        plan.cells[0].scenario.fault = vec![toml::from_str("kind = 'transfer-leader'").unwrap()];
+        assert!(!passes_in(tally(&plan), USUAL, &runs));
     }
 }

@@ -282,7 +282,8 @@ pub fn headline(summary: &Summary) -> String {
             write!(text, ", {short} vacuous {}", if short == 1 { "branch" } else { "branches" });
     }
     if summary.ineffective_runs > 0 {
-        let _ = write!(text, ", a fault without effect in {}", runs(summary.ineffective_runs));
+        let missed = runs(summary.ineffective_runs);
+        let _ = write!(text, ", {missed} undecided for a fault without effect");
     }
     let exempt = short + summary.ineffective_runs;
     if summary.undecided > exempt {

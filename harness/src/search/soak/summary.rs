@@ -326,7 +326,7 @@ impl Summary {
             violations: tally.counts.failed,
             undecided: tally.counts.undecided,
             vacuous_branches: tally.vacuous_branches,
-            ineffective_runs: tally.ineffective_runs(),
+            ineffective_runs: criteria.ineffective_runs(tally),
             cpu_ms: tally.cpu_ms,
             undecided_max: criteria.undecided_max,
             undecided_reason: criteria

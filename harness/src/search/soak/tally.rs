@@ -162,7 +162,10 @@ pub struct CellTally {
     pub faults: Option<Faults>,
     /// Whether a decided run had an effective fault, or is from a version that did not count them.
     may_have_had_fault: bool,
-    ineffective: Ineffective,
+    /// Whether its scenario has scripted faults, which every run must test.
+    has_script: bool,
+    /// By the version of the system; empty with a script.
+    ineffective: BTreeMap<String, Ineffective>,
 }
 
 impl CellTally {
@@ -176,7 +179,9 @@ impl CellTally {
         if let Some(faults) = &record.faults {
             add_faults(self.faults.get_or_insert_default(), faults);
         }
-        self.ineffective.add(record);
+        if !self.has_script {
+            self.ineffective.entry(record.system.clone()).or_default().add(record);
+        }
         let had_fault = record.faults.as_ref().is_none_or(|it| FaultTally::total(it).effective > 0);
         self.may_have_had_fault |=
             had_fault && matches!(record.verdict, Overall::Valid | Overall::Violation);
@@ -241,6 +246,7 @@ impl Tally {
         let mut tally = Tally::new(plan.cells.len(), known.with_bugs(&plan.known_bugs));
         for (tally, cell) in tally.cells.iter_mut().zip(&plan.cells) {
             tally.wants_faults = nemesis::are_requested(&cell.scenario);
+            tally.has_script = !cell.scenario.fault.is_empty();
         }
         tally
     }
@@ -274,7 +280,7 @@ impl Tally {
 
     /// Runs that are undecided only for a fault without effect, which most runs of their cell tested.
     pub fn ineffective_runs(&self) -> u64 {
-        self.cells.iter().map(|cell| cell.ineffective.exempt()).sum()
+        self.cells.iter().flat_map(|cell| cell.ineffective.values()).map(Ineffective::exempt).sum()
     }
 
     /// The known failures that runs are compared with.
