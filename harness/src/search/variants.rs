@@ -97,8 +97,8 @@ impl Variations {
         }
     }
 
-    /// Runs the first `count` variations, in lockstep `workers` at a time. Keeps one run per set of
-    /// violated checks.
+    /// Runs the first `count` variations, in lockstep `workers` at a time. Keeps one run per
+    /// set of violated checks, and one in which they fail differently.
     pub fn measure(
         &self,
         count: u32,
@@ -121,7 +121,7 @@ impl Variations {
             match &finished.result {
                 RunResult::Judged(verdict) => {
                     results.add(kind, verdict, checks, scripts_sites(&self.base));
-                    let violated = violations(verdict).join(", ");
+                    let violated = example_name(verdict, checks);
                     is_kept = !violated.is_empty()
                         && results.examples.entry(violated).or_insert(path.to_owned()) == path;
                 }
@@ -137,6 +137,14 @@ impl Variations {
         });
         results
     }
+}
+
+/// The violated checks. Another failure of a recorded check is set apart, so that it is kept too.
+fn example_name(verdict: &RunVerdict, recorded: &[Signature]) -> String {
+    let violated = violations(verdict);
+    let shares_check = recorded.iter().any(|it| violated.iter().any(|check| it.is_of(check)));
+    let is_other = shares_check && recorded.iter().all(|it| it.find(verdict).is_none());
+    violated.join(", ") + if is_other { "; another failure" } else { "" }
 }
 
 fn scripts_sites(scenario: &Settings) -> bool {
@@ -254,6 +262,20 @@ mod tests {
             );
         }
         assert_eq!(results.exit_code(3), exit_code::UNKNOWN);
+    }
+
+    #[test]
+    fn another_failure_of_the_recorded_check_has_its_own_example() {
+        let name = |check: &str, recorded: &str| {
+            let verdict = RunVerdict::new("x", vec![Check::new(check, Violation, "")], vec![]);
+            example_name(&verdict, &[recorded.into()])
+        };
+        assert_eq!(name("linearizable", "linearizable"), "linearizable");
+        assert_eq!(
+            name("linearizable", "linearizable: stale-read"),
+            "linearizable; another failure"
+        );
+        assert_eq!(name("liveness", "linearizable: stale-read"), "liveness");
     }
 
     #[test]
