@@ -48,11 +48,9 @@ fn a_template_runs_by_the_rules_of_its_prefixes() {
     script(&scene, "t/main/first_b", "mkdir busy");
     let work = format!("{ASK}\n: >busy/$$; sleep 0.3; rm busy/$$");
     script(&scene, "t/main/parallel_driver_a", &format!("test ! -e serial\n{work}"));
-    script(
-        &scene,
-        "t/main/serial_driver_b",
-        "mkdir serial; rmdir busy; sleep 0.3; mkdir busy; rmdir serial",
-    );
+    // Both drivers use a node, because a short run may draw only one of them.
+    let alone = format!("{ASK}\nmkdir serial; rmdir busy; sleep 0.3; mkdir busy; rmdir serial");
+    script(&scene, "t/main/serial_driver_b", &alone);
     script(&scene, "t/main/finally_c", "rmdir busy; echo the end");
     script(&scene, "t/main/helper_d", "exit 1");
     let verdict = run(&scene, "--commands t --rate 20", VALID);
