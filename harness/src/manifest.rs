@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
+/// In the history, a late reply to the operation of process 7 is an event of the process `late-7`.
+pub const LATE_PROCESS: &str = "late-";
+
 /// A [`RunManifest`], to which it dereferences, and the harness's own fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Manifest {
@@ -75,6 +78,9 @@ pub struct Internal {
     /// Whether a node sent data to these commands under faults; absent if that cannot be told.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_replied: Option<bool>,
+    /// Whether the history has events of [`LATE_PROCESS`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_late_replies: bool,
     /// Fields of newer versions.
     #[serde(flatten)]
     unknown: Map<String, Json>,

@@ -87,6 +87,15 @@ impl Generator for Bank {
         ReplyOutcome::Done(Outcome::Ok(balances.into()))
     }
 
+    fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        Some(self.interpret(client, operation, reply))
+    }
+
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
         if let Some(have_read) = &mut self.have_read
             && (operation.f, matches!(outcome, Outcome::Ok(_))) == ("read", true)

@@ -69,6 +69,10 @@ impl Object for Broadcast {
         false
     }
 
+    fn completed_late(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) {
+        self.completed(client, f, value, outcome);
+    }
+
     fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
         self.messages.needs_final_read(context.client).then_some(("read", Json::Null))
     }

@@ -31,6 +31,10 @@ impl Object for GSet {
         self.0.completed(client, f, value, outcome)
     }
 
+    fn completed_late(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) {
+        self.completed(client, f, value, outcome);
+    }
+
     fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
         self.0.final_op(context)
     }

@@ -35,6 +35,20 @@ pub trait Generator: Send {
     /// Called once for each operation, with its outcome.
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome);
 
+    /// Interprets a reply that arrives after its operation completed as indeterminate, and before
+    /// the final reads. The checker then sees this outcome instead.
+    ///
+    /// The default, `None`, discards the reply. That is necessary if the client's later operations
+    /// share state with this one, as the polls of one watch stream do.
+    fn interpret_late(
+        &mut self,
+        _client: usize,
+        _operation: &Operation,
+        _reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        None
+    }
+
     /// Whether clients are sticky: each uses one node only, because replicas may diverge. `is_last`
     /// is true in the phase of final reads.
     fn stays(&self, _is_last: bool) -> bool {
@@ -220,6 +234,17 @@ impl Generators {
     pub fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
         let (part, client) = self.part(client);
         part.completed(client, operation, outcome);
+    }
+
+    /// [`Generator::interpret_late`].
+    pub fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        let (part, client) = self.part(client);
+        part.interpret_late(client, operation, reply)
     }
 
     /// The index of a sticky client's node ([`Generator::stays`]). Each workload's clients are

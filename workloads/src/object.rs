@@ -58,6 +58,10 @@ pub(crate) trait Object: Default + Send + 'static {
         false
     }
 
+    /// Records the late outcome of an indeterminate operation. An eventually consistent object needs
+    /// it, because its final reads continue until they show every acknowledged write.
+    fn completed_late(&mut self, _client: usize, _f: &str, _value: &Json, _outcome: &Outcome) {}
+
     /// Whether every client makes final reads of every key. Otherwise each key has one reader.
     const ALL_CLIENTS_READ: bool = false;
 
@@ -109,6 +113,13 @@ pub(crate) struct ObjectGenerator<O: Object> {
 }
 
 impl<O: Object> ObjectGenerator<O> {
+    fn key_number(&self, operation: &Operation) -> Option<u64> {
+        match &operation.key {
+            Some(name) => self.keys.number(name),
+            None => Some(self.keys.live()[0]),
+        }
+    }
+
     pub fn begin(start: &Start<'_>) -> Box<dyn Generator> {
         let mut settings = start.settings.clone();
         if O::IS_REPLICATED {
@@ -194,12 +205,23 @@ impl<O: Object> Generator for ObjectGenerator<O> {
         reply::of_reply(reply, &format!("{kind}_ok"), value)
     }
 
+    fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        let result = self.interpret(client, operation, reply);
+        if let ReplyOutcome::Done(outcome) = &result
+            && let Some(object) = self.key_number(operation).and_then(|key| self.keys.get(key))
+        {
+            object.completed_late(client, operation.f, &operation.value, outcome);
+        }
+        Some(result)
+    }
+
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
-        let key = match &operation.key {
-            Some(name) => self.keys.number(name),
-            None => Some(self.keys.live()[0]),
-        };
-        let Some(key) = key else { return };
+        let Some(key) = self.key_number(operation) else { return };
         let Some(object) = self.keys.get(key) else { return };
         if object.completed(client, operation.f, &operation.value, outcome) {
             self.keys.retire(key);

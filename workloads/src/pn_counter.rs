@@ -67,6 +67,14 @@ impl<const DELTA_MIN: i64> Object for SharedCounter<DELTA_MIN> {
         false
     }
 
+    fn completed_late(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) {
+        let delta = value.as_i64().map(i128::from).filter(|_| f == "add");
+        if let Some(at) = self.indeterminate.iter().position(|it| Some(*it) == delta) {
+            self.indeterminate.swap_remove(at);
+            self.completed(client, f, value, outcome);
+        }
+    }
+
     fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
         self.sums.get_or_insert_with(|| Sums::new(self.acknowledged.into(), &self.indeterminate));
         (!self.converged.contains(&context.client)).then_some(("read", Json::Null))

@@ -96,6 +96,15 @@ impl Generator for Register {
         reply::of_known(operation, reply, interpret)
     }
 
+    fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        Some(self.interpret(client, operation, reply))
+    }
+
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
         self.finals.completed(client, operation, outcome);
         let Some(key) = operation.key.as_ref().and_then(|name| self.keys.number(name)) else {

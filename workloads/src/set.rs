@@ -93,6 +93,10 @@ impl Object for EventualSet {
     const HAS_STALE_READS: bool = true;
     const RETIRES: bool = false;
 
+    fn completed_late(&mut self, client: usize, f: &str, value: &Json, outcome: &Outcome) {
+        self.completed(client, f, value, outcome);
+    }
+
     fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {
         self.elements.needs_final_read(context.client).then_some(("read", Json::Null))
     }

@@ -101,6 +101,15 @@ fn touched(steps: &Json) -> Vec<Json> {
     keys
 }
 
+impl Transactions {
+    /// Records the appends that the final reads must return.
+    fn acknowledged(&mut self, steps: &Json) {
+        for step in named(steps, "append") {
+            self.appended.entry(step[1].clone()).or_default().push(step[2].clone());
+        }
+    }
+}
+
 impl Generator for Transactions {
     fn reseed(&mut self, seed: u64) {
         self.streams.reseed(seed);
@@ -136,6 +145,19 @@ impl Generator for Transactions {
         interpret(&operation.value, reply)
     }
 
+    fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        let outcome = self.interpret(client, operation, reply);
+        if let ReplyOutcome::Done(Outcome::Ok(steps)) = &outcome {
+            self.acknowledged(steps);
+        }
+        Some(outcome)
+    }
+
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
         let numbers =
             touched(&operation.value).into_iter().filter_map(|key| self.keys.number(&key));
@@ -144,9 +166,7 @@ impl Generator for Transactions {
             numbers.iter().for_each(|&key| self.keys.unknown(key));
         }
         let Outcome::Ok(steps) = outcome else { return };
-        for step in named(steps, "append") {
-            self.appended.entry(step[1].clone()).or_default().push(step[2].clone());
-        }
+        self.acknowledged(steps);
         if let Some(last) = &mut self.last {
             while last[client].pop_if(|key| numbers.contains(key)).is_some() {}
         }

@@ -1,9 +1,10 @@
 //! The state of one client: its pending operation and its timers.
 
+use protocol::NodeId;
 use workloads::random::{Draw, Stream};
 use workloads::{Operation, Outcome};
 
-use super::event::{Nanos, nanos};
+use super::event::{Complete, Nanos, nanos};
 use super::limits;
 
 /// The number of random stream positions reserved for each operation, so that operations with
@@ -42,6 +43,7 @@ pub enum TargetedOp {
 }
 
 /// An operation that was invoked and has not completed.
+#[derive(Clone)]
 pub struct PendingOp {
     pub operation: Operation,
     pub deadline: Nanos,
@@ -68,9 +70,16 @@ impl PendingOp {
             false => Outcome::Fail(why),
         }
     }
+
+    /// Its completion. `node` received the last attempt, or replied to it.
+    pub fn completion(self, process: i64, outcome: Outcome, node: NodeId) -> Complete {
+        let Operation { f, key, value } = self.operation;
+        Complete { process, f, key, value, outcome, msg_ids: self.msg_ids, node: Some(node) }
+    }
 }
 
 /// The state of a pending operation.
+#[derive(Clone)]
 pub enum Stage {
     InFlight {
         /// When the attempt was abandoned, if it was. The driver still reports its end.

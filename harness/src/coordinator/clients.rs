@@ -23,11 +23,12 @@ use workloads::{Operation, Outcome, ReplyOutcome};
 
 use super::answers::{AnswerTally, Refusal};
 use super::client::{Client, PendingOp, Stage, TargetedOp};
-use super::event::{Action, ClientIndex, Complete, Invoke, Nanos, nanos};
+use super::event::{Action, ClientIndex, Invoke, Nanos, nanos};
 use super::limits;
 use super::lulls::Lulls;
 use super::nodes::ms;
 use super::op_source::{NextOp, OpSource};
+use super::overdue::{Indeterminate, Overdue};
 use super::pacing::Pacing;
 use super::totals::Totals;
 
@@ -69,6 +70,7 @@ pub struct Clients {
     totals: Totals,
     source: OpSource,
     answers: AnswerTally,
+    pub overdue: Overdue,
     pacing: Pacing,
     /// The deadline for repeating final reads that miss an acknowledged write.
     confirm_until: Option<Nanos>,
@@ -117,6 +119,7 @@ impl Clients {
             totals: Totals::default(),
             source: OpSource::default(),
             answers: AnswerTally::default(),
+            overdue: Overdue::default(),
             pacing: Pacing::default(),
             confirm_until: None,
         }
@@ -284,6 +287,8 @@ impl Clients {
     pub fn finish(&mut self, now: Nanos, workload: &Generators, confirm_until: Option<Nanos>) {
         self.confirm_until = confirm_until;
         self.mode = Mode::Finishing;
+        // The final reads would not wait for a write that is acknowledged from now on.
+        self.overdue.clear();
         self.pacing = Pacing::after(self.totals.all());
         let final_reads = self.source.final_reads(workload);
         for (at, client) in self.clients.iter_mut().enumerate() {
@@ -681,15 +686,12 @@ impl Clients {
                 client.due = now.saturating_add(nanos(limits::FINAL_OP_PAUSE));
             }
         }
-        out.push(Action::Complete(Complete {
-            process,
-            f: current.operation.f,
-            key: current.operation.key,
-            value: current.operation.value,
-            outcome,
-            msg_ids: current.msg_ids,
-            node: Some(self.nodes[current.node].clone()),
-        }));
+        let node = self.nodes[current.node].clone();
+        if matches!(outcome, Outcome::Info(_)) && !current.is_final {
+            let (node, pending) = (node.clone(), current.clone());
+            self.overdue.push(Indeterminate { client: at, process, node, pending });
+        }
+        out.push(Action::Complete(current.completion(process, outcome, node)));
         self.advance_one(at, now, workload, out);
     }
 }

@@ -108,6 +108,9 @@ pub enum Event {
     },
     /// A node answered a client's attempt.
     Answered { client: ClientIndex, msg_id: u64, reply: AnyReply },
+    /// A node answered an attempt after its [`Event::AttemptEnded`]. This never changes the course
+    /// of a run.
+    AnsweredLate { client: ClientIndex, msg_id: u64, reply: AnyReply },
     /// A node sent something that breaches the node contract.
     Breached {
         node: NodeId,
@@ -262,6 +265,8 @@ pub enum Action {
     Invoke(Invoke),
     /// Write to the history.
     Complete(Complete),
+    /// Write to the history the real outcome of an operation that completed as indeterminate.
+    CompleteLate(Complete),
     /// Write to the fault log.
     Fault(FaultEvent),
     /// Flush all records to the operating system.

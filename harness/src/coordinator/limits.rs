@@ -91,3 +91,5 @@ pub const PROBE_GAP: Duration = Duration::from_millis(500);
 pub const OVERLOADS_KEPT: usize = 10_000;
 /// Consecutive refusals after which the operator ignores a node that names itself as the leader.
 pub const SELF_HINTS: u32 = 20;
+/// A late reply is judged if it belongs to one of this many latest indeterminate operations.
+pub const OVERDUE_MAX: usize = 4_096;

@@ -23,6 +23,7 @@ mod nodes;
 mod op_script;
 mod op_source;
 mod operator;
+mod overdue;
 mod pacing;
 mod pending_fault;
 mod phases;
@@ -58,7 +59,7 @@ pub use commands::Selection;
 use event::{Action, Armed, Culprit, Ending, Event, Invoke, Nanos, Note, nanos};
 use faults::{Faults, Setup};
 use host_load::HostLoad;
-pub use limits::ORDERLY_STOP;
+pub use limits::{ORDERLY_STOP, OVERDUE_MAX};
 use lulls::Lulls;
 use nodes::Nodes;
 use operator::Operator;
@@ -325,7 +326,11 @@ impl Coordinator {
             }
             return out;
         }
+        let is_late_reply = matches!(event, Event::AnsweredLate { .. });
         self.dispatch(now, event, &mut out);
+        if is_late_reply {
+            return out;
+        }
         self.check_support(now, &mut out);
         if self.is_contract_unusable() {
             self.stop(now, Ending::ContractBroken, &mut out);
@@ -416,6 +421,14 @@ impl Coordinator {
                 }
                 if let Some((node, what)) = breach {
                     self.breached(node, what, out);
+                }
+            }
+            Event::AnsweredLate { client, msg_id, reply } => {
+                let workload = &mut self.workload;
+                match self.clients.overdue.answered(client, msg_id, &reply, workload) {
+                    Some(Ok(completion)) => out.push(Action::CompleteLate(completion)),
+                    Some(Err((node, what))) => self.breached(node, what, out),
+                    None => {}
                 }
             }
             Event::Breached { node, what } => self.breached(node, what, out),

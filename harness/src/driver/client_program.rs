@@ -129,7 +129,6 @@ async fn read(
                         Ok(Address { dest, body: Answered { in_reply_to } }) => {
                             let mut waiting =
                                 waiting.lock().unwrap_or_else(PoisonError::into_inner);
-                            // For an answer that comes too late no client waits any more.
                             if let Some(answer) = waiting.remove(&(dest, in_reply_to)) {
                                 let _ = answer.send(line.to_vec());
                             }

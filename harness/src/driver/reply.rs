@@ -6,9 +6,12 @@
 use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::error_code;
+use protocol::lockstep::quoted;
 use protocol::message::{Body, Envelope, RaftStatus, Reply};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
+
+use crate::coordinator::event::{ClientIndex, Event};
 
 /// An answer, and which request it answers.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,6 +73,23 @@ impl Expected {
         match request {
             AnyRequest::Known(_) => Expected::Known,
             AnyRequest::Other(_) => Expected::Any,
+        }
+    }
+
+    /// The event for a line from `sender` that answers a request after its timeout.
+    pub(super) fn late(
+        self,
+        client: ClientIndex,
+        msg_id: u64,
+        sender: &NodeId,
+        line: &[u8],
+    ) -> Event {
+        match self.parse(line) {
+            Ok(AnyAnswer { reply, .. }) => Event::AnsweredLate { client, msg_id, reply },
+            Err(error) => Event::Breached {
+                node: sender.clone(),
+                what: format!("{sender} sent a line that is no reply ({error}): {}", quoted(line)),
+            },
         }
     }
 

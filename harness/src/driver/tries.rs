@@ -4,18 +4,24 @@
 //! flight is indeterminate. So is a duplicated one that was rejected, because the rejection covers
 //! only one copy.
 
+use std::collections::VecDeque;
+
 use protocol::any::{AnyReply, AnyRequest};
+use protocol::lockstep::quoted;
 use protocol::message::Reply;
 use protocol::{NodeId, error_code};
 
 use super::reply::Expected;
+use crate::coordinator::OVERDUE_MAX;
 use crate::coordinator::event::{ClientIndex, Event};
 use crate::net::Decision;
 
-/// The last try of each client.
+/// The last try of each client, and the unanswered ones before it.
 #[derive(Debug)]
 pub struct Tries {
     tries: Vec<Option<Try>>,
+    /// Earlier tries that ended without a reply, oldest first.
+    overdue: VecDeque<(ClientIndex, Try)>,
 }
 
 #[derive(Debug)]
@@ -36,12 +42,14 @@ struct Try {
     is_answered: bool,
     /// The outcome is decided.
     is_over: bool,
+    /// The client has received a reply.
+    has_reply: bool,
 }
 
 impl Tries {
     /// No client has tried anything.
     pub fn new(clients: usize) -> Tries {
-        Tries { tries: (0..clients).map(|_| None).collect() }
+        Tries { tries: (0..clients).map(|_| None).collect(), overdue: VecDeque::new() }
     }
 
     /// A request is on its way.
@@ -53,7 +61,7 @@ impl Tries {
         decision: &Decision,
         request: &AnyRequest,
     ) {
-        self.tries[client] = Some(Try {
+        let previous = self.tries[client].replace(Try {
             msg_id,
             node,
             expected: Expected::of(request),
@@ -63,55 +71,57 @@ impl Tries {
             reached: None,
             is_answered: false,
             is_over: false,
+            has_reply: false,
         });
+        if let Some(previous) = previous.filter(|it| !it.has_reply && it.copies > 0) {
+            self.overdue.drain(..self.overdue.len().saturating_sub(OVERDUE_MAX));
+            self.overdue.push_back((client, previous));
+        }
     }
 
     fn current(&mut self, client: ClientIndex, msg_id: u64) -> Option<&mut Try> {
         self.tries[client].as_mut().filter(|tried| tried.msg_id == msg_id && !tried.is_over)
     }
 
-    /// Whether the client takes this node's reply: it waits for one, and does not trust a Byzantine
-    /// node to which the request was forwarded.
-    pub fn accepts(
+    /// Handles a reply from the node `id`, whose index is `node`. Clients ignore a second reply, and
+    /// that of a Byzantine node to which the request was forwarded.
+    pub fn reply(
         &mut self,
-        client: ClientIndex,
-        msg_id: u64,
-        node: usize,
+        (client, msg_id): (ClientIndex, u64),
+        (node, id): (usize, &NodeId),
         is_byzantine: bool,
-    ) -> bool {
-        self.current(client, msg_id).is_some_and(|tried| !is_byzantine || tried.node == node)
-    }
-
-    /// The reply type of the client's last request.
-    pub fn expected(&self, client: ClientIndex) -> Expected {
-        self.tries[client].as_ref().map_or(Expected::Known, |tried| tried.expected)
+        line: &[u8],
+    ) -> Vec<Event> {
+        let overdue = self.overdue.iter_mut().rev().filter(|it| it.0 == client).map(|it| &mut it.1);
+        let Some(tried) = self.tries[client].iter_mut().chain(overdue).find(|tried| {
+            tried.msg_id == msg_id && !tried.has_reply && (!is_byzantine || tried.node == node)
+        }) else {
+            return Vec::new();
+        };
+        tried.has_reply = true;
+        let is_late = std::mem::replace(&mut tried.is_over, true);
+        let end =
+            |why| (!is_late).then_some(Event::AttemptEnded { client, msg_id, sent: true, why });
+        match tried.expected.parse(line).map(|answer| answer.reply) {
+            Err(error) => {
+                let what = format!("{id} sent a line that is no reply ({error}): {}", quoted(line));
+                let breach = Event::Breached { node: id.clone(), what };
+                [breach].into_iter().chain(end("node-contract".to_owned())).collect()
+            }
+            Ok(AnyReply::Known(Reply::Error { code, text, .. }))
+                if tried.is_repeated && error_code::is_definite(code) && !is_observation(code) =>
+            {
+                let why = format!("one copy of the request was refused ({text}), another was sent");
+                Vec::from_iter(end(why))
+            }
+            Ok(reply) if is_late => vec![Event::AnsweredLate { client, msg_id, reply }],
+            Ok(reply) => vec![Event::Answered { client, msg_id, reply }],
+        }
     }
 
     /// Whether the client ever sent this request.
     pub fn is_known(&self, client: ClientIndex, msg_id: u64) -> bool {
         self.tries[client].as_ref().is_some_and(|tried| (1..=tried.msg_id).contains(&msg_id))
-    }
-
-    /// Completes the pending request with a reply.
-    pub fn take_answer(&mut self, client: ClientIndex, msg_id: u64, reply: AnyReply) -> Event {
-        self.end(client);
-        let is_repeated = self.tries[client].as_ref().is_some_and(|tried| tried.is_repeated);
-        match &reply {
-            AnyReply::Known(Reply::Error { code, text, .. })
-                if is_repeated && error_code::is_definite(*code) && !is_observation(*code) =>
-            {
-                let why = format!("one copy of the request was refused ({text}), another was sent");
-                Event::AttemptEnded { client, msg_id, sent: true, why }
-            }
-            _ => Event::Answered { client, msg_id, reply },
-        }
-    }
-
-    /// The client waits no more. Its last id stays known: a late answer is no breach.
-    pub fn end(&mut self, client: ClientIndex) {
-        if let Some(tried) = &mut self.tries[client] {
-            tried.is_over = true;
-        }
     }
 
     /// Cancels a try; returns its outcome if it was pending.
@@ -198,13 +208,49 @@ mod tests {
         Request::Write { key: 1.into(), value: 2.into() }.into()
     }
 
+    /// The events of a reply from `node` to the request `msg_id` of client 0.
+    fn reply(
+        tries: &mut Tries,
+        msg_id: u64,
+        node: usize,
+        is_byzantine: bool,
+        body: &str,
+    ) -> Vec<Event> {
+        let line = format!(r#"{{"src":"n1","dest":"c0","body":{{{body}}}}}"#);
+        tries.reply((0, msg_id), (node, &"n1".into()), is_byzantine, line.as_bytes())
+    }
+
+    const OK: &str = r#""type":"write_ok""#;
+
     #[test]
     fn a_byzantine_node_is_heard_only_if_it_was_asked() {
-        let mut tries = Tries::new(1);
-        tries.begin(0, 1, 0, &decision(1), &write());
-        assert!(tries.accepts(0, 1, 2, false), "a correct node to which it was forwarded");
-        assert!(!tries.accepts(0, 1, 2, true));
-        assert!(tries.accepts(0, 1, 0, true), "the operator asks liars");
+        for (node, is_byzantine, is_heard) in [(2, false, true), (2, true, false), (0, true, true)]
+        {
+            let mut tries = Tries::new(1);
+            tries.begin(0, 1, 0, &decision(1), &write());
+            assert_eq!(!reply(&mut tries, 1, node, is_byzantine, OK).is_empty(), is_heard);
+        }
+    }
+
+    #[test]
+    fn a_late_reply_is_reported_once_unless_it_refuses_one_of_two_copies() {
+        let refusal = r#""type":"error","code":11"#;
+        for (copies, body, is_reported) in
+            [(1, OK, true), (2, OK, true), (1, refusal, true), (2, refusal, false)]
+        {
+            let mut tries = Tries::new(1);
+            tries.begin(0, 1, 0, &decision(copies), &write());
+            tries.abandon(0, 1);
+            tries.begin(0, 2, 0, &decision(1), &write());
+            let events = reply(&mut tries, 1, 0, false, body);
+            assert_eq!(
+                matches!(events[..], [Event::AnsweredLate { .. }]),
+                is_reported,
+                "{events:?}"
+            );
+            assert!(reply(&mut tries, 1, 0, false, body).is_empty());
+            assert!(matches!(reply(&mut tries, 2, 0, false, OK)[..], [Event::Answered { .. }]));
+        }
     }
 
     #[test]
@@ -223,7 +269,7 @@ mod tests {
         assert_eq!(sent(tries.refused(0, 4, &id)), None, "another copy has reached it");
         assert!(tries.hang_up(0, 1, &id).is_empty(), "an earlier incarnation");
         assert_eq!(tries.hang_up(0, 2, &id).len(), 1);
-        assert!(!tries.accepts(0, 4, 0, false));
+        assert!(matches!(reply(&mut tries, 4, 0, false, OK)[..], [Event::AnsweredLate { .. }]));
         assert!(tries.is_known(0, 4) && !tries.is_known(0, 5) && !tries.is_known(0, 0));
     }
 
@@ -238,7 +284,6 @@ mod tests {
 
     #[test]
     fn a_refusal_of_one_copy_proves_nothing_of_the_other() {
-        let refusal = |code| Reply::Error { code, text: String::new(), leader: None }.into();
         let read = || AnyRequest::from(Request::Read { key: 1.into() });
         let cas = || AnyRequest::new("cas", serde_json::Value::Null);
         for (copies, request, code, is_proof) in [
@@ -251,9 +296,10 @@ mod tests {
         ] {
             let mut tries = Tries::new(1);
             tries.begin(0, 1, 0, &decision(copies), &request);
-            let event = tries.take_answer(0, 1, refusal(code));
-            assert_eq!(matches!(event, Event::Answered { .. }), is_proof, "{request:?} {code}");
-            assert!(!tries.accepts(0, 1, 0, false));
+            let events =
+                reply(&mut tries, 1, 0, false, &format!(r#""type":"error","code":{code}"#));
+            assert_eq!(matches!(events[0], Event::Answered { .. }), is_proof, "{request:?} {code}");
+            assert!(reply(&mut tries, 1, 0, false, OK).is_empty());
         }
     }
 
@@ -266,6 +312,6 @@ mod tests {
         tries.answered(0, 1, &decision(0));
         tries.answered(0, 1, &decision(1));
         assert!(tries.hang_up(0, 0, &id).is_empty());
-        assert!(tries.accepts(0, 1, 0, false));
+        assert!(matches!(reply(&mut tries, 1, 0, false, OK)[..], [Event::Answered { .. }]));
     }
 }

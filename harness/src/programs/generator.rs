@@ -26,6 +26,8 @@ pub struct ProgramGenerator {
     probe: Option<Map<String, Json>>,
     /// What each client asks now.
     asked: HashMap<usize, Asked>,
+    /// The indeterminate operations that name the field of their reply, by client.
+    overdue: HashMap<usize, Vec<Asked>>,
     /// Why the program is of no more use.
     failure: RefCell<Option<String>>,
     name: String,
@@ -77,6 +79,7 @@ impl ProgramGenerator {
             program: RefCell::new(program),
             probe: answer.get("probe").and_then(Json::as_object).cloned(),
             asked: HashMap::new(),
+            overdue: HashMap::new(),
             failure: RefCell::new(None),
             name: own.name.clone(),
         })
@@ -140,6 +143,27 @@ pub fn interned(name: &str) -> Option<&'static str> {
     })
 }
 
+fn interpret(operation: &Operation, asked: Option<&Asked>, reply: &AnyReply) -> ReplyOutcome {
+    let body = match reply {
+        AnyReply::Known(Reply::Error { code, text, .. }) => {
+            return error_meaning(*code, text);
+        }
+        AnyReply::Known(other) => {
+            return ReplyOutcome::Breach(format!("{other:?} where any other was due"));
+        }
+        AnyReply::Other(body) => body,
+    };
+    let field = asked.and_then(|asked| asked.answer.as_deref());
+    match (body.get(field.unwrap_or("value")), field) {
+        (Some(value), _) => ReplyOutcome::Done(Outcome::Ok(value.clone())),
+        (None, None) => ReplyOutcome::Done(Outcome::Ok(operation.value.clone())),
+        (None, Some(field)) => ReplyOutcome::Breach(format!(
+            "an answer without `{field}`: {}",
+            Json::Object(body.clone())
+        )),
+    }
+}
+
 impl Generator for ProgramGenerator {
     fn judged_by(&self) -> ModelRef {
         self.judged_by.clone()
@@ -168,28 +192,24 @@ impl Generator for ProgramGenerator {
     }
 
     fn interpret(&self, client: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
-        let body = match reply {
-            AnyReply::Known(Reply::Error { code, text, .. }) => {
-                return error_meaning(*code, text);
-            }
-            AnyReply::Known(other) => {
-                return ReplyOutcome::Breach(format!("{other:?} where any other was due"));
-            }
-            AnyReply::Other(body) => body,
-        };
-        let field = self.asked(client, operation).and_then(|asked| asked.answer.as_deref());
-        match (body.get(field.unwrap_or("value")), field) {
-            (Some(value), _) => ReplyOutcome::Done(Outcome::Ok(value.clone())),
-            (None, None) => ReplyOutcome::Done(Outcome::Ok(operation.value.clone())),
-            (None, Some(field)) => ReplyOutcome::Breach(format!(
-                "an answer without `{field}`: {}",
-                Json::Object(body.clone())
-            )),
-        }
+        interpret(operation, self.asked(client, operation), reply)
+    }
+
+    fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        let mut overdue = self.overdue.get(&client).into_iter().flatten();
+        Some(interpret(operation, overdue.rfind(|it| it.operation == *operation), reply))
     }
 
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
-        self.asked.remove(&client);
+        let asked = self.asked.remove(&client).filter(|it| it.answer.is_some());
+        if let Outcome::Info(_) = outcome {
+            self.overdue.entry(client).or_default().extend(asked);
+        }
         let Operation { f, key, value } = operation;
         let (kind, value, error) = match outcome {
             Outcome::Ok(answer) => ("ok", answer, None),

@@ -94,6 +94,16 @@ impl Generator for MessageStreams {
         reply::of_whole_reply(reply, &expected, self.node(operation).is_some())
     }
 
+    fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        // The checker follows consumers and stream settings in the order of their operations.
+        (operation.f == "publish").then(|| self.interpret(client, operation, reply))
+    }
+
     fn completed(&mut self, _: usize, operation: &Operation, outcome: &Outcome) {
         let Some(name) = operation.key.as_ref().and_then(Json::as_str) else { return };
         let is_scripted = self.created == 0;

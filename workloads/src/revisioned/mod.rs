@@ -161,6 +161,16 @@ impl Generator for Revisioned {
         reply::of_whole_reply(reply, &format!("{}_ok", operation.f), self.node(operation).is_some())
     }
 
+    fn interpret_late(
+        &mut self,
+        client: usize,
+        operation: &Operation,
+        reply: &AnyReply,
+    ) -> Option<ReplyOutcome> {
+        // After a timeout the stream is reopened, and delivers the same events again.
+        (operation.f != "watch").then(|| self.interpret(client, operation, reply))
+    }
+
     fn completed(&mut self, _: usize, operation: &Operation, outcome: &Outcome) {
         self.known.learn(operation, outcome);
         self.watches.completed(&operation.value, outcome);

@@ -150,6 +150,7 @@ impl Auditor {
             }
             Action::Invoke(invoke) => self.invoke(invoke, now),
             Action::Complete(complete) => self.complete(complete),
+            Action::CompleteLate(_) => unreachable!("the simulator sends no late replies"),
             Action::Fault(event) => self.fault(event),
             Action::Flush => {
                 if let Some((_, flushed)) = &mut self.acting {

@@ -3,6 +3,8 @@
 //! The task alone knows whether a byte of a request may have left, so it alone says so: every try
 //! ends in exactly one `Answered` or `AttemptEnded`.
 
+use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use protocol::NodeId;
@@ -10,11 +12,11 @@ use protocol::any::{AnyReply, AnyRequest};
 use protocol::message::{Body, Envelope};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 pub use crate::coordinator::event::client_name;
 use crate::coordinator::event::{ClientIndex, Event};
-use crate::driver::client_program::{CLIENT_PROGRAM, ClientProgram};
+use crate::driver::client_program::{Address, CLIENT_PROGRAM, ClientProgram};
 use crate::driver::reply::Expected;
 use crate::net::{ClientConnection, Network, RecvError};
 
@@ -33,6 +35,9 @@ pub enum Command {
 
 /// Commands that may wait for a client: it has one try at most, and may have to give it up.
 const COMMANDS_MAX: usize = 8;
+
+/// A client waits for the late replies of this many tries. Each wait may keep a connection open.
+const OVERDUE_MAX: usize = 8;
 
 /// Starts a client's task; it ends when the sender is dropped. It speaks with nodes itself, or by a program.
 pub fn spawn(
@@ -61,17 +66,36 @@ struct ClientTask {
 /// The outcome of a try.
 enum End {
     Answered(AnyReply),
-    HealthTimeout { sent: bool, why: String },
+    HealthTimeout {
+        sent: bool,
+        why: String,
+    },
+    /// The request was sent and has timed out. `line` yields its reply, if one still comes.
+    Overdue {
+        sender: NodeId,
+        expected: Expected,
+        line: Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send>>,
+    },
 }
 
 impl ClientTask {
     async fn run(mut self, mut inbox: mpsc::Receiver<Command>) {
+        let (mut waits, mut latest) = (JoinSet::new(), VecDeque::new());
         while let Some(command) = inbox.recv().await {
             // Ignore an `Abandon` for a completed try.
             let Command::Try { node, msg_id, request } = command else { continue };
             let end = self.attempt(&node, msg_id, request, &mut inbox).await;
             let client = self.index;
+            let mut overdue = None;
             let event = match end {
+                End::Overdue { sender, expected, line } => {
+                    let events = self.events.clone();
+                    overdue = Some(async move {
+                        let Some(line) = line.await else { return };
+                        let _ = events.send(expected.late(client, msg_id, &sender, &line)).await;
+                    });
+                    Event::AttemptEnded { client, msg_id, sent: true, why: "timeout".into() }
+                }
                 End::Answered(reply) => Event::Answered { client, msg_id, reply },
                 End::HealthTimeout { sent, why } => {
                     // Whatever still comes on this connection belongs to the past.
@@ -81,6 +105,12 @@ impl ClientTask {
             };
             if self.events.send(event).await.is_err() {
                 return;
+            }
+            // Only now, so that the late reply follows the end of its attempt.
+            if let Some(wait) = overdue {
+                while waits.try_join_next().is_some() {}
+                latest.push_back(waits.spawn(wait));
+                latest.drain(..latest.len().saturating_sub(OVERDUE_MAX)).for_each(|it| it.abort());
             }
         }
     }
@@ -94,9 +124,15 @@ impl ClientTask {
     ) -> End {
         if let Some(program) = &self.program {
             let expected = Expected::of(&request);
+            let (program, name, node) = (Arc::clone(program), self.name.clone(), node.clone());
+            let mut reply =
+                Box::pin(async move { program.ask(&name, &node, msg_id, request).await });
             let answer = tokio::select! {
-                answer = program.ask(&self.name, node, msg_id, request) => answer,
-                () = abandoned(inbox, msg_id) => Err("timeout".to_owned()),
+                answer = &mut reply => answer,
+                () = abandoned(inbox, msg_id) => {
+                    let line = Box::pin(async { reply.await.ok() });
+                    return End::Overdue { sender: CLIENT_PROGRAM.into(), expected, line };
+                }
             };
             return match answer.map(|line| (expected.parse(&line), line)) {
                 Ok((Ok(answer), _)) => End::Answered(answer.reply),
@@ -141,7 +177,8 @@ impl ClientTask {
             let line = tokio::select! {
                 line = connection.receiver.recv() => line,
                 () = abandoned(inbox, msg_id) => {
-                    return End::HealthTimeout { sent: true, why: "timeout".into() };
+                    let line = Box::pin(reply_on(self.connection.take(), msg_id));
+                    return End::Overdue { sender: node.clone(), expected, line };
                 }
             };
             let line = match line {
@@ -182,6 +219,17 @@ impl ClientTask {
         let event = Event::Breached { node: node.clone(), what };
         // The receiver is dropped only at the end of the run.
         let _ = self.events.send(event).await;
+    }
+}
+
+/// Reads a connection until the reply to `msg_id`.
+async fn reply_on(connection: Option<(NodeId, ClientConnection)>, msg_id: u64) -> Option<Vec<u8>> {
+    let (_, mut connection) = connection?;
+    loop {
+        let line = connection.recv().await.ok()?;
+        if serde_json::from_str::<Address>(&line).is_ok_and(|it| it.body.in_reply_to == msg_id) {
+            return Some(line.into_bytes());
+        }
     }
 }
 

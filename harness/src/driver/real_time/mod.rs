@@ -423,6 +423,7 @@ impl RealTime {
                 }
                 Action::Invoke(invoke) => self.records.write(|r| r.invoke(now, &invoke)),
                 Action::Complete(complete) => self.records.write(|r| r.complete(now, &complete)),
+                Action::CompleteLate(late) => self.records.write(|r| r.complete_late(now, &late)),
                 Action::Fault(event) => self.records.write(|r| r.fault(&event)),
                 Action::Flush => self.records.write(Recorder::flush),
                 Action::Note(note) => {

@@ -32,7 +32,7 @@ use super::statuses::Statuses;
 use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
-use crate::manifest::Manifest;
+use crate::manifest::{LATE_PROCESS, Manifest};
 use crate::net::{MessageFate, MessageRecord};
 
 /// The records of a run.
@@ -138,6 +138,26 @@ impl Recorder {
     /// # Errors
     /// The record cannot be written.
     pub fn complete(&mut self, time: Nanos, complete: &Complete) -> Result<(), Error> {
+        self.write_completion(time, Process::Client(complete.process), complete)
+    }
+
+    /// Records the real outcome of an operation that has already completed as `info`.
+    ///
+    /// # Errors
+    /// The record cannot be written.
+    pub fn complete_late(&mut self, time: Nanos, complete: &Complete) -> Result<(), Error> {
+        self.manifest_is_old |=
+            !std::mem::replace(&mut self.manifest.internal.has_late_replies, true);
+        let process = format!("{LATE_PROCESS}{}", complete.process);
+        self.write_completion(time, Process::Named(&process), complete)
+    }
+
+    fn write_completion(
+        &mut self,
+        time: Nanos,
+        process: Process<'_>,
+        complete: &Complete,
+    ) -> Result<(), Error> {
         let (kind, value, error) = match &complete.outcome {
             Outcome::Ok(value) => (EventKind::Ok, value, None),
             Outcome::Fail(error) => (EventKind::Fail, &complete.value, Some(json!(error))),
@@ -145,7 +165,7 @@ impl Recorder {
         };
         self.history.write(&Record {
             time,
-            process: Process::Client(complete.process),
+            process,
             kind,
             f: complete.f,
             key: complete.key.as_ref(),

@@ -444,7 +444,10 @@ impl StdioRouter {
             None => {
                 let client = to as usize - self.nodes.len();
                 if let Some(msg_id) = message.in_reply_to {
-                    self.reply(client, msg_id, from as usize, &message.line, events);
+                    let sender = (from as usize, &self.nodes[from as usize].id);
+                    let is_byzantine = self.byzantine.contains(sender.1);
+                    let line = &message.line;
+                    events.extend(self.tries.reply((client, msg_id), sender, is_byzantine, line));
                 }
             }
         }
@@ -475,32 +478,6 @@ impl StdioRouter {
         };
         let from = (self.first_service + service) as Endpoint;
         self.route(now, from, node, parcel, armed, events);
-    }
-
-    fn reply(
-        &mut self,
-        client: ClientIndex,
-        msg_id: u64,
-        node: usize,
-        line: &[u8],
-        events: &mut Vec<Event>,
-    ) {
-        let is_byzantine = self.byzantine.contains(&self.nodes[node].id);
-        if !self.tries.accepts(client, msg_id, node, is_byzantine) {
-            return;
-        }
-        match self.tries.expected(client).parse(line) {
-            Ok(answer) => events.push(self.tries.take_answer(client, msg_id, answer.reply)),
-            Err(error) => {
-                self.tries.end(client);
-                let id = self.nodes[node].id.clone();
-                let what = format!("{id} sent a line that is no reply ({error}): {}", quoted(line));
-                events.push(Event::Breached { node: id, what });
-                self.tries.end(client);
-                let why = "node-contract".to_owned();
-                events.push(Event::AttemptEnded { client, msg_id, sent: true, why });
-            }
-        }
     }
 
     /// Sends nodes their health checks, when it is time to.

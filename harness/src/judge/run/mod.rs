@@ -8,6 +8,7 @@ mod confidentiality;
 mod family;
 mod gst;
 mod integrity;
+mod late_replies;
 mod log_join;
 mod messages;
 mod ok_fraction;
@@ -242,7 +243,7 @@ fn judge_histories(
                     checks.push(commands::exits(results));
                     (checks, commands::activity(results, tally))
                 }
-                None => (vec![parts::of_program(run, manifest, &part.workload)], tally),
+                None => (vec![parts::of_program(&source, manifest, &part.workload)], tally),
             };
             judged.push((part.workload, HistoryJudged { checks, failures, tally, extent, stats }));
             continue;

@@ -14,6 +14,7 @@ use results::{Check, CheckVerdict, Error, RunDir};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
+use super::late_replies::LateReplies;
 use crate::judge::history::checker_choice::CheckerChoice;
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
@@ -90,7 +91,8 @@ struct Line {
     process: Json,
 }
 
-/// The history of part `at`, out of `count`.
+/// The history of part `at`, out of `count`, in which late replies replace the timeouts that they
+/// follow.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -101,7 +103,7 @@ pub fn source(
     count: usize,
 ) -> Result<HistorySource, Error> {
     let path = run.history();
-    if count == 1 {
+    if count == 1 && !manifest.internal.has_late_replies {
         return Ok(HistorySource::path(&path));
     }
     let file = file(run, manifest, at, count)?;
@@ -116,11 +118,15 @@ pub fn source(
 pub fn file(run: &RunDir, manifest: &Manifest, at: usize, count: usize) -> Result<File, Error> {
     let path = run.history();
     let history = File::open(&path).map_err(failed("open", &path))?;
-    if count == 1 {
+    if count == 1 && !manifest.internal.has_late_replies {
         return Ok(history);
     }
+    let late = LateReplies::of(&path, manifest).map_err(failed("read", &path))?;
     let clients = i64::from(manifest.scenario.clients.max(1));
     let belongs = |line: &[u8]| {
+        if count == 1 {
+            return true;
+        }
         // Malformed lines are kept, so that the reader reports them.
         let process = serde_json::from_slice::<Line>(line).map(|line| line.process);
         let process = process.ok().and_then(|process| process.as_i64());
@@ -131,6 +137,7 @@ pub fn file(run: &RunDir, manifest: &Manifest, at: usize, count: usize) -> Resul
     let mut own = BufWriter::new(tempfile::tempfile().map_err(failed("copy", &path))?);
     let mut line = Vec::new();
     while history.read_until(b'\n', &mut line).map_err(failed("read", &path))? > 0 {
+        late.apply(&mut line);
         let kept = if belongs(&line) { &line } else { PLACEHOLDER };
         own.write_all(kept).map_err(failed("copy", &path))?;
         line.clear();
@@ -152,7 +159,7 @@ pub fn note_answer(manifest: &mut Manifest, workload: &str, answer: &Answer) {
 }
 
 /// The check of a user's checker, from the result that was recorded at the end of the run.
-pub fn of_program(run: &RunDir, manifest: &Manifest, workload: &str) -> Check {
+pub fn of_program(source: &HistorySource, manifest: &Manifest, workload: &str) -> Check {
     let answer = manifest.internal.answers.get(workload).cloned();
     let not_run = || {
         Answer::unknown(
@@ -160,13 +167,13 @@ pub fn of_program(run: &RunDir, manifest: &Manifest, workload: &str) -> Check {
                 .to_owned(),
         )
     };
-    answer.unwrap_or_else(not_run).check(workload, &operations(run))
+    answer.unwrap_or_else(not_run).check(workload, &operations(source))
 }
 
 /// The operations of a run's history, up to the first unreadable event.
-fn operations(run: &RunDir) -> Vec<Operation> {
+fn operations(source: &HistorySource) -> Vec<Operation> {
     let mut builder = HistoryBuilder::new();
-    let reader = HistoryReader::open(&run.history());
+    let reader = HistoryReader::open_source(source, &(Arc::new(|| false) as _));
     for event in reader.into_iter().flatten().map_while(Result::ok) {
         // Other checks report an inconsistent history.
         let _ = builder.push(event);

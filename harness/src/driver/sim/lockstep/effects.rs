@@ -364,24 +364,10 @@ impl Lockstep {
         node: usize,
         message: &Message,
     ) {
-        let is_byzantine = self.sim.launcher.byzantine.contains(&self.nodes[node].id);
-        if !self.tries.accepts(client, msg_id, node, is_byzantine) {
-            return;
-        }
-        match self.tries.expected(client).parse(&message.text) {
-            Ok(answer) => {
-                let event = self.tries.take_answer(client, msg_id, answer.reply);
-                self.dispatch(event);
-            }
-            Err(error) => {
-                let id = self.nodes[node].id.clone();
-                let line = quoted(&message.text);
-                let what = format!("{id} sent a line that is no reply ({error}): {line}");
-                self.dispatch(Event::Breached { node: id, what });
-                self.tries.end(client);
-                let why = "node-contract".to_owned();
-                self.dispatch(Event::AttemptEnded { client, msg_id, sent: true, why });
-            }
+        let id = &self.nodes[node].id;
+        let is_byzantine = self.sim.launcher.byzantine.contains(id);
+        for event in self.tries.reply((client, msg_id), (node, id), is_byzantine, &message.text) {
+            self.dispatch(event);
         }
     }
 

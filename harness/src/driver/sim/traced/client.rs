@@ -1,6 +1,6 @@
 //! The program that speaks with nodes for clients: its requests and answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, PipeWriter, Write as _};
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -10,6 +10,7 @@ use protocol::framing::{FrameDecoder, Framing};
 use protocol::lockstep::quoted;
 use protocol::message::{Body, Envelope};
 
+use crate::coordinator::OVERDUE_MAX;
 use crate::driver::client_program::{Address, Answered};
 use crate::driver::reply::Expected;
 
@@ -18,6 +19,8 @@ use crate::driver::reply::Expected;
 pub(super) enum Asked {
     /// A client's.
     Try { client: usize, expected: Expected },
+    /// A client's, which has timed out.
+    Overdue { client: usize, expected: Expected },
     /// The harness's own, to the node with this index.
     Status { node: usize },
 }
@@ -33,13 +36,16 @@ pub(super) struct ClientProgram {
     unsent: Vec<u8>,
     decoder: FrameDecoder,
     waiting: BTreeMap<(NodeId, u64), Asked>,
+    /// The keys of the latest [`Asked::Overdue`] requests, oldest first.
+    overdue: VecDeque<(NodeId, u64)>,
 }
 
 impl ClientProgram {
     pub(super) fn new(id: usize, input: PipeWriter) -> io::Result<ClientProgram> {
         fcntl(&input, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         let decoder = FrameDecoder::new(Framing::Lines);
-        Ok(ClientProgram { id, input, unsent: Vec::new(), decoder, waiting: BTreeMap::new() })
+        let (waiting, overdue) = Default::default();
+        Ok(ClientProgram { id, input, unsent: Vec::new(), decoder, waiting, overdue })
     }
 
     /// Sends a request to a node.
@@ -70,9 +76,18 @@ impl ClientProgram {
         }
     }
 
-    /// The request is not waited for any more. Returns whether it was.
+    /// Stops waiting for the reply to a request. Returns whether it was pending.
     pub(super) fn forget(&mut self, from: &NodeId, msg_id: u64) -> bool {
-        self.waiting.remove(&(from.clone(), msg_id)).is_some()
+        let key = (from.clone(), msg_id);
+        let Some(&Asked::Try { client, expected }) = self.waiting.get(&key) else {
+            return matches!(self.waiting.remove(&key), Some(Asked::Status { .. }));
+        };
+        self.waiting.insert(key.clone(), Asked::Overdue { client, expected });
+        self.overdue.push_back(key);
+        for oldest in self.overdue.drain(..self.overdue.len().saturating_sub(OVERDUE_MAX)) {
+            self.waiting.remove(&oldest);
+        }
+        true
     }
 
     /// Parses the program's output into replies and the first parse error.
@@ -90,7 +105,6 @@ impl ClientProgram {
             };
             match serde_json::from_slice::<Address>(line) {
                 Ok(Address { dest, body: Answered { in_reply_to } }) => {
-                    // For an answer that comes too late no client waits any more.
                     if let Some(asked) = self.waiting.remove(&(dest, in_reply_to)) {
                         answers.push((asked, in_reply_to, line.to_vec()));
                     }
@@ -126,8 +140,14 @@ mod tests {
         let (first, rest) = text.as_bytes().split_at(20);
         assert!(program.printed(first).0.is_empty());
         let (answers, odd) = program.printed(rest);
-        assert_eq!(answers, [(asked(1), 5, line("c1").into_bytes())], "the second one is late");
+        assert_eq!(
+            answers,
+            [(asked(1), 5, line("c1").into_bytes())],
+            "the second one is a duplicate"
+        );
         assert!(odd.is_some_and(|odd| odd.contains("no JSON")));
-        assert!(program.forget(&"c0".into(), 5) && !program.forget(&"c0".into(), 5));
+        assert!(program.forget(&"c0".into(), 5) && !program.forget(&"c1".into(), 5));
+        let late = program.printed(format!("{}\n", line("c0")).as_bytes()).0;
+        assert_eq!(late[0].0, Asked::Overdue { client: 0, expected: Expected::Known });
     }
 }

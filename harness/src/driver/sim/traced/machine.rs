@@ -417,6 +417,9 @@ impl Traced {
                         self.polled(node, events);
                     }
                 }
+                Asked::Overdue { client, expected } => {
+                    self.dispatch(expected.late(client, msg_id, &CLIENT_PROGRAM.into(), &line));
+                }
                 Asked::Try { client, expected } => match expected.parse(&line) {
                     Ok(answer) => {
                         self.dispatch(Event::Answered { client, msg_id, reply: answer.reply });
