@@ -3,7 +3,7 @@
 //! These fields are part of the stored format, so old values must stay readable, but they are not
 //! part of the `results` API. The methods of their types are in the modules that use them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 
@@ -15,6 +15,21 @@ use workloads::Keys;
 
 /// In the history, a late reply to the operation of process 7 is an event of the process `late-7`.
 pub const LATE_PROCESS: &str = "late-";
+
+/// In the history, the error of a driver that was killed because an `eventually_` command follows.
+pub const STOPPED: &str = "stopped";
+
+/// The kind of an operation, for evidence of success: its `f`, except that transactions which write
+/// are a kind of their own.
+pub fn operation_kind<'a>(f: &'a str, value: &Json) -> &'a str {
+    let mut steps = value.as_array().into_iter().flatten();
+    if f == "txn" && steps.any(|step| step[0] != "r") { "txn that writes" } else { f }
+}
+
+/// Whether an operation with this error was executed, and observed the state.
+pub fn is_observation(error: &str) -> bool {
+    matches!(error, "precondition-failed" | "key-does-not-exist")
+}
 
 /// A [`RunManifest`], to which it dereferences, and the harness's own fields.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,9 +90,12 @@ pub struct Internal {
     /// The service of each node, in a run of a Compose file.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<NodeId, String>,
-    /// Whether a node sent data to these commands under faults; absent if that cannot be told.
+    /// In runs without `service`: whether a node sent data to the commands under faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_replied: Option<bool>,
+    /// Absent in old runs, which are judged by the rule of their time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<Service>,
     /// Whether the history has events of [`LATE_PROCESS`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_late_replies: bool,
@@ -144,6 +162,38 @@ impl DerefMut for Manifest {
     }
 }
 
+/// Evidence of whether the nodes served their clients, beyond that in the history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Service {
+    /// The nodes that had not caught up after the last heal, if no other condition was unmet.
+    pub lagging: Vec<NodeId>,
+    /// The commands that are started repeatedly, and must therefore succeed after the last heal.
+    pub repeatable: BTreeSet<String>,
+    /// The commands that succeeded, and to which a node sent data after the last heal.
+    pub served_again: BTreeSet<String>,
+    /// The nodes that listened before the faults, and not at the end of the recovery.
+    pub closed: Vec<NodeId>,
+    /// During the recovery, commands sent data to the nodes and received none.
+    pub is_unanswered: bool,
+    /// The nodes served the commands again, but only after the recovery limit.
+    pub is_late: bool,
+    /// The reasons why a successful command may not have been served by a node.
+    pub blind_spots: BTreeSet<BlindSpot>,
+    /// The length of `client.log` before the nodes were stopped, which may make a test panic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_log_bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BlindSpot {
+    /// In real time, health checks use the same links as the commands.
+    SharedLinks,
+    /// The tracer sees a connection to a Unix socket, but not its data.
+    UnixSocket,
+}
+
 /// The outcomes of a run's test commands.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CommandResults {
@@ -151,14 +201,18 @@ pub struct CommandResults {
     pub invocations: BTreeMap<String, u64>,
     /// Whether any of them had an outcome that would be a violation.
     pub can_fail: bool,
-    /// The drivers that began before the last heal, and succeeded or were stopped by the harness.
+    /// The drivers to which a node sent data before the last heal, and which succeeded or were
+    /// stopped by the harness.
     pub worked: u64,
-    /// When the last of them ended.
+    /// The latest time of such data. In runs without [`Service`], when the last driver ended.
     pub worked_until: u64,
     /// The failures that count for nothing.
     pub tolerated: u64,
     /// The invocations that died of a signal.
     pub killed: u64,
+    /// The length of the commands' history file when the first of those began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_bytes_before_kill: Option<u64>,
     /// The first of each command and status.
     pub failures: Vec<CommandFailure>,
 }

@@ -62,6 +62,9 @@ pub struct Assertion {
     /// Whether the condition held; `None` for a declaration.
     #[serde(skip)]
     pub holds: Option<bool>,
+    /// Whether it may stay unevaluated, as the SDKs' `AlwaysOrUnreachable` may.
+    #[serde(skip)]
+    pub is_optional: bool,
     /// Its source location.
     pub location: Option<String>,
     /// Data from the system.
@@ -110,6 +113,7 @@ impl Assertion {
             kind,
             message: message[..message.floor_char_boundary(NAME_BYTES_MAX)].to_owned(),
             holds,
+            is_optional: body["must_hit"] == false,
             location: file.map(|file| format!("{file}{line}")),
             details: body["details"].clone(),
         }
@@ -147,6 +151,8 @@ pub struct Assertions {
     pub known: BTreeSet<String>,
     /// Whether each `sometimes` ever held.
     pub sometimes: BTreeMap<String, bool>,
+    /// Whether each `always` that must be evaluated ever was.
+    pub always: BTreeMap<String, bool>,
     /// One failure per message, for at most 20 messages.
     pub failures: Vec<Failure>,
 }
@@ -160,6 +166,9 @@ impl Assertions {
         assertion: Assertion,
     ) {
         self.known.insert(assertion.message.clone());
+        if assertion.kind == Kind::Always && !assertion.is_optional {
+            *self.always.entry(assertion.message.clone()).or_default() |= assertion.holds.is_some();
+        }
         if assertion.kind == Kind::Sometimes {
             *self.sometimes.entry(assertion.message).or_default() |= assertion.holds == Some(true);
         } else if assertion.holds == Some(false)

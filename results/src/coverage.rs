@@ -39,6 +39,9 @@ pub struct Coverage {
     pub counts: BTreeMap<String, u64>,
     /// Whether each `sometimes` assertion ever held.
     pub sometimes: BTreeMap<String, bool>,
+    /// Whether each `always` assertion was ever evaluated.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub always: BTreeMap<String, bool>,
     /// Whether each log pattern ever matched.
     pub patterns: BTreeMap<String, bool>,
 }
@@ -56,6 +59,9 @@ pub struct Report {
     pub not_observable: Vec<String>,
     /// `sometimes` assertions that never held.
     pub sometimes_never: Vec<String>,
+    /// `always` assertions that were never evaluated.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub always_never: Vec<String>,
     /// Log patterns that never matched.
     pub patterns_never: Vec<String>,
 }
@@ -69,9 +75,11 @@ impl Coverage {
     /// Adds the coverage of other runs. The order does not matter.
     pub fn add(&mut self, other: Coverage) {
         self.add_counts(&other.counts);
-        for (own, other) in
-            [(&mut self.sometimes, other.sometimes), (&mut self.patterns, other.patterns)]
-        {
+        for (own, other) in [
+            (&mut self.sometimes, other.sometimes),
+            (&mut self.always, other.always),
+            (&mut self.patterns, other.patterns),
+        ] {
             for (name, happened) in other {
                 *own.entry(name).or_default() |= happened;
             }
@@ -91,10 +99,12 @@ impl Coverage {
     pub fn news(self, known: &Coverage) -> Vec<Coverage> {
         let sometimes =
             self.sometimes.into_iter().filter(|(name, it)| known.sometimes.get(name) < Some(it));
+        let always = self.always.into_iter().filter(|(name, it)| known.always.get(name) < Some(it));
         let patterns =
             self.patterns.into_iter().filter(|(name, it)| known.patterns.get(name) < Some(it));
         sometimes
             .map(|it| Coverage { sometimes: [it].into(), ..Coverage::default() })
+            .chain(always.map(|it| Coverage { always: [it].into(), ..Coverage::default() }))
             .chain(patterns.map(|it| Coverage { patterns: [it].into(), ..Coverage::default() }))
             .collect()
     }
@@ -126,6 +136,7 @@ impl Coverage {
             never,
             not_observable: kinds(None),
             sometimes_never: missed(&self.sometimes),
+            always_never: missed(&self.always),
             patterns_never: missed(&self.patterns),
         }
     }
@@ -146,11 +157,14 @@ impl Report {
         parts.collect::<Vec<_>>().join("; ").replace('_', " ")
     }
 
-    /// A line for each `sometimes` that never held and each pattern that never matched, unescaped.
+    /// A line for each assertion and pattern that never occurred, unescaped.
     pub fn omissions(&self) -> impl Iterator<Item = String> {
         let sometimes =
             self.sometimes_never.iter().map(|it| format!("never happened: sometimes \"{it}\""));
-        sometimes.chain(self.patterns_never.iter().map(|it| format!("never matched: {it}")))
+        let always = self.always_never.iter().map(|it| format!("never reached: always \"{it}\""));
+        sometimes
+            .chain(always)
+            .chain(self.patterns_never.iter().map(|it| format!("never matched: {it}")))
     }
 }
 

@@ -18,7 +18,7 @@ use super::text::{Page, plain};
 use crate::host::shell::quoted;
 use crate::host::words::successes;
 pub use crate::host::words::{plural, shown};
-use crate::judge::{OK_UNDER_FAULTS, unchecked_in, unchecked_text};
+use crate::judge::{EXCEPTIONS, OK_UNDER_FAULTS, unchecked_in, unchecked_text};
 use crate::search::cpu_meter::CPU_STAT;
 
 /// The column at which text begins beside labels such as `violation`.
@@ -63,6 +63,9 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         page.item(0, (BOLD, "gst"), TEXT_AT, &summary);
     }
     write_caveats(page, verdict);
+    for exception in verdict.stats.get(EXCEPTIONS).and_then(Json::as_array).into_iter().flatten() {
+        page.item(0, (YELLOW, "exception"), TEXT_AT, &plain(&text_of(exception)));
+    }
     for signature in verdict.stats.get("signatures").and_then(Json::as_array).into_iter().flatten()
     {
         page.item(0, (BOLD, "signature"), TEXT_AT, &text_of(signature));
@@ -103,6 +106,7 @@ pub fn exercised(page: &mut Page, report: &Report, lists: bool) {
     }
     for (missed, one, verb) in [
         (report.sometimes_never.len(), "assertion of kind `sometimes`", "happened"),
+        (report.always_never.len(), "assertion of kind `always`", "evaluated"),
         (report.patterns_never.len(), "pattern", "matched"),
     ] {
         if missed > 0 {

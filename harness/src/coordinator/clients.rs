@@ -30,6 +30,7 @@ use super::nodes::ms;
 use super::op_source::{NextOp, OpSource};
 use super::overdue::{Indeterminate, Overdue};
 use super::pacing::Pacing;
+use super::successes::{Period, Successes};
 use super::totals::Totals;
 
 /// The share of operations that bypass the client's home node. They expose nodes that serve when
@@ -70,6 +71,9 @@ pub struct Clients {
     totals: Totals,
     source: OpSource,
     answers: AnswerTally,
+    successes: Successes,
+    /// The time of the last heal.
+    healed_at: Nanos,
     pub overdue: Overdue,
     pacing: Pacing,
     /// The deadline for repeating final reads that miss an acknowledged write.
@@ -119,6 +123,8 @@ impl Clients {
             totals: Totals::default(),
             source: OpSource::default(),
             answers: AnswerTally::default(),
+            successes: Successes::default(),
+            healed_at: Nanos::MAX,
             overdue: Overdue::default(),
             pacing: Pacing::default(),
             confirm_until: None,
@@ -162,6 +168,11 @@ impl Clients {
     /// The answers since [`Clients::begin_recovery`].
     pub fn answers(&self) -> &AnswerTally {
         &self.answers
+    }
+
+    /// Whether a kind of operation has yet to succeed again. A script's operations are not repeated.
+    pub fn await_service(&self) -> bool {
+        !self.source.is_scripted() && self.successes.are_awaited()
     }
 
     /// Whether no operation is pending or queued.
@@ -238,6 +249,7 @@ impl Clients {
     /// After the last heal: raises a low rate enough to detect progress within the recovery limit.
     pub fn begin_recovery(&mut self, now: Nanos) {
         self.answers.begin(now);
+        self.healed_at = now;
         self.lulls = None;
         // A short timeout must not turn a slow cluster into a liveness violation.
         self.timeout = self.timeout.max(nanos(limits::HEALED_OP_TIMEOUT));
@@ -665,6 +677,12 @@ impl Clients {
         let Some(current) = client.current.take() else { return };
         self.answers.ended(current.operation.f, current.invoked_at);
         workload.completed(at, &current.operation, &outcome);
+        let period = match current.invoked_at < self.healed_at {
+            true => Period::BeforeHeal,
+            false if self.source.reads_only() => Period::ReadOnly,
+            false => Period::Healed,
+        };
+        self.successes.count(at % workload.count(), &current.operation, &outcome, period);
         let process = client.process;
         match outcome {
             Outcome::Ok(_) => self.totals.ok += 1,

@@ -11,21 +11,29 @@ use protocol::NodeId;
 use protocol::any::AnyReply;
 use protocol::message::Reply;
 use results::CheckVerdict;
-use serde::Deserialize as _;
+use serde::de::DeserializeOwned;
 use workloads::Outcome;
 use workloads::random::Stream;
 
-use super::event::{Action, ClientIndex, Complete, Ending, Invoke, Nanos, Note, nanos};
+use super::command_service::{CommandService, Replies};
+use super::event::{Action, ClientIndex, Complete, Ending, Invoke, Nanos, Note, Traffic, nanos};
 use super::{Plan, Totals, end_of_log, limits};
 use crate::host::guardian::ExitStatus;
-use crate::manifest::{CommandFailure, CommandResults};
-use crate::programs::runner::{Exited, Request};
+use crate::manifest::{CommandFailure, CommandResults, STOPPED};
+use crate::programs::runner::{ENTRYPOINT, Exited, Request, Survey};
 use crate::system::test_commands::{Kind, TestCommand, TestCommands, Violation};
 
 /// The time between two starts if the rate is not limited.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 /// Nodes that only listen on their ports get this many election timeouts to elect a leader.
 const SETTLE_ELECTIONS: u64 = 5;
+
+/// The time between two surveys while a port is closed.
+const SURVEY_INTERVAL: Duration = Duration::from_millis(500);
+/// After a failure before the faults, the time in which the crash of a node may still explain it.
+const CRASH_GRACE: Duration = Duration::from_secs(1);
+/// The ids of surveys follow this one. Those of kills are invocations.
+const SURVEY_IDS: u32 = 1 << 31;
 
 /// The commands of one run.
 #[derive(Clone, Debug)]
@@ -34,6 +42,8 @@ pub struct Selection {
     timeout: Duration,
     /// Whether a ready node is known to serve.
     has_ready: bool,
+    /// Whether health checks exchange data with the nodes.
+    has_health_traffic: bool,
 }
 
 impl Selection {
@@ -54,7 +64,9 @@ impl Selection {
             _ => [first, last, singleton].contains(&Some(*it)),
         };
         let commands = template.iter().filter(is_selected).cloned().collect();
-        Selection { commands, timeout: all.timeout(), has_ready: !all.ready.is_empty() }
+        let has_ready = !all.ready.is_empty();
+        let has_health_traffic = has_ready || all.client.is_some();
+        Selection { commands, timeout: all.timeout(), has_ready, has_health_traffic }
     }
 
     /// An upper bound of the time that the commands take outside the faults.
@@ -77,6 +89,16 @@ struct Running {
     /// For its exit, or for the effect of its kill.
     deadline: Option<Nanos>,
     kill: Option<Kill>,
+    replies: Replies,
+}
+
+/// The stage of the run, as far as it concerns surveys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Preparing,
+    Running,
+    Recovering,
+    Finishing,
 }
 
 pub(super) struct Scheduler {
@@ -95,11 +117,19 @@ pub(super) struct Scheduler {
     ticks: u64,
     /// The latest invocation. It is also the id of its request.
     invocation: u32,
-    /// The last invocation before the last heal.
-    last_under_faults: u32,
-    /// Kills that wait for the reply to the previous ones.
+    stage: Stage,
+    /// False in the replay of an old run, which makes no surveys.
+    awaits_service: bool,
+    /// The earliest time of the next survey. Outside the recovery, it also waits for the commands.
+    survey_due: Option<Nanos>,
+    surveys: u32,
+    /// Why a command failed before the faults. It ends the run at `due`.
+    setup_failure: Option<String>,
+    pub service: CommandService,
+    /// Kills that wait for their sender.
     kills: Vec<u32>,
-    is_killing: bool,
+    /// Whether the sender of kills and surveys waits for a reply.
+    is_asking: bool,
     /// Requests need a destination.
     node: NodeId,
     pub totals: Totals,
@@ -112,8 +142,13 @@ impl Scheduler {
     pub fn new(plan: &Plan) -> Option<Scheduler> {
         let seconds = |rate: f64| Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX);
         let election = nanos(Duration::from_millis(plan.timing.election_timeout_ms_max));
+        let selection = plan.commands.clone()?;
+        // The tracer attributes each connection to its process.
+        let has_shared_links = selection.has_health_traffic && !plan.is_deterministic;
+        let may_extend = plan.awaits_service && plan.is_deterministic;
         Some(Scheduler {
-            selection: plan.commands.clone()?,
+            service: CommandService::new(&selection.commands, may_extend, has_shared_links),
+            selection,
             slots: (0..plan.clients as i64).map(|process| (process, None)).collect(),
             queue: VecDeque::new(),
             is_driving: false,
@@ -123,9 +158,13 @@ impl Scheduler {
             draws: Stream::new(plan.seed, "test-commands"),
             ticks: 0,
             invocation: 0,
-            last_under_faults: u32::MAX,
+            stage: Stage::Preparing,
+            awaits_service: plan.awaits_service,
+            survey_due: None,
+            surveys: SURVEY_IDS,
+            setup_failure: None,
             kills: Vec::new(),
-            is_killing: false,
+            is_asking: false,
             node: plan.client_nodes.first()?.clone(),
             totals: Totals::default(),
             results: CommandResults::default(),
@@ -150,22 +189,52 @@ impl Scheduler {
         let serves = has_status || self.selection.has_ready;
         self.due = now.saturating_add(if serves { 0 } else { self.settle });
         self.queue = self.of(|kind| matches!(kind, Kind::Before | Kind::First)).into();
+        self.survey_due = self.awaits_service.then_some(self.due);
     }
 
     /// Begins with a driver, which the final commands may rely on.
     pub fn drive(&mut self, now: Nanos) {
         self.queue.extend(self.draws.at(0).pick(&self.of(Kind::is_driver)).cloned());
-        (self.is_driving, self.due) = (true, now);
+        (self.is_driving, self.stage, self.due) = (true, Stage::Running, now);
     }
 
-    /// Drivers continue during the recovery, because replicas may catch up only with a write.
-    pub fn healed(&mut self) {
-        self.last_under_faults = self.invocation;
+    /// Drivers continue during the recovery, until they have succeeded again.
+    pub fn healed(&mut self, now: Nanos) {
+        self.stage = Stage::Recovering;
+        self.survey_due = self.awaits_service.then_some(now);
+        self.service.healed();
+        self.service.forget_ports();
+    }
+
+    /// Whether a command has been started.
+    pub fn has_begun(&self) -> bool {
+        self.invocation > 0
+    }
+
+    /// Attributes traffic to its invocation or, if that is unknown or over, to all running ones.
+    pub fn traffic(&mut self, now: Nanos, Traffic { kind, invocation }: Traffic) {
+        let owner = invocation.filter(|it| self.running().any(|running| running.invocation == *it));
+        let running = self.slots.iter_mut().filter_map(|slot| slot.1.as_mut());
+        let receivers = running.filter(|it| owner.is_none_or(|owner| it.invocation == owner));
+        self.service.traffic(now, kind, receivers.map(|it| &mut it.replies));
+    }
+
+    /// Records the results at the end of the run, which kills the commands that still run.
+    pub fn note_results(&self, out: &mut Vec<Action>) {
+        let mut results = self.results.clone();
+        if let running @ 1.. = self.running().count() as u64 {
+            (results.killed, results.history_bytes_before_kill) =
+                (results.killed + running, Some(0));
+        }
+        out.push(Action::Note(Note::Commands(results)));
+        out.push(Action::Note(Note::Service(self.service.evidence.clone())));
     }
 
     /// Queues the final commands, once the nodes are ready again.
     pub fn finish(&mut self, now: Nanos) {
-        self.is_driving = false;
+        (self.is_driving, self.stage) = (false, Stage::Finishing);
+        self.service.finish();
+        self.survey_due = self.awaits_service.then_some(now);
         self.queue = self.of(|kind| kind.phase() == Kind::After.phase()).into();
         self.due = now.saturating_add(if self.queue.is_empty() { 0 } else { self.settle });
         let stops = self.queue.iter().any(|it| it.kind == Kind::Eventually);
@@ -178,11 +247,16 @@ impl Scheduler {
     }
 
     pub fn is_idle(&self, now: Nanos) -> bool {
+        let is_surveying = self.survey_due.is_some() || self.is_asking && self.awaits_service;
+        self.have_commands_ended(now) && !is_surveying
+    }
+
+    fn have_commands_ended(&self, now: Nanos) -> bool {
         now >= self.due && self.queue.is_empty() && self.running().next().is_none()
     }
 
     pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
-        let due = Some(self.due).filter(|due| *due > now);
+        let due = self.survey_due.into_iter().chain([self.due]).filter(|due| *due > now);
         self.running().filter_map(|it| it.deadline).chain(due).min()
     }
 
@@ -197,11 +271,13 @@ impl Scheduler {
                 }
             }
         }
-        if let Some(&first) = self.kills.first().filter(|_| !self.is_killing) {
-            self.is_killing = true;
-            let request = Request::KillCommands { invocations: std::mem::take(&mut self.kills) };
+        if let Some(why) = self.setup_failure.take_if(|_| now >= self.due) {
+            self.ending = Some(Ending::NeverServed(why));
+        }
+        if let Some((id, request)) = self.next_request(now) {
+            self.is_asking = true;
             // The sender after the operator.
-            out.push(self.attempt(self.slots.len() + 1, first, request));
+            out.push(self.attempt(self.slots.len() + 1, id, request));
         }
         if self.ending.is_none()
             && now >= self.due
@@ -209,6 +285,52 @@ impl Scheduler {
             && let Some(command) = self.next(now)
         {
             self.start(now, client, command, out);
+        }
+    }
+
+    /// The kill or survey that is due, and its id.
+    fn next_request(&mut self, now: Nanos) -> Option<(u32, Request)> {
+        if self.is_asking {
+            return None;
+        }
+        if let Some(&first) = self.kills.first() {
+            return Some((
+                first,
+                Request::KillCommands { invocations: std::mem::take(&mut self.kills) },
+            ));
+        }
+        let may_survey = self.stage == Stage::Recovering || self.have_commands_ended(now);
+        self.survey_due.take_if(|due| may_survey && now >= *due)?;
+        self.surveys += 1;
+        Some((self.surveys, Request::Survey))
+    }
+
+    fn surveyed(&mut self, now: Nanos, survey: Survey, out: &mut Vec<Action>) {
+        if self.stage != Stage::Finishing {
+            self.service.listening(&survey.listening);
+        }
+        if self.stage == Stage::Recovering && !self.service.evidence.closed.is_empty() {
+            self.survey_due = Some(now.saturating_add(nanos(SURVEY_INTERVAL)));
+        }
+        if let Some((time, Exited { status, tail, .. })) = survey.entrypoint_failure {
+            let failure = CommandFailure {
+                time,
+                name: ENTRYPOINT.to_owned(),
+                invocation: 0,
+                status: status.to_string(),
+                verdict: verdict(&[Violation::Nonzero], status, false),
+                log_tail: tail,
+            };
+            self.note_failure(failure, out);
+        }
+    }
+
+    /// Records the first failure of each command and status.
+    fn note_failure(&mut self, failure: CommandFailure, out: &mut Vec<Action>) {
+        let failures = &mut self.results.failures;
+        if !failures.iter().any(|it| it.name == failure.name && it.status == failure.status) {
+            failures.push(failure);
+            out.push(Action::Note(Note::Commands(self.results.clone())));
         }
     }
 
@@ -223,12 +345,17 @@ impl Scheduler {
             return self.queue.pop_front();
         }
         let is_exclusive = running.contains(&Kind::Serial) || !self.queue.is_empty();
-        let candidates = self.of(|kind| match kind {
+        let mut candidates = self.of(|kind| match kind {
             Kind::Parallel | Kind::Serial => !is_exclusive,
             // They must leave clients for the drivers.
             Kind::Anytime => running.len() - drivers < (self.slots.len() / 2).max(1),
             _ => false,
         });
+        // An awaited command may depend on the others, so they keep every second turn.
+        let is_awaited = |it: &TestCommand| self.awaits_service && self.service.awaits(&it.name);
+        if self.ticks.is_multiple_of(2) && candidates.iter().any(is_awaited) {
+            candidates.retain(is_awaited);
+        }
         let command = self.draws.at(self.ticks).pick(&candidates)?.clone();
         if command.kind == Kind::Serial && drivers > 0 {
             self.queue.push_back(command);
@@ -265,7 +392,9 @@ impl Scheduler {
         out.push(self.attempt(client, invocation, Request::RunCommand { name, invocation }));
         let deadline =
             (!self.is_driving).then(|| now.saturating_add(nanos(self.selection.timeout)));
-        self.slots[client].1 = Some(Running { command, invocation, deadline, kill: None });
+        let mut replies = Replies::default();
+        self.service.assume_reply(now, &mut replies);
+        self.slots[client].1 = Some(Running { command, invocation, deadline, kill: None, replies });
     }
 
     /// Handles the runner's reply.
@@ -274,17 +403,18 @@ impl Scheduler {
         now: Nanos,
         client: ClientIndex,
         reply: &AnyReply,
-
         out: &mut Vec<Action>,
     ) {
-        let clients = self.slots.len() as i64;
-        let Some((process, slot)) = self.slots.get_mut(client) else {
-            self.is_killing = false;
+        let Some((_, slot)) = self.slots.get_mut(client) else {
+            self.is_asking = false;
+            if let Ok(survey) = field(reply, "survey") {
+                self.surveyed(now, survey, out);
+            }
             return;
         };
-        let Some(Running { command, invocation, kill, .. }) = slot.take() else { return };
-        let Exited { status, tail } = match exited(reply) {
-            Ok(exited) => exited,
+        let Some(running) = slot.take() else { return };
+        match field(reply, "exited") {
+            Ok(exited) => self.exited(now, client, running, exited, out),
             Err(why) => {
                 // A configuration error must not replace the findings of a run.
                 let ending = if self.results.worked > 0 {
@@ -292,67 +422,95 @@ impl Scheduler {
                 } else {
                     Ending::Unsupported
                 };
-                self.ending = Some(ending(format!("command {}: {why}", command.name)));
-                return;
+                self.ending = Some(ending(format!("command {}: {why}", running.command.name)));
             }
-        };
+        }
+    }
+
+    fn exited(
+        &mut self,
+        now: Nanos,
+        client: ClientIndex,
+        Running { command, invocation, kill, mut replies, .. }: Running,
+        Exited { status, tail, history_bytes }: Exited,
+        out: &mut Vec<Action>,
+    ) {
         let kill = kill.filter(|_| matches!(status, ExitStatus::Signal { signal: 9, .. }));
         let is_ok = status == ExitStatus::Code { code: 0 };
+        self.service.assume_reply(now, &mut replies);
         let described = match kill {
             Some(Kill::Hang) => format!("hung for {}", results::Span(self.selection.timeout)),
-            Some(Kill::Stop) => "stopped".to_owned(),
+            Some(Kill::Stop) => STOPPED.to_owned(),
             None => status.to_string(),
         };
-        out.push(Action::Complete(Complete {
-            process: *process,
-            f: command.kind.phase(),
-            key: Some(command.name.as_str().into()),
-            value: invocation.into(),
-            outcome: if is_ok {
-                Outcome::Ok(invocation.into())
-            } else {
-                Outcome::Info(described.clone())
-            },
-            msg_ids: vec![invocation.into()],
-            node: Some(results::assertions::CLIENT_PROGRAM.into()),
-        }));
-        *(if is_ok { &mut self.totals.ok } else { &mut self.totals.info }) += 1;
-        *process += if is_ok { 0 } else { clients };
-        self.results.killed += u64::from(matches!(status, ExitStatus::Signal { .. }));
+        let is_idle = self.awaits_service && command.kind.runs_under_faults() && replies.are_none();
+        let outcome = match is_ok {
+            true if is_idle => Outcome::Fail("no node sent data to it".to_owned()),
+            true => Outcome::Ok(invocation.into()),
+            false => Outcome::Info(described.clone()),
+        };
+        self.complete(client, &command, invocation, outcome, out);
+        if matches!(status, ExitStatus::Signal { .. }) {
+            self.results.killed += 1;
+            let earliest = self.results.history_bytes_before_kill.get_or_insert(history_bytes);
+            *earliest = history_bytes.min(*earliest);
+        }
         if is_ok || kill == Some(Kill::Stop) {
+            self.service.succeeded(&command.name, replies, !is_ok);
             let is_load = command.kind.is_driver()
                 || command.kind == Kind::Anytime && self.of(Kind::is_driver).is_empty();
-            if is_load && invocation <= self.last_under_faults {
+            if let Some(time) = replies.before_heal.filter(|_| is_load) {
                 self.results.worked += 1;
-                self.results.worked_until = now;
+                self.results.worked_until = self.results.worked_until.max(time);
             }
             return;
         }
-        let verdict = verdict(&command, status, kill.is_some());
+        self.service.failed(&command.name);
+        let verdict = verdict(&command.violations, status, kill.is_some());
         if matches!(command.kind, Kind::Before | Kind::First) && verdict != CheckVerdict::Violation
         {
             let (name, output) = (&command.name, end_of_log(&tail));
             let why = format!("command {name} failed before the faults ({described}); {output}");
-            self.ending = Some(Ending::NeverServed(why));
+            (self.setup_failure, self.due) = (Some(why), now.saturating_add(nanos(CRASH_GRACE)));
         }
         self.results.tolerated += u64::from(verdict == CheckVerdict::Valid);
         if kill.is_some() && command.kind.is_driver() {
             // Only these are written for drivers that did not complete.
             self.queue.retain(|it| it.kind == Kind::Eventually);
         }
-        let failures = &mut self.results.failures;
-        if !failures.iter().any(|it| it.name == command.name && it.status == described) {
-            let (name, status) = (command.name, described);
-            failures.push(CommandFailure {
-                time: now,
-                name,
-                invocation,
-                status,
-                verdict,
-                log_tail: tail,
-            });
-            out.push(Action::Note(Note::Commands(self.results.clone())));
+        let (name, status) = (command.name, described);
+        let failure =
+            CommandFailure { time: now, name, invocation, status, verdict, log_tail: tail };
+        self.note_failure(failure, out);
+    }
+
+    /// Writes the end of an invocation to the history.
+    fn complete(
+        &mut self,
+        client: ClientIndex,
+        command: &TestCommand,
+        invocation: u32,
+        outcome: Outcome,
+        out: &mut Vec<Action>,
+    ) {
+        let process = self.slots[client].0;
+        match outcome {
+            Outcome::Ok(_) => self.totals.ok += 1,
+            Outcome::Fail(_) => self.totals.fail += 1,
+            Outcome::Info(_) => {
+                self.totals.info += 1;
+                self.slots[client].0 += self.slots.len() as i64;
+            }
         }
+        out.push(Action::Complete(Complete {
+            process,
+            f: command.kind.phase(),
+            key: Some(command.name.as_str().into()),
+            value: invocation.into(),
+            outcome,
+            msg_ids: vec![invocation.into()],
+            node: Some(results::assertions::CLIENT_PROGRAM.into()),
+        }));
     }
 }
 
@@ -364,18 +522,19 @@ impl Running {
     }
 }
 
-fn exited(reply: &AnyReply) -> Result<Exited, String> {
-    let exited = match reply {
+/// A field of the runner's reply.
+fn field<T: DeserializeOwned>(reply: &AnyReply, name: &str) -> Result<T, String> {
+    let value = match reply {
         AnyReply::Known(Reply::Error { text, .. }) => return Err(text.clone()),
         AnyReply::Known(_) => None,
-        AnyReply::Other(body) => body.get("exited").and_then(|it| Exited::deserialize(it).ok()),
+        AnyReply::Other(body) => body.get(name).and_then(|it| T::deserialize(it).ok()),
     };
-    exited.ok_or_else(|| "the runner's reply is invalid".to_owned())
+    value.ok_or_else(|| "the runner's reply is invalid".to_owned())
 }
 
 /// What an unsuccessful command says about the system; `Valid` if the failure is tolerated.
-fn verdict(command: &TestCommand, status: ExitStatus, has_hung: bool) -> CheckVerdict {
-    let is_listed = |violation| command.violations.contains(&violation);
+fn verdict(violations: &[Violation], status: ExitStatus, has_hung: bool) -> CheckVerdict {
+    let is_listed = |violation| violations.contains(&violation);
     let code = match status {
         ExitStatus::Code { code } => code,
         ExitStatus::Signal { signal, .. } => 128 + signal,

@@ -349,6 +349,8 @@ pub enum Note {
     Unfired(String),
     /// The outcomes of test commands so far.
     Commands(crate::manifest::CommandResults),
+    /// Whether the nodes served the test commands.
+    Service(crate::manifest::Service),
     /// The cluster serves; the workload begins.
     WorkloadBegan,
     /// A node exited by itself.
@@ -374,10 +376,21 @@ pub enum Note {
     Replicas(Json),
 }
 
-/// In [`Recovery::unmet`], the text after the id of a lagging node.
-pub const LAGS: &str = " has applied up to ";
-/// In [`Recovery::unmet`], the text after the id of an unresponsive node.
-pub const IS_SILENT: &str = " does not answer `status`";
+/// Data between the test commands and a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Traffic {
+    pub kind: TrafficKind,
+    /// The invocation whose process opened the connection, if that is known.
+    pub invocation: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrafficKind {
+    Request,
+    Reply,
+    /// A connection to a Unix socket that a node has bound.
+    UnixSocket,
+}
 
 /// Whether the cluster made progress after the last heal.
 #[derive(Clone, Debug, PartialEq)]
@@ -388,6 +401,8 @@ pub struct Recovery {
     pub limit: Nanos,
     /// The liveness conditions that did not hold.
     pub unmet: Vec<String>,
+    /// The nodes that have not caught up, if `unmet` is about them alone.
+    pub lagging: Vec<NodeId>,
     /// Probes of the host during the wait.
     pub probes: u64,
     /// Probes that were late by more than a quarter of the shortest election timeout.

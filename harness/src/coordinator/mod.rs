@@ -11,6 +11,7 @@ mod aim;
 mod answers;
 mod client;
 mod clients;
+mod command_service;
 mod commands;
 pub mod event;
 mod faults;
@@ -32,6 +33,7 @@ mod recovery;
 mod rejoin;
 mod replicas;
 mod restarts;
+mod successes;
 mod support;
 #[cfg(test)]
 mod tests;
@@ -56,7 +58,7 @@ use crate::system::model;
 use aim::Aim;
 use clients::Clients;
 pub use commands::Selection;
-use event::{Action, Armed, Culprit, Ending, Event, Invoke, Nanos, Note, nanos};
+use event::{Action, Armed, Culprit, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
 use faults::{Faults, Setup};
 use host_load::HostLoad;
 pub use limits::{ORDERLY_STOP, OVERDUE_MAX};
@@ -78,6 +80,7 @@ pub struct Coordinator {
     heal_at: Nanos,
     start_limit: Duration,
     recovery_limit: Nanos,
+    awaits_service: bool,
     durable_within: Option<Duration>,
     family: &'static Family,
     confirmation: Option<Confirmation>,
@@ -168,6 +171,7 @@ impl Coordinator {
             time_limit: nanos(plan.pace.length),
             start_limit: plan.start_limit,
             recovery_limit: nanos(plan.recovery_limit),
+            awaits_service: plan.awaits_service,
             durable_within: plan.durable_within,
             family: plan.family,
             confirmation: plan.confirmation,
@@ -270,6 +274,17 @@ impl Coordinator {
     /// Aims faults at this node while none reports being the leader. No check depends on it.
     pub fn presume_leader(&mut self, at: usize) {
         self.nodes.presumed_leader = Some(at);
+    }
+
+    /// Whether the driver must report [`Coordinator::traffic`].
+    pub fn has_commands(&self) -> bool {
+        self.commands.is_some()
+    }
+
+    /// Records data between the test commands and a node. It must be reported before the exit of
+    /// the command.
+    pub fn traffic(&mut self, now: Nanos, traffic: Traffic) {
+        self.commands.iter_mut().for_each(|it| it.traffic(now, traffic));
     }
 
     /// Whether the workload runs, and faults may be injected.
@@ -596,7 +611,10 @@ impl Coordinator {
             "it died of a SIGKILL that the harness did not send (out of memory?)".to_owned()
         });
         let excuse = excuse.or(foreign_kill);
-        if let Phase::Starting { .. } | Phase::Preparing = self.phase {
+        // A node that has been ready and crashes under a test command is not misconfigured.
+        let is_preparing = matches!(self.phase, Phase::Preparing);
+        let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
+        if matches!(self.phase, Phase::Starting { .. }) || is_preparing && !is_tested {
             let ending = match excuse {
                 Some(excuse) => Ending::HarnessFailed(format!(
                     "node {node} ended ({described}) before it ever served: {excuse}"
@@ -623,6 +641,9 @@ impl Coordinator {
             excuse,
             log_tail,
         }));
+        if is_preparing {
+            self.stop(now, Ending::Completed, out);
+        }
     }
 
     /// Counts the completions in `out`, and ends the run if the workload is unsupported.

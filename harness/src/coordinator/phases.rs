@@ -245,7 +245,7 @@ impl Coordinator {
                         wait.with_progress(self.family.progress).with_forwarding(self.forwards);
                     let wait = wait.at_least(self.confirmation.map_or(0, |it| nanos(it.quiet())));
                     if let Some(commands) = &mut self.commands {
-                        commands.healed();
+                        commands.healed(now);
                         return Some(Phase::Recovering(wait.without_clients()));
                     }
                     // A script needs no read-only phase: only reads follow it.
@@ -268,7 +268,20 @@ impl Coordinator {
             Phase::Recovering(wait) => {
                 let answers = self.clients.answers();
                 let members = members();
-                wait.is_over(now, &self.nodes, members.clone(), answers).then(|| {
+                let awaits_service = self.awaits_service
+                    && self
+                        .commands
+                        .as_ref()
+                        .map_or(self.clients.await_service(), |it| it.service.is_awaited());
+                let is_over =
+                    wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service);
+                if let Some(commands) =
+                    self.commands.as_mut().filter(|_| is_over && wait.is_late(now))
+                    && commands.service.extends_recovery(members.is_some(), wait.is_exhausted(now))
+                {
+                    return None;
+                }
+                is_over.then(|| {
                     self.commands.iter_mut().for_each(|it| it.finish(now));
                     let recovery = wait.end(now, &self.nodes, members, self.clients.answers());
                     out.push(Action::Note(Note::Recovery(recovery)));
@@ -460,9 +473,7 @@ impl Coordinator {
 
     fn begin_stop(&mut self, now: Nanos, ending: Ending, out: &mut Vec<Action>) -> Phase {
         let orderly = ending == Ending::Completed;
-        out.extend(
-            self.commands.as_ref().map(|it| Action::Note(Note::Commands(it.results.clone()))),
-        );
+        self.commands.iter().for_each(|it| it.note_results(out));
         let support = self.support.as_ref().filter(|_| orderly);
         out.extend(support.and_then(Support::untested).map(|f| Action::Note(Note::Untested(f))));
         self.ending = support.and_then(|it| it.error(true)).map_or(ending, Ending::Unsupported);

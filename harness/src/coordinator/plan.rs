@@ -76,6 +76,9 @@ pub struct Plan {
     pub start_limit: Duration,
     /// How long the healed cluster may take to make progress.
     pub recovery_limit: Duration,
+    /// Whether the recovery lasts until the work that succeeded before succeeds again. Only replays
+    /// of old runs do without.
+    pub awaits_service: bool,
     /// How long final reads may lack an acknowledged append, if that is checked.
     pub durable_within: Option<Duration>,
     /// Whether the system promises that its state survives a crash. If not, a node that exits by

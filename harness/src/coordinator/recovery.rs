@@ -15,7 +15,7 @@ use protocol::message::Status;
 
 use super::answers::AnswerTally;
 use super::clients::Served;
-use super::event::{IS_SILENT, LAGS, Nanos, Recovery, Report};
+use super::event::{Nanos, Recovery, Report};
 use super::limits;
 use super::nodes::{Nodes, Process, highest_commit};
 
@@ -59,6 +59,8 @@ const SERVED_MIN: u64 = 10;
 struct Unmet {
     /// The unmet conditions that are reported as a lack of progress.
     stuck: Vec<String>,
+    /// The nodes that `stuck` names as lagging or silent.
+    lagging: Vec<NodeId>,
     /// A node lags, but has advanced within the last `limit`.
     catching_up: bool,
     /// An operation type has not been answered yet. It is in `stuck` only after several failures.
@@ -163,25 +165,33 @@ impl RecoveryWait {
         now >= self.since.saturating_add(self.limit)
     }
 
+    /// Whether the wait cannot be extended further.
+    pub fn is_exhausted(&self, now: Nanos) -> bool {
+        now >= self.last()
+    }
+
     fn last(&self) -> Nanos {
         self.since.saturating_add(self.limit.saturating_mul(limits::CATCH_UP_FACTOR))
     }
 
     /// Whether all conditions hold, or the wait has timed out. `members`: why the full membership
-    /// is not restored.
+    /// is not restored. `awaits_service`: work that succeeded before has yet to succeed again.
     pub fn is_over(
         &self,
         now: Nanos,
         nodes: &Nodes,
         members: Option<String>,
         answers: &AnswerTally,
+        awaits_service: bool,
     ) -> bool {
         let unmet = self.unmet(now, nodes, members, answers);
         if unmet.catching_up {
-            return now >= self.last();
+            return self.is_exhausted(now);
         }
-        let holds =
-            self.read_only == ReadOnlyPhase::Over && unmet.stuck.is_empty() && !unmet.unanswered;
+        let holds = self.read_only == ReadOnlyPhase::Over
+            && unmet.stuck.is_empty()
+            && !unmet.unanswered
+            && !awaits_service;
         (holds && now >= self.earliest_end) || self.is_late(now)
     }
 
@@ -218,6 +228,7 @@ impl RecoveryWait {
     ) -> Unmet {
         let mut unmet = Unmet {
             stuck: answers.missing(),
+            lagging: Vec::new(),
             catching_up: false,
             unanswered: !answers.are_complete(),
         };
@@ -265,16 +276,21 @@ impl RecoveryWait {
         for node in
             nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged())
         {
-            match &node.report {
-                Report::Status(status) if status.applied >= self.commit => {}
-                Report::NoStatus { .. } => {}
-                Report::Status(_) if self.catches_up(now, &node.id) => unmet.catching_up = true,
-                Report::Status(status) => unmet.stuck.push(format!(
-                    "{}{LAGS}{}, but {} was committed before the last heal",
-                    node.id, status.applied, self.commit
-                )),
-                _ => unmet.stuck.push(format!("{}{IS_SILENT}", node.id)),
-            }
+            let problem = match &node.report {
+                Report::Status(status) if status.applied >= self.commit => continue,
+                Report::NoStatus { .. } => continue,
+                Report::Status(_) if self.catches_up(now, &node.id) => {
+                    unmet.catching_up = true;
+                    continue;
+                }
+                Report::Status(status) => format!(
+                    "has applied up to {}, but {} was committed before the last heal",
+                    status.applied, self.commit
+                ),
+                _ => "does not answer `status`".to_owned(),
+            };
+            unmet.stuck.push(format!("{} {problem}", node.id));
+            unmet.lagging.push(node.id.clone());
         }
         unmet
     }
@@ -292,12 +308,13 @@ impl RecoveryWait {
         members: Option<String>,
         answers: &AnswerTally,
     ) -> Recovery {
-        let unmet = self.unmet(now, nodes, members, answers).stuck;
+        let Unmet { stuck: unmet, lagging, .. } = self.unmet(now, nodes, members, answers);
         let leader = nodes.byzantine_leader(answers.refusal.as_ref(), self.forwards);
         Recovery {
             byzantine_leader: leader.filter(|_| !unmet.is_empty()).cloned(),
             waited: now.saturating_sub(self.since),
             limit: self.limit,
+            lagging: if lagging.len() == unmet.len() { lagging } else { Vec::new() },
             unmet,
             probes: self.probes,
             late_probes: self.late_probes,

@@ -25,12 +25,12 @@ pub use history::file::history_file;
 pub use history::init::Init;
 pub use run::availability::AVAILABILITY;
 pub use run::commands::histories as command_histories;
+pub use run::liveness::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 pub use run::outside_files::{Access, OutsideFile};
 pub use run::parts::{Part, file as history_part, note as note_parts, note_answer};
 pub use run::regression::REGRESSION;
-pub use run::run_checks::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 pub use run::traces::{keep_unchecked, unchecked_in, unchecked_text};
-pub use run::{OK_UNDER_FAULTS, run_dir};
+pub use run::{EXCEPTIONS, OK_UNDER_FAULTS, run_dir};
 pub use watch::{Watch, interrupt, is_out_of_budget};
 
 /// An error that prevents any verdict.

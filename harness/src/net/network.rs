@@ -400,11 +400,14 @@ impl Network {
         self.shared.senders.has_sent(node, incarnation)
     }
 
-    /// The number of segments that nodes have sent to the client program.
-    pub fn replies_to_program(&self) -> u64 {
-        let links =
-            self.shared.links.values().filter(|it| Some(&it.link.to) == self.program.as_ref());
-        links.map(|it| it.messages.load(std::sync::atomic::Ordering::Relaxed)).sum()
+    /// The numbers of segments that the client program has sent to nodes, and received from them.
+    pub(crate) fn program_segments(&self) -> [u64; 2] {
+        let count = |end: fn(&Link) -> &NodeId| {
+            let links = self.shared.links.values();
+            let links = links.filter(|it| Some(end(&it.link)) == self.program.as_ref());
+            links.map(|it| it.messages.load(std::sync::atomic::Ordering::Relaxed)).sum()
+        };
+        [count(|link| &link.from), count(|link| &link.to)]
     }
 
     /// Ends all connections, stops all tasks and waits until they are gone.

@@ -12,6 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, poll};
+use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::error_code;
 use results::assertions::sdk_files;
@@ -24,6 +25,7 @@ use workloads::{Operation, Outcome, ReplyOutcome};
 use super::request_loop::{refusal, serve_lines};
 use crate::host::guardian::ExitStatus;
 use crate::host::supervisor::container::{HEALTH_LOG, READY};
+use crate::host::time::nanos;
 use crate::host::{antithesis, supervisor};
 use crate::system::test_commands::WORKLOAD;
 
@@ -35,6 +37,13 @@ pub const DIRECTORY: &str = "commands";
 pub const HISTORY: &str = "history";
 /// In that directory: the [`Spec`], as JSON.
 pub const SPEC: &str = ".runner.json";
+
+/// The name of the main command of the tests' image.
+pub const ENTRYPOINT: &str = "entrypoint";
+/// The environment variable that numbers the invocations.
+const INVOCATION: &str = "WHITEWATER_INVOCATION";
+/// Its value in the processes that make health checks.
+const HEALTH_CHECK: &str = "health-check";
 
 /// Longer lines of output are split.
 const LINE_BYTES_MAX: usize = 16 << 10;
@@ -48,6 +57,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const READY_POLLS: usize = 40;
 /// The wait for a sign of readiness that may never come: an exposed port, or `setup_complete`.
 const GRACE: Duration = Duration::from_secs(20);
+
+const SUCCESS: ExitStatus = ExitStatus::Code { code: 0 };
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Spec {
@@ -85,6 +96,8 @@ pub enum Request {
     KillCommands {
         invocations: Vec<u32>,
     },
+    /// Answered with [`Survey`].
+    Survey,
     Ping,
     AfterStart {
         incarnation: u32,
@@ -92,7 +105,7 @@ pub enum Request {
 }
 
 impl Request {
-    pub const OWN_TYPES: [&str; 3] = ["run_command", "kill_commands", "ping"];
+    pub const OWN_TYPES: [&str; 4] = ["run_command", "kill_commands", "survey", "ping"];
 }
 
 impl From<Request> for AnyRequest {
@@ -103,11 +116,41 @@ impl From<Request> for AnyRequest {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Exited {
     pub status: ExitStatus,
     /// The end of its output.
     pub tail: Vec<String>,
+    /// The length of the history file at its start.
+    pub history_bytes: u64,
+}
+
+/// The state of the nodes' ports and of the tests' entrypoint.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Survey {
+    /// The nodes whose readiness depends on ports, and that listen on one of them.
+    pub listening: Vec<NodeId>,
+    /// When and how the entrypoint failed, if it did.
+    pub entrypoint_failure: Option<(u64, Exited)>,
+}
+
+/// The work that a process on the commands' host belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    Invocation(u32),
+    HealthCheck,
+    Unknown,
+}
+
+impl Owner {
+    /// Reads the contents of `/proc/PID/environ`.
+    pub fn of(environ: &[u8]) -> Owner {
+        let mut variables = environ.split(|byte| *byte == 0).flat_map(str::from_utf8);
+        match variables.find_map(|it| it.strip_prefix(INVOCATION)?.strip_prefix('=')) {
+            Some(HEALTH_CHECK) => Owner::HealthCheck,
+            value => value.and_then(|it| it.parse().ok()).map_or(Owner::Unknown, Owner::Invocation),
+        }
+    }
 }
 
 /// Runs the runner if `argv[1]` selects it.
@@ -125,6 +168,7 @@ fn serve(path: &Path) -> io::Result<()> {
     let mut client = None;
     if let Some((argv, own)) = spec.client.take() {
         let mut command = Command::new(&argv[0]);
+        command.env(INVOCATION, HEALTH_CHECK);
         let mut child =
             spawn(command.args(&argv[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         client = child.stdin.take().map(|input| (input, own));
@@ -141,18 +185,16 @@ fn serve(path: &Path) -> io::Result<()> {
     };
     let runner: &Runner = Box::leak(Box::new(Runner { spec, state: Mutex::default() }));
     if !runner.spec.entrypoint.is_empty() {
-        std::thread::spawn(|| {
-            let exit = match runner.run("entrypoint", &runner.spec.entrypoint, 0) {
-                Ok(Exited { status: ExitStatus::Code { code: 0 }, .. }) => Ok(()),
-                Ok(Exited { status, .. }) => Err(format!("{status}; see client.log")),
-                Err(error) => Err(error.to_string()),
-            };
+        let began = Instant::now();
+        std::thread::spawn(move || {
+            let exit = runner.run(ENTRYPOINT, &runner.spec.entrypoint, 0);
+            let exit = exit.map(|it| (nanos(began.elapsed()), it)).map_err(|it| it.to_string());
             runner.state().entrypoint = Some(exit);
         });
     }
     let lines = io::stdin().lines().map_while(Result::ok).filter(is_own);
     serve_lines(lines, move |node, message| match runner.answer(node, &message["body"]) {
-        Ok(exited) => json!({ "type": "ok", "exited": exited }),
+        Ok(reply) => reply,
         Err(error) => refusal(error_code::TEMPORARILY_UNAVAILABLE, &error.to_string()),
     });
     Ok(())
@@ -170,8 +212,8 @@ struct State {
     /// A kill can overtake the start of its invocation.
     killed: BTreeSet<u32>,
     waits: BTreeMap<String, Instant>,
-    /// How the entrypoint has ended.
-    entrypoint: Option<Result<(), String>>,
+    /// When and how the entrypoint has ended, or why it could not be started.
+    entrypoint: Option<Result<(u64, Exited), String>>,
 }
 
 impl State {
@@ -187,11 +229,13 @@ impl Runner {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn answer(&self, node: &str, body: &Json) -> io::Result<Option<Exited>> {
+    fn answer(&self, node: &str, body: &Json) -> io::Result<Json> {
         match Request::deserialize(body)? {
             Request::RunCommand { name, invocation } => {
-                return self.run(&name, &self.spec.commands[&name], invocation).map(Some);
+                let exited = self.run(&name, &self.spec.commands[&name], invocation)?;
+                return Ok(json!({ "type": "ok", "exited": exited }));
             }
+            Request::Survey => return Ok(json!({ "type": "ok", "survey": self.survey() })),
             Request::KillCommands { invocations } => {
                 let mut state = self.state();
                 state.killed.extend(invocations);
@@ -203,7 +247,17 @@ impl Runner {
             Request::AfterStart { incarnation } => self.check(node, incarnation)?,
             Request::Ping => {}
         }
-        Ok(None)
+        Ok(json!({ "type": "ok" }))
+    }
+
+    fn survey(&self) -> Survey {
+        let listening = self.spec.nodes.iter().filter(|(node, readiness)| match readiness {
+            Readiness::Ports(ports) | Readiness::Container(ports) => listens(node, ports),
+            Readiness::Command(_) => false,
+        });
+        let listening = listening.map(|(node, _)| NodeId::new(node)).collect();
+        let exit = self.state().entrypoint.clone().and_then(Result::ok);
+        Survey { listening, entrypoint_failure: exit.filter(|(_, it)| it.status != SUCCESS) }
     }
 
     /// Whether [`GRACE`] has passed since the first call with this key.
@@ -221,10 +275,11 @@ impl Runner {
         {
             return Ok(());
         }
+        let failed = |why| Err(io::Error::other(format!("the tests' entrypoint failed: {why}")));
         match exit {
-            Some(exit) => {
-                exit.map_err(|why| io::Error::other(format!("the tests' entrypoint failed: {why}")))
-            }
+            Some(Ok((_, Exited { status: SUCCESS, .. }))) => Ok(()),
+            Some(Ok((_, Exited { status, .. }))) => failed(format!("{status}; see client.log")),
+            Some(Err(why)) => failed(why),
             None if self.has_waited("entrypoint") => Ok(()),
             None => Err(io::Error::other("the tests' entrypoint has not signalled setup_complete")),
         }
@@ -233,9 +288,8 @@ impl Runner {
     /// Fails unless this incarnation of the node is ready.
     fn check(&self, node: &str, incarnation: u32) -> io::Result<()> {
         let closed = |ports: &[u16]| {
-            let mut all = ports.iter().flat_map(|it| (node, *it).to_socket_addrs()).flatten();
-            let listens = all.any(|it| TcpStream::connect_timeout(&it, CONNECT_TIMEOUT).is_ok());
-            (!listens && !ports.is_empty()).then(|| format!("nothing listens on {ports:?}"))
+            (!listens(node, ports) && !ports.is_empty())
+                .then(|| format!("nothing listens on {ports:?}"))
         };
         let marker = format!("{node}.{incarnation}");
         let problem = match &self.spec.nodes[node] {
@@ -257,12 +311,12 @@ impl Runner {
             }
             Readiness::Container(ports) => closed(ports).filter(|_| !self.has_waited(&marker)),
             Readiness::Command(argv) => {
-                let (child, output) = self.start(argv, &BTreeMap::new())?;
-                let Exited { status, tail } =
+                let env = BTreeMap::from([(INVOCATION.into(), HEALTH_CHECK.into())]);
+                let (child, output) = self.start(argv, &env)?;
+                let Exited { status, tail, .. } =
                     follow(child, Output::new(output, None), READY_POLLS)?;
                 let said = tail.last().map_or("", String::as_str);
-                (status != ExitStatus::Code { code: 0 })
-                    .then(|| format!("`ready`: {status}: {said}"))
+                (status != SUCCESS).then(|| format!("`ready`: {status}: {said}"))
             }
         };
         problem.map_or(Ok(()), |why| Err(io::Error::other(why)))
@@ -282,17 +336,25 @@ impl Runner {
 
     fn run(&self, name: &str, argv: &[String], invocation: u32) -> io::Result<Exited> {
         // The SDKs truncate their file, so each invocation has its own.
-        let mut env = BTreeMap::from([("WHITEWATER_INVOCATION".into(), invocation.to_string())]);
+        let mut env = BTreeMap::from([(INVOCATION.into(), invocation.to_string())]);
         let records = &self.spec.records;
         antithesis::prepare(records, records, invocation, &mut env).map_err(io::Error::other)?;
+        let history = records.join(DIRECTORY).join(HISTORY).metadata();
+        let history_bytes = history.ok().filter(|it| it.is_file()).map_or(0, |it| it.len());
         let (child, output) = self.start(argv, &env)?;
         self.state().groups.insert(invocation, Pid::from_child(&child));
         self.state().kill();
         let output = Output::new(output, Some(format!("{name}#{invocation}")));
         let exited = follow(child, output, usize::MAX);
         self.state().groups.remove(&invocation);
-        exited
+        Ok(Exited { history_bytes, ..exited? })
     }
+}
+
+/// Whether the node accepts a connection on one of these ports.
+fn listens(node: &str, ports: &[u16]) -> bool {
+    let mut addresses = ports.iter().flat_map(|it| (node, *it).to_socket_addrs()).flatten();
+    addresses.any(|it| TcpStream::connect_timeout(&it, CONNECT_TIMEOUT).is_ok())
 }
 
 #[expect(clippy::disallowed_methods, reason = "the runner process has no traced runs")]
@@ -324,7 +386,7 @@ fn follow(mut child: Child, mut output: Output, idle_max: usize) -> io::Result<E
             }
         });
     }
-    Ok(Exited { status, tail })
+    Ok(Exited { status, tail, history_bytes: 0 })
 }
 
 /// The stdout and stderr of a command.

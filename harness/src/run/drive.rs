@@ -276,6 +276,7 @@ impl Prepared {
             },
             start_limit: scenario.start_limit.0,
             recovery_limit: self.recovery_limit(),
+            awaits_service: self.awaits_service,
             durable_within: self.workloads.final_time(self.recovery_limit()),
             durable: self.system.model.durable,
             forwards: self.system.model.forwards && can.routes_messages,
@@ -359,10 +360,8 @@ impl Prepared {
         if let Some(commands) = &self.system.commands {
             manifest.internal.commands = Some(Default::default());
             manifest.internal.history_model = commands.history.clone();
-            // The system's client program and `ready` share the commands' links.
-            manifest.internal.nodes_replied =
-                (commands.client.is_none() && commands.ready.is_empty()).then_some(false);
         }
+        manifest.internal.service = self.awaits_service.then(Default::default);
         manifest.internal.services = self.system.services(nodes);
         note_parts(&mut manifest, &parts);
         manifest

@@ -62,6 +62,8 @@ pub struct Prepared {
     pub(super) stops: Vec<u64>,
     /// The latest digest format that its runs use.
     pub(super) digest_format: u32,
+    /// False if runs replay a run from before [`crate::manifest::Service`] existed.
+    pub(super) awaits_service: bool,
     /// False if runs continue a run or a soak from before stalls existed.
     may_draw_stalls: bool,
 }
@@ -153,6 +155,7 @@ impl Prepared {
             links: Links::default(),
             stops: Vec::new(),
             digest_format: DIGEST_FORMAT,
+            awaits_service: true,
             may_draw_stalls: true,
         })
     }
@@ -204,6 +207,7 @@ impl Prepared {
             links: Links::default(),
             stops: self.stops.clone(),
             digest_format: self.digest_format,
+            awaits_service: self.awaits_service,
             may_draw_stalls: true,
         }
         .with_stalls(self.may_draw_stalls))
@@ -299,7 +303,8 @@ impl Prepared {
     /// The same, but its digests are comparable with that of a recorded run.
     #[must_use]
     pub fn with_digest_format_of(self, recorded: &Manifest) -> Prepared {
-        Prepared { digest_format: digest_format(recorded), ..self }
+        let awaits_service = recorded.internal.service.is_some();
+        Prepared { digest_format: digest_format(recorded), awaits_service, ..self }
     }
 
     /// The same, but runs are not ended early.

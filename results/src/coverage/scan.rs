@@ -89,6 +89,7 @@ pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
         scanned.read_sdk_file(run, path, (&CLIENT_PROGRAM.into(), 0), usize::MAX);
     }
     scanned.coverage.sometimes.clone_from(&scanned.assertions.sometimes);
+    scanned.coverage.always.clone_from(&scanned.assertions.always);
     scanned
 }
 

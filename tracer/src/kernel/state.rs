@@ -24,6 +24,7 @@ use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::{Digest, hash};
 use crate::limits;
 use crate::network::tcp::Network;
+use crate::network::unix::UnixSockets;
 use crate::patching::patcher::Patcher;
 use crate::process::instance::Instance;
 use crate::process::pipes::Pipes;
@@ -51,6 +52,7 @@ pub(crate) struct Kernel {
     pub(crate) hosts: Vec<HostState>,
     pub(crate) disk_faults: DiskFaults,
     pub(crate) network: Network,
+    pub(crate) unix_sockets: UnixSockets,
     pub(crate) patcher: Patcher,
     pub(crate) breakpoints: Breakpoints,
     pub(crate) digest: Digest,
@@ -96,6 +98,7 @@ impl Kernel {
             programs: Vec::new(),
             hosts: hosts.into_iter().map(state).collect(),
             network,
+            unix_sockets: UnixSockets::default(),
             disk_faults: DiskFaults::default(),
             patcher: Patcher::new(page.path.clone()),
             breakpoints: Breakpoints::default(),

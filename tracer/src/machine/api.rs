@@ -145,6 +145,7 @@ impl Machine {
         mut program: Program,
         image: Option<&Rootfs>,
     ) -> Result<ProcessId, TraceError> {
+        self.kernel.unix_sockets.forget(host);
         if let Some(image) = image {
             let stored = image
                 .mounts
@@ -246,6 +247,18 @@ impl Machine {
     /// The file events of the latest [`Machine::run`]. They must be taken before the next.
     pub fn take_file_events(&mut self) -> Vec<FileEvent> {
         self.kernel.watch.as_mut().map(|it| std::mem::take(&mut it.events)).unwrap_or_default()
+    }
+
+    /// The hosts that have connected to a Unix socket of another host since the previous call.
+    /// Sockets are identified by their file names alone.
+    pub fn take_unix_connections(&mut self) -> Vec<usize> {
+        std::mem::take(&mut self.kernel.unix_sockets.callers).into_iter().collect()
+    }
+
+    /// The initial environment of the process that opened a connection, as in `/proc/PID/environ`.
+    pub fn caller_environ(&self, connection: ConnectionId) -> Option<Vec<u8>> {
+        let process = self.kernel.network.holder((connection, Side::Caller))?.process;
+        std::fs::read(format!("/proc/{process}/environ")).ok()
     }
 
     /// The destination port of a connection's SYN; `None` once the connection is closed.

@@ -8,3 +8,4 @@ pub(crate) mod socket;
 pub(crate) mod tcp;
 mod timer;
 pub(crate) mod udp;
+pub(crate) mod unix;

@@ -131,7 +131,11 @@ pub(super) fn set_udp_option(kernel: &Kernel, at: usize, r: &Registers) -> Actio
 pub(super) fn choose_port(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
     let process = kernel.process(at);
     let host = process.host;
-    let Some(socket) = process.dup_fd(r.arg(0)).filter(is_udp) else { return Action::Passthrough };
+    let Some(socket) = process.dup_fd(r.arg(0)).filter(is_udp) else {
+        let (thread, is_bind) = (kernel.scheduler[at].id, r.number() == libc::SYS_bind);
+        kernel.unix_sockets.record(host, is_bind, thread, r.arg(1), r.arg(2));
+        return Action::Passthrough;
+    };
     let named = read_address(kernel.scheduler[at].id, r.arg(1), r.arg(2));
     match (r.number(), named) {
         (libc::SYS_bind, Some(named)) if named.port() == 0 => {

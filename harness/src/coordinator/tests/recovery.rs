@@ -50,11 +50,11 @@ fn progress_is_served_operations_a_leader_and_everyone_caught_up() {
     serve(&mut wait, 9, BEGAN);
     serve(&mut wait, 50, BEGAN - 1);
     assert!(
-        !wait.is_over(BEGAN, &all, None, &AnswerTally::default()),
+        !wait.is_over(BEGAN, &all, None, &AnswerTally::default(), false),
         "operations from before the heal do not count"
     );
     serve(&mut wait, 1, BEGAN);
-    assert!(wait.is_over(BEGAN, &all, None, &AnswerTally::default()));
+    assert!(wait.is_over(BEGAN, &all, None, &AnswerTally::default(), false));
     assert!(wait.end(BEGAN + MS, &all, None, &AnswerTally::default()).unmet.is_empty());
 
     let [leader, one, other] = good();
@@ -65,8 +65,14 @@ fn progress_is_served_operations_a_leader_and_everyone_caught_up() {
     ];
     for (reports, why) in cases {
         let lacking = nodes(reports);
-        assert!(!wait.is_over(BEGAN + LIMIT - 1, &lacking, None, &AnswerTally::default()), "{why}");
-        assert!(wait.is_over(BEGAN + LIMIT, &lacking, None, &AnswerTally::default()), "{why}");
+        assert!(
+            !wait.is_over(BEGAN + LIMIT - 1, &lacking, None, &AnswerTally::default(), false),
+            "{why}"
+        );
+        assert!(
+            wait.is_over(BEGAN + LIMIT, &lacking, None, &AnswerTally::default(), false),
+            "{why}"
+        );
         let unmet = wait.end(BEGAN + LIMIT, &lacking, None, &AnswerTally::default()).unmet;
         assert!(unmet.len() == 1 && unmet[0].contains(why), "{unmet:?}");
     }
@@ -78,8 +84,9 @@ fn nodes_must_catch_up_without_writes_before_operations_count() {
     let (behind, caught_up) = (at(status("follower", 39)), at(status("follower", 40)));
     let mut wait = begin(&caught_up).with_read_only_phase();
     serve(&mut wait, 10, BEGAN);
-    let is_over =
-        |wait: &RecoveryWait, nodes, now| wait.is_over(now, nodes, None, &AnswerTally::default());
+    let is_over = |wait: &RecoveryWait, nodes, now| {
+        wait.is_over(now, nodes, None, &AnswerTally::default(), false)
+    };
     assert!(!wait.ends_read_only(false, &caught_up, None), "it has not begun");
     assert!(!wait.ends_read_only(true, &caught_up, None), "it begins");
     assert!(!wait.ends_read_only(true, &behind, None));
@@ -100,9 +107,9 @@ fn exited_nodes_and_nodes_without_status_need_not_catch_up() {
     let mut all = nodes([status("leader", 40), status("follower", 40), status("follower", 2)]);
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
-    assert!(!wait.is_over(BEGAN, &all, None, &AnswerTally::default()));
+    assert!(!wait.is_over(BEGAN, &all, None, &AnswerTally::default(), false));
     all.exited(&id(3), 0);
-    assert!(wait.is_over(BEGAN, &all, None, &AnswerTally::default()));
+    assert!(wait.is_over(BEGAN, &all, None, &AnswerTally::default(), false));
 
     let plain = nodes([
         Report::NoStatus { serves: true },
@@ -110,9 +117,9 @@ fn exited_nodes_and_nodes_without_status_need_not_catch_up() {
         Report::NoStatus { serves: true },
     ]);
     let mut wait = begin(&plain);
-    assert!(!wait.is_over(BEGAN, &plain, None, &AnswerTally::default()));
+    assert!(!wait.is_over(BEGAN, &plain, None, &AnswerTally::default(), false));
     serve(&mut wait, 10, BEGAN);
-    assert!(wait.is_over(BEGAN, &plain, None, &AnswerTally::default()));
+    assert!(wait.is_over(BEGAN, &plain, None, &AnswerTally::default(), false));
 }
 
 #[test]
@@ -121,7 +128,7 @@ fn a_failed_membership_restore_is_reported_instead_of_the_lagging_node() {
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
     let why = || Some("n3 was not taken back".to_owned());
-    assert!(!wait.is_over(BEGAN, &all, why(), &AnswerTally::default()));
+    assert!(!wait.is_over(BEGAN, &all, why(), &AnswerTally::default(), false));
     let unmet = wait.end(BEGAN + LIMIT, &all, why(), &AnswerTally::default()).unmet;
     assert_eq!(
         unmet,
@@ -133,7 +140,7 @@ fn a_failed_membership_restore_is_reported_instead_of_the_lagging_node() {
     // A learner that is catching up extends the wait.
     wait.polled(BEGAN + LIMIT / 2, &id(3), &status("follower", 20));
     let learning = nodes([status("leader", 40), status("follower", 40), status("follower", 20)]);
-    assert!(!wait.is_over(BEGAN + LIMIT, &learning, why(), &AnswerTally::default()));
+    assert!(!wait.is_over(BEGAN + LIMIT, &learning, why(), &AnswerTally::default(), false));
 }
 
 #[test]
@@ -146,7 +153,7 @@ fn a_slow_node_extends_the_wait_and_a_stuck_one_is_reported() {
         now += LIMIT / 3;
         wait.polled(now, &id(3), &status("follower", applied));
         assert!(
-            !wait.is_over(now, &nodes(at(applied)), None, &AnswerTally::default()),
+            !wait.is_over(now, &nodes(at(applied)), None, &AnswerTally::default(), false),
             "it has just advanced"
         );
     }
@@ -157,7 +164,7 @@ fn a_slow_node_extends_the_wait_and_a_stuck_one_is_reported() {
     // The node still answers, but no longer advances.
     now += LIMIT;
     wait.polled(now, &id(3), &status("follower", 9));
-    assert!(wait.is_over(now, &nodes(at(9)), None, &AnswerTally::default()));
+    assert!(wait.is_over(now, &nodes(at(9)), None, &AnswerTally::default(), false));
     assert!(
         wait.end(now, &nodes(at(9)), None, &AnswerTally::default()).unmet[0]
             .contains("n3 has applied up to 9")
@@ -165,7 +172,7 @@ fn a_slow_node_extends_the_wait_and_a_stuck_one_is_reported() {
     // The extension is bounded, even for a node that keeps advancing.
     let last = BEGAN + 4 * LIMIT;
     wait.polled(last, &id(3), &status("follower", 10));
-    assert!(wait.is_over(last, &nodes(at(10)), None, &AnswerTally::default()));
+    assert!(wait.is_over(last, &nodes(at(10)), None, &AnswerTally::default(), false));
     assert_eq!(wait.until(BEGAN + LIMIT), last);
 }
 
@@ -189,7 +196,7 @@ fn every_invoked_operation_type_must_be_answered() {
     serve(&mut wait, 10, BEGAN);
     let mut answers = AnswerTally::default();
     answers.begin(BEGAN);
-    let is_over = |answers: &AnswerTally, now| wait.is_over(now, &all, None, answers);
+    let is_over = |answers: &AnswerTally, now| wait.is_over(now, &all, None, answers, false);
     answers.invoked("write");
     answers.answered("write", BEGAN);
     assert!(is_over(&answers, BEGAN));

@@ -198,6 +198,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         spared: 0,
         has_local_reads: false,
         has_versioned_reads: false,
+        awaits_service: true,
         timing: Timing::default(),
         workload: register(&settings),
     }

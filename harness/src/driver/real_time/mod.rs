@@ -31,7 +31,7 @@ use super::stdio::StdioRouter;
 use super::supervised::Control;
 use super::{Recorder, Watcher, limits};
 use crate::coordinator::end_of_log;
-use crate::coordinator::event::{Action, Ending, Event, Nanos, Note};
+use crate::coordinator::event::{Action, Ending, Event, Nanos};
 use crate::coordinator::{Coordinator, Plan, Snapshot};
 use crate::host::guardian::{
     Guardian, GuardianCommand, GuardianError, GuardianEvent, NodeNetwork, StartNode,
@@ -355,6 +355,11 @@ impl RealTime {
         while let Some(event) = self.follow_ups.pop_front() {
             let now = self.now();
             self.records.status(now, &event);
+            if let (true, Transport::Tcp(tcp)) =
+                (self.coordinator.has_commands(), &mut self.transport)
+            {
+                tcp.take_traffic().for_each(|it| self.coordinator.traffic(now, it));
+            }
             let actions = self.coordinator.handle(now, event);
             self.execute(now, actions).await;
         }
@@ -429,13 +434,6 @@ impl RealTime {
                 Action::Note(note) => {
                     if note == *self.coordinator.probes_from() {
                         self.start_probing();
-                    }
-                    if let (Note::WorkloadBegan | Note::Healed, Transport::Tcp(tcp)) =
-                        (&note, &mut self.transport)
-                        && tcp.take_has_replied()
-                        && note == Note::Healed
-                    {
-                        self.records.recorder.node_replied();
                     }
                     self.records.write(|r| r.note(now, note));
                 }

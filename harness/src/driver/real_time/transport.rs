@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use super::client_task::{self, Command, client_name};
 use super::poller::Poller;
 use super::stdio_transport::StdioTransport;
-use crate::coordinator::event::{Event, Nanos};
+use crate::coordinator::event::{Event, Nanos, Traffic, TrafficKind};
 use crate::driver::client_program::ClientProgram;
 use crate::driver::health_check::HealthCheck;
 use crate::net::{
@@ -31,8 +31,8 @@ pub(super) enum Transport {
 pub(super) struct Connections {
     pub(super) network: Arc<Network>,
     pub(super) clients: Vec<(mpsc::Sender<Command>, JoinHandle<()>)>,
-    /// The latest [`Network::replies_to_program`].
-    replies: u64,
+    /// The latest [`Network::program_segments`].
+    segments: [u64; 2],
     /// The incarnation that runs, for pollers.
     incarnations: BTreeMap<NodeId, Arc<AtomicU32>>,
 }
@@ -75,12 +75,17 @@ impl Connections {
             };
             tokio::spawn(poller.run(Arc::clone(incarnation)));
         }
-        Ok(Connections { network, clients, replies: 0, incarnations })
+        Ok(Connections { network, clients, segments: [0; 2], incarnations })
     }
 
-    /// Whether a node has sent data to the client program since the previous call.
-    pub(super) fn take_has_replied(&mut self) -> bool {
-        std::mem::replace(&mut self.replies, self.network.replies_to_program()) < self.replies
+    /// The directions in which the client program and the nodes have sent data since the previous
+    /// call.
+    pub(super) fn take_traffic(&mut self) -> impl Iterator<Item = Traffic> + use<> {
+        let now = self.network.program_segments();
+        let before = std::mem::replace(&mut self.segments, now);
+        let kinds = [TrafficKind::Request, TrafficKind::Reply].into_iter().enumerate();
+        let kinds = kinds.filter(move |(at, _)| now[*at] > before[*at]);
+        kinds.map(|(_, kind)| Traffic { kind, invocation: None })
     }
 
     /// A process is about to be started.

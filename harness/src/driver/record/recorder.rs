@@ -32,7 +32,7 @@ use super::statuses::Statuses;
 use crate::coordinator::event::{Complete, Invoke, Nanos, Note, client_name};
 use crate::driver::node_files::log_tail_from;
 use crate::driver::{limits, storage};
-use crate::manifest::{LATE_PROCESS, Manifest};
+use crate::manifest::{LATE_PROCESS, Manifest, Service};
 use crate::net::{MessageFate, MessageRecord};
 
 /// The records of a run.
@@ -87,11 +87,6 @@ impl Recorder {
             manifest_is_old: false,
             messages: None,
         })
-    }
-
-    /// Notes that a node sent data to the client program under faults.
-    pub fn node_replied(&mut self) {
-        self.manifest.internal.nodes_replied.iter_mut().for_each(|it| *it = true);
     }
 
     /// Starts the message log; messages are to be sent to the channel returned.
@@ -247,6 +242,14 @@ impl Recorder {
             }
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
             Note::Commands(results) => manifest.internal.commands = Some(results),
+            Note::Service(service) => {
+                if let Some(recorded) = &mut manifest.internal.service {
+                    let client_log_bytes =
+                        self.run_dir.client_log().metadata().ok().map(|it| it.len());
+                    let lagging = std::mem::take(&mut recorded.lagging);
+                    *recorded = Service { lagging, client_log_bytes, ..service };
+                }
+            }
             Note::Unfired(why) => manifest.unsupported_triggers.push(why),
             Note::Untested(f) => {
                 manifest.untested = vec![f.to_string()];
@@ -257,6 +260,9 @@ impl Recorder {
             Note::Recovery(recovery) => {
                 if let Some(leader) = recovery.byzantine_leader {
                     manifest.byzantine_leader = Some(leader);
+                }
+                if let Some(service) = &mut manifest.internal.service {
+                    service.lagging = recovery.lagging;
                 }
                 manifest.recovery = Some(results::manifest::Recovery {
                     waited_ns: recovery.waited,

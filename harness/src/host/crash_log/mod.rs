@@ -69,6 +69,29 @@ const FRAME_PREFIXES: &[&str] = &[
     "(Use `node ",
 ];
 
+/// Reports of exceptions that ended only a thread or task: Python and Java, asyncio, Ruby, Node.js,
+/// .NET, and Go's HTTP server.
+const UNCAUGHT: &[&str] = &[
+    "Exception in thread ",
+    "Traceback (most recent call last)",
+    "exception was never retrieved",
+    "terminated with exception",
+    "UnhandledPromiseRejection",
+    "Unhandled exception",
+    "Uncaught exception",
+    "http: panic serving",
+];
+
+/// Whether the line begins a panic of Go or Rust.
+pub fn is_panic(line: &str) -> bool {
+    PANIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix)) || line.contains(" panicked at ")
+}
+
+/// Whether the line begins the report of a panic or an uncaught exception.
+pub fn is_uncaught(line: &str) -> bool {
+    is_panic(line) || UNCAUGHT.iter().any(|marker| line.contains(marker))
+}
+
 /// Why the process ended, on one line: its crash message, or else its last message.
 pub fn cause(log: &[String]) -> Option<String> {
     let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();

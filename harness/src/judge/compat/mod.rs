@@ -103,6 +103,16 @@ fn replace(table: &[[Template; 2]], text: &str, to: Wording, budget: &mut usize,
     replace(table, &text[found.end..], to, budget, out);
 }
 
+/// The nodes that did not catch up in an old run, which recorded only sentences. Empty if another
+/// condition of the recovery was unmet too.
+pub fn lagging_nodes(unmet: &[String]) -> Vec<protocol::NodeId> {
+    let node = |condition: &String| {
+        let lagging = condition.split_once(" has applied up to ").map(|(node, _)| node);
+        lagging.or(condition.strip_suffix(" does not answer `status`")).map(protocol::NodeId::new)
+    };
+    unmet.iter().map(node).collect::<Option<_>>().unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,13 @@
-//! `log-alarms`: no node logs a line that the system file forbids, such as a panic.
+//! `log-alarms`: no node logs a line that the system file forbids, such as a panic. The same scan
+//! finds the uncaught exceptions that nodes survived.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::hash::BuildHasher as _;
 use std::io::{BufRead as _, BufReader, Read as _};
 
 use protocol::NodeId;
-use results::suppressed_output::SuppressedOutput;
+use results::assertions::CLIENT_PROGRAM;
 use results::{Check, CheckVerdict, RunDir};
 use rustc_hash::{FxBuildHasher, FxHashSet};
 use serde::Serialize;
@@ -16,6 +18,7 @@ use super::run_checks::LOG_ALARMS;
 use crate::host::crash_log;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
+use crate::programs::runner::ENTRYPOINT;
 
 /// Longer lines are read in chunks of this many bytes.
 const LINE_MAX: u64 = 64 << 10;
@@ -30,6 +33,9 @@ const REPORT_CHARS: usize = 4_096;
 /// The longest line that is quoted, in characters.
 const SHOWN_CHARS: usize = 400;
 
+/// The number of uncaught exceptions that are named.
+const EXCEPTIONS_MAX: usize = 3;
+
 /// A line with an alarm.
 #[derive(Serialize)]
 struct Alarm {
@@ -37,6 +43,9 @@ struct Alarm {
     line: u64,
     text: String,
     signature: Signature,
+    /// The message of its crash report, which may be on a later line.
+    #[serde(skip)]
+    cause: String,
 }
 
 /// The alarms of a run.
@@ -62,7 +71,8 @@ impl Collector {
         }
         self.close();
         let (shown, signature) = (text.chars().take(SHOWN_CHARS).collect(), Signature::default());
-        let alarm = Alarm { node: node.clone(), line, text: shown, signature };
+        let alarm =
+            Alarm { node: node.clone(), line, text: shown, signature, cause: String::new() };
         self.open = Some((alarm, vec![text.to_owned()]));
     }
 
@@ -80,6 +90,7 @@ impl Collector {
             return;
         }
         let mut message = crash_log::identify_first(&report).unwrap_or_else(|| report[0].clone());
+        alarm.cause = message.chars().take(SHOWN_CHARS).collect();
         // A bracket at the end may hold a source line or a signal number, whose digits must be
         // kept.
         let place = message.split_off(
@@ -94,20 +105,29 @@ impl Collector {
     }
 }
 
-/// Scans the logs of the correct nodes; `None` if the system file has no `alarms`.
+/// Scans the logs of the correct nodes, and the output of the tests' entrypoint. `None` if the system
+/// file has no `alarms`, and the entrypoint did not panic.
 pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Check> {
-    let alarms = Some(&manifest.alarms).filter(|it| !it.is_empty())?;
-    let alarms: Vec<&str> = alarms.iter().map(String::as_str).collect();
+    let alarms = |text: &str| manifest.alarms.iter().find_map(|alarm| text.find(alarm));
     let (mut collector, mut unread) = (Collector::default(), None);
-    let excused = manifest.suppressed_output.clone();
-    for node in &manifest.correct_nodes() {
+    let mut scan = |node: &NodeId, label: &str, find: Find<'_>| {
         if let Some(why) = damage.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
         }
-        if let Err(error) = scan_log(run, node, &alarms, &excused, &mut collector) {
+        if let Err(error) = scan_log(run, manifest, (node, label), find, &mut collector) {
             unread.get_or_insert(format!("the log of {node} cannot be read: {error}"));
         }
-        collector.close();
+    };
+    if !manifest.alarms.is_empty() {
+        manifest.correct_nodes().iter().for_each(|node| scan(node, "", &alarms));
+    }
+    // The output of commands is exempt: it quotes the errors of nodes, and their exits are judged.
+    if manifest.internal.commands.is_some() && manifest.internal.service.is_some() {
+        let find = |text: &str| alarms(text).or(crash_log::is_panic(text).then_some(0));
+        scan(&CLIENT_PROGRAM.into(), &format!("{ENTRYPOINT}#0: "), &find);
+    }
+    if manifest.alarms.is_empty() && collector.count == 0 {
+        return None;
     }
     let check = |verdict, reason: String| Check::new(LOG_ALARMS, verdict, reason);
     Some(match (collector.shown.first(), unread) {
@@ -124,34 +144,58 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
     })
 }
 
+/// A sentence for each distinct uncaught exception that a node survived. Such an exception often
+/// ends a thread silently, but it proves no violation.
+pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
+    let mut collector = Collector::default();
+    let find = |text: &str| crash_log::is_uncaught(text).then_some(0);
+    let has_crashed = |node: &&NodeId| manifest.exits.iter().any(|it| it.node == **node);
+    for node in manifest.correct_nodes().iter().filter(|node| !has_crashed(node)) {
+        // `log-alarms` and `completed` report an unreadable log.
+        let _ = scan_log(run, manifest, (node, ""), &find, &mut collector);
+    }
+    let mut seen = BTreeSet::new();
+    let distinct = collector.shown.iter().filter(|it| seen.insert(it.signature.to_string()));
+    let sentence = |it: &Alarm| format!("{} logged in line {}: {}", it.node, it.line, it.cause);
+    distinct.take(EXCEPTIONS_MAX).map(sentence).collect()
+}
+
+/// Returns the offset of an alarm in a line.
+type Find<'a> = &'a dyn Fn(&str) -> Option<usize>;
+
+/// Collects the alarms in those lines of a node's log that begin with `label`.
 fn scan_log(
     run: &RunDir,
-    node: &NodeId,
-    alarms: &[&str],
-    excused: &[SuppressedOutput],
+    manifest: &Manifest,
+    (node, label): (&NodeId, &str),
+    find: Find<'_>,
     collector: &mut Collector,
 ) -> std::io::Result<()> {
+    let service = manifest.internal.service.as_ref().filter(|_| node.as_str() == CLIENT_PROGRAM);
+    let length = service.and_then(|it| it.client_log_bytes).unwrap_or(u64::MAX);
     let mut log = match File::open(run.node_log(node)) {
-        Ok(log) => BufReader::new(log),
+        Ok(log) => BufReader::new(log.take(length)),
         // The node never started, or `FileDamage` reports the file.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
     };
-    let overlap = alarms.iter().map(|alarm| alarm.len()).max().unwrap_or(0);
+    let overlap = manifest.alarms.iter().map(String::len).max().unwrap_or(0);
     let (mut line, mut number, mut reported) = (Vec::new(), 1, 0);
     let mut end = 0;
     while let read @ 1.. = (&mut log).take(LINE_MAX).read_until(b'\n', &mut line)? {
         end += read as u64;
         let text = String::from_utf8_lossy(&line);
-        if reported < number
-            && let Some(at) = alarms.iter().find_map(|alarm| text.find(alarm))
-            && !excused.iter().any(|it| it.covers(node, end - 1))
-        {
-            let from = if at < SHOWN_CHARS { 0 } else { at };
-            collector.alarm(node, number, text[from..].trim_end());
-            reported = number;
-        } else {
-            collector.follow(text.trim_end());
+        if let Some(text) = text.strip_prefix(label) {
+            if reported < number
+                && let Some(at) = find(text)
+                && !manifest.suppressed_output.iter().any(|it| it.covers(node, end - 1))
+            {
+                let from = if at < SHOWN_CHARS { 0 } else { at };
+                collector.alarm(node, number, text[from..].trim_end());
+                reported = number;
+            } else {
+                collector.follow(text.trim_end());
+            }
         }
         if line.ends_with(b"\n") {
             line.clear();
@@ -161,12 +205,14 @@ fn scan_log(
             line.drain(..line.len().saturating_sub(overlap));
         }
     }
+    collector.close();
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use results::evidence::Evidence;
+    use results::suppressed_output::SuppressedOutput;
 
     use super::*;
 

@@ -12,6 +12,9 @@ use crate::host::words::plural;
 /// The check's name.
 pub const ASSERTIONS: &str = "assertions";
 
+/// `--verbose` lists any further assertions that were never reached.
+const NAMED_MAX: usize = 3;
+
 /// The evidence of a violation.
 #[derive(Serialize)]
 struct Details<'a> {
@@ -26,7 +29,8 @@ pub fn check(scanned: &Scanned, damage: &FileDamage) -> Option<Check> {
     let check = |verdict, reason: &str| Check::new(ASSERTIONS, verdict, reason);
     let failures = &scanned.assertions.failures;
     let lost = || scanned.files.iter().find_map(|path| damage.of_file(path));
-    Some(match (scanned.gap.as_deref().or_else(lost), scanned.assertions.known.len()) {
+    let unreached = scanned.assertions.always.values().filter(|is_reached| !**is_reached).count();
+    Some(match (scanned.gap.as_deref().or_else(lost), scanned.assertions.known.len() - unreached) {
         _ if !failures.is_empty() => {
             let reason = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
             let evidence = json!(Details { failures });
@@ -50,6 +54,16 @@ pub fn check(scanned: &Scanned, damage: &FileDamage) -> Option<Check> {
         ),
         (None, known) => check(CheckVerdict::Valid, &plural(known as u64, "assertion")),
     })
+}
+
+/// Names the `always` assertions that were declared and never evaluated.
+pub fn not_covered(scanned: &Scanned) -> Option<String> {
+    let missed = scanned.assertions.always.iter().filter(|(_, is_reached)| !**is_reached);
+    let mut names = missed.map(|(name, _)| format!("\"{name}\""));
+    let shown = Vec::from_iter(names.by_ref().take(NAMED_MAX)).join(", ");
+    let others = Some(names.count()).filter(|it| *it > 0).map(|it| format!(" and {it} more"));
+    (!shown.is_empty())
+        .then(|| format!("always {shown}{}, never reached", others.unwrap_or_default()))
 }
 
 fn describe(Failure { node, observer, group, assertion, .. }: &Failure) -> String {

@@ -1,14 +1,22 @@
-//! The checks of a run with test commands: their exits, their history, and whether they did any work.
+//! The checks of a run with test commands: their exits, and the history that they wrote.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{BufReader, Read as _};
+use std::sync::Arc;
 
-use checker::transactions::Requirement;
-use results::history::HistorySource;
-use results::{Check, CheckVerdict, FaultEvent, RunDir, RunVerdict};
+use checker::history::{Event, EventKind};
+use checker::transactions::{Isolation, Requirement};
+use results::evidence::Evidence;
+use results::history::{HistoryReader, HistorySource};
+use results::manifest::RunOutcome;
+use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::json;
 
+use super::activity::{Activity, may_write};
 use crate::host::crash_log;
 use crate::judge::history::tally::Tally;
+use crate::judge::signature::anomaly::{OTHER, names};
 use crate::judge::subjects::{Discovery, Subject};
 use crate::judge::{HistoryRules, Init, Options, history_file};
 use crate::manifest::{CommandFailure, CommandResults, HistoryModel, Manifest};
@@ -37,7 +45,7 @@ impl HistoryModel {
     }
 }
 
-fn describe(failure: &CommandFailure) -> String {
+pub fn describe(failure: &CommandFailure) -> String {
     let CommandFailure { name, invocation, status, time, log_tail, .. } = failure;
     let said = crash_log::cause(log_tail).map(|line| format!(": {line}")).unwrap_or_default();
     format!("{name}#{invocation} failed {:.3} s into the run ({status}){said}", *time as f64 / 1e9)
@@ -72,22 +80,14 @@ pub fn exits(results: &CommandResults) -> Check {
     }
 }
 
-/// What a valid verdict does not say about the commands.
-pub fn not_covered(manifest: &Manifest) -> Vec<String> {
-    let Some(results) = &manifest.internal.commands else { return Vec::new() };
-    let tolerated =
-        results.failures.iter().find(|it| it.verdict == CheckVerdict::Valid).map(|it| {
-            format!(
-                "failed commands that `commands.violations` does not list ({}), such as {} with {}",
-                results.tolerated, it.name, it.status
-            )
-        });
-    let traffic = manifest
-        .internal
-        .nodes_replied
-        .is_none()
-        .then(|| "whether the commands reached the nodes".to_owned());
-    tolerated.into_iter().chain(traffic).collect()
+/// The failures that a valid verdict ignores.
+pub fn not_covered(manifest: &Manifest) -> Option<String> {
+    let results = manifest.internal.commands.as_ref()?;
+    let failure = results.failures.iter().find(|it| it.verdict == CheckVerdict::Valid)?;
+    Some(format!(
+        "failed commands that `commands.violations` does not list ({}), such as {} with {}",
+        results.tolerated, failure.name, failure.status
+    ))
 }
 
 /// The histories that the commands wrote, each with its verdict.
@@ -122,22 +122,24 @@ pub fn histories(
     Ok(all)
 }
 
-/// The worst result of each check of these histories.
-pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Vec<Check> {
+/// The worst result of each check of these histories, and whether they have writes of which none
+/// succeeded.
+pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> (Vec<Check>, bool) {
     let unknown = |why: String| Check::new(HISTORY, CheckVerdict::Unknown, why);
-    let is_whole = manifest.outcome == results::manifest::RunOutcome::Completed
-        && manifest.internal.commands.as_ref().is_some_and(|it| it.killed == 0);
-    let mut checks = Vec::new();
+    let (mut checks, mut writes) = (Vec::new(), BTreeSet::new());
     for (source, verdict) in histories(run, manifest, options).unwrap_or_else(|why| {
         checks.push(unknown(why));
         Vec::new()
     }) {
+        writes.extend(write_events(&source));
         let name = source.name().strip_prefix(run.path()).unwrap_or(source.name()).display();
         checks.extend(verdict.harness_failures.into_iter().map(|it| unknown(it.reason)));
         for mut check in verdict.checks {
             check.reason += &format!(" (in {name})");
-            if check.verdict == CheckVerdict::Violation && !is_whole {
-                let why = "a command was killed, so its operations may be missing";
+            if check.verdict == CheckVerdict::Violation
+                && may_be_explained(manifest, &source, &check)
+            {
+                let why = "a command was killed, and its missing operations may explain this";
                 check = unknown(format!("{why}: {}", check.reason));
             }
             // Readers of a run's verdict would look these up in the run's own history.
@@ -147,40 +149,74 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
     }
     checks.sort_by_key(|it| (it.name.clone(), u8::MAX - super::parts::severity(it.verdict)));
     checks.dedup_by(|later, first| later.name == first.name);
-    checks
+    (checks, !writes.is_empty() && !writes.contains(&true))
 }
 
-/// The counts for `vacuity`. Unlike an operation, one command may span all faults.
-pub fn activity(results: &CommandResults, tally: Tally) -> Tally {
-    let under_faults = tally.ok_under_faults.max(results.worked.min(1));
-    let ok = results.worked.max(tally.ok);
-    Tally {
-        ok,
-        ok_invoked_after_first_effect: under_faults,
-        ok_under_faults: under_faults,
-        ..tally
+/// For each event of a write in this history, whether it is a success.
+fn write_events(source: &HistorySource) -> impl Iterator<Item = bool> {
+    let is_write = |event: &Event| match event.value.as_list().filter(|_| &*event.f == "txn") {
+        Some(steps) => steps.iter().any(|step| {
+            let name = step.as_list().and_then(|it| it.first()?.as_name());
+            name.is_some_and(|it| it != "r" && may_write(it))
+        }),
+        None => may_write(&event.f),
+    };
+    let events = HistoryReader::open_source(source, &(Arc::new(|| false) as _));
+    let events = events.into_iter().flatten().map_while(Result::ok);
+    events.filter(is_write).map(|it| it.kind == EventKind::Ok)
+}
+
+/// Whether a violation could disappear if a killed command had recorded all its operations.
+fn may_be_explained(manifest: &Manifest, source: &HistorySource, check: &Check) -> bool {
+    let results = manifest.internal.commands.as_ref();
+    let is_completed = manifest.outcome == RunOutcome::Completed;
+    if is_completed && results.is_some_and(|it| it.killed == 0) {
+        return false;
+    }
+    if manifest.internal.service.is_none() {
+        return true;
+    }
+    let evidence = Evidence::of(check);
+    let has_only =
+        |explainable: &[&str]| names(check).iter().all(|it| explainable.contains(&&**it));
+    match check.name.as_str() {
+        "unique-ids" | "long-fork" | "causal-reverse" | "echo" => false,
+        "bank" | "ledger" => has_only(&["unexpected-account", OTHER]),
+        "set-full" | "g-set" => has_only(&["unexpected-element", OTHER]),
+        "lock" => has_only(&["two-holders", "refusal", OTHER]),
+        // A missing write of any value may precede a read, unless its command began later.
+        "linearizable" if evidence.anomaly.is_none() => {
+            let bytes =
+                results.and_then(|it| it.history_bytes_before_kill).filter(|_| is_completed);
+            let last_line = evidence.lines.iter().flatten().max();
+            last_line.is_none_or(|line| *line > lines_within(source, bytes.unwrap_or(0)))
+        }
+        // Values are unique, so another transaction cannot remove a dependency.
+        name if name.parse::<Isolation>().is_ok() => has_only(&["garbage-read", OTHER]),
+        _ => true,
     }
 }
 
-/// Restates `vacuity` if the commands did no work.
-pub fn vacuity(manifest: &Manifest, faults: &[FaultEvent], check: Check) -> Check {
-    let Some(results) = &manifest.internal.commands else { return check };
-    // The effect of a network fault is recorded only when it ends.
-    let effective =
-        BTreeSet::from_iter(faults.iter().filter(|it| it.shows_effect()).map(|it| it.id));
-    let first_fault = faults.iter().find(|it| effective.contains(&it.id)).map_or(0, |it| it.time);
-    let reason = if manifest.times.healed_at.is_none() {
-        return check;
-    } else if results.worked_until <= first_fault {
-        let failure = results.failures.last().map(|it| format!(": {}", describe(it)));
-        format!("no command succeeded under faults{}", failure.unwrap_or_default())
-    } else if manifest.internal.nodes_replied == Some(false) {
-        "no node sent data to a command under faults".to_owned()
-    } else {
-        return check;
-    };
-    Check::new(&check.name, CheckVerdict::Unknown, reason).with_advice(
-        "Commands must use the nodes, which WHITEWATER_NODES lists, and some must succeed after the \
-         first fault. Try --faults none, then a longer --fault-interval.",
-    )
+/// The number of complete lines in the first `bytes` of a history file.
+fn lines_within(source: &HistorySource, bytes: u64) -> u64 {
+    let Ok(file) = File::open(source.name()) else { return 0 };
+    let bytes = BufReader::new(file).take(bytes).bytes().map_while(Result::ok);
+    bytes.filter(|byte| *byte == b'\n').count() as u64
+}
+
+/// The counts for `vacuity`. Unlike an operation, one command may span all faults.
+pub fn tally(
+    manifest: &Manifest,
+    results: &CommandResults,
+    activity: &Activity,
+    tally: Tally,
+) -> Tally {
+    let has_worked = results.worked.min(1);
+    let is_under_faults = activity.overlaps_faults || manifest.internal.service.is_none();
+    Tally {
+        ok: results.worked.max(tally.ok),
+        ok_invoked_after_first_effect: tally.ok_under_faults.max(has_worked),
+        ok_under_faults: tally.ok_under_faults.max(has_worked.min(is_under_faults.into())),
+        ..tally
+    }
 }

@@ -7,7 +7,7 @@ use checker::invariants::{Outcome, Witness};
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict, RunDir, trace_file};
 
-use super::run_checks::is_settled;
+use super::liveness::is_settled;
 use crate::manifest::Manifest;
 
 /// The checks of a family other than Raft. `None` if the traces turn out to be Raft's.

@@ -1,14 +1,17 @@
 //! Judges a run from its directory.
 
+mod activity;
 pub(super) mod alarms;
 pub(super) mod assertions;
 pub(super) mod availability;
 pub(super) mod commands;
 mod confidentiality;
 mod family;
+mod fault_effects;
 mod gst;
 mod integrity;
 mod late_replies;
+pub(super) mod liveness;
 mod log_join;
 mod messages;
 mod ok_fraction;
@@ -20,9 +23,9 @@ pub(super) mod replicas;
 pub(super) mod run_checks;
 mod samples;
 mod sites;
+mod tested;
 pub(super) mod traces;
 mod under_faults;
-pub(super) mod unserved;
 mod upgrade;
 
 use std::sync::Arc;
@@ -40,7 +43,7 @@ use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunDir, RunVerd
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
 use super::history::object::{self, CheckRequest, Claim, Judged};
-use super::history::tally::{FaultTimes, Origin};
+use super::history::tally::{FaultTimes, Origin, Tally};
 use super::history::transactions::{self, Kind};
 use super::history::{durability, events, workload_checks};
 use super::signature::causes;
@@ -50,10 +53,14 @@ use crate::host::stalls;
 use crate::manifest::Manifest;
 use crate::nemesis::episodes;
 use crate::programs;
+use activity::Activity;
 use integrity::FileDamage;
 
 /// The stat that counts the successes between the first effective fault and the last heal.
 pub const OK_UNDER_FAULTS: &str = "ok_under_faults";
+
+/// The stat that names the uncaught exceptions in the logs of nodes that did not crash.
+pub const EXCEPTIONS: &str = "exceptions";
 
 /// Judges a run. The budget defaults to that of its scenario.
 ///
@@ -84,22 +91,41 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let mut failures = run_checks::harness_failures(&manifest);
     let mut checks = Vec::new();
     let mut stats = Default::default();
-    let (mut vacuity, mut idle) = (None, None);
+    let mut idle = None;
     let fault_times = under_faults::times(&manifest, &faults);
     let damage = FileDamage::of(run, &manifest);
     let lost_history = damage.of_file(&run.history());
     // A truncated history may lack the final reads.
-    let is_settled = run_checks::is_settled(&manifest) && lost_history.is_none();
-    let unserved = unserved::types(run, &manifest);
+    let is_settled = liveness::is_settled(&manifest) && lost_history.is_none();
+    let activity = Activity::of(run, &manifest, fault_times);
+    let mut records = tested::Records {
+        manifest: &manifest,
+        faults: &faults,
+        activity: &activity,
+        history: None,
+        are_nodes_silent: false,
+        have_commands_failed_to_write: false,
+    };
     match judge_histories(run, &manifest, is_settled, fault_times, limits, options) {
-        Ok(judged) => {
+        Ok(mut judged) => {
+            if let Some(results) = &manifest.internal.commands {
+                (judged.checks, records.have_commands_failed_to_write) =
+                    commands::history_checks(run, &manifest, options);
+                judged.checks.push(commands::exits(results));
+                judged.tally = commands::tally(&manifest, results, &activity, judged.tally);
+            }
             checks.extend(judged.checks);
             damage.require_history(&run.history(), &mut checks);
             if let Some(min) = manifest.scenario.min_ok_fraction {
                 let is_whole = manifest.outcome == RunOutcome::Completed
                     && lost_history.is_none()
                     && judged.extent == Extent::Whole;
-                checks.push(ok_fraction::check(min, &judged.tally, is_whole));
+                // Old runs count the operations of the recovery too.
+                let counts = match manifest.internal.service {
+                    Some(_) => (activity.ok_in_test, activity.invoked_in_test),
+                    None => (judged.tally.ok, judged.tally.invoked),
+                };
+                checks.push(ok_fraction::check(min, counts, is_whole));
             }
             failures.extend(judged.failures);
             stats = judged.stats;
@@ -111,18 +137,11 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
                 stats.insert(OK_UNDER_FAULTS.to_owned(), judged.tally.ok_under_faults.into());
             }
             let messages = messages::stats(run, &manifest, judged.tally.invoked);
-            let are_silent = manifest.system_model.family == "none"
+            records.are_nodes_silent = manifest.system_model.family == "none"
                 && damage.of_file(&run.messages()).is_none()
                 && messages.as_ref().is_some_and(|it| it["between_nodes"]["sent"] == 0);
             stats.extend(messages.map(|messages| ("messages".to_owned(), messages)));
-            vacuity = Some(run_checks::vacuity(
-                &manifest,
-                &faults,
-                &judged.tally,
-                judged.extent,
-                &unserved,
-                are_silent,
-            ));
+            records.history = Some((judged.tally, judged.extent));
         }
         // The harness was stopped before it created the history.
         Err(_) if manifest.outcome == RunOutcome::Running && !run.history().exists() => {
@@ -138,22 +157,22 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
             }),
         },
     }
-    checks.extend(unserved::untested(&manifest));
+    let tested = tested::judge(&records);
+    checks.extend(run_checks::untested(&manifest));
     let (invariants, mut timing) = traces::check(run, &manifest, &damage, limits, options.at_once);
     let unchecked = traces::unchecked(&invariants, &manifest);
     checks.extend(invariants);
     let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
     let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
-    uncovered.extend(run_checks::skipped_faults(&manifest.scenario, &faults));
-    uncovered.extend(run_checks::all_faults_skipped(&manifest.scenario, &faults));
+    uncovered.extend(tested.not_covered);
     uncovered.extend(commands::not_covered(&manifest));
     uncovered.extend(power_loss::not_covered(&faults));
-    checks.extend(Check::not_covered(&uncovered));
     let scanned = coverage::scan(run, &manifest);
+    uncovered.extend(assertions::not_covered(&scanned));
+    checks.extend(Check::not_covered(&uncovered));
     checks.extend(assertions::check(&scanned, &damage));
     checks.push(run_checks::unexpected_exits(&manifest));
-    let liveness = unserved::excuse_liveness(&unserved, run_checks::liveness(&manifest));
-    checks.push(unserved::quote_errors(run, &manifest, liveness));
+    checks.push(tested.liveness);
     checks.extend(availability::check(run, &manifest, &faults, &damage));
     checks.extend(confidentiality::check(run, &faults, &damage));
     checks.extend(replicas::check(&manifest));
@@ -162,8 +181,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     checks.extend(regression::check(&manifest.scenario, &faults, idle));
     checks.push(run_checks::node_contract(&manifest));
     checks.push(damage.add_to(run_checks::completed(&manifest)));
-    if let Some(vacuity) = vacuity {
-        let mut vacuity = commands::vacuity(&manifest, &faults, vacuity);
+    if let Some(mut vacuity) = tested.vacuity {
         damage.require(&run.history(), &mut vacuity);
         damage.require(&run.faults(), &mut vacuity);
         checks.push(vacuity);
@@ -183,6 +201,9 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     }
     if let Some(names) = unchecked {
         verdict.stats.insert(traces::UNCHECKED.to_owned(), names.into());
+    }
+    if let exceptions @ [_, ..] = &alarms::exceptions(run, &manifest)[..] {
+        verdict.stats.insert(EXCEPTIONS.to_owned(), exceptions.into());
     }
     power_loss::explain(run, &faults, &mut verdict);
     sites::explain(run, &faults, &mut verdict);
@@ -222,29 +243,23 @@ fn judge_histories(
     options: Options,
 ) -> Result<HistoryJudged, JudgeError> {
     let parts = parts::of(manifest);
-    let count = parts.len();
-    let limits = BudgetLimits { time: limits.time / count as u32, ..limits };
+    let part_count = parts.len();
+    let limits = BudgetLimits { time: limits.time / part_count as u32, ..limits };
     let origin = Origin::Run { faults, is_settled };
     let init = Init::of_scenario(&manifest.scenario);
     let init = init.map_err(|problem| JudgeError::History { path: run.manifest(), problem })?;
     let init = init.as_ref();
     let mut judged = Vec::new();
     for (at, part) in parts.into_iter().enumerate() {
-        let source = parts::source(run, manifest, at, count)?;
+        let source = parts::source(run, manifest, at, part_count)?;
         let watch = || Watch::start(limits, options.at_once);
         if part.model == programs::MODEL || manifest.internal.commands.is_some() {
-            let mut counting = events::Counting;
-            let reader = HistoryReader::open_source(&source, &watch().for_reader());
-            let (tally, extent) = events::each(&source, reader, origin, &watch(), &mut counting)?;
+            let (tally, extent) = count(&source, origin, &watch())?;
+            let is_own = part.model == programs::MODEL;
+            let checks = Vec::from_iter(
+                is_own.then(|| parts::of_program(&source, manifest, &part.workload)),
+            );
             let (failures, stats) = (Vec::new(), tally.stats());
-            let (checks, tally) = match &manifest.internal.commands {
-                Some(results) => {
-                    let mut checks = commands::history_checks(run, manifest, options);
-                    checks.push(commands::exits(results));
-                    (checks, commands::activity(results, tally))
-                }
-                None => (vec![parts::of_program(&source, manifest, &part.workload)], tally),
-            };
             judged.push((part.workload, HistoryJudged { checks, failures, tally, extent, stats }));
             continue;
         }
@@ -292,7 +307,25 @@ fn judge_histories(
         };
         judged.push((part.workload, of_part));
     }
-    Ok(parts::merge(judged))
+    let mut judged = parts::merge(judged);
+    if manifest.internal.has_late_replies && judged.extent == Extent::Whole {
+        // For its client, an operation with a late reply has still timed out.
+        let watch = Watch::start(limits, options.at_once);
+        (judged.tally, judged.extent) =
+            count(&HistorySource::path(&run.history()), origin, &watch)?;
+        judged.stats.extend(judged.tally.stats());
+    }
+    Ok(judged)
+}
+
+/// Counts the operations of a history without checking them.
+fn count(
+    source: &HistorySource,
+    origin: Origin,
+    watch: &Arc<Watch>,
+) -> Result<(Tally, Extent), JudgeError> {
+    let reader = HistoryReader::open_source(source, &watch.for_reader());
+    events::each(source, reader, origin, watch, &mut events::Counting)
 }
 
 /// Judges the history of one workload, and returns the budget's monitor with the result.

@@ -2,11 +2,8 @@
 
 use results::{Check, CheckVerdict};
 
-use crate::judge::history::tally::Tally;
-
-/// `is_whole`: the run completed, and the tally covers its whole history.
-pub fn check(min: f64, tally: &Tally, is_whole: bool) -> Check {
-    let Tally { ok, invoked, .. } = *tally;
+/// `is_whole`: the run completed, and its whole history was read.
+pub fn check(min: f64, (ok, invoked): (u64, u64), is_whole: bool) -> Check {
     let counts = format!("{ok} of {invoked} operations succeeded");
     let (verdict, remark) = if !is_whole || invoked == 0 {
         (CheckVerdict::Unknown, "the history is empty, or was not checked to its end".to_owned())

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use results::scenario::Mark;
 use results::{Check, CheckVerdict, FaultEvent, FaultOp, Settings};
 
-use super::run_checks::skipped_faults;
+use super::fault_effects::skipped_faults;
 use super::under_faults::scripted_ids;
 use crate::nemesis;
 

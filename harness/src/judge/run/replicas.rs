@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use results::{Check, CheckVerdict};
 use serde_json::{Map, Value as Json};
 
-use super::run_checks::is_settled;
+use super::liveness::is_settled;
 use crate::host::words::{plural, truncate};
 use crate::manifest::Manifest;
 

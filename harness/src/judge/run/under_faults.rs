@@ -9,6 +9,7 @@ use std::time::Duration;
 use results::script::SCRIPT_IDS;
 use results::{FaultEvent, FaultOp, Settings, Span};
 
+use crate::host::time::nanos;
 use crate::judge::history::tally::FaultTimes;
 use crate::manifest::Manifest;
 
@@ -24,7 +25,7 @@ pub fn scripted_ids(scenario: &Settings) -> impl Iterator<Item = u64> {
 /// The period under faults; `None` if no fault took effect. It spans the drawn faults, or the
 /// scripted faults if no drawn fault took effect.
 pub fn times(manifest: &Manifest, faults: &[FaultEvent]) -> Option<FaultTimes> {
-    let first_effect_ns = results::vacuity::first_effect_ns(faults)?;
+    let first_effect_ns = beginning_ns(manifest, faults.iter())?;
     let (from_ns, to_ns) =
         drawn_span(manifest, faults).or_else(|| span(manifest, faults.iter()))?;
     Some(FaultTimes { first_effect_ns, from_ns, to_ns })
@@ -47,6 +48,31 @@ fn drawn_span(manifest: &Manifest, faults: &[FaultEvent]) -> Option<(u64, u64)> 
     span(manifest, faults.iter().filter(|event| !scripted.contains(&event.id)))
 }
 
+/// When the workload's time limit ends.
+pub fn time_limit_ns(manifest: &Manifest) -> u64 {
+    let length_ns = nanos(manifest.scenario.time_limit.0);
+    manifest.times.ready.map_or(u64::MAX, |ready| ready.saturating_add(length_ns))
+}
+
+/// When the first fault that had an effect was injected. The effect of a network fault is recorded
+/// only when it ends.
+pub fn first_injection_ns<'a>(events: impl Iterator<Item = &'a FaultEvent> + Clone) -> Option<u64> {
+    let effective =
+        BTreeSet::from_iter(events.clone().filter(|it| it.shows_effect()).map(|it| it.id));
+    events.filter(|it| effective.contains(&it.id)).map(|it| it.time).min()
+}
+
+/// When the period under faults begins. Old runs count from the first record of an effect.
+fn beginning_ns<'a>(
+    manifest: &Manifest,
+    events: impl Iterator<Item = &'a FaultEvent> + Clone,
+) -> Option<u64> {
+    match manifest.internal.service {
+        Some(_) => first_injection_ns(events),
+        None => results::vacuity::first_effect_ns(events),
+    }
+}
+
 /// From the first effect to the last heal, or to the last injection in a run that was cut short.
 /// The span ends at the time limit at the latest: a fault that is healed later was only extended to
 /// wait for its effect, and the cluster was otherwise healed.
@@ -54,9 +80,7 @@ fn span<'a>(
     manifest: &Manifest,
     events: impl Iterator<Item = &'a FaultEvent> + Clone,
 ) -> Option<(u64, u64)> {
-    let from_ns = results::vacuity::first_effect_ns(events.clone())?;
-    let length_ns = u64::try_from(manifest.scenario.time_limit.0.as_nanos()).unwrap_or(u64::MAX);
-    let limit_ns = manifest.times.ready.map_or(u64::MAX, |ready| ready.saturating_add(length_ns));
+    let (from_ns, limit_ns) = (beginning_ns(manifest, events.clone())?, time_limit_ns(manifest));
     let changes = events.filter(|event| matches!(event.op, FaultOp::Inject | FaultOp::Heal));
     Some((from_ns, changes.map(|event| event.time.min(limit_ns)).fold(from_ns, u64::max)))
 }

@@ -40,6 +40,10 @@ impl Network {
         }
     }
 
+    pub(crate) fn holder(&self, (id, side): (ConnectionId, Side)) -> Option<Holder> {
+        self.connections.get(&id)?.ends[side as usize].holder
+    }
+
     /// Aborts a connection at the request of one end, which gets no error.
     pub(crate) fn disconnect(&mut self, (id, side): (ConnectionId, Side)) {
         if self.end_mut((id, side)).is_some_and(|end| end.stream.take().is_some()) {

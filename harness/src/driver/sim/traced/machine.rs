@@ -48,6 +48,7 @@ use crate::net::{
 };
 use crate::net::{Protocol, netns};
 use crate::observe::{Decoded, Direction, Settings};
+use crate::programs::runner::Owner;
 
 /// A node's place in the machine.
 pub(super) struct Node {
@@ -119,6 +120,8 @@ pub struct Traced {
     pub(super) machine: Machine,
     /// Holds each host's `/tmp`. It is dropped after the machine.
     _roots: Scratch,
+    /// The owners of the open connections from the test commands' host.
+    pub(super) owners: BTreeMap<ConnectionId, Owner>,
     /// Absent for stdio nodes.
     pub(super) client: Option<ClientProgram>,
     pub(super) stdio: Option<Stdio>,
@@ -253,6 +256,7 @@ impl Traced {
             evidence: BTreeMap::new(),
             wires: BTreeMap::new(),
             half_open: BTreeMap::new(),
+            owners: BTreeMap::new(),
             tap: Tap::new(&launcher.system, launcher.nodes.clone(), harness.clone()),
             harness,
             sightings,
@@ -297,6 +301,7 @@ impl Traced {
         }
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();
+        self.report_unix_connections();
         self.report_traces(before);
         self.report_observed();
         for output in outputs {
@@ -457,10 +462,8 @@ impl Traced {
             && !bytes.is_empty()
         {
             self.record_payload(from, bytes);
-            if to == self.nodes.len() && from != to && self.sim.coordinator.is_under_faults() {
-                self.sim.records.recorder.node_replied();
-            }
         }
+        self.report_packet(&packet);
         if from == to {
             self.sim.schedule(
                 self.sim.now + limits::LOOPBACK,
@@ -513,6 +516,7 @@ impl Traced {
             self.sim.records.digest.add_number(Part::Messages, number);
         }
         self.record_payload(from, &datagram.bytes);
+        self.report_traffic((from, to), None);
         let (mut arrivals, bytes) = (Vec::new(), datagram.bytes.len());
         let ends = (from as Endpoint, to as Endpoint);
         self.datagrams.send(self.sim.now, ends.0, ends.1, bytes, datagram, &mut arrivals);

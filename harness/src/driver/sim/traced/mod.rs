@@ -12,6 +12,7 @@
 mod actions;
 mod caveats;
 mod client;
+mod command_traffic;
 mod disk_faults;
 mod elections;
 mod limits;

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::integrity::FileDamage;
-use super::run_checks::LATE_PERCENT_MAX;
+use super::liveness::LATE_PERCENT_MAX;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::host::words::plural;
 use crate::manifest::Manifest;

@@ -1,0 +1,97 @@
+//! Keeps the recovery going until the kinds of operation that succeeded before succeed again.
+//!
+//! An answer is not enough: a node may refuse every write after a restart. The judge draws its own
+//! conclusion from the history.
+
+use std::collections::BTreeMap;
+
+use workloads::{Operation, Outcome};
+
+use crate::manifest::{is_observation, operation_kind};
+
+/// A kind with at least this fraction of the earlier successes is awaited even before it is invoked.
+const FREQUENT_ONE_IN: u64 = 20;
+/// After this many operations of the full workload, a kind that was not invoked is no longer awaited.
+const COMPLETIONS_MAX: u64 = 200;
+
+#[derive(Default)]
+pub struct Successes {
+    /// By workload and kind.
+    kinds: BTreeMap<(usize, &'static str), Counts>,
+    /// Operations of the full workload that were invoked after the last heal.
+    completions: u64,
+}
+
+#[derive(Default)]
+struct Counts {
+    succeeded_before: u64,
+    has_failed: bool,
+    has_succeeded: bool,
+}
+
+/// When an operation was invoked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Period {
+    BeforeHeal,
+    ReadOnly,
+    Healed,
+}
+
+impl Successes {
+    pub fn count(
+        &mut self,
+        workload: usize,
+        operation: &Operation,
+        outcome: &Outcome,
+        period: Period,
+    ) {
+        let is_success = match outcome {
+            Outcome::Ok(_) => true,
+            Outcome::Fail(error) => is_observation(error),
+            Outcome::Info(_) => false,
+        };
+        let kind = operation_kind(operation.f, &operation.value);
+        let counts = self.kinds.entry((workload, kind)).or_default();
+        self.completions += u64::from(period == Period::Healed);
+        match (period, is_success) {
+            (Period::BeforeHeal, _) => counts.succeeded_before += u64::from(is_success),
+            (_, true) => counts.has_succeeded = true,
+            (_, false) => counts.has_failed = true,
+        }
+    }
+
+    /// Whether a kind has yet to succeed again.
+    pub fn are_awaited(&self) -> bool {
+        let total: u64 = self.kinds.values().map(|it| it.succeeded_before).sum();
+        let is_expected = |it: &Counts| {
+            self.completions < COMPLETIONS_MAX && it.succeeded_before * FREQUENT_ONE_IN >= total
+        };
+        let mut missing =
+            self.kinds.values().filter(|it| it.succeeded_before > 0 && !it.has_succeeded);
+        missing.any(|it| it.has_failed || is_expected(it))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frequent_and_failing_kinds_are_awaited_if_they_succeeded_before() {
+        let mut successes = Successes::default();
+        let mut count = |times: u64, f, is_ok: bool, period| {
+            let operation = Operation { f, key: None, value: 1.into() };
+            let outcome = if is_ok { Outcome::Ok(1.into()) } else { Outcome::Fail("abort".into()) };
+            (0..times).for_each(|_| successes.count(0, &operation, &outcome, period));
+            successes.are_awaited()
+        };
+        count(100, "read", true, Period::BeforeHeal);
+        count(100, "write", true, Period::BeforeHeal);
+        count(1, "rare", true, Period::BeforeHeal);
+        assert!(count(COMPLETIONS_MAX, "read", true, Period::ReadOnly), "no write was tried");
+        assert!(!count(COMPLETIONS_MAX, "read", true, Period::Healed), "writes have ceased");
+        assert!(!count(1, "new", false, Period::Healed));
+        assert!(count(1, "rare", false, Period::Healed));
+        assert!(!count(1, "rare", true, Period::Healed));
+    }
+}

@@ -1,0 +1,198 @@
+//! Counts the outcomes of each kind of operation or test command in a run's history.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+
+use results::RunDir;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use super::parts;
+use crate::judge::history::tally::FaultTimes;
+use crate::judge::signature::text;
+use crate::manifest::{Manifest, STOPPED, is_observation, operation_kind};
+
+/// The kinds that do not write. Any other name may, also one of a user's workload.
+const READS: [&str; 16] = [
+    "committed",
+    "contains",
+    "dequeue",
+    "drain",
+    "echo",
+    "fetch",
+    "get",
+    "list",
+    "poll",
+    "query",
+    "range",
+    "read",
+    "scan",
+    "select",
+    "txn",
+    "watch",
+];
+
+#[derive(Deserialize)]
+struct Line {
+    process: Json,
+    r#type: String,
+    f: String,
+    #[serde(default)]
+    key: Json,
+    #[serde(default)]
+    value: Json,
+    #[serde(default)]
+    error: Option<String>,
+    #[serde(default)]
+    time: u64,
+}
+
+/// The outcomes of a run's operations. Late replies do not count.
+#[derive(Default)]
+pub struct Activity {
+    /// Sorted by workload and name.
+    pub kinds: Vec<Kind>,
+    /// The operations that were invoked within the time limit, and those of them that succeeded.
+    pub invoked_in_test: u64,
+    pub ok_in_test: u64,
+    /// Whether a command that succeeded or was stopped overlaps the span of the faults.
+    pub overlaps_faults: bool,
+    /// How often each error occurred after the last heal, without its numbers.
+    pub errors_after_heal: BTreeMap<String, u64>,
+}
+
+/// The outcomes of one kind of operation, or of one command.
+#[derive(Clone, Default)]
+pub struct Kind {
+    /// The index of its workload.
+    pub part: usize,
+    pub name: String,
+    /// By the time of invocation.
+    pub before_heal: Outcomes,
+    pub after_heal: Outcomes,
+    pub first_error: String,
+    pub last_error: String,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Outcomes {
+    pub ok: u64,
+    /// Failures that observed the state, such as that of a compare-and-set.
+    pub observed: u64,
+    /// Other failures, and indeterminate outcomes.
+    pub failed: u64,
+}
+
+impl Outcomes {
+    pub fn succeeded(self) -> u64 {
+        self.ok + self.observed
+    }
+}
+
+impl Kind {
+    pub fn succeeded(&self) -> u64 {
+        self.before_heal.succeeded() + self.after_heal.succeeded()
+    }
+
+    pub fn failed(&self) -> u64 {
+        self.before_heal.failed + self.after_heal.failed
+    }
+}
+
+/// Whether operations of this kind may write.
+pub fn may_write(kind: &str) -> bool {
+    !kind.to_lowercase().split(['-', '_']).any(|word| READS.contains(&word))
+}
+
+impl Activity {
+    /// Reads the history, and skips its unreadable lines.
+    pub fn of(run: &RunDir, manifest: &Manifest, faults: Option<FaultTimes>) -> Activity {
+        let mut activity = Activity::default();
+        let Ok(history) = File::open(run.history()) else { return activity };
+        let (clients, parts) =
+            (i64::from(manifest.scenario.clients.max(1)), parts::of(manifest).len());
+        let healed_at = manifest.times.healed_at.unwrap_or(u64::MAX);
+        let test_ends_at = super::under_faults::time_limit_ns(manifest).min(healed_at);
+        let has_commands = manifest.internal.commands.is_some();
+        let (mut kinds, mut invoked) = (BTreeMap::<(usize, String), Kind>::new(), HashMap::new());
+        for line in BufReader::new(history).lines().map_while(Result::ok) {
+            let Ok(line) = serde_json::from_str::<Line>(&line) else { continue };
+            let Some(process) = line.process.as_i64() else { continue };
+            if has_commands && line.f != "during" {
+                continue;
+            }
+            if line.r#type == "invoke" {
+                invoked.insert(process, line.time);
+                activity.invoked_in_test += u64::from(line.time < test_ends_at);
+                continue;
+            }
+            let began = invoked.remove(&process).unwrap_or(line.time);
+            let name = line.key.as_str().filter(|_| has_commands);
+            let name = name.unwrap_or(operation_kind(&line.f, &line.value)).to_owned();
+            let kind = kinds.entry((parts::owner(process, clients, parts), name)).or_default();
+            let outcomes =
+                if began < healed_at { &mut kind.before_heal } else { &mut kind.after_heal };
+            let (is_ok, error) = (line.r#type == "ok", line.error.unwrap_or_default());
+            let is_stopped = has_commands && error == STOPPED;
+            activity.overlaps_faults |= (is_ok || is_stopped)
+                && faults.is_some_and(|it| began < it.to_ns && line.time > it.from_ns);
+            if is_ok {
+                outcomes.ok += 1;
+                activity.ok_in_test += u64::from(began < test_ends_at);
+            } else if is_observation(&error) {
+                outcomes.observed += 1;
+            } else if !is_stopped {
+                outcomes.failed += 1;
+                if line.time > healed_at {
+                    *activity.errors_after_heal.entry(text::of(&error)).or_default() += 1;
+                }
+                if kind.first_error.is_empty() {
+                    kind.first_error.clone_from(&error);
+                }
+                kind.last_error = error;
+            }
+        }
+        let kinds = kinds.into_iter().map(|((part, name), kind)| Kind { part, name, ..kind });
+        Activity { kinds: kinds.collect(), ..activity }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn operations_are_counted_by_kind_and_by_the_time_of_their_invocation() {
+        let temp = tempfile::tempdir().unwrap();
+        let run = RunDir::create(temp.path(), 0, || 1).unwrap();
+        let mut manifest = crate::testing::manifest();
+        (manifest.times.ready, manifest.times.healed_at) = (Some(0), Some(50));
+        manifest.scenario.time_limit.0 = Duration::from_nanos(30);
+        let lines = [
+            (10, "ok", json!([["r", 1, null]]), ""),
+            (20, "fail", json!([["w", 1, 2]]), "term 3"),
+            (45, "ok", json!([["w", 1, 2]]), ""),
+            (60, "info", json!([["w", 1, 2]]), "term 4"),
+            (70, "fail", json!([["w", 1, 2]]), "precondition-failed"),
+        ];
+        let events = lines.iter().flat_map(|(time, outcome, value, error)| {
+            [(*time, "invoke"), (time + 9, outcome)].map(|(time, kind)| {
+                json!({ "time": time, "process": 0, "type": kind, "f": "txn", "value": value, "error": error })
+            })
+        });
+        let history = events.map(|it| format!("{it}\n")).collect::<String>();
+        std::fs::write(run.history(), history + "{\"torn").unwrap();
+        let activity = Activity::of(&run, &manifest, None);
+        let [reads, writes] = &activity.kinds[..] else { panic!("two kinds") };
+        assert!(!may_write(&reads.name) && may_write(&writes.name));
+        let counts = |it: Outcomes| (it.ok, it.observed, it.failed);
+        assert_eq!([writes.before_heal, writes.after_heal].map(counts), [(1, 0, 1), (0, 1, 1)]);
+        assert_eq!((activity.ok_in_test, activity.invoked_in_test), (1, 2));
+        assert_eq!(activity.errors_after_heal, [("term #".to_owned(), 1)].into());
+    }
+}

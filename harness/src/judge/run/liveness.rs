@@ -1,0 +1,432 @@
+//! `liveness`: after the last heal the system served again.
+//!
+//! The coordinator records the conditions that it can observe, such as a missing leader. The others
+//! follow from the history. An unmet condition is a violation only if the system is to blame.
+
+use std::time::Duration;
+
+use results::manifest::{Recovery, RunOutcome};
+use results::scenario::Mode;
+use results::{Check, CheckVerdict};
+use serde_json::json;
+
+use super::activity::{Activity, Kind};
+use crate::host::stalls;
+use crate::host::words::plural;
+use crate::judge::compat;
+use crate::manifest::{Manifest, Service};
+
+/// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
+pub(super) const LATE_PERCENT_MAX: u64 = 5;
+/// If the harness stalled for longer after the last heal, its final observations may be incomplete.
+const STANDSTILL_MAX_NS: u64 = 1_000_000_000;
+
+/// The fewest probes that show whether the host was responsive.
+const PROBES_MIN: u64 = 20;
+
+/// A lack of progress is a violation only if the wait was at least this many election timeouts
+/// long.
+pub const ELECTIONS_MIN: u32 = 20;
+
+/// The wait must also span this many operation timeouts, because requests from before the heal may
+/// block clients for that long.
+pub const OP_TIMEOUTS_MIN: u32 = 2;
+
+/// The check that a healed cluster makes progress.
+pub const LIVENESS: &str = "liveness";
+
+/// Fewer failures of an operation say nothing, and more are needed to blame the system.
+const FAILURES_MIN: u64 = 3;
+const FAILURES_TO_BLAME: u64 = 20;
+
+/// The maximum number of distinct errors that a violation quotes.
+const QUOTED_MAX: usize = 3;
+
+/// Work that succeeded before the last heal, and not after it.
+#[derive(Default)]
+pub struct Shortfall {
+    /// The conditions for which the system is to blame.
+    pub blamed: Vec<String>,
+    /// The conditions that may also be its design, or a mistake of the test.
+    pub doubts: Vec<String>,
+    /// The kinds that were tried too rarely to tell.
+    pub untried: Vec<String>,
+}
+
+impl Shortfall {
+    /// `has_faults`: whether a fault took effect.
+    pub fn of(manifest: &Manifest, activity: &Activity, has_faults: bool) -> Shortfall {
+        let mut shortfall = Shortfall::default();
+        let (Some(service), Some(recovery)) = (&manifest.internal.service, &manifest.recovery)
+        else {
+            return shortfall;
+        };
+        if manifest.internal.commands.is_none() {
+            activity.kinds.iter().for_each(|kind| shortfall.add_operation(manifest, kind));
+            return shortfall;
+        }
+        // A restart may take as long as the first start, or longer.
+        let start_ns = manifest.times.ready.unwrap_or(0);
+        let is_dead = service.served_again.is_empty() && recovery.waited_ns / 2 >= start_ns;
+        shortfall.add_commands(service, &activity.kinds, is_dead, has_faults);
+        shortfall
+    }
+
+    fn add(&mut self, is_blamed: bool, condition: String) {
+        (if is_blamed { &mut self.blamed } else { &mut self.doubts }).push(condition);
+    }
+
+    fn add_operation(&mut self, manifest: &Manifest, kind: &Kind) {
+        let Kind { name, before_heal, after_heal, last_error, .. } = kind;
+        if before_heal.succeeded() == 0 || after_heal.succeeded() > 0 {
+            return;
+        }
+        // A user's workload may exhaust something, after which the system is right to refuse.
+        let part = &super::parts::of(manifest)[kind.part];
+        let is_built_in = workloads::catalogue::named(&part.workload).is_some();
+        match after_heal.failed {
+            0 => {}
+            1..FAILURES_MIN => self.untried.push(format!("`{name}`")),
+            failed => self.add(
+                is_built_in && failed >= FAILURES_TO_BLAME,
+                format!("none of {failed} operations `{name}` succeeded after the last heal ({last_error})"),
+            ),
+        }
+    }
+
+    /// `is_dead`: no command was served for longer than a start takes.
+    fn add_commands(&mut self, service: &Service, kinds: &[Kind], is_dead: bool, has_faults: bool) {
+        for Kind { name, before_heal, after_heal, last_error, .. } in kinds {
+            let is_due = service.repeatable.contains(name) && before_heal.ok > 0;
+            match after_heal.failed {
+                _ if !is_due || service.served_again.contains(name) => {}
+                0 => self.untried.push(name.clone()),
+                failed => self.add(
+                    is_dead && service.is_unanswered,
+                    format!(
+                        "{name} did not succeed in {} after the last heal ({last_error})",
+                        plural(failed, "invocation")
+                    ),
+                ),
+            }
+        }
+        if !self.blamed.is_empty() {
+            self.blamed.push("no node answered a command".to_owned());
+        }
+        for node in &service.closed {
+            // While others serve, it may be a standby that listens only when it is active.
+            self.add(is_dead, format!("{node} listened before the faults, and no longer does"));
+        }
+        if !self.blamed.is_empty() || !self.doubts.is_empty() {
+            return;
+        }
+        if service.is_late {
+            self.add(false, "the nodes served again only after the recovery limit".to_owned());
+        } else if has_faults && service.served_again.is_empty() {
+            self.add(
+                false,
+                "no command both used a node and succeeded after the last heal".to_owned(),
+            );
+        }
+    }
+}
+
+/// The check.
+pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -> Check {
+    let Some(recovery) = &manifest.recovery else {
+        let reason = "the run ended before the recovery phase";
+        return Check::new(LIVENESS, CheckVerdict::Skipped, reason);
+    };
+    let unmet = if recovery.unmet.is_empty() { &shortfall.blamed } else { &recovery.unmet };
+    if !unmet.is_empty() {
+        return stuck(manifest, activity, &Recovery { unmet: unmet.clone(), ..recovery.clone() });
+    }
+    let waited_s = recovery.waited_ns as f64 / 1e9;
+    if !shortfall.doubts.is_empty() {
+        let reason = format!("{}; the wait lasted {waited_s:.1} s", shortfall.doubts.join("; "));
+        return Check::new(LIVENESS, CheckVerdict::Unknown, reason).with_advice(
+            "See in `whitewater logs` whether the nodes recovered. Raise --recovery-limit for a slow \
+             system. A test must keep using the nodes after the last heal, and a node that need not \
+             listen again needs a health check.",
+        );
+    }
+    let is_only_ready = manifest.internal.commands.is_some()
+        && manifest.internal.service.as_ref().is_none_or(|it| it.served_again.is_empty());
+    let what = if is_only_ready { "all nodes were ready" } else { "progress" };
+    Check::new(LIVENESS, CheckVerdict::Valid, format!("{what} {waited_s:.2} s after the last heal"))
+}
+
+/// The check of a run with unmet conditions.
+fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check {
+    let (unmet, waited_s) = (recovery.unmet.join("; "), recovery.waited_ns as f64 / 1e9);
+    let timeouts = waited_s / (manifest.election_timeout_ms_max() as f64 / 1e3);
+    let lagging = match &manifest.internal.service {
+        Some(service) => service.lagging.clone(),
+        None => compat::lagging_nodes(&recovery.unmet),
+    };
+    let names = Vec::from_iter(lagging.iter().map(|it| it.as_str())).join(" and ");
+    let who = if lagging.is_empty() { String::new() } else { format!("{names} made ") };
+    let what = format!(
+        "{who}no progress within {waited_s:.1} s ({timeouts:.0} election timeouts) of the last heal"
+    );
+    let (verdict, reason) = match why_undecided(manifest, recovery) {
+        None => {
+            let probes = match manifest.scenario.mode {
+                Mode::Lockstep => "in virtual time".to_owned(),
+                _ => format!("{} probes of the host were on time", recovery.probes),
+            };
+            (CheckVerdict::Violation, format!("{what}: {unmet} ({probes}){}", errors(activity)))
+        }
+        Some(why) => (CheckVerdict::Unknown, format!("{what}, but {why}: {unmet}")),
+    };
+    let mut check = Check::new(LIVENESS, verdict, reason).with_evidence(json!(recovery));
+    if manifest.byzantine_leader.is_some() {
+        check = check.with_advice(
+            "Let correct nodes answer clients themselves, or name other nodes with --byzantine.",
+        );
+    }
+    if lagging.is_empty() || verdict != CheckVerdict::Violation {
+        return check;
+    }
+    check.add_evidence(|it| it.nodes = lagging);
+    check.with_headline(&format!(
+        "Lagging replica: after the last heal the cluster served clients, but by `status` {names} \
+         did not catch up."
+    ))
+}
+
+/// A clause with the most frequent errors after the last heal, which help to tell causes apart.
+fn errors(activity: &Activity) -> String {
+    let mut counts = Vec::from_iter(&activity.errors_after_heal);
+    counts.sort_by_key(|(_, count)| u64::MAX - *count);
+    let quoted = counts.iter().take(QUOTED_MAX).map(|(error, count)| format!("{error} ({count})"));
+    match quoted.collect::<Vec<_>>().join(", ") {
+        quoted if quoted.is_empty() => quoted,
+        quoted => format!("; clients' errors: {quoted}"),
+    }
+}
+
+/// Whether the run completed its recovery phase on a responsive host.
+pub fn is_settled(manifest: &Manifest) -> bool {
+    let is_responsive = |recovery: &Recovery| {
+        manifest.scenario.mode == Mode::Lockstep || !has_late_probes(recovery)
+    };
+    manifest.outcome == RunOutcome::Completed
+        && manifest.recovery.as_ref().is_none_or(is_responsive)
+        && stalls::of(manifest).healed_ns <= STANDSTILL_MAX_NS
+}
+
+fn has_late_probes(recovery: &Recovery) -> bool {
+    recovery.late_probes.saturating_mul(100) > recovery.probes.saturating_mul(LATE_PERCENT_MAX)
+}
+
+/// The reason, if any, why a lack of progress may not be the system's fault.
+fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
+    if let Some(exit) = manifest.exits.iter().find(|exit| exit.excuse.is_some()) {
+        return Some(format!("node {} was down because of the harness or the host", exit.node));
+    }
+    if let Some(breach) = manifest.breaches.first() {
+        return Some(format!(
+            "replies of node {} could not be parsed: see node-contract",
+            breach.node
+        ));
+    }
+    if let Some(leader) = manifest.byzantine_leader.clone() {
+        return Some(format!(
+            "correct nodes leave clients to the leader {leader}, which is Byzantine, and whose \
+             replies clients do not trust"
+        ));
+    }
+    let scenario = &manifest.scenario;
+    let timeout = Duration::from_millis(manifest.election_timeout_ms_max());
+    let least = timeout
+        .saturating_mul(ELECTIONS_MIN)
+        .max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS_MIN));
+    if Duration::from_nanos(recovery.waited_ns) < least {
+        return Some(format!(
+            "a wait of less than {:.1} s ({ELECTIONS_MIN} election timeouts, {OP_TIMEOUTS_MIN} \
+             operation timeouts) is inconclusive",
+            least.as_secs_f64()
+        ));
+    }
+    let stalled_ns = stalls::of(manifest).healed_ns;
+    if stalled_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
+        let stalled_s = stalled_ns as f64 / 1e9;
+        return Some(format!("the harness or the machine stalled for {stalled_s:.1} s"));
+    }
+    let is_responsive = recovery.probes >= PROBES_MIN && !has_late_probes(recovery);
+    // Virtual time does not depend on the machine's speed.
+    let is_responsive = is_responsive || scenario.mode == Mode::Lockstep;
+    (!is_responsive).then(|| {
+        format!(
+            "the machine may have been too busy ({} of {} probes were late; at least \
+             {PROBES_MIN} probes are needed)",
+            recovery.late_probes, recovery.probes
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::NodeId;
+    use results::evidence::Evidence;
+    use results::manifest::UnexpectedExit;
+
+    use super::*;
+    use crate::judge::run::activity::Outcomes;
+    use crate::testing::manifest;
+
+    fn liveness(manifest: &Manifest) -> Check {
+        check(manifest, &Activity::default(), &Shortfall::default())
+    }
+
+    fn exit(excuse: Option<&str>) -> UnexpectedExit {
+        let (node, excuse) = (NodeId::new("n2"), excuse.map(str::to_owned));
+        UnexpectedExit {
+            time: 1,
+            node,
+            incarnation: 1,
+            status: String::new(),
+            excuse,
+            log_tail: Vec::new(),
+        }
+    }
+
+    fn recovery(unmet: &[&str], waited_s: u64, probes: u64, late_probes: u64) -> Recovery {
+        let unmet = unmet.iter().map(|&why| why.to_owned()).collect();
+        let limit_ns = 30_000_000_000;
+        let waited_ns = waited_s * 1_000_000_000;
+        Recovery { waited_ns, limit_ns, unmet, probes, late_probes }
+    }
+
+    #[test]
+    fn a_lack_of_progress_is_a_violation_only_on_a_responsive_host() {
+        use CheckVerdict::{Skipped, Unknown, Valid, Violation};
+        assert_eq!(liveness(&manifest()).verdict, Skipped);
+        let stuck: &[&str] = &["no node reports being the leader"];
+        for (recovery, verdict, why) in [
+            (recovery(&[], 2, 0, 0), Valid, "progress 2.00 s"),
+            (recovery(stuck, 30, 600, 0), Violation, "no node reports"),
+            // Up to 5% of the probes may be late.
+            (recovery(stuck, 30, 600, 30), Violation, "no node reports"),
+            (recovery(stuck, 30, 600, 31), Unknown, "31 of 600 probes"),
+            (recovery(stuck, 30, 19, 0), Unknown, "0 of 19 probes"),
+            (recovery(stuck, 30, 0, 0), Unknown, "0 of 0 probes"),
+            // Twenty maximum election timeouts are 12 s.
+            (recovery(stuck, 12, 600, 0), Violation, "no node reports"),
+            (recovery(stuck, 11, 600, 0), Unknown, "12.0 s"),
+        ] {
+            let manifest = update!(Manifest { recovery: Some(recovery.clone()), ..manifest() });
+            let check = liveness(&manifest);
+            assert_eq!(check.verdict, verdict, "{recovery:?}");
+            assert!(check.reason.contains(why), "{}", check.reason);
+        }
+    }
+
+    #[test]
+    fn a_lagging_replica_is_distinguished_from_a_stalled_cluster() {
+        let check = |unmet: &[&str]| {
+            liveness(&update!(Manifest {
+                recovery: Some(recovery(unmet, 30, 600, 0)),
+                ..manifest()
+            }))
+        };
+        let lags = "n3 has applied up to 39, but 40 was committed before the last heal";
+        let one = check(&[lags]);
+        assert!(one.headline().unwrap().contains("n3 did not catch up"), "{one:?}");
+        assert!(one.detail().starts_with("n3 made no progress within"), "{one:?}");
+        let two = check(&["n2 does not answer `status`", lags]);
+        assert_eq!(Evidence::of(&two).nodes, ["n2", "n3"].map(NodeId::new));
+        let all = check(&["no node reports being the leader", lags]);
+        assert!(all.reason.starts_with("no progress within"), "{all:?}");
+    }
+
+    #[test]
+    fn the_minimum_wait_uses_the_actual_election_timeout() {
+        let recovery = Some(recovery(&["no node reports being the leader"], 30, 600, 0));
+        let mut manifest = update!(Manifest { recovery, ..manifest() });
+        manifest.real_election_timeout_ms_max = Some(2_000);
+        let check = liveness(&manifest);
+        assert_eq!(check.verdict, CheckVerdict::Unknown);
+        assert!(check.reason.contains("40.0 s"), "{}", check.reason);
+        manifest.real_election_timeout_ms_max = Some(1_500);
+        assert_eq!(liveness(&manifest).verdict, CheckVerdict::Violation);
+    }
+
+    #[test]
+    fn an_excused_exit_leaves_liveness_undecided() {
+        let recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
+        let excused = vec![exit(Some("out of memory"))];
+        let manifest = update!(Manifest { recovery, exits: excused, ..manifest() });
+        assert_eq!(liveness(&manifest).verdict, CheckVerdict::Unknown);
+        let manifest = update!(Manifest { exits: vec![exit(None)], ..manifest });
+        assert_eq!(liveness(&manifest).verdict, CheckVerdict::Violation);
+    }
+
+    #[test]
+    fn a_byzantine_leader_leaves_liveness_undecided() {
+        let mut manifest = manifest();
+        manifest.recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
+        manifest.byzantine_leader = Some(NodeId::new("n2"));
+        let check = liveness(&manifest);
+        assert_eq!(check.verdict, CheckVerdict::Unknown);
+        assert!(check.reason.contains("the leader n2"), "{}", check.reason);
+    }
+
+    #[test]
+    fn a_long_operation_timeout_leaves_liveness_undecided() {
+        let mut manifest = manifest();
+        manifest.recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
+        manifest.scenario.op_timeout.0 = Duration::from_secs(20);
+        assert_eq!(liveness(&manifest).verdict, CheckVerdict::Unknown);
+    }
+
+    /// The verdict if the kind `write` succeeded before the last heal, and then failed this often.
+    fn after_failures(manifest: &Manifest, failed: u64) -> CheckVerdict {
+        let [before_heal, after_heal] =
+            [(9, 0), (0, failed)].map(|(ok, failed)| Outcomes { ok, observed: 0, failed });
+        let kind = Kind { name: "write".into(), before_heal, after_heal, ..Kind::default() };
+        let activity = Activity { kinds: vec![kind], ..Activity::default() };
+        check(manifest, &activity, &Shortfall::of(manifest, &activity, true)).verdict
+    }
+
+    #[test]
+    fn refusals_blame_the_system_only_if_they_are_many_and_the_workload_is_built_in() {
+        use CheckVerdict::{Unknown, Valid, Violation};
+        let mut manifest =
+            update!(Manifest { recovery: Some(recovery(&[], 30, 600, 0)), ..manifest() });
+        assert_eq!(after_failures(&manifest, 20), Valid, "an old run keeps its rule");
+        manifest.internal.service = Some(Service::default());
+        assert_eq!([2, 3, 20].map(|it| after_failures(&manifest, it)), [Valid, Unknown, Violation]);
+        manifest.scenario.workload = "tickets.toml".into();
+        assert_eq!(after_failures(&manifest, 20), Unknown);
+    }
+
+    #[test]
+    fn failing_commands_blame_only_nodes_that_stay_silent_for_longer_than_a_start() {
+        use CheckVerdict::{Unknown, Valid, Violation};
+        let verdict = |start_s: u64, change: fn(&mut Service)| {
+            let mut manifest =
+                update!(Manifest { recovery: Some(recovery(&[], 30, 600, 0)), ..manifest() });
+            let mut service = Service { repeatable: ["write".into()].into(), ..Service::default() };
+            change(&mut service);
+            manifest.times.ready = Some(start_s * 1_000_000_000);
+            (manifest.internal.service, manifest.internal.commands) =
+                (Some(service), Some(Default::default()));
+            after_failures(&manifest, 5)
+        };
+        fn served(service: &mut Service) -> &mut Service {
+            service.served_again.insert("write".into());
+            service
+        }
+        assert_eq!(verdict(1, |it| _ = served(it)), Valid);
+        assert_eq!(verdict(1, |_| {}), Unknown);
+        assert_eq!(
+            [1, 16].map(|start_s| verdict(start_s, |it| it.is_unanswered = true)),
+            [Violation, Unknown]
+        );
+        assert_eq!(verdict(1, |it| it.closed.push("n1".into())), Violation);
+        assert_eq!(verdict(1, |it| served(it).closed.push("n1".into())), Unknown);
+        assert_eq!(verdict(1, |it| served(it).is_late = true), Unknown);
+    }
+}

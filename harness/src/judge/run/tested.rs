@@ -1,0 +1,319 @@
+//! The rule that decides whether a run tested anything. It is the same for every kind of client.
+//!
+//! A run is valid only if a fault took effect, the nodes served under the faults, a write succeeded,
+//! and the system served again after the last heal. The first three are the check `vacuity`, and the
+//! last is `liveness`.
+//!
+//! A run without [`Service`] predates parts of the rule, and is judged without them.
+
+use results::fault_group::Group;
+use results::vacuity::{self, Activity as Counts};
+use results::{Check, CheckVerdict, FaultCount, FaultEvent};
+
+use super::activity::{Activity, Kind, may_write};
+use super::liveness::{self, Shortfall};
+use super::{commands, fault_effects, parts, under_faults};
+use crate::coordinator::REJECTIONS;
+use crate::judge::history::findings::Extent;
+use crate::judge::history::tally::Tally;
+use crate::manifest::{BlindSpot, Manifest, Service};
+
+/// A kind that never succeeded makes a run vacuous if it failed this often.
+const FAILURES_MIN: u64 = 20;
+/// A rarer one is named if it failed this often.
+const FAILURES_NAMED: u64 = 3;
+
+/// The evidence of a run.
+pub struct Records<'a> {
+    pub manifest: &'a Manifest,
+    pub faults: &'a [FaultEvent],
+    pub activity: &'a Activity,
+    /// `None` if the history is unreadable.
+    pub history: Option<(Tally, Extent)>,
+    /// The system has no protocol family, and its nodes sent each other no messages.
+    pub are_nodes_silent: bool,
+    /// Whether the history that test commands wrote has writes, and none of them succeeded.
+    pub have_commands_failed_to_write: bool,
+}
+
+/// The conclusion of the rule.
+pub struct Tested {
+    pub vacuity: Option<Check>,
+    pub liveness: Check,
+    /// The limits of a valid verdict.
+    pub not_covered: Vec<String>,
+}
+
+/// Applies the rule.
+pub fn judge(records: &Records<'_>) -> Tested {
+    let Records { manifest, faults, activity, .. } = *records;
+    let has_faults = faults.iter().any(FaultEvent::shows_effect);
+    let shortfall = Shortfall::of(manifest, activity, has_faults);
+    let mut liveness = liveness::check(manifest, activity, &shortfall);
+    let is_rejected =
+        |kind: &&Kind| REJECTIONS.iter().any(|error| kind.first_error.ends_with(error));
+    if let Some(kind) = records.unserved(FAILURES_MIN).find(is_rejected)
+        && liveness.verdict == CheckVerdict::Violation
+    {
+        let reason = format!("the system does not support the workload: {}", never_succeeded(kind));
+        liveness = Check::new(&liveness.name, CheckVerdict::Unknown, reason);
+    }
+    let vacuity = records.history.map(|(tally, extent)| match extent {
+        Extent::Whole => records.vacuity(&tally),
+        Extent::UpTo { line } => {
+            let reason = format!("the history was read only up to line {line}: the budget ended");
+            Check::new("vacuity", CheckVerdict::Unknown, reason)
+        }
+    });
+    Tested { vacuity, liveness, not_covered: records.not_covered(&shortfall) }
+}
+
+/// A reason why a run is vacuous, and its remedy.
+type Gap = (String, Option<&'static str>);
+
+impl Records<'_> {
+    fn service(&self) -> Option<&Service> {
+        self.manifest.internal.service.as_ref()
+    }
+
+    fn vacuity(&self, tally: &Tally) -> Check {
+        let mut faults = fault_effects::required(&self.manifest.scenario, self.faults);
+        faults.retain(|it| !self.had_nothing_to_affect(it));
+        let (ok, ok_invoked_after_first_effect) = (tally.ok, tally.ok_invoked_after_first_effect);
+        let counts = Counts { ok, ok_invoked_after_first_effect, faults };
+        let mut check = vacuity::check(&counts, self.manifest.scenario.min_ok);
+        if let Some(gap) = self.idle_commands() {
+            return Check::new(&check.name, CheckVerdict::Unknown, gap).with_advice(
+                "Commands must use the nodes, which WHITEWATER_NODES lists, and some must succeed \
+                 after the first fault. Try --faults none, then a longer --fault-interval. Only \
+                 --mode lockstep can see a connection to a Unix socket.",
+            );
+        }
+        let mut gaps = self.unwritten();
+        gaps.extend(self.missing_faults(check.verdict == CheckVerdict::Valid));
+        // If nothing succeeded after the first effect, `vacuity::check` has reported that instead.
+        let starved = under_faults::starved(self.manifest, self.faults, tally.ok_under_faults);
+        gaps.extend(starved.filter(|_| ok_invoked_after_first_effect > 0).map(|why| {
+            let to_do = "Give the system time to recover between faults: raise --fault-interval, \
+                         lower --fault-duration, or select fewer --faults.";
+            (why, Some(to_do))
+        }));
+        if let Some(to_do) = gaps.iter().find_map(|gap| gap.1) {
+            check = check.with_advice(to_do);
+        }
+        if !gaps.is_empty() {
+            let reasons = gaps.into_iter().map(|gap| gap.0).chain([check.reason]);
+            check.reason = Vec::from_iter(reasons.filter(|it| !it.is_empty())).join("; ");
+            check.verdict = CheckVerdict::Unknown;
+        }
+        check
+    }
+
+    /// Whether this is a fault of the messages between nodes that exchange none.
+    fn had_nothing_to_affect(&self, fault: &FaultCount) -> bool {
+        self.are_nodes_silent
+            && fault.injected > 0
+            && Group::of_fault(&fault.fault).is_some_and(Group::acts_on_peer_messages)
+    }
+
+    /// Faults happened. `is_unreported`: no kind of fault is known to be ineffective yet.
+    fn missing_faults(&self, is_unreported: bool) -> Vec<Gap> {
+        let refused = fault_effects::refused_faults(&self.manifest.scenario.faults, self.faults);
+        let triggers = self.manifest.unsupported_triggers.iter().filter(|it| !refused.contains(it));
+        let trigger_to_do = "Give the trigger what it needs, or remove what waits for it. Triggers are \
+                             armed after the start; `whitewater list sites` finds the names of sites.";
+        let fault_to_do = "Give the fault what it needs, or remove it from --faults.";
+        let mut gaps = Vec::from_iter(refused.iter().map(|it| (it.clone(), Some(fault_to_do))));
+        gaps.extend(triggers.map(|it| (it.clone(), Some(trigger_to_do))));
+        let counts = vacuity::count_faults(self.faults);
+        let has_none = !counts.is_empty()
+            && counts.iter().all(|it| it.effective == 0 && !self.had_nothing_to_affect(it));
+        if has_none && self.service().is_some() && is_unreported && gaps.is_empty() {
+            let why =
+                fault_effects::all_skipped(self.faults).unwrap_or("no fault took effect".into());
+            gaps.push((why, Some("Select faults that this cluster admits, or --faults none.")));
+        }
+        gaps
+    }
+
+    /// Nodes served under the faults: the reason, if they served no test command then.
+    fn idle_commands(&self) -> Option<String> {
+        let results = self.manifest.internal.commands.as_ref()?;
+        self.manifest.times.healed_at?;
+        let first_fault = under_faults::first_injection_ns(self.faults.iter()).unwrap_or(0);
+        let has_worked = results.worked_until > first_fault;
+        match results.failures.last() {
+            _ if has_worked && self.manifest.internal.nodes_replied != Some(false) => None,
+            Some(failure) if !has_worked => {
+                Some(format!("no command succeeded under faults: {}", commands::describe(failure)))
+            }
+            _ => Some("no node sent data to a command under faults".to_owned()),
+        }
+    }
+
+    /// The kinds of operation that failed at least this often, and never succeeded.
+    fn unserved(&self, failures_min: u64) -> impl Iterator<Item = &Kind> {
+        let (manifest, parts) = (self.manifest, parts::of(self.manifest));
+        self.activity.kinds.iter().filter(move |kind| {
+            let is_exempt = match manifest.internal.service {
+                Some(_) => {
+                    manifest.internal.commands.is_some() || manifest.untested.contains(&kind.name)
+                }
+                None => {
+                    manifest.internal.commands.is_some() || parts[kind.part].model == "cas-register"
+                }
+            };
+            kind.succeeded() == 0 && kind.failed() >= failures_min && !is_exempt
+        })
+    }
+
+    /// Something was written, and every frequent kind of operation succeeded.
+    fn unwritten(&self) -> Vec<Gap> {
+        let mut gaps = Vec::from_iter(self.unserved(FAILURES_MIN).map(never_succeeded));
+        let is_judged = self.service().is_some() && self.manifest.internal.commands.is_none();
+        for (at, part) in parts::of(self.manifest).iter().enumerate() {
+            let kinds = self.activity.kinds.iter();
+            let mut writes = kinds.filter(|it| it.part == at && may_write(&it.name)).peekable();
+            let has_failed = writes.peek().is_some()
+                && writes.all(|it| it.before_heal.ok + it.after_heal.ok == 0);
+            if has_failed && is_judged && gaps.is_empty() {
+                gaps.push(format!("no write of the workload {} succeeded", part.workload));
+            }
+        }
+        if self.have_commands_failed_to_write && self.service().is_some() {
+            gaps.push("no write in the commands' history succeeded".to_owned());
+        }
+        let to_do =
+            "The history has the error of each operation, and `whitewater logs` the nodes' output.";
+        gaps.into_iter().map(|why| (why, Some(to_do))).collect()
+    }
+
+    fn not_covered(&self, shortfall: &Shortfall) -> Vec<String> {
+        let (scenario, has_commands) =
+            (&self.manifest.scenario, self.manifest.internal.commands.is_some());
+        let mut limits = fault_effects::skipped_faults(scenario, self.faults);
+        let Some(service) = self.service() else {
+            limits.extend(
+                fault_effects::all_skipped(self.faults).filter(|_| scenario.fault.is_empty()),
+            );
+            let is_unobserved = has_commands && self.manifest.internal.nodes_replied.is_none();
+            limits.extend(is_unobserved.then(|| "whether the commands reached the nodes".into()));
+            return limits;
+        };
+        if vacuity::count_faults(self.faults).iter().any(|it| self.had_nothing_to_affect(it)) {
+            limits.push("faults between nodes, which sent each other no messages".to_owned());
+        }
+        let never = |kind: &Kind| format!("`{}`, which never succeeded", kind.name);
+        limits.extend(
+            self.unserved(FAILURES_NAMED).filter(|it| it.failed() < FAILURES_MIN).map(never),
+        );
+        let idle = self.activity.kinds.iter().filter(|kind| {
+            has_commands
+                && kind.succeeded() == 0
+                && kind.failed() > 0
+                && !service.served_again.contains(&kind.name)
+        });
+        limits.extend(
+            idle.map(|it| format!("{}, which never succeeded ({})", it.name, it.last_error)),
+        );
+        limits.extend(shortfall.untried.iter().map(|it| format!("{it} after the last heal")));
+        limits.extend(service.blind_spots.iter().map(|it| match it {
+            BlindSpot::SharedLinks => "whether the commands reached the nodes".to_owned(),
+            BlindSpot::UnixSocket => "whether the nodes replied on their Unix sockets".to_owned(),
+        }));
+        limits
+    }
+}
+
+fn never_succeeded(kind: &Kind) -> String {
+    format!("none of {} operations `{}` succeeded: {}", kind.failed(), kind.name, kind.first_error)
+}
+
+#[cfg(test)]
+mod tests {
+    use results::FaultOp;
+
+    use super::*;
+    use crate::judge::run::activity::Outcomes;
+
+    fn kind(name: &str, ok: u64, observed: u64, failed: u64) -> Kind {
+        let before_heal = Outcomes { ok, observed, failed };
+        Kind {
+            name: name.into(),
+            before_heal,
+            first_error: "not-supported".into(),
+            ..Kind::default()
+        }
+    }
+
+    /// The conclusions by the old rule and by the current one.
+    fn judged(kinds: Vec<Kind>, faults: &[FaultEvent], change: fn(&mut Manifest)) -> [Tested; 2] {
+        let activity = &Activity { kinds, ..Activity::default() };
+        [None, Some(Service::default())].map(|service| {
+            let mut manifest = crate::testing::manifest();
+            (manifest.internal.service, manifest.model.name) = (service, "cas-register".into());
+            change(&mut manifest);
+            let history = Some((Tally { ok: 100, ..Tally::default() }, Extent::Whole));
+            let (are_nodes_silent, have_commands_failed_to_write) = (false, false);
+            judge(&Records {
+                manifest: &manifest,
+                faults,
+                activity,
+                history,
+                are_nodes_silent,
+                have_commands_failed_to_write,
+            })
+        })
+    }
+
+    fn are_valid(all: [Tested; 2]) -> [bool; 2] {
+        all.map(|it| it.vacuity.unwrap().verdict == CheckVerdict::Valid)
+    }
+
+    #[test]
+    fn a_new_run_needs_a_successful_write_and_an_old_one_keeps_its_verdict() {
+        let read = || kind("read", 100, 0, 0);
+        for (kinds, expected) in [
+            (vec![read()], [true, true]),
+            (vec![read(), kind("write", 1, 0, 99), kind("cas", 0, 50, 0)], [true, true]),
+            (vec![read(), kind("write", 0, 0, 1), kind("cas", 0, 50, 0)], [true, false]),
+            (vec![read(), kind("write", 9, 0, 0), kind("cas", 0, 0, 20)], [true, false]),
+        ] {
+            assert_eq!(are_valid(judged(kinds, &[], |_| {})), expected);
+        }
+        let without_cas = vec![kind("write", 9, 0, 0), kind("cas", 0, 0, 20)];
+        assert_eq!(
+            are_valid(judged(without_cas, &[], |it| it.untested.push("cas".into()))),
+            [true; 2]
+        );
+    }
+
+    #[test]
+    fn a_new_run_whose_faults_were_all_skipped_is_vacuous() {
+        let skipped = [FaultEvent::new(0, 0, FaultOp::Skip, "partition-one")];
+        assert_eq!(are_valid(judged(Vec::new(), &skipped, |_| {})), [true, false]);
+    }
+
+    #[test]
+    fn a_system_that_rejects_the_workload_is_not_accused_of_a_lack_of_progress() {
+        let stuck = |manifest: &mut Manifest| {
+            let unmet = vec!["nothing was served".to_owned()];
+            let (waited_ns, limit_ns) = (u64::MAX / 200, 0);
+            manifest.recovery = Some(results::manifest::Recovery {
+                waited_ns,
+                limit_ns,
+                unmet,
+                probes: 99,
+                late_probes: 0,
+            });
+            manifest.model.name = "queue".into();
+        };
+        let verdicts = |failed| {
+            judged(vec![kind("enqueue", 0, 0, failed)], &[], stuck).map(|it| it.liveness.verdict)
+        };
+        assert_eq!(
+            [19, 20].map(verdicts),
+            [[CheckVerdict::Violation; 2], [CheckVerdict::Unknown; 2]]
+        );
+    }
+}
